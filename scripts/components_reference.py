@@ -45,7 +45,9 @@ _SETTINGS = (
     "Write `control_planes` for the setting `controlPlanes`. These arguments accept an Output: {inputs}."
 )
 
-_NOT_SHOWN = re.compile(r"\w+Args|ApiLoadBalancer|ClusterIdentity|LoadBalancerAccess|RosterNode|CiliumModes|ExtraRule|cilium_values")
+_NOT_SHOWN = re.compile(
+    r"\w+Args|ApiLoadBalancer|ClusterIdentity|LoadBalancerAccess|RosterNode|CiliumModes|ExtraRule|cilium_values"
+)
 """The exported names that only the standalone form of the components needs."""
 
 _INTERNAL = {"ways_in", "endpoints", "roster", "gate", "has_checked_address", "targets", "last"}
@@ -54,7 +56,9 @@ _INTERNAL = {"ways_in", "endpoints", "roster", "gate", "has_checked_address", "t
 _DEFAULT = re.compile(r"\s*\bDefault: (.*?)\.(?=\s|$)")
 
 EXPORTED: dict[str, Any] = {
-    name: getattr(oxide_components, name) for name in sorted(oxide_components.__all__) if not _NOT_SHOWN.fullmatch(name)
+    name: getattr(oxide_components, name)
+    for name in sorted(oxide_components.__all__)
+    if not _NOT_SHOWN.fullmatch(name)
 }
 
 

@@ -11,6 +11,7 @@ from oxide_components.backups.stored_snapshot import snapshot_file
 from oxide_components.engine.component import computed, with_run_error
 from oxide_components.engine.properties import as_resolved, dump
 from oxide_components.facts import naming
+from oxide_components.facts.firewall_rules import CURRENT
 from oxide_components.hetzner.image_selection import image_for
 from oxide_components.identity.cluster_identity import ClusterIdentity, ClusterIdentityArgs
 from oxide_components.kubernetes.helm_history import NAMESPACE
@@ -23,7 +24,7 @@ from oxide_components.settings.checks.node_profiles import NodeProfile, Patch, n
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.etcd_snapshots import bucket_of
 from oxide_components.settings.outputs import input_of
-from oxide_components.settings.schema.invalid_values import known
+from oxide_components.settings.schema.invalid_values import Pending
 from oxide_components.settings.schema.settings import WorkerPoolConfig
 from oxide_components.talos.config_validation import packed_profiles
 from oxide_components.talos.machine_config import (
@@ -54,13 +55,20 @@ def identity(config: ClusterConfig, profiles: pulumi.Input[str]) -> ClusterIdent
         "cilium_version": config.cilium.version,
         "untested_versions": config.rollout.untested_versions,
         "detect_admin_cidrs": config.given("admin_cidrs") is None,
-        "allows_current": known(lambda: config.allows_current, False),
+        "allows_current": _allows_current(config),
         "generation": generation if (generation := config.credentials.generation) > 1 else None,
         "secrets_file": config.backup.secrets_file,
         "fixed_addresses": _fixed_addresses(config),
         "gateway_api": config.stored("cilium", download) if config.cilium.gateway_api else "",
         "node_profiles": as_resolved(profiles),
     }
+
+
+def _allows_current(config: ClusterConfig) -> bool:
+    """The identity cannot wait for `admin_cidrs`, so only a plain entry `current` counts."""
+    if isinstance(cidrs := config.given("admin_cidrs"), Pending):
+        return isinstance(cidrs.given, list) and CURRENT in cidrs.given
+    return config.allows_current
 
 
 def network_id(config: ClusterConfig) -> pulumi.Input[int | None]:

@@ -19,6 +19,7 @@ from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.progress import fact_text
 from oxide_components.engine.properties import as_resolved
 from oxide_components.engine.scope import Scope
+from oxide_components.facts.naming import CONTROL_PLANE_POOL, server_name
 from oxide_components.hetzner_client.account import Account
 from oxide_components.identity.admin_address import warn_of_new_address
 from oxide_components.identity.cluster_identity import ClusterIdentity
@@ -147,7 +148,10 @@ class Assembly:
         In a `Cluster`, the `ClusterIdentity` does that. Here it must not wait for them, because
         they may depend on the cluster's `Network`, which depends on the identity.
         """
+        cluster = self.config.cluster_name
         props = ConfigCheckProps(
+            cluster_name=cluster,
+            node_name=server_name(cluster, CONTROL_PLANE_POOL, 1),
             node_profiles=as_resolved(arguments.profiles(self.config)),
             talos_version=as_resolved(self.identity.talos_version),
             contract=as_resolved(self.identity.contract),

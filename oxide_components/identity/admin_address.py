@@ -53,7 +53,7 @@ def detect_admin_cidrs(fetch: Callable[[str], str] = _fetch) -> list[str]:
         raise OxideError(
             "your own public IPv4 address could not be found "
             f"({error}); set the addresses that are allowed to reach the cluster: "
-            "pulumi config set --path 'adminCidrs[0]' <address>/32"
+            "`pulumi config set --path 'adminCidrs[0]' <address>/32`"
         ) from None
     with contextlib.suppress(OxideError):
         found.append(_public_cidr(_IPV6_SERVICE, 64, fetch))

@@ -49,13 +49,12 @@ class ConfigCheckLifeCycle(LifeCycle[ConfigCheckProps]):
         return with_validation_state(olds, news)
 
     def check(self, olds: ConfigCheckProps | None, news: ConfigCheckProps) -> Iterable[str]:
-        if not news.component:
-            return config_refusals(olds, news)
+        is_whole = not news.component
         if olds is None and _may_have_server(news):
-            # This resource is new but the servers may already exist, because an older Oxide release
-            # created them. Validate their configs with the rules for existing nodes.
-            olds = ConfigCheckProps()
-        return config_refusals(olds, news, news.component, warn=True)
+            # The servers are older than this resource, so apply the rules for existing nodes. If
+            # the identity has validated them until now, new secret patches still need talosctl.
+            olds = ConfigCheckProps(node_profiles=packed_profiles([]) if is_whole else "")
+        return config_refusals(olds, news, news.component or "oxide", warn=not is_whole)
 
 
 def _may_have_server(props: ConfigCheckProps) -> bool:

@@ -28,7 +28,7 @@ _OF_POOL: Final = {
 _PATH: Final = r"[a-z]\w*(?:\.[a-z]\w*|\[\d+\])*"
 _COMMAND: Final = re.compile(
     rf"(?P<run>[Rr]un )?`pulumi config (?P<verb>set|rm)(?: --\w*)* '?(?P<path>{_PATH})'?"
-    r"(?: --)?(?: (?P<value>[^`&<]+)| < [^`]+)?`"
+    r"(?: --)?(?: (?P<value>(?!< )[^`&]+)| < [^`]+)?`"
 )
 _KEYS: Final = re.compile(r"(?<=a mapping with the keys )[\w, ]+")
 _NAME: Final = re.compile(
@@ -88,8 +88,10 @@ def _argument(path: str, form: Form, *, is_subject: bool) -> str | None:
         component, name = "WorkerPool", _OF_POOL[path]
     elif path == "workerPools":
         return "the WorkerPools"
-    elif entry := re.match(r"workerPools(\[\d+\])?\.?", path):
-        component, name = "WorkerPool", path[entry.end() :]
+    elif entry := re.match(r"workerPools(?:\[(\d+)\])?\.?", path):
+        # The pools are numbered in the order of their declaration.
+        component = f"WorkerPool #{int(entry[1]) + 1}" if entry[1] else "WorkerPool"
+        name = path[entry.end() :]
     elif argument := argument_at(path):
         component, name = argument.component, argument.name + path.removeprefix(argument.path)
     return f"{component}:{snake_case(name)}" if is_subject else f"{component}'s {snake_case(name)}"

@@ -32,7 +32,7 @@ from .parsing.reader import Reader
 from .parsing.stack_file import StackFile
 from .schema.charts import OFFICIAL
 from .schema.declaration import SECRET, from_program, outputs_in
-from .schema.invalid_values import INVALID, known
+from .schema.invalid_values import INVALID, Resolved, known
 from .schema.settings import SETTINGS_BY_KEY, Settings
 
 if TYPE_CHECKING:
@@ -180,10 +180,12 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         given, hetzner = from_program(title, args), _hetzner(account)
 
         def read(
-            values: Mapping[str, Any], had_outputs: Mapping[str, bool], earlier: Catalogue | None
+            values: Mapping[str, Any],
+            had_outputs: Mapping[str, Resolved],
+            earlier: Catalogue | None,
         ) -> Any:
             secret = {
-                re.split(r"[.\[]", path)[0] for path, is_secret in had_outputs.items() if is_secret
+                re.split(r"[.\[]", path)[0] for path, one in had_outputs.items() if one.is_secret
             }
             config = cls.parse(
                 from_program(title, values),
@@ -221,7 +223,7 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         namespace: str = "oxide",
         hetzner: Hetzner | None = None,
         told: Callable[[Problem], Problem | None] | None = None,
-        had_outputs: Mapping[str, bool] | None = None,
+        had_outputs: Mapping[str, Resolved] | None = None,
         earlier: Catalogue | None = None,
     ) -> Self:
         """

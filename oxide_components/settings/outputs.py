@@ -16,7 +16,7 @@ import pulumi
 from oxide_components.errors import OxideError, listed
 
 from .schema.declaration import Unresolved
-from .schema.invalid_values import InvalidSettingError, Part, Pending
+from .schema.invalid_values import InvalidSettingError, Part, Pending, Resolved
 
 _P = TypeVar("_P", bound=Part)
 _R = TypeVar("_R")
@@ -28,7 +28,7 @@ HINT_AFTER: Final = 30.0
 def validated_later(
     early: _P,
     given: Mapping[str, Any],
-    read: Callable[[Mapping[str, Any], Mapping[str, bool]], _P],
+    read: Callable[[Mapping[str, Any], Mapping[str, Resolved]], _P],
     title: str,
 ) -> "pulumi.Output[_P] | None":
     """
@@ -36,8 +36,7 @@ def validated_later(
 
     Args:
         early: The result of the first pass over the arguments `given`.
-        read: Validates the resolved arguments. It also gets the path of each setting that had an
-            Output, and whether that Output is secret.
+        read: Validates the resolved arguments. It also gets `Reader.had_outputs`.
     """
     if not (found := list(_pending(early))):
         return None
@@ -47,7 +46,11 @@ def validated_later(
         await _wait(outputs, found, title)
         known = {one: await out.future() for one, out in outputs.items() if await out.is_known()}
         secret = {one for one, out in outputs.items() if await out.is_secret()}
-        paths = {pending.path: not secret.isdisjoint(pending.outputs) for pending in found}
+        empty = {one for one, value in known.items() if value is None}
+        paths = {
+            one.path: Resolved(bool(secret & {*one.outputs}), bool(empty & {*one.outputs}))
+            for one in found
+        }
         try:
             return read(_replaced(given, known), paths)
         except OxideError as error:

@@ -223,9 +223,10 @@ def _own_problems(
         return re.sub(r"\[\d+\]", "", problem.setting), problem.value, problem.reason
 
     found = list(problems(news))
-    # If the state is from a release that recorded no profiles, the running cluster may already have
-    # any of these problems.
-    before = [] if olds is None else problems(olds) if olds.node_profiles else found
+    # If the state has no patches, not even Oxide's own, the running cluster may already have any of
+    # these problems. An earlier release or a different resource has validated it.
+    has_patches = any(profile.patches for profile in _profiles(olds))
+    before = [] if olds is None else problems(olds) if has_patches else found
     known = {key for key, one in before if one.level == ONLY_NEW}
     refused = [one for key, one in found if one.level != WARNING and key not in known]
     return refused, [one for _, one in found if one not in refused]

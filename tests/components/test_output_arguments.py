@@ -10,9 +10,13 @@ import pulumi_hcloud as hcloud
 import pytest
 
 import oxide_components as oxide
+from oxide_components.servers import config_check
+from oxide_components.servers.config_check import ConfigCheckLifeCycle, ConfigCheckProps
 from oxide_components.settings import outputs
+from oxide_components.settings.parsing.report import Report
 from oxide_components.settings.schema.declaration import INPUT, settings_of
 from oxide_components.settings.schema.settings import Settings
+from oxide_components.talos.config_validation import config_refusals
 
 from . import recording
 from .recording import JOIN, Recorder, record
@@ -160,8 +164,15 @@ def test_only_the_identity_depends_on_the_resources_of_the_outputs() -> None:
         ),
         (lambda: {"admin_cidrs": output(["0.0.0.0/0"])}, "admin_cidrs: 0.0.0.0/0 "),
         (lambda: {"network": {"id": output("x")}}, "network.id: x is not a whole number"),
-        (lambda: {"network": {"id": output("")}}, 'network.id: "" is an Output without a value'),
-        (lambda: {"talos": {"patches": {"all": output(None)}}}, "all: null is an Output without"),
+        (lambda: {"network": {"id": output("")}}, "network.id: an Output has resolved to no"),
+        (
+            lambda: {"talos": {"patches": {"all": output(None)}}},
+            "all: an Output has resolved to no",
+        ),
+        (
+            lambda: {"cilium": {"values": {"a": output(None)}}},
+            "values: an Output has resolved to no",
+        ),
         (lambda: {"api_hostname": secret(PLANTED)}, "api_hostname: [secret] cannot be kept secret"),
         (lambda: {"talos": {"patches": {"all": [secret(PLANTED)]}}}, "talos.patches.all[0]: "),
         (
@@ -201,6 +212,40 @@ def test_a_warning_about_an_output_is_logged_once(monkeypatch: pytest.MonkeyPatc
 
     assert len(warnings(str)) == 2
     assert warnings(output) == warnings(str)
+
+
+def test_current_is_recorded_beside_an_output(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(
+        "oxide_components.components.foundation.current_cidr", lambda: "192.0.2.9/32"
+    )
+    found = cluster(lambda: {"admin_cidrs": ["current", output("203.0.113.7")]})
+
+    assert found.named("c-identity").inputs["allows_current"] is True
+    assert "192.0.2.9/32" in json.dumps(found.named("c-firewall-worker").inputs["rules"])
+
+
+def test_a_running_cluster_keeps_a_tolerated_rule_when_it_gets_or_loses_an_output(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    rule = {"protocol": "tcp", "port": 443, "direction": "out", "destination_cidrs": ["0.0.0.0/0"]}
+    validated = {"talos_version": "v1.14.9", "contract": "v1.13", "awaits_talosctl": True}
+
+    def props(wrap: Wrap, name: str) -> ConfigCheckProps:
+        firewall = {"admin_cidrs": [wrap("203.0.113.7")], "extra_rules": [rule]}
+        found = record(lambda: _compose(firewall=firewall) and None).named(name)
+        return ConfigCheckProps(node_profiles=found.inputs["node_profiles"], **validated)
+
+    # As in a cluster whose servers exist, the settings' own validation only warns.
+    monkeypatch.setattr(Report, "problems", lambda *_, **__: ([], []))
+    plain, emptied = props(str, "c-cp-identity"), props(output, "c-cp-identity")
+    check = props(output, "c-cp-config-check")
+    refusals = {}
+    for has_server in (True, False):
+        monkeypatch.setattr(config_check, "_may_have_server", lambda _: has_server)  # noqa: B023
+        refusals[has_server] = len(list(ConfigCheckLifeCycle().check(None, check)))
+
+    assert refusals == {True: 0, False: 1}
+    assert config_refusals(emptied, plain) == []
 
 
 def with_bastion(address: Callable[[hcloud.Server], Any]) -> None:

@@ -125,7 +125,7 @@ def test_the_cluster_has_the_values(stack: Stack) -> None:
 def test_a_new_bastion_changes_only_the_firewalls(stack: Stack) -> None:
     start, before = node_events.last_order(stack.lab), _admins(stack)
     stack.set("bastion", "second")
-    planned = stack.planned()
+    planned, plan = stack.planned(), stack.oxide("plan")
     done = stack.up()
 
     assert {(step, kind.rpartition(":")[2]): count for (step, kind), count in planned.items()} == {
@@ -133,6 +133,7 @@ def test_a_new_bastion_changes_only_the_firewalls(stack: Stack) -> None:
         ("delete", "Server"): 1,
         ("update", "Firewall"): 2,
     }
+    assert plan.returncode == 0, plan.stderr
     assert done.changes == {"created": 1, "deleted": 1, "updated": 2}
     assert before != _admins(stack) == {"127.0.0.1/32", f"{stack.outputs()['bastion']}/32"}
     assert touched(stack, start) == set()

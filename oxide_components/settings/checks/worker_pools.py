@@ -16,7 +16,7 @@ from oxide_components.facts.naming import (
 from oxide_components.facts.versions import AUTOSCALER_SINCE, parse
 from oxide_components.settings.parsing.reader import Reader
 from oxide_components.settings.schema.declaration import from_program, outputs_in
-from oxide_components.settings.schema.invalid_values import check, known
+from oxide_components.settings.schema.invalid_values import Resolved, check, known
 from oxide_components.settings.schema.settings import RolloutSettings, Settings, WorkerPoolConfig
 
 from .fallback_types import architecture_problem
@@ -34,8 +34,8 @@ def read_pool(name: str, args: Mapping[str, Any], join: Mapping[str, Any]) -> Wo
     """
     title = f"WorkerPool {name}"
 
-    def read(values: Mapping[str, Any], had_outputs: Mapping[str, bool]) -> WorkerPoolConfig:
-        secret = [path for path, is_secret in had_outputs.items() if is_secret]
+    def read(values: Mapping[str, Any], had_outputs: Mapping[str, Resolved]) -> WorkerPoolConfig:
+        secret = [path for path, one in had_outputs.items() if one.is_secret]
         reader = Reader(["configPatches", *secret], from_stack=False)
         reader.had_outputs = had_outputs
         pool = reader.record("", {"name": name, **from_program(title, values)}, WorkerPoolConfig)

@@ -28,7 +28,7 @@ from oxide_components.settings.schema.declaration import (
     outputs_in,
     settings_of,
 )
-from oxide_components.settings.schema.invalid_values import INVALID, Pending
+from oxide_components.settings.schema.invalid_values import INVALID, Pending, Resolved
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY, Settings
 
 from .changed_numbers import changed_number, changed_numbers
@@ -54,8 +54,8 @@ class Reader(Report):
     A value that cannot be parsed is reported, and replaced with the placeholder `INVALID`.
     """
 
-    had_outputs: Mapping[str, bool] = {}
-    """For the second pass: the path of each setting that had an Output, and if it is secret."""
+    had_outputs: Mapping[str, Resolved] = {}
+    """For the second pass: the settings that had Outputs, by path."""
     _takes_outputs = False
 
     def settings(self, values: Mapping[str, Any], texts: Collection[str], stack: str) -> Settings:
@@ -107,15 +107,21 @@ class Reader(Report):
         if self.from_stack or note.INPUT not in setting.notes:
             return self._setting(above, values, setting)
         path = inside(above, setting.key)
-        if self.had_outputs.get(path) and not self.is_secret(path):
+        resolved, value = self.had_outputs.get(path), values.get(setting.key)
+        if resolved and (resolved.has_none or (isinstance(value, str) and not visible(value))):
+            # A missing output of another stack is None. The default would remove what the argument
+            # used to have.
+            fix = "correct the Output, or remove it to use the default"
+            self.add(Problem(path, "an Output", "has resolved to no value", fix))
+            return INVALID
+        if resolved and resolved.is_secret and not self.is_secret(path):
             fix = "if the value need not be secret, wrap it in `pulumi.Output.unsecret`"
             return self._invalid(path, SECRET_TEXT, ParseError(_NOT_SECRET, fix))
         # Parse it in any case, to report the errors in its plain parts now.
         self._takes_outputs = True
         parsed = self._setting(above, values, setting)
         self._takes_outputs = False
-        outputs = outputs_in(values.get(setting.key))
-        return Pending(path, outputs) if outputs else parsed
+        return Pending(path, value) if outputs_in(value) else parsed
 
     def _setting(self, above: str, values: dict[str, Any], setting: Setting) -> Any:
         """
@@ -150,11 +156,6 @@ class Reader(Report):
 
         Report an error and return `INVALID` if the setting is required, or if it must not be empty.
         """
-        if path in self.had_outputs:
-            # A missing output of another stack is None. The default would remove what the
-            # argument used to have.
-            fix = "correct the Output, or remove the argument to use the default"
-            return self._invalid(path, value, ParseError("is an Output without a value", fix))
         if setting.default is MISSING:
             reason = "is missing" if value is None else "is empty"
             return self._invalid(path, value, ParseError(reason, setting.choices))

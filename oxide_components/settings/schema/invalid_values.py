@@ -8,9 +8,11 @@ parse error rejects the configuration, and all checks run again once the Outputs
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import wraps
-from typing import Any, Final, ParamSpec, Self, TypeVar
+from typing import Any, Final, NamedTuple, ParamSpec, Self, TypeVar
 
 from oxide_components.errors import Problem
+
+from .declaration import outputs_in
 
 _Asked = ParamSpec("_Asked")
 _T = TypeVar("_T")
@@ -31,8 +33,15 @@ class Pending(Placeholder):
     """An Output with the validated value. None if the value is unknown in this preview."""
     dependencies: Sequence[Any] = ()
 
-    def __init__(self, path: str, outputs: Sequence[Any]) -> None:
-        self.path, self.outputs = path, outputs
+    def __init__(self, path: str, given: Any) -> None:
+        self.path, self.given, self.outputs = path, given, outputs_in(given)
+
+
+class Resolved(NamedTuple):
+    """How the Outputs of one setting have resolved."""
+
+    is_secret: bool
+    has_none: bool
 
 
 class InvalidSettingError(Exception):
