@@ -8,6 +8,8 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Final, TypeVar
 
+from .hetzner_limits import SERVICE_LABEL
+
 _Value = TypeVar("_Value")
 
 TYPE_CLUSTER: Final = "oxide:index:Cluster"
@@ -44,6 +46,9 @@ LABEL_IMAGE: Final = "talos-image"
 The Hetzner label on Talos image snapshots, and on the temporary servers that build them. Its value
 is the CPU architecture.
 """
+LABEL_TALOS: Final = "talos-version"
+LABEL_SCHEMATIC: Final = "schematic"
+LABEL_MANAGER: Final = "managed-by"
 LABEL_ROLE: Final = "role"
 LABEL_POOL: Final = "pool"
 LABEL_INDEX: Final = "index"
@@ -107,6 +112,28 @@ The Hetzner label by which Oxide finds outdated servers in an autoscaled pool. I
 servers changes whenever the pool's machine config or server type changes.
 """
 
+_RESERVED_LABELS: Final = frozenset(
+    {
+        LABEL_CLUSTER,
+        LABEL_CONFIG,
+        LABEL_GENERATION,
+        LABEL_IMAGE,
+        LABEL_INDEX,
+        LABEL_KUBERNETES,
+        LABEL_MANAGER,
+        LABEL_NETWORK,
+        LABEL_POOL,
+        LABEL_ROLE,
+        LABEL_SCHEMATIC,
+        LABEL_STACK,
+        LABEL_TALOS,
+        LABEL_UID,
+        NODE_GROUP_LABEL,
+        SERVICE_LABEL,
+    }
+)
+"""Give new Hetzner labels the prefix `oxide/` instead: users may already have any other key."""
+
 PLAN_DATA: Final = "OXIDE_FACTS"
 """
 The environment variable with which `oxide plan` requests extra data from a Pulumi preview. The
@@ -124,6 +151,11 @@ PASSPHRASE_KEY: Final = "encryption-passphrase"
 The key under which the Secret `ENCRYPTION_SECRET` holds the passphrase. Source:
 docs/kubernetes/guides/encrypted-volumes.md of hetznercloud/csi-driver.
 """
+
+
+def is_reserved_label(key: str) -> bool:
+    """Return whether Oxide sets a Hetzner label with this key, or finds resources by it."""
+    return key in _RESERVED_LABELS or key.startswith("oxide/")
 
 
 def is_dns_label(name: str) -> bool:
@@ -250,7 +282,7 @@ def labels(
     """
     found = {
         LABEL_CLUSTER: cluster,
-        "managed-by": "oxide",
+        LABEL_MANAGER: "oxide",
         LABEL_ROLE: role,
         LABEL_POOL: pool,
         LABEL_INDEX: None if index is None else str(index),

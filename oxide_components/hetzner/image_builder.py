@@ -100,9 +100,9 @@ class TalosSource(Properties):
         """The labels that describe the snapshot's content: architecture, version and schematic."""
         return {
             naming.LABEL_IMAGE: self.architecture,
-            "talos-version": self.talos_version,
+            naming.LABEL_TALOS: self.talos_version,
             # Label values are limited to 63 characters, and a schematic ID has 64.
-            "schematic": self.schematic_id[:32],
+            naming.LABEL_SCHEMATIC: self.schematic_id[:32],
         }
 
     @property
