@@ -22,12 +22,13 @@ from oxide_components.engine.progress import (
     log_warning,
     stop_if_interrupted,
 )
-from oxide_components.engine.properties import SECRET, record
+from oxide_components.engine.properties import SECRET, is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.facts.naming import NODE_GROUP_LABEL, ROLE_WORKER
-from oxide_components.hetzner.api import LOOKUP_TIMEOUT
+from oxide_components.hetzner.api import LOOKUP_TIMEOUT, explained, unless_gone
+from oxide_components.hetzner.custom_labels import Labels, needs_relabelling, relabel
 from oxide_components.hetzner.deletion_refusals import protection_refusal
 from oxide_components.hetzner.project import REMOVAL_TIMEOUT, Project, autoscaled, remove_server
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
@@ -83,6 +84,8 @@ class AutoscaledPoolProps(ChangeInputs):
     """An `option` for each fallback server type, whose node group's name starts with `id`."""
     expected: Annotated[ExpectedNode | None, SECRET] = None
     """The labels and taints that a new node of the pool will have."""
+    hetzner_labels: Labels | None = None
+    """The custom labels of the pool's servers. They are applied in place."""
     homeless: Sequence[str] = ()
     """UIDs of controllers whose evicted pods are still pending. The next drain waits for them."""
 
@@ -211,11 +214,12 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
             # Look up the servers with the control planes from the state: a preview may not know the
             # IP addresses of new control planes yet.
             known = replace(news, control_planes=olds.control_planes)
-            found = list(filter(news.is_outdated, known.servers(LOOKUP_TIMEOUT)))
+            servers = known.servers(LOOKUP_TIMEOUT)
         except OxideError as error:
             text = f"cannot list the pool's outdated nodes: {error}. `pulumi up` will try again"
             log_warning(news.urn, text)
-            found = []
+            servers = []
+        found = list(filter(news.is_outdated, servers))
         if not news.held:
             _refuse_protected(found)
         waits = f"waits ({news.held}): " if news.held else ""
@@ -223,10 +227,13 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
             log_info(news.urn, f"{waits}{server.name} is drained and deleted")
         if found and not news.held:
             _foresee(olds.kubeconfig, found, news)
+        if relabels := _changes_labels(servers, olds.hetzner_labels, news.hetzner_labels):
+            log_info(news.urn, "changes the Hetzner labels of the pool's servers")
         log_facts(news.urn, outdated=[server.name for server in found])
         return (
             (bool(found) and not news.held)
             or bool(olds.homeless)
+            or relabels
             or _recorded(olds) != _recorded(news)
         )
 
@@ -261,6 +268,7 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
         return replace(props, homeless=())
 
     def update(self, olds: AutoscaledPoolProps, news: AutoscaledPoolProps) -> AutoscaledPoolProps:
+        _relabel(news, olds.hetzner_labels)
         return self.create(replace(news, homeless=olds.homeless))
 
     def read(self, props: AutoscaledPoolProps) -> AutoscaledPoolProps:
@@ -328,6 +336,24 @@ def _recorded(props: AutoscaledPoolProps) -> tuple[object, ...]:
         props.talosconfig,
         props.drain_timeout,
     )
+
+
+def _changes_labels(
+    servers: Iterable[BoundServer], recorded: Labels | None, desired: Labels | None
+) -> bool:
+    if not is_known(desired) or (recorded or {}) != (desired or {}):
+        return True
+    return any(needs_relabelling(one, recorded, desired) for one in servers)
+
+
+def _relabel(props: AutoscaledPoolProps, recorded: Labels | None) -> None:
+    """Apply the custom labels to existing servers. The autoscaler sets them on new ones."""
+    for server in props.servers() if recorded or props.hetzner_labels else ():
+        if needs_relabelling(server, recorded, props.hetzner_labels):
+            # The autoscaler can delete a server at any time.
+            with explained(f"labels of {server.name}"), unless_gone():
+                server.reload()
+                relabel(server, recorded, props.hetzner_labels)
 
 
 def _foresee(kubeconfig: str, outdated: Sequence[BoundServer], props: AutoscaledPoolProps) -> None:

@@ -10,6 +10,8 @@ from oxide_components.engine.properties import record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 
+from .api import client, explained
+from .custom_labels import Labels, relabel
 from .image_builder import TalosSource, is_gone, remove_snapshots, talos_snapshot
 
 
@@ -22,6 +24,11 @@ class TalosImageProps(TalosSource):
 
     location: str
     """The preferred Hetzner location for the temporary server that builds the snapshot."""
+    hetzner_labels: Labels | None = None
+    """
+    The snapshot's custom labels. The temporary server does not get them, because a firewall that
+    selects one of them could block the build.
+    """
     image_id: str | None = None
     """The ID of the snapshot, or None if it has been deleted."""
 
@@ -49,10 +56,13 @@ class TalosImageLifeCycle(LifeCycle[TalosImageProps]):
 
     def diff(self, olds: TalosImageProps, news: TalosImageProps) -> bool:
         """
-        Return whether the Talos version, the schematic or the cluster's unique ID changed, or the
-        snapshot no longer exists.
+        Return whether the Talos version, the schematic, the cluster's unique ID or the custom
+        labels changed, or the snapshot no longer exists.
         """
-        before, after = ((one.talos_version, one.schematic_id, one.uid) for one in (olds, news))
+        before, after = (
+            (one.talos_version, one.schematic_id, one.uid, one.hetzner_labels or {})
+            for one in (olds, news)
+        )
         return before != after or olds.is_lost
 
     def previewed(self, olds: TalosImageProps, news: TalosImageProps) -> TalosImageProps:
@@ -64,7 +74,7 @@ class TalosImageLifeCycle(LifeCycle[TalosImageProps]):
 
     def create(self, props: TalosImageProps) -> TalosImageProps:
         """Build the snapshot, or adopt it if a killed run has already built it."""
-        return replace(props, image_id=talos_snapshot(props, props.location))
+        return _labelled(props, talos_snapshot(props, props.location), None)
 
     def update(self, olds: TalosImageProps, news: TalosImageProps) -> TalosImageProps:
         """
@@ -74,7 +84,7 @@ class TalosImageLifeCycle(LifeCycle[TalosImageProps]):
         snapshot, so that the run can go on to update the existing nodes.
         """
         try:
-            return replace(news, image_id=talos_snapshot(news, news.location, olds.image_id))
+            image_id = talos_snapshot(news, news.location, olds.image_id)
         except OxideError as error:
             if is_interrupted() or olds.is_lost:
                 raise
@@ -85,6 +95,7 @@ class TalosImageLifeCycle(LifeCycle[TalosImageProps]):
             )
             news.run.cluster(news.cluster_name).has_old_image = True
             return olds
+        return _labelled(news, image_id, olds.hetzner_labels)
 
     def read(self, props: TalosImageProps) -> TalosImageProps:
         """Clear the ID of a snapshot that no longer exists."""
@@ -105,3 +116,12 @@ class TalosImage(Resource[TalosImageProps], life_cycle=TalosImageLifeCycle):
 
     image_id: pulumi.Output[str]
     """ID of the snapshot."""
+
+
+def _labelled(props: TalosImageProps, image_id: str, recorded: Labels | None) -> TalosImageProps:
+    """Apply the custom labels to a snapshot, and return the properties to record."""
+    if recorded or props.hetzner_labels:
+        with explained(f"labels of the Talos image {image_id}"):
+            image = client(props.run.account).images.get_by_id(int(image_id))
+            relabel(image, recorded, props.hetzner_labels)
+    return replace(props, image_id=image_id)

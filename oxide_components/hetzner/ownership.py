@@ -23,17 +23,22 @@ from oxide_components.facts.naming import (
 )
 
 from .api import KINDS
+from .custom_labels import Labels, with_custom
 
 _LABEL_VALUE = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?")
 
 
-def labelled(uid: Callable[[], pulumi.Input[str | None]]) -> pulumi.ResourceOptions:
+def labelled(
+    uid: Callable[[], pulumi.Input[str | None]],
+    custom: Callable[[], pulumi.Input[Labels | None]] = dict,
+) -> pulumi.ResourceOptions:
     """
     Return resource options for a component, with a transformation that labels the component's
-    Hetzner resources with the cluster's unique ID (uid).
+    Hetzner resources with the cluster's unique ID (uid) and its `custom` labels. A resource's own
+    labels take precedence over the custom ones.
 
-    `uid` is a callable because the value is not available yet: the component is created before the
-    `ClusterIdentity` resource that generates the uid.
+    The arguments are callables because the values are not available yet: the component is created
+    before its cluster's settings are read, and before the `ClusterIdentity` generates the uid.
     """
 
     def label(
@@ -42,6 +47,7 @@ def labelled(uid: Callable[[], pulumi.Input[str | None]]) -> pulumi.ResourceOpti
         labels = args.props.get("labels") if args.type_ in KINDS else None
         if labels is None or (isinstance(labels, Mapping) and LABEL_UID in labels):
             return None
+        labels = with_custom(labels, without_dependencies(custom()))
         own = without_dependencies(uid())
         marked = (
             # Add the uid as a single entry, so that the other labels stay known in a preview in

@@ -5,7 +5,7 @@ from contextlib import contextmanager
 
 import pulumi
 
-from oxide_components.private_names import require
+from .transformations import run_last
 
 
 @contextmanager
@@ -22,10 +22,7 @@ def retention() -> Iterator[tuple[pulumi.Output[bool], pulumi.ResourceTransforma
         found[0] = bool(args.opts.retain_on_delete)
 
     def note_last(args: pulumi.ResourceTransformationArgs) -> None:
-        # A resource's own transformations run before those of its parents and of the stack, and
-        # the SDK has no public way to read the final options.
-        require("pulumi", args.resource, "_transformations")
-        (args.resource._transformations or []).append(note)
+        run_last(args.resource, note)
 
     is_retained: pulumi.Output[bool]
     resolve: Callable[[pulumi.Output[bool]], None]

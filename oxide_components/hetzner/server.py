@@ -13,18 +13,26 @@ from typing import Any, Self
 import pulumi
 import pulumi_hcloud as hcloud
 
-from oxide_components.engine.component import apply_all, child_options, computed, with_run_error
+from oxide_components.engine.component import (
+    apply_all,
+    child_options,
+    computed,
+    title_of,
+    with_run_error,
+)
 from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import as_resolved
 from oxide_components.facts import naming
 from oxide_components.facts.nodes import PlannedNode
 
 from .attachment import ServerDrift
+from .custom_labels import Labels, with_custom
 from .deletion_resource import SUFFIX, Deletion, DeletionProps
 from .moved import refuse_if_moved
 from .ownership import with_stack, with_uid
 from .retention import retention
 from .server_types import ServerTypes, ServerTypesProps
+from .transformations import TransformedGroup, TransformedServer
 from .user_data import user_data
 
 _AT_CREATION_ONLY = ["user_data", "image", "location", "ssh_keys", "server_type", "public_nets"]
@@ -52,7 +60,7 @@ Server properties that users may change directly at Hetzner, and that Pulumi the
 Otherwise the hcloud provider would revert such changes after a refresh. For example, it would
 disable backups, which deletes the existing ones, or detach a server from a network that a user
 added. It would also fail if two servers had swapped names. Oxide's `Node` resource restores the
-network, firewalls, labels and name that Oxide needs.
+network, firewalls, labels and name that Oxide needs, and applies the custom labels.
 """
 
 
@@ -74,6 +82,8 @@ class ServerPool:
     The cluster's unique ID. A transformation from the `ownership` module adds it to new servers as
     a label.
     """
+    labels: pulumi.Input[Labels | None] = None
+    """The pool's custom labels. The transformation that adds `uid` also adds the cluster's."""
     ssh_key_id: pulumi.Input[str | None] = None
     spreads: pulumi.Input[bool | None] = None
     """
@@ -102,7 +112,9 @@ class ServerPool:
     """
     _types: ServerTypes | None = None
     _addresses: list[hcloud.PrimaryIp] = field(default_factory=list)
-    _groups: dict[int, hcloud.PlacementGroup] = field(default_factory=dict)
+    _groups: dict[int, tuple[hcloud.PlacementGroup, TransformedGroup]] = field(default_factory=dict)
+    _custom_labels: dict[int, pulumi.Input[Labels | None]] = field(default_factory=dict)
+    _warnings: set[str] = field(default_factory=set)
 
     def resource_name(self, node: PlannedNode) -> str:
         return f"{naming.generation_name(self.name, self.generation)}-{node.index}"
@@ -181,7 +193,9 @@ class ServerPool:
         If the server is to have a public IP address and `primary_ip` is None, Hetzner assigns one.
         Hetzner also assigns the private IP address if `node` has no static one.
         """
-        group = self._group(node)
+        group, transformed_group = self._group(node)
+        own_labels = computed(with_stack, self._labels(node))
+        transformed = TransformedServer(own_labels, self._warn)
         group_id = apply_all(
             lambda id_, spreads: None if spreads is False else int(id_),
             group.id,
@@ -223,20 +237,28 @@ class ServerPool:
             # Keep the disk size on a type change: a larger disk would rule out a smaller type
             # later.
             keep_disk=True,
-            labels=computed(with_stack, self._labels(node)),
+            labels=self._with_custom(own_labels),
         )
         server: hcloud.Server = self._with_deletion(
             self.resource_name(node),
             declare,
             deletion,
             opts,
+            transformed.watch,
             ignore_changes=[*_AT_CREATION_ONLY, *_LEFT_ALONE],
             # Names and static IP addresses are unique, so the old server must be deleted first.
             delete_before_replace=True,
             additional_secret_outputs=["userData"],
         )
         apply_all(_tell_group, server, node.name, server.id, server.placement_group_id, group_id)
+        transformed.warn_of_ignored(server)
+        transformed_group.warn_of_transforms(group.labels, server.labels)
+        self._custom_labels[node.index] = transformed.custom_labels
         return server
+
+    def custom_labels(self, node: PlannedNode) -> pulumi.Input[Labels | None]:
+        """Return the labels that the settings and transformations give a declared server."""
+        return self._custom_labels[node.index]
 
     def private_address(self, node: PlannedNode, server: hcloud.Server) -> pulumi.Output[str]:
         """Return a server's private IP address from the state or from Hetzner, or "" if unknown."""
@@ -312,7 +334,7 @@ class ServerPool:
 
         return apply_all(of_node, without_dependencies(self._types.chosen), self.server_type)
 
-    def _group(self, node: PlannedNode) -> hcloud.PlacementGroup:
+    def _group(self, node: PlannedNode) -> tuple[hcloud.PlacementGroup, TransformedGroup]:
         """
         Return the spread placement group for a node, and declare the group on first use.
 
@@ -328,8 +350,15 @@ class ServerPool:
                 name=as_resolved(self._group_name(node)),
                 labels=as_resolved(computed(with_uid, labels, self.uid)),
             )
-            declare = partial(hcloud.PlacementGroup, name=props.name, type="spread", labels=labels)
-            self._groups[number] = self._with_deletion(name, declare, props, self.opts)
+            declare = partial(
+                hcloud.PlacementGroup,
+                name=props.name,
+                type="spread",
+                labels=self._with_custom(labels),
+            )
+            transformed = TransformedGroup(self._warn)
+            group = self._with_deletion(name, declare, props, self.opts, transformed.watch)
+            self._groups[number] = group, transformed
         return self._groups[number]
 
     def _with_deletion(
@@ -338,13 +367,14 @@ class ServerPool:
         declare: Callable[..., Any],
         props: DeletionProps,
         opts: pulumi.ResourceOptions | None,
+        first: pulumi.ResourceTransformation,
         **options: Any,
     ) -> Any:
         """Declare a `Deletion`, and then the server or placement group that it deletes."""
         with retention() as (is_retained, watch):
             props = replace(props, is_retained=as_resolved(is_retained))
             deletion = Deletion(name + SUFFIX, props, child_options(self.parent, opts))
-            options |= {"deleted_with": deletion, "transformations": [watch]}
+            options |= {"deleted_with": deletion, "transformations": [first, watch]}
             thing = declare(name, opts=child_options(self.parent, opts, **options))
         refuse_if_moved(self.parent, thing, props.name)
         return thing
@@ -356,6 +386,16 @@ class ServerPool:
     def _labels(self, node: PlannedNode) -> pulumi.Input[Mapping[str, str]]:
         labels = partial(naming.labels, role=node.role, pool=node.pool, index=node.index)
         return computed(partial(labels, generation=self.generation), self.cluster)
+
+    def _with_custom(self, labels: pulumi.Input[Labels]) -> pulumi.Input[Labels]:
+        # Pass a copy, because a transformation may change the labels in place.
+        return with_custom(computed(dict, labels), without_dependencies(self.labels))
+
+    def _warn(self, text: str) -> None:
+        """Log a warning once for the whole pool."""
+        if text not in self._warnings:
+            self._warnings.add(text)
+            pulumi.log.warn(f"{title_of(self.parent)}: {text}", self.parent)
 
     def _all_labels(self, node: PlannedNode) -> pulumi.Input[Mapping[str, str]]:
         return computed(with_uid, computed(with_stack, self._labels(node)), self.uid)

@@ -25,6 +25,7 @@ from oxide_components.hetzner_client.account import Account
 from oxide_components.hetzner_client.client import ERRORS, by_id
 
 from .api import client, explained, look, unless_gone
+from .custom_labels import Labels, relabel
 from .ownership import with_uid
 from .project import Project
 
@@ -83,6 +84,7 @@ class SshKeyProps(Properties):
 
     cluster_name: str
     uid: str | None = None
+    hetzner_labels: Labels | None = None
     key_id: str = ""
     """The key's ID at Hetzner. Empty if the key could not be created."""
 
@@ -98,13 +100,13 @@ class SshKeyLifeCycle(LifeCycle[SshKeyProps]):
     Hetzner rejects a request to create a server with an SSH key that no longer exists.
     """
 
-    def diff(self, olds: SshKeyProps, _news: SshKeyProps) -> bool:
+    def diff(self, olds: SshKeyProps, news: SshKeyProps) -> bool:
         """
-        Return whether the key is missing at Hetzner.
+        Return whether the custom labels changed, or the key is missing at Hetzner.
 
         Return false if Hetzner does not answer, or if the token seems to belong to another project.
         """
-        if not olds.key_id:
+        if not olds.key_id or (olds.hetzner_labels or {}) != (news.hetzner_labels or {}):
             return True
         try:
             project = Project(olds.cluster_name, look(olds.run.account), olds.uid)
@@ -129,7 +131,8 @@ class SshKeyLifeCycle(LifeCycle[SshKeyProps]):
         """
         hetzner, text = client(props.run.account), public_key(props.cluster_name, props.uid)
         name = f"{props.cluster_name}-no-login-{props.uid or ''}".rstrip("-")
-        labels = with_uid(naming.labels(props.cluster_name), props.uid)
+        own = with_uid(naming.labels(props.cluster_name), props.uid)
+        labels = {**(props.hetzner_labels or {}), **own}
         try:
             key = _find(hetzner, text) or hetzner.ssh_keys.create(name, text, labels)
         except ERRORS as error:
@@ -141,6 +144,17 @@ class SshKeyLifeCycle(LifeCycle[SshKeyProps]):
             )
             return replace(props, key_id="")
         return replace(props, key_id=str(key.id))
+
+    def update(self, olds: SshKeyProps, news: SshKeyProps) -> SshKeyProps:
+        made = self.create(news)
+        if not made.key_id:
+            # The key may still exist, with the old labels.
+            return replace(made, hetzner_labels=olds.hetzner_labels)
+        if olds.hetzner_labels or news.hetzner_labels:
+            with explained(f"labels of the SSH key of {news.cluster_name}"):
+                key = client(news.run.account).ssh_keys.get_by_id(int(made.key_id))
+                relabel(key, olds.hetzner_labels, news.hetzner_labels)
+        return made
 
     def delete(self, props: SshKeyProps) -> None:
         """Delete the key."""
