@@ -25,7 +25,7 @@ _CREDENTIAL = re.compile(r"\b(?![0-9a-f]{64})[A-Za-z0-9]{64}\b|(?i:AGE-SECRET-KE
 
 _KEY = re.compile(r"[a-z_][a-z0-9_-]*", re.IGNORECASE)
 _HUMP = re.compile(r"(?<=[a-z0-9])([A-Z])")
-_OWN_NAMES = re.compile(r"^.*?(?= |\.(?:labels|annotations|values)\b|$)")
+_OWN_NAMES = re.compile(r"^.*?(?= |\.(?:labels|annotations|values)\b|(?<=hetznerLabels)|$)")
 """
 Matches the beginning of a setting's path, as far as it consists of names that Oxide defines.
 

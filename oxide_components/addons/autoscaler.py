@@ -16,6 +16,7 @@ import pulumi
 import pulumi_kubernetes as kubernetes
 import yaml
 
+from oxide_components.engine.component import apply_all
 from oxide_components.facts import naming
 from oxide_components.facts.versions import CLUSTER_AUTOSCALER_IMAGE
 from oxide_components.kubernetes.objects import NETWORK_NOT_READY
@@ -102,6 +103,8 @@ class NodeGroup:
     Value of the `config` label on new servers. Oxide uses it to find servers with an outdated
     machine config.
     """
+    hetzner_labels: pulumi.Input[Mapping[str, str]]
+    """The custom labels of new servers."""
     fallback_types: Sequence[str] = ()
     """
     The server types to try if the pool's own type is unavailable. Each gets its own autoscaler node
@@ -217,16 +220,20 @@ def _cluster_file(groups: Sequence[NodeGroup], subnet: str) -> pulumi.Output[str
                 "imagesForArch": {ARCHITECTURES[group.pool.architecture]: group.image},
                 "labels": group.expected["labels"].apply(partial(_with_type, server_type)),
                 "taints": group.expected["taints"],
-                "serverLabels": {
-                    **naming.labels(group.cluster, role=naming.ROLE_WORKER, pool=group.pool.name),
-                    naming.LABEL_CONFIG: group.config,
-                },
+                "serverLabels": apply_all(
+                    partial(_server_labels, group), group.config, group.hetzner_labels
+                ),
             }
             for group in groups
             for name, server_type in group.types.items()
         },
     }
     return pulumi.Output.secret(pulumi.Output.json_dumps(content, sort_keys=True))
+
+
+def _server_labels(group: NodeGroup, config: str, custom: Mapping[str, str]) -> dict[str, str]:
+    own = naming.labels(group.cluster, role=naming.ROLE_WORKER, pool=group.pool.name)
+    return {**custom, **own, naming.LABEL_CONFIG: config}
 
 
 def _with_type(server_type: str, labels: Mapping[str, str]) -> dict[str, str]:

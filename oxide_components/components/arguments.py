@@ -159,6 +159,8 @@ def join_of_others(base: Foundation, join: JoinArgs, rollout: ChangeInputs) -> J
     the given `join`.
     """
     config, patches = base.config, base.config.talos.patches
+    if config.hetzner_labels:
+        join = {**join, "hetzner_labels": config.hetzner_labels}
     return {
         **join,
         "config_patches": pulumi.Output.secret([*patches.all, *patches.workers]),

@@ -93,7 +93,7 @@ class Assembly:
         self.plane, self._pools = parts.control_plane, parts.pools
         self.is_composed = parts.image is not None
         for part in (self.plane, *(pool for pool, _ in parts.pools)):
-            part.attach(identity)
+            part.attach(identity, config.hetzner_labels)
         self.base = Foundation(config, identity, parts, scope)
         self._preview_patches()
         self._declare_servers()

@@ -16,6 +16,7 @@ from oxide_components.engine.component import with_run_error
 from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import as_resolved
 from oxide_components.facts import naming
+from oxide_components.hetzner.custom_labels import with_custom
 from oxide_components.hetzner.image_builder import owned_by
 from oxide_components.hetzner.image_selection import image_for
 from oxide_components.hetzner.user_data import user_data
@@ -68,6 +69,7 @@ def autoscaled_pools(
                 pool=group.pool.name,
                 config=as_resolved(group.config),
                 held=held(config, group.pool.name),
+                hetzner_labels=as_resolved(group.hetzner_labels) or None,
                 option=group.option,
                 fallback_options=group.fallback_options,
                 expected=cast(ExpectedNode, group.expected),
@@ -101,6 +103,7 @@ def _node_group(base: Foundation, pool: WorkerPoolConfig, join: JoinArgs) -> Nod
     return NodeGroup(
         cluster=config.cluster_name,
         pool=pool,
+        hetzner_labels=with_custom(pool.hetzner_labels, config.hetzner_labels),
         fallback_types=[one for one in pool.fallback_types if config.memory.get(one, inf) >= least],
         image=without_dependencies(image.apply(lambda id_: own_image or id_)),
         user_data=machine_config.apply(with_run_error(user_data)),

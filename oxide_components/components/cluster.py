@@ -74,7 +74,7 @@ class Cluster(pulumi.ComponentResource):
         config = args if isinstance(args, ClusterConfig) else check(name, args or {}, None, account)
         own = pulumi.ResourceOptions.merge(
             with_own_provider(name, opts, account=account, protected=config.deletion_protection),
-            labelled(lambda: identity.uid),
+            labelled(lambda: identity.uid, lambda: config.hetzner_labels),
         )
         super().__init__(naming.TYPE_CLUSTER, name, {}, own)
         scope = Scope(self, f"{name}-")

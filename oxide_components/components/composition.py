@@ -86,7 +86,7 @@ def compose(cilium_name: str, cilium_spec: Mapping[str, Any]) -> Assembly:
     _claim_name(config.cluster_name, plane)
     if owns_process():
         exit_on_interrupt()
-    scope = Operations(plane, labelled(lambda: identity.uid)).scope
+    scope = Operations(plane, labelled(lambda: identity.uid, lambda: config.hetzner_labels)).scope
     identity = declare_identity(config, scope, pools_so_far=_pools_so_far(plane, config))
     links: dict[str, Any] = {key: specs.links.get(key) for key in _LINKS}
     # Skip `config.pools[0]`, the default pool of the setting `workers`. It is empty here, and has

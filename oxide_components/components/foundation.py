@@ -60,7 +60,7 @@ class Foundation:
         self.network, self.secrets = parts.network, parts.secrets
         self.firewalls = [parts.firewall] if parts.firewall else []
         for part in filter(None, (parts.network, parts.firewall, parts.image, parts.secrets)):
-            part.attach(identity)
+            part.attach(identity, config.hetzner_labels)
         self._declare_network()
         self.admin_cidrs = self._declare_firewalls()
         self.balancer = self._declare_load_balancer()
@@ -127,7 +127,9 @@ class Foundation:
 
     def _declare_ssh_key(self) -> SshKey:
         props = SshKeyProps(
-            cluster_name=self.config.cluster_name, uid=as_resolved(self.identity.uid)
+            cluster_name=self.config.cluster_name,
+            uid=as_resolved(self.identity.uid),
+            hetzner_labels=self.config.hetzner_labels or None,
         )
         options = self.scope.options(depends_on=[self.identity])
         key = SshKey(self.scope.name("ssh-key"), props, options)
@@ -160,6 +162,7 @@ class Foundation:
             schematic_id=config.talos.schematic_id,
             extensions=config.talos.extensions,
             location=config.location,
+            hetzner_labels=config.hetzner_labels or None,
         )
         options = child_options(
             image or self.scope.parent,

@@ -39,8 +39,9 @@ class Part(pulumi.ComponentResource):
         self._spec: Mapping[str, Any] | None = _copied(spec)
         self._options = opts
         self._identity: ClusterIdentity | None = None
+        self._labels: pulumi.Input[Mapping[str, str]] = {}
         if spec is not None:
-            opts = pulumi.ResourceOptions.merge(opts, labelled(self._uid))
+            opts = pulumi.ResourceOptions.merge(opts, labelled(self._uid, lambda: self._labels))
             # Apply `depends_on` only to the children. A `WorkerPool` that itself waited for its
             # `ControlPlane` would deadlock, because the control plane's `Roster` resource waits for
             # the pool's machine configs.
@@ -74,14 +75,14 @@ class Part(pulumi.ComponentResource):
         """
         return title_of(self)
 
-    def attach(self, identity: ClusterIdentity) -> None:
+    def attach(self, identity: ClusterIdentity, labels: pulumi.Input[Mapping[str, str]]) -> None:
         """
         Add this component to the cluster that `identity` belongs to.
 
         Child resources that are declared afterwards depend on `identity`, and those at Hetzner get
-        the cluster's uid as a label.
+        the cluster's uid and `labels` as labels.
         """
-        self._identity = identity
+        self._identity, self._labels = identity, labels
         after = pulumi.ResourceOptions(depends_on=[identity])
         self._options = pulumi.ResourceOptions.merge(self.options, after)
 

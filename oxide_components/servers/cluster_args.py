@@ -135,6 +135,7 @@ def declare_node(
         server=server,
         names=servers.reverse_dns(node, server, primary_ip, opts),
         lacks=lacks,
+        hetzner_labels=servers.custom_labels(node),
         server_type=servers.server_type,
         fallback_types=servers.fallback_types,
         image_id=servers.image,

@@ -38,6 +38,8 @@ class JoinArgs(ClusterArgs):
     """Whether servers get public IPs. Cannot be changed for existing servers. Default: true."""
     ipv6: NotRequired[pulumi.Input[bool]]
     """Whether new servers get a public IPv6 network in addition to IPv4. Default: true."""
+    hetzner_labels: NotRequired[pulumi.Input[Mapping[str, str]]]
+    """The cluster's custom Hetzner labels, which the pool inherits. Default: none."""
     identity: NotRequired[pulumi.Input[str]]
     """
     URN of the cluster's `ClusterIdentity` resource, which exists as long as the cluster does. The

@@ -1,6 +1,6 @@
 """Types that describe a cluster's nodes, for other components and for stack outputs."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, NotRequired, TypedDict
 
 import pulumi
@@ -46,6 +46,8 @@ class NodeInfo(TypedDict):
     The server's drift according to the Pulumi state: the network attachment, firewalls, labels or
     name that Oxide has to restore. Default: none.
     """
+    hetzner_labels: NotRequired[pulumi.Input[Mapping[str, str] | None]]
+    """The server's labels from the settings and from transformations. Default: none."""
     server_type: pulumi.Input[str]
     """The desired Hetzner server type. An existing server may still have a different one."""
     fallback_types: NotRequired[Sequence[str]]

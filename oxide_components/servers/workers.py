@@ -11,6 +11,7 @@ from oxide_components.engine.dependencies import waits_for
 from oxide_components.engine.properties import as_resolved
 from oxide_components.facts import naming
 from oxide_components.facts.nodes import PlannedNode
+from oxide_components.hetzner.custom_labels import with_custom
 from oxide_components.hetzner.image_selection import image_for
 from oxide_components.hetzner.server import ServerPool
 from oxide_components.settings.schema.settings import WorkerPoolConfig
@@ -61,6 +62,8 @@ class WorkerPoolArgs(TypedDict):
     """Reverse DNS name of public IPs, where {name} is the server name. Default: set by Hetzner."""
     labels: NotRequired[Mapping[str, str]]
     """Kubernetes node labels. Default: none."""
+    hetzner_labels: NotRequired[Mapping[str, str]]
+    """Hetzner labels of the servers and placement groups. Default: only the cluster's."""
     annotations: NotRequired[Mapping[str, str]]
     """Kubernetes node annotations. Default: none."""
     taints: NotRequired[Sequence[TaintArgs]]
@@ -151,6 +154,7 @@ def declare_workers(
         opts=opts,
         cluster=join["name"],
         uid=join.get("uid"),
+        labels=with_custom(pool.hetzner_labels, join.get("hetzner_labels")),
         ssh_key_id=join.get("ssh_key_id"),
         spreads=join.get("placement_groups"),
         generation=pool.generation,

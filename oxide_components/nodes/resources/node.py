@@ -39,6 +39,7 @@ from oxide_components.settings.checks.upgrade_steps import talos_step_problem
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl
 
+from .node_labels import label_changes
 from .node_props import NodeProps
 from .node_update import take_turn
 
@@ -80,6 +81,8 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
             _refuse(olds, news, has_changes=bool(changes or olds.pending))
         if olds.pending:
             changes |= _resumption({*changes.values()})
+        touches_node = any(one != Effect.WAITING for one in changes.values())
+        changes |= dict.fromkeys(label_changes(olds, news), Effect.SERVING)
         if not any(changes):
             return bool(changes or needs_record) and not news.is_skipped
         effect = next(one for one in Effect if one in changes.values())
@@ -91,7 +94,7 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
             announce(news.urn, what, Effect.WAITING)
             return True
         announce(news.urn, what, effect)
-        if effect not in (Effect.CREATED, Effect.WAITING):
+        if touches_node and effect != Effect.CREATED:
             _foresee(news, effect)
         return effect != Effect.WAITING or needs_record
 
@@ -171,6 +174,7 @@ class Node(
             server_urn=as_resolved(node["server"].urn),
             has_deletion=True,
             lacks=as_resolved(lacks.apply(dump)),
+            hetzner_labels=as_resolved(node.get("hetzner_labels")),
             talos_version=system.talos_version,
             schematic_id=system.schematic_id,
             is_chosen=system.talos_is_chosen,

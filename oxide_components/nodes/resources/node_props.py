@@ -1,6 +1,6 @@
 """The properties of the `Node` resource: a node's desired and last observed state."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import field, replace
 
 from oxide_components.engine.compression import unpack
@@ -28,6 +28,8 @@ class NodeProps(NodeInputs):
     """Whether a `Deletion` resource deletes the server. False in a state of Oxide 0.3 or older."""
     lacks: ServerDrift = field(default_factory=ServerDrift)
     """The settings that the server is missing according to the state. An update restores them."""
+    hetzner_labels: Mapping[str, str] | None = None
+    """The server's custom labels."""
     talos_version: str
     schematic_id: str = ""
     is_chosen: bool = True

@@ -19,19 +19,23 @@ from oxide_components.nodes.servers import Servers
 from oxide_components.nodes.steps import needs_type, steps
 from oxide_components.nodes.view import Goal, NodeView
 
+from .node_labels import apply_labels, journal_locked
 from .node_props import NodeProps
 
 
 def take_turn(news: NodeProps, olds: NodeProps | None) -> NodeProps:
     had = olds if olds and olds.server_id == news.server_id else None
     if news.is_skipped:
-        return _unfinished(news, olds)
+        return replace(_unfinished(news, olds), hetzner_labels=(had or news).hetzner_labels)
+    # A failure here must leave the state as it is: an unfinished change may restart the node.
+    apply_labels(news, had)
     try:
         if news.lacks:
             project, say = Project.of(news.run, news.cluster_name), partial(log_warning, news.urn)
-            address = restore_missing(
-                project, news.server_id, news.lacks, news.private_address, say
-            )
+            with journal_locked(news):
+                address = restore_missing(
+                    project, news.server_id, news.lacks, news.private_address, say
+                )
             news = replace(news, private_address=address)
         if had and not _concerns_node(had, news):
             return _recorded(news, had, None)

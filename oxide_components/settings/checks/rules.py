@@ -25,6 +25,7 @@ from . import (
 )
 from .catalogue_checks import catalogue_problems
 from .fallback_types import fallback_problems
+from .hetzner_labels import hetzner_label_problems
 from .profile_checks import node_problems
 
 
@@ -45,6 +46,7 @@ def problems(
     checks: list[Callable[[Settings], Iterator[Problem]]] = [
         lambda settings: parity_problems("controlPlanes", settings.control_planes),
         worker_pools.pool_problems,
+        lambda settings: hetzner_label_problems("hetznerLabels", settings.hetzner_labels),
         partial(groups.location_problems, offered=catalogue.locations if catalogue else None),
         groups.quorum_warning,
         partial(fallback_problems, catalogue=catalogue),

@@ -14,6 +14,7 @@ from oxide_components.settings.schema.invalid_values import check, known
 from oxide_components.settings.schema.settings import Settings, WorkerPoolConfig
 
 from .fallback_types import architecture_problem
+from .hetzner_labels import hetzner_label_problems
 from .machine_config_patches import user_patch_problems
 
 
@@ -102,6 +103,9 @@ def _pool_problems(path: str, pool: WorkerPoolConfig, taken: Collection[str]) ->
     yield from _size_problems(path, pool)
     yield from _without_problems(f"{path}without", f"{path}count", pool)
     yield from _label_problems(path, pool)
+    yield from hetzner_label_problems(
+        f"{path}hetznerLabels", known(lambda: pool.hetzner_labels, {})
+    )
     yield from _taint_problems(path, pool)
 
 

@@ -93,6 +93,11 @@ class WorkerPoolConfig(Part):
     """
     annotations: Mapping[str, kinds.AnyText] = field(default_factory=dict)
     """Kubernetes annotations of the nodes."""
+    hetzner_labels: Mapping[str, kinds.AnyText] = field(default_factory=dict)
+    """
+    Hetzner labels of the pool's servers and placement groups. They are added to the cluster's
+    `hetznerLabels`, and take precedence.
+    """
     config_patches: tuple[kinds.Patch, ...] = ()
     """
     Machine config patches, applied after `talos.patches.workers`. A change may drain the nodes.

@@ -6,7 +6,8 @@ Pulumi.yaml and the tables in docs/configuration.md, and a test fails if they ar
 stack file, the names are in camelCase.
 """
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Network
 from typing import Annotated, Final, Literal
 
@@ -395,6 +396,11 @@ class Settings(Part):
     Whether servers join a placement group, which spreads up to ten servers of a pool over different
     hosts. If false, Hetzner has more hosts to choose from, but one host failure can stop several
     nodes. For new nodes only.
+    """
+    hetzner_labels: Mapping[str, kinds.AnyText] = field(default_factory=dict)
+    """
+    Labels for the cluster's resources at Hetzner, such as `{cost-center: shop}`
+    (docs/operations.md).
     """
     talos_version: kinds.TalosVersion = ""
     """
