@@ -48,6 +48,9 @@ config:
   placementGroups:
     default: true
     description: Whether servers join a placement group, which spreads up to ten servers of a pool over different hosts. If false, Hetzner has more hosts to choose from, but one host failure can stop several nodes. For new nodes only.
+  hetznerLabels:
+    default: {}
+    description: 'Labels for the cluster''s resources at Hetzner, such as {cost-center: shop} (docs/operations.md).'
   talosVersion:
     default: ''
     description: 'Talos version, a release of 1.13 or 1.14. Default: new clusters get the version that this release of Oxide recommends, and existing clusters keep their version. A change drains the nodes.'

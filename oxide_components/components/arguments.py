@@ -23,7 +23,7 @@ from oxide_components.settings.checks.exposure import NO_LOAD_BALANCER
 from oxide_components.settings.checks.node_profiles import NodeProfile, Patch, node_profiles
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.etcd_snapshots import bucket_of
-from oxide_components.settings.outputs import input_of
+from oxide_components.settings.outputs import hetzner_labels, input_of
 from oxide_components.settings.schema.invalid_values import Pending
 from oxide_components.settings.schema.settings import WorkerPoolConfig
 from oxide_components.talos.config_validation import packed_profiles
@@ -190,6 +190,8 @@ def join_of_others(base: Foundation, join: JoinArgs, rollout: ChangeInputs) -> J
     """
     config = base.config
     patches = input_of(config.talos.patches, lambda own: [*own.all, *own.workers])
+    if labels := hetzner_labels(config):
+        join = {**join, "hetzner_labels": labels}
     return {
         **join,
         "config_patches": pulumi.Output.secret(patches),

@@ -32,7 +32,7 @@ from oxide_components.servers.config_check import ConfigCheck, ConfigCheckProps
 from oxide_components.servers.join import JoinArgs
 from oxide_components.servers.node_info import NodeInfo, node_table
 from oxide_components.settings.cluster_config import ClusterConfig
-from oxide_components.settings.outputs import after_outputs
+from oxide_components.settings.outputs import after_outputs, hetzner_labels
 from oxide_components.settings.schema.settings import WorkerPoolConfig
 from oxide_components.talos.patch_preview import preview_patches
 from oxide_components.talos.secret_patch_gate import generate_after
@@ -112,7 +112,7 @@ class Assembly:
         with_nodes = [self.plane, *(pool for pool, _ in parts.pools)]
         check = self._declare_check(with_nodes) if self.is_composed and config.late else identity
         for part in with_nodes:
-            part.attach(identity, check)
+            part.attach(identity, hetzner_labels(config), check)
         self.base = Foundation(config, identity, check, parts, scope)
         config.once_validated(self._preview_patches)
         self._declare_servers()

@@ -17,6 +17,7 @@ from oxide_components.hetzner_client.account import account_of
 from oxide_components.servers.join import JoinArgs
 from oxide_components.servers.node_info import NodeInfo
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.outputs import hetzner_labels
 
 from .assembly import Assembly, Parts, declare_identity
 from .cilium_release import CiliumRelease
@@ -80,7 +81,7 @@ class Cluster(pulumi.ComponentResource):
             with_own_provider(
                 name, opts, account=account, protected=config.deletion_protection, form=config.form
             ),
-            labelled(lambda: identity.uid),
+            labelled(lambda: identity.uid, lambda: hetzner_labels(config)),
         )
         super().__init__(naming.TYPE_CLUSTER, name, {}, own)
         scope = Scope(self, f"{name}-")

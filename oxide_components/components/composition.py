@@ -36,6 +36,7 @@ from oxide_components.settings.component_arguments import (
     is_group,
     owner_advice,
 )
+from oxide_components.settings.outputs import hetzner_labels
 from oxide_components.settings.schema.declaration import from_program, key_of, settings_of
 from oxide_components.settings.schema.settings import WorkerPoolConfig
 
@@ -97,7 +98,7 @@ def compose(cilium_name: str, cilium_spec: Mapping[str, Any]) -> Assembly:
     _claim_name(config.cluster_name, plane)
     if owns_process():
         exit_on_interrupt()
-    scope = Operations(plane, labelled(lambda: identity.uid)).scope
+    scope = Operations(plane, labelled(lambda: identity.uid, lambda: hetzner_labels(config))).scope
     identity = declare_identity(config, scope, pools_so_far=_pools_so_far(plane, config))
     links: dict[str, Any] = {key: specs.links.get(key) for key in _LINKS}
     # Skip `config.pools[0]`, the default pool of the setting `workers`. It is empty here, and has

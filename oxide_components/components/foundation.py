@@ -26,7 +26,7 @@ from oxide_components.identity.cluster_identity import ClusterIdentity
 from oxide_components.identity.new_secrets import unless_running
 from oxide_components.settings.checks.exposure import NO_LOAD_BALANCER, PUBLIC
 from oxide_components.settings.cluster_config import ClusterConfig
-from oxide_components.settings.outputs import input_of
+from oxide_components.settings.outputs import hetzner_labels, input_of
 
 from .api_load_balancer import ApiLoadBalancer, ApiLoadBalancerArgs
 from .firewall import Firewall, FirewallArgs
@@ -73,9 +73,9 @@ class Foundation:
         self.config, self.identity, self.scope = config, identity, scope
         self.network, self.secrets = parts.network, parts.secrets
         self.firewalls = [parts.firewall] if parts.firewall else []
-        parts.network.attach(identity)
+        parts.network.attach(identity, hetzner_labels(config))
         for part in filter(None, (parts.firewall, parts.image, parts.secrets)):
-            part.attach(identity, check)
+            part.attach(identity, hetzner_labels(config), check)
         self._declare_network()
         self.admin_cidrs = self._declare_firewalls()
         self.balancer = self._declare_load_balancer()
@@ -145,7 +145,9 @@ class Foundation:
 
     def _declare_ssh_key(self) -> SshKey:
         props = SshKeyProps(
-            cluster_name=self.config.cluster_name, uid=as_resolved(self.identity.uid)
+            cluster_name=self.config.cluster_name,
+            uid=as_resolved(self.identity.uid),
+            hetzner_labels=as_resolved(hetzner_labels(self.config)) or None,
         )
         options = self.scope.options(depends_on=[self._check])
         key = SshKey(self.scope.name("ssh-key"), props, options)
@@ -178,6 +180,7 @@ class Foundation:
             schematic_id=config.talos.schematic_id,
             extensions=config.talos.extensions,
             location=config.location,
+            hetzner_labels=as_resolved(hetzner_labels(config)) or None,
         )
         options = child_options(
             image or self.scope.parent,

@@ -137,6 +137,10 @@ class ControlPlaneSettings(TypedDict, total=False):
     hosts. If false, Hetzner has more hosts to choose from, but one host failure can stop several
     nodes. For new nodes only. Default: `true`.
     """
+    hetzner_labels: Input[Mapping[str, Input[str]]] | None
+    """
+    Labels for the cluster's resources at Hetzner, such as `{cost-center: shop}`. Default: none.
+    """
     kubernetes_version: str | None
     """
     Kubernetes version. Default: new clusters get the version that this release of Oxide recommends,
@@ -384,6 +388,11 @@ class WorkerPoolSettings(TypedDict, total=False):
     """
     annotations: Input[Mapping[str, Input[str]]] | None
     """Kubernetes annotations of the nodes. Default: none."""
+    hetzner_labels: Input[Mapping[str, Input[str]]] | None
+    """
+    Hetzner labels of the pool's servers and placement groups. They are added to `hetzner_labels` of
+    the ControlPlane, and take precedence. Default: none.
+    """
     config_patches: Input[Sequence[Input[str | Mapping[str, Any]]]] | None
     """
     Machine config patches, applied after `worker_config_patches` of the ControlPlane. A change may

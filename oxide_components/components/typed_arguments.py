@@ -80,6 +80,11 @@ class WorkerPoolDict(TypedDict, total=False):
     """
     annotations: Input[Mapping[str, Input[str]]] | None
     """Kubernetes annotations of the nodes."""
+    hetzner_labels: Input[Mapping[str, Input[str]]] | None
+    """
+    Hetzner labels of the pool's servers and placement groups. They are added to the cluster's
+    `hetzner_labels`, and take precedence.
+    """
     config_patches: Input[Sequence[Input[str | Mapping[str, Any]]]] | None
     """
     Machine config patches, applied after `talos.patches.workers`. A change may drain the nodes.
@@ -592,6 +597,8 @@ class ClusterDict(TypedDict, total=False):
     hosts. If false, Hetzner has more hosts to choose from, but one host failure can stop several
     nodes. For new nodes only. Default: `true`.
     """
+    hetzner_labels: Input[Mapping[str, Input[str]]] | None
+    """Labels for the cluster's resources at Hetzner, such as `{cost-center: shop}`."""
     talos_version: str | None
     """
     Talos version, a release of 1.13 or 1.14. Default: new clusters get the version that this

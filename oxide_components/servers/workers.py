@@ -10,9 +10,10 @@ from oxide_components.engine.dependencies import waits_for
 from oxide_components.engine.properties import as_resolved
 from oxide_components.facts import naming
 from oxide_components.facts.nodes import PlannedNode
+from oxide_components.hetzner.custom_labels import with_custom
 from oxide_components.hetzner.image_selection import image_for
 from oxide_components.hetzner.server import ServerPool
-from oxide_components.settings.outputs import input_of
+from oxide_components.settings.outputs import hetzner_labels, input_of
 from oxide_components.settings.schema.settings import WorkerPoolConfig
 from oxide_components.talos.machine_config import NodeFacts
 
@@ -108,6 +109,7 @@ def declare_workers(
         opts=opts,
         cluster=join["name"],
         uid=join.get("uid"),
+        labels=with_custom(hetzner_labels(pool), join.get("hetzner_labels")),
         ssh_key_id=join.get("ssh_key_id"),
         spreads=join.get("placement_groups"),
         generation=pool.generation,

@@ -17,6 +17,7 @@ from oxide_components.errors import OxideError, listed
 
 from .schema.declaration import Unresolved
 from .schema.invalid_values import InvalidSettingError, Part, Pending, Resolved
+from .schema.settings import Settings, WorkerPoolConfig
 
 _P = TypeVar("_P", bound=Part)
 _R = TypeVar("_R")
@@ -84,6 +85,10 @@ def input_of(settings: _P, read: Callable[[_P], _R]) -> "pulumi.Output[_R] | _R"
         lambda value: input_of(_replaced(settings, {pending: value}), read)
     )
     return found
+
+
+def hetzner_labels(settings: Settings | WorkerPoolConfig) -> pulumi.Input[Mapping[str, str]]:
+    return input_of(settings, lambda own: own.hetzner_labels)
 
 
 def after_outputs(settings: Part) -> list[pulumi.Input[pulumi.Resource]]:

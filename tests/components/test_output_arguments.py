@@ -44,6 +44,7 @@ def everything(wrap: Wrap) -> dict[str, Any]:
     values = {"values": {"podLabels": {"team": wrap("a")}}}
     pool = {
         "labels": {"tier": wrap("db")},
+        "hetzner_labels": {"team": wrap("data")},
         "annotations": wrap({"note": "x"}),
         "config_patches": [wrap("machine: {sysctls: {fs.file-max: '9'}}")],
     }
@@ -70,6 +71,7 @@ def everything(wrap: Wrap) -> dict[str, Any]:
         "control_planes": 1,
         "workers": 1,
         "admin_cidrs": ["198.51.100.0/24", wrap("203.0.113.7")],
+        "hetzner_labels": wrap({"cost-center": "shop"}),
         "api_hostname": wrap("API.example.com"),
         "network": {"id": wrap("12")},
         "firewall": {"rules": rules},

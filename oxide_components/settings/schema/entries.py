@@ -93,6 +93,11 @@ class WorkerPoolConfig(Part):
     """
     annotations: Annotated[Mapping[str, kinds.AnyText], INPUT] = field(default_factory=dict)
     """Kubernetes annotations of the nodes."""
+    hetzner_labels: Annotated[Mapping[str, kinds.AnyText], INPUT] = field(default_factory=dict)
+    """
+    Hetzner labels of the pool's servers and placement groups. They are added to the cluster's
+    `hetznerLabels`, and take precedence.
+    """
     config_patches: Annotated[tuple[kinds.Patch, ...], INPUT] = ()
     """
     Machine config patches, applied after `talos.patches.workers`. A change may drain the nodes.
