@@ -1,6 +1,8 @@
-"""The made-up values that the mocks return."""
+"""The made-up values that the mocks return, and conversions of a provider's values."""
 
 from typing import Any
+
+from pulumi.runtime import rpc
 
 CERTIFICATE = {"cert": "Y2VydA==", "key": "c2VjcmV0LWtleQ=="}
 
@@ -31,7 +33,7 @@ CLIENT_CONFIGURATION = {
 KUBECONFIG = """
 apiVersion: v1
 kind: Config
-clusters: [{name: c, cluster: {server: "https://api.c.internal:6443", certificate-authority-data: Y2E=}}]
+clusters: [{name: c, cluster: {server: "https://api.example.com:6443", certificate-authority-data: Y2E=}}]
 users: [{name: u, user: {client-certificate-data: Y2VydA==, client-key-data: cGxhbnRlZC1rZXk=}}]
 contexts: [{name: x, context: {cluster: c, user: u}}]
 current-context: x
@@ -84,3 +86,14 @@ JOIN: dict[str, Any] = {
     "held": "",
 }
 """The `join` output that a stack exports for pools in other programs."""
+
+
+def plain(value: Any) -> Any:
+    """Remove the markers of secrets from a value that the SDK has sent."""
+    if rpc.is_rpc_secret(value):
+        return plain(rpc.unwrap_rpc_secret(value))
+    if isinstance(value, dict):
+        return {key: plain(entry) for key, entry in value.items()}
+    if isinstance(value, list):
+        return [plain(entry) for entry in value]
+    return value

@@ -1,0 +1,39 @@
+"""How a program behaves under Pulumi's mocks, in a unit test."""
+
+from typing import Final, TypeVar
+
+import pulumi
+from pulumi.runtime.mocks import MockMonitor
+from pulumi.runtime.settings import get_monitor
+
+_T = TypeVar("_T")
+
+TOKEN: Final = "mock-token"
+"""Stands in for HCLOUD_TOKEN, so that a failed test cannot print the real token."""
+
+ADDRESS: Final = "203.0.113.7/32"
+"""Stands in for the public IP address of this machine."""
+
+
+def is_offline() -> bool:
+    """Return whether the program runs under mocks, and so must send no request and run no tool."""
+    monitor: object = get_monitor()
+    # Oxide's own tests set `has_fakes` to test these requests against fake services.
+    return isinstance(monitor, MockMonitor) and not getattr(monitor, "has_fakes", False)
+
+
+def required(output: pulumi.Output[_T], what: str) -> pulumi.Output[_T]:
+    """Return a provider's output. Under mocks, it fails with advice if they have left it out."""
+
+    async def check() -> None:
+        # Unlike `apply`, this also runs in a preview, in which a missing output is unknown.
+        if await output.future() is None:
+            raise pulumi.RunError(
+                f"the mocks of this test return no {what}, which Oxide needs. Use Oxide's mocks: "
+                "`pulumi.runtime.set_mocks(oxide_components.testing.Mocks())` (docs/testing.md)"
+            )
+
+    if not is_offline():
+        return output
+    checked: pulumi.Output[None] = pulumi.Output.from_input(check())
+    return checked.apply(lambda _: output)
