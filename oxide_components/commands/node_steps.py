@@ -11,7 +11,7 @@ from oxide_components.engine.properties import is_known
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
 from oxide_components.nodes.inputs import NodeInputs
 from oxide_components.nodes.leaving import leaving_order
-from oxide_components.nodes.preview.announcement import Effect
+from oxide_components.nodes.preview.announcement import MAY_RESTART, Effect
 from oxide_components.nodes.resources.kubernetes_version import (
     KubernetesVersion,
     KubernetesVersionProps,
@@ -153,12 +153,18 @@ def _node(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
         # the node here only if the program no longer declares any `Roster`.
         if olds and not any(one.wanted for one in preview.of(Roster.type_token)):
             yield NodeStep(olds.cluster_name, olds.node_name, olds.role, _GONE, Effect.DELETED)
-    elif olds is None or olds.server_id != news.server_id:
+    elif olds and olds.server_id == news.server_id:
+        yield from _announced(preview, urn, news)
+    elif is_known(news.server_id) and preview.steps[news.server_urn].recorded:
+        # Only the `Node` resource is new, for example because a failed run created the server.
+        change, effect = f"finishes its creation, so {MAY_RESTART}", Effect.SERVING
+        if news.is_skipped:
+            change, effect = "skipped (rollout.skipNodes)", Effect.WAITING
+        yield NodeStep(news.cluster_name, news.node_name, news.role, change, effect)
+    else:
         new = "new server" if olds is None else "new server replaces the old one"
         change = f"{new}: {news.server_type}, Talos {news.talos_version}"
         yield NodeStep(news.cluster_name, news.node_name, news.role, change, Effect.CREATED)
-    else:
-        yield from _announced(preview, urn, news)
 
 
 def _kubernetes(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:

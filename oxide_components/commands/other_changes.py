@@ -4,7 +4,7 @@ and Helm releases.
 """
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from oxide_components.addons.gateway_api import GatewayApi
@@ -47,6 +47,13 @@ def other_changes(changed: Mapping[str, Step]) -> list[str]:
     deleted, because the plan's table of nodes shows these.
     """
     return list(dict.fromkeys(_phrases(changed)))
+
+
+def with_creations_counted(phrases: Sequence[str]) -> Sequence[str]:
+    """Replace the phrases of more than three new resources with their number."""
+    kept = [one for one in phrases if not one.startswith("create ")]
+    created = len(phrases) - len(kept)
+    return [*kept, f"create {created} resources"] if created > 3 else phrases
 
 
 def _phrases(changed: Mapping[str, Step]) -> Iterator[str]:

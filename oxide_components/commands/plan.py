@@ -31,12 +31,12 @@ from oxide_components.settings.cost import Span
 
 from .markdown import code_block, inline, table
 from .node_steps import READERS, NodeStep, node_steps
-from .other_changes import other_changes
+from .other_changes import other_changes, with_creations_counted
 from .preview import Preview, Step, next_run
 from .recorded_cluster import recorded_clusters
 from .stack import PulumiCli, PulumiError, apis_of, exported, for_stack
 from .survey import THOROUGH_TIMEOUT, Survey, Topic
-from .terminal import columns, spans
+from .terminal import columns, spans, wrapped
 
 UNCHANGED, REFUSED, CHANGED = 0, 1, 2
 """Exit codes, the same as for `terraform plan -detailed-exitcode`."""
@@ -48,6 +48,8 @@ _COMPANIONS: Final = {
 Oxide's helper resource types, which only change together with a node or server. The plan does not
 count their steps as changes.
 """
+
+_OTHERS: Final = "Other changes"
 
 _IMAGE_MINUTES: Final = 2
 """Estimated minutes for building a Talos image."""
@@ -153,20 +155,21 @@ def _amounts(
     prices = {k: v for facts in preview.facts.values() for k, v in facts.get("prices", {}).items()}
     counted = {name for one in known for name in one["nodes"]}
 
-    def extra(node: NodeProps | None) -> float:
+    def extra(node: NodeProps | None, latest: NodeProps | None) -> float:
         """
         Return the monthly price of a node, or 0 if `costs` already includes the node.
 
         `costs` covers only the nodes in each cluster's settings. It omits nodes that are being
-        removed, and nodes of a separately declared `WorkerPool`.
+        removed, and nodes of a separately declared `WorkerPool`. `latest` is the same node in the
+        program, which has the server's current URN after a rename.
         """
         if node is None or node.node_name in counted:
             return 0
-        server = preview.steps[node.server_urn]
+        server = preview.steps[(latest or node).server_urn]
         return float(prices[f"{node.server_type} {(server.wanted or server.recorded)['location']}"])
 
     try:
-        rows = [(extra(old), extra(new), extra(new)) for old, new in nodes]
+        rows = [(extra(old, new), extra(new, new), extra(new, new)) for old, new in nodes]
     except KeyError:
         return None, None, None
     columns = zip((0, 0, 0), *rows, *(one["amounts"] for one in known), strict=True)
@@ -211,13 +214,20 @@ def as_text(plan: Plan, *, markdown: bool, width: int | None = None) -> str:
         items.append(f"Takes about {max(plan.minutes, 1)} min, longer if pods are slow to stop")
     items += plan.obstacles
     if plan.others:
-        items.append(f"Other changes: {listed(plan.others, 8)}")
+        items.append(f"{_OTHERS}: {listed(with_creations_counted(plan.others), 8)}")
     elif plan.has_changes and not plan.nodes:
         items.append("The update only saves changed settings in the Pulumi state")
     if plan.monthly_price:
         items.append(_cost(plan))
     items += [*plan.versions, *plan.notes]
-    return "\n".join([*lines, *(f"- {inline(one) if markdown else one}" for one in items)])
+    return "\n".join([*lines, *(_item(one, markdown=markdown) for one in items)])
+
+
+def _item(text: str, *, markdown: bool) -> str:
+    if markdown:
+        return f"- {inline(text)}"
+    # The other items can contain commands, which must stay on one line to be copied.
+    return wrapped(f"- {text}") if text.startswith(_OTHERS) else f"- {text}"
 
 
 def _rows(steps: Sequence[NodeStep]) -> Iterator[Sequence[str]]:

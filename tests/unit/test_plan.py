@@ -218,7 +218,7 @@ def test_other_changes_have_the_names_that_users_know() -> None:
         }
 
     def text(*steps: dict) -> str:
-        return as_text(plan_of(read(json.dumps({"steps": steps}))), markdown=False)
+        return as_text(plan_of(read(json.dumps({"steps": steps}))), markdown=True)
 
     inner = step("oxide:index:CloudNodes", "cluster-cloud-nodes")
     steps = (
@@ -237,3 +237,47 @@ def test_other_changes_have_the_names_that_users_know() -> None:
     # For example, a new label or firewall. The node itself does not change.
     server = step("hcloud:index/server:Server", "cluster-cp-1", name="prod-cp-1")
     assert text(server).endswith("- Other changes: update server prod-cp-1")
+
+
+def test_a_node_whose_server_exists_gets_no_new_server() -> None:
+    """A failed run has created the server, or the `Node` resource has a new name."""
+    preview = json.loads((FOLDER / "label.json").read_text())
+    preview["diagnostics"] = []
+    (node,) = (one for one in preview["steps"] if one["urn"].endswith(":Node::cluster-worker-2"))
+    node["op"] = "create"
+    del node["oldState"]
+
+    (row,) = plan_of(read(json.dumps(preview))).nodes
+
+    assert (row.node, row.effect) == ("lab-worker-2", Effect.SERVING)
+    assert row.change == "finishes its creation, so it may be drained and rebooted"
+
+
+def test_the_price_is_known_after_the_servers_were_renamed() -> None:
+    preview = json.loads((FOLDER / "label.json").read_text())
+    for step in preview["steps"]:
+        if "server_urn" in (recorded := step.get("oldState", {}).get("outputs", {})):
+            recorded["server_urn"] += "-old"
+
+    assert plan_of(read(json.dumps(preview))).monthly_price == [44.95, 44.95]
+
+
+def test_many_new_resources_are_counted_and_hide_no_other_change(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setenv("COLUMNS", "80")
+    new = [f"create primary IP prod-cp-{index}" for index in range(22)]
+    others = [
+        "delete firewall prod-edge",
+        *new,
+        "restore etcd from the snapshot if etcd has no data",
+    ]
+
+    def lines(*others: str) -> list[str]:
+        return as_text(Plan((), others=others), markdown=False).splitlines()[2:]
+
+    assert lines(*others) == [
+        "- Other changes: delete firewall prod-edge, restore etcd from the snapshot if",
+        "  etcd has no data, create 22 resources",
+    ]
+    assert lines(*new[:2]) == [f"- Other changes: {new[0]}, {new[1]}"]
