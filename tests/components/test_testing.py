@@ -24,6 +24,7 @@ import oxide_components as oxide
 from oxide_components import testing
 from oxide_components.facts.versions import DEFAULT_KUBERNETES_VERSION
 from oxide_components.identity import admin_address
+from oxide_components.mocked import is_offline
 from tests.recipes import code
 from tests.serving import serving
 
@@ -38,7 +39,7 @@ SMALL: Any = {"control_planes": 1, "workers": 1}
 
 @pytest.fixture
 def contacts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[list[str]]:
-    """A shell with a token and talosctl. Lists the requests that Hetzner and icanhazip get."""
+    """A shell with a token and talosctl. Lists the requests to Hetzner, S3 and icanhazip."""
     seen: list[str] = []
 
     class Counting(BaseHTTPRequestHandler):
@@ -125,6 +126,8 @@ def test_the_server_counts_the_requests_of_a_program_that_is_not_offline(
 
 @pytest.mark.parametrize("admin_cidrs", [None, ["current"]])
 def test_a_cluster_with_everything_contacts_nobody(contacts: list[str], admin_cidrs: Any) -> None:
+    keys = {"accessKey": {"secure": "v1:abc"}, "secretKey": {"secure": "v1:def"}}
+    bucket = {"endpoint": os.environ["HCLOUD_ENDPOINT"], "bucket": "etcd", **keys}
     config = {
         "controlPlanes": 1,
         "workers": 1,
@@ -132,6 +135,7 @@ def test_a_cluster_with_everything_contacts_nobody(contacts: list[str], admin_ci
         "fallbackServerTypes": ["cpx32"],
         "workerPools": [{"name": "auto", "autoscale": {"min": 0, "max": 2}}],
         "talos": {"patches": {"all": [{"machine": {"env": {"KEY": {"secure": "v1:abc"}}}}]}},
+        "backup": {"restoreFrom": "s3://etcd/demo/latest", "bucket": bucket},
         "credentials": {"generation": 3},
         "cilium": {"encryption": "ipsec", "gatewayApi": True},
         "addons": {"cloudController": True, "csi": {"encryptedStorageClass": True}},
@@ -247,6 +251,7 @@ def test_errors_are_raised_and_leave_nothing_behind(project: Path) -> None:
         testing.run(lambda: oxide.Cluster("demo", SMALL).endpoint.apply(lambda _: 1 / 0))
 
     assert state() == before
+    assert not is_offline()
 
 
 def test_each_run_imports_the_modules_of_the_project_again(project: Path) -> None:
