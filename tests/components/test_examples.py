@@ -1,22 +1,16 @@
 """The Python programs in examples/ under mocks. tests/lab runs them against the lab."""
 
-import json
 import re
 import runpy
-from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
-import pulumi
 import pytest
-import yaml
 
-from oxide_components.identity import admin_address
-from oxide_components.programs import program
+from oxide_components import testing
+from oxide_components.facts.versions import HCLOUD_CCM_CHART_VERSION
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.testing.stack_config import stack_config
 from tests.unit.stack_values import raw
-
-from .recording import record
 
 ROOT = Path(__file__).parents[2]
 EXAMPLES = ROOT / "examples"
@@ -27,56 +21,72 @@ SERVERS = {
     "from-components": 5,
     "pool-in-another-stack": 2,
     "two-clusters": 10,
+    "web": 5,
 }
 """How many servers each example declares with the commands of its README."""
 
-REQUIRED = {"pool-in-another-stack": "cluster", "two-clusters": "secondToken"}
+REQUIRED = {
+    "pool-in-another-stack": {"cluster": "organization/prod/prod"},
+    "two-clusters": {"secondToken": "planted"},
+    "web": {
+        "dns:token": "planted-dns-token",
+        "dns:zone": "example.com",
+        "flux:repository": "https://github.com/example/fleet.git",
+    },
+}
 
 
-@pytest.fixture(autouse=True)
-def _offline(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    monkeypatch.setenv("HCLOUD_TOKEN", "planted")
-    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
-    monkeypatch.setattr(admin_address, "_fetch", lambda _url: "93.184.216.34")
-    monkeypatch.setattr(program, "exit_on_interrupt", lambda: None)
-    # The mocks keep one stack, with the outputs of earlier tests.
-    monkeypatch.setattr("oxide_components.components.summary._exports", dict)
-    yield
-    pulumi.runtime.set_all_config({})
-
-
-def _config(example: str) -> dict[str, str]:
-    """Return the example's settings, for the project that the mocks name `oxide`."""
-    values: dict[str, Any] = {REQUIRED[example]: "planted"} if example in REQUIRED else {}
-    for file in (EXAMPLES / example).glob("Pulumi*.yaml"):
-        values |= yaml.safe_load(file.read_text()).get("config", {})
-    return {
-        f"oxide:{key.removeprefix(f'{example}:')}": one if isinstance(one, str) else json.dumps(one)
-        for key, one in values.items()
-    }
+def _run(example: str, **config: object) -> testing.Recorder:
+    return testing.run(
+        EXAMPLES / example / "__main__.py",
+        stack="prod" if example == "production" else None,
+        config={**REQUIRED.get(example, {}), **config},
+    )
 
 
 def test_no_new_cluster_depends_on_the_certificate_approver() -> None:
     """Without approved certificates, `kubectl logs` cannot show why a first update has failed."""
     of_new_project = raw(runpy.run_path(str(ROOT / "bin" / "new"))["SECURE_SETTINGS"])
-    of_example = {key.removeprefix("oxide:"): one for key, one in _config("production").items()}
+    config = stack_config(EXAMPLES / "production", "prod", {}).values
+    of_example = {key.removeprefix("production:"): one for key, one in config.items()}
 
     for settings in (of_new_project, of_example):
         assert not ClusterConfig.parse(settings).signs_kubelet_certificates
 
 
 @pytest.mark.parametrize("example", SERVERS)
-def test_an_example_declares_its_servers_without_a_warning(
-    example: str, caplog: pytest.LogCaptureFixture
-) -> None:
-    def run() -> None:
-        pulumi.runtime.set_all_config(_config(example))
-        runpy.run_path(str(EXAMPLES / example / "__main__.py"))
+def test_an_example_declares_its_servers_without_a_warning(example: str) -> None:
+    stack = _run(example)
 
-    assert len(record(run).of_type("hcloud:index/server:Server")) == SERVERS[example]
-    # The mocks detect a different address than `_fetch`, and run without the plugin.
-    warnings = [one for one in caplog.messages if "your " not in one and "plugin" not in one]
-    assert warnings == []
+    assert len(stack.of_type("hcloud:index/server:Server")) == SERVERS[example]
+    assert stack.warnings == []
+
+
+def test_the_gateway_and_the_dns_record_of_the_web_example_have_one_lasting_address() -> None:
+    stack = _run("web", location="hel1", workers=1, controlPlanes=1)
+    address, record = stack.named("ingress"), stack.named("wildcard")
+    gateway = stack.named("gateway", "kubernetes:gateway.networking.k8s.io/v1:Gateway")
+    controller = stack.named("cluster-cloud-controller").inputs["values"]["env"]
+
+    assert gateway.inputs["spec"]["infrastructure"]["annotations"] == {
+        "load-balancer.hetzner.cloud/public-net-ipv4": address.id
+    }
+    # The first version that knows the annotation.
+    assert [*map(int, HCLOUD_CCM_CHART_VERSION.split("."))] >= [1, 39]
+    assert record.inputs["records"] == [{"value": stack.outputs["ingressAddress"]}]
+    assert address.inputs["location"] == controller["HCLOUD_LOAD_BALANCERS_LOCATION"]["value"]
+    assert (address.protect, address.inputs["autoDelete"], address.dependencies) == (
+        True,
+        False,
+        [],
+    )
+    holders = {
+        (one.name, key in one.secret_inputs)
+        for one in stack.registrations
+        for key, value in one.inputs.items()
+        if "planted-dns-token" in str(value)
+    }
+    assert holders == {("dns", True), ("dns-token", True)}
 
 
 def test_the_python_blocks_of_the_manual_run() -> None:
@@ -85,7 +95,7 @@ def test_the_python_blocks_of_the_manual_run() -> None:
     with_workloads = composed.partition("oxide.CiliumRelease")[0] + workloads
 
     def servers(text: str) -> int:
-        recorder = record(lambda: exec(text, {}))  # noqa: S102  the project's own manual
+        recorder = testing.run(lambda: exec(text, {}))  # noqa: S102  the project's own manual
         return len(recorder.of_type("hcloud:index/server:Server"))
 
     assert list(map(servers, [composed, with_workloads, *others])) == [6, 6, 2, 0]

@@ -1,26 +1,25 @@
 """
-The recipes that install something into a cluster, as printed, with the official charts.
+The recipes that install something into a cluster, and examples/web, with the official charts.
 
 The charts come from the internet. OXIDE_CHARTS names a directory that has them unpacked instead.
 """
 
 import os
-import time
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 import yaml
 
+from lab.instance import Lab
 from tests.recipes import blocks
 
+from .addons import objects
 from .cilium_agents import gateway_manifest
+from .examples import up_without_webhooks, web_stack, with_charts_from
 from .stacks import Stack
 
-_WEBHOOKS = "validatingwebhookconfigurations,mutatingwebhookconfigurations"
-_ADDRESSES = {
-    "chart=address if oci else name,": f'chart="{os.environ.get("OXIDE_CHARTS", "")}/" + name,',
-    'repository_opts=None if oci else {"repo": repository},': "",
-}
+_CHARTS = os.environ.get("OXIDE_CHARTS")
 
 
 def test_they_are_installed_and_stay_and_go_with_the_cluster(
@@ -28,20 +27,12 @@ def test_they_are_installed_and_stay_and_go_with_the_cluster(
 ) -> None:
     stack = new_stack("recipes", controlPlanes="1", workers="1", cilium__gatewayApi="true")
     stack.set("cilium.gatewayApiManifest", str(gateway_manifest(stack.project)))
-    stack.ok("config", "set", "--secret", "dns:token", "planted-token")
     stack.up()
     for number in range(2):
         stack.apply(_volume(number))
     program = stack.project / "__main__.py"
     program.write_text(program.read_text() + _recipes())
-    with (stack.project / "up.log").open("w+") as log:
-        run = stack.start("up", "--yes", "--skip-preview", output=log)
-        while run.poll() is None:
-            # Delete cert-manager's webhooks: kwok runs no containers, so they would never respond.
-            stack.kubectl("delete", _WEBHOOKS, "--all")
-            time.sleep(0.2)
-        log.seek(0)
-        assert run.returncode == 0, log.read()
+    stack.up()
     for block in blocks("yaml"):
         for document in yaml.safe_load_all(block.values[0]):
             if "metadata" in document:
@@ -52,14 +43,27 @@ def test_they_are_installed_and_stay_and_go_with_the_cluster(
     assert stack.cloud_objects() == {}
 
 
+def test_the_web_example_is_installed(lab: Lab, tmp_path: Path) -> None:
+    stack = web_stack(lab, tmp_path, "official", _CHARTS)
+    program = stack.project / "__main__.py"
+    text = program.read_text()
+    # Deleting the webhooks needs a cluster.
+    program.write_text(text.partition("# TLS certificates")[0])
+    stack.up()
+    program.write_text(text)
+    up_without_webhooks(stack)
+
+    found = objects(stack, "clusterissuers,gateways,httproutes,fluxinstances")
+    assert [one["metadata"]["name"] for one in found] == ["letsencrypt", "web", "redirect", "flux"]
+    assert found[-1]["spec"]["sync"]["path"] == "clusters/official"
+    assert stack.up().changes == {}
+    stack.discard()
+
+
 def _recipes() -> str:
     """All programs of the page, in its order."""
     text = "".join(recipe.values[0] for recipe in blocks("python"))
-    if "OXIDE_CHARTS" in os.environ:
-        for printed, local in _ADDRESSES.items():
-            assert printed in text
-            text = text.replace(printed, local)
-    return text
+    return with_charts_from(_CHARTS, text) if _CHARTS else text
 
 
 def _volume(number: int) -> dict[str, Any]:

@@ -1,5 +1,6 @@
-"""examples/minimal and examples/production, with the commands of their READMEs."""
+"""examples/minimal, production and web, with the commands of their READMEs."""
 
+import re
 import shlex
 import shutil
 from pathlib import Path
@@ -8,11 +9,11 @@ import pytest
 
 from lab.instance import Lab
 
-from .examples import EXAMPLES
+from .addons import objects
+from .examples import CHARTS, EXAMPLES, readme_commands, web_stack
 from .packages import ROOT, copied_package
 from .stacks import Stack, typed
 
-CHARTS = ROOT / "lab" / "charts"
 ADDONS = {
     "addons.cloudController.chart": CHARTS / "hcloud-cloud-controller-manager",
     "addons.csi.chart": CHARTS / "hcloud-csi",
@@ -27,8 +28,7 @@ def test_an_example_creates_its_cluster(
 ) -> None:
     clone = copied_package(tmp_path / "clone")
     project = shutil.copytree(EXAMPLES / example, clone / "examples" / example)
-    lines = (project / "README.md").read_text().splitlines()
-    install, init, *others = (line.strip() for line in lines if line.startswith("    "))
+    install, init, *others = readme_commands(example)
     # The dependencies are those of the tests: pip would take a minute to install them.
     monkeypatch.setenv("PIP_NO_DEPS", "1")
     installed = typed(lab, project, install)
@@ -54,3 +54,39 @@ def test_an_example_creates_its_cluster(
     assert len(stack.agreed()) == nodes
     stack.destroy()
     assert stack.cloud_objects() == {}
+
+
+def test_the_address_of_the_web_example_outlives_its_cluster(lab: Lab, tmp_path: Path) -> None:
+    """official_charts.py installs the charts for which this test has empty ones."""
+    charts = shutil.copytree(CHARTS / "cert-manager", tmp_path / "charts" / "cert-manager").parent
+    for name in ("cert-manager-webhook-hetzner", "flux-operator", "flux-instance"):
+        (charts / name).mkdir()
+        (charts / name / "Chart.yaml").write_text(f"apiVersion: v2\nname: {name}\nversion: 0.0.0\n")
+    stack = web_stack(lab, tmp_path, "web", charts)
+    *_, unprotect, destroy = readme_commands("web")
+
+    def address_of_gateway() -> str | None:
+        (gateway,) = objects(stack, "gateways")
+        (id_,) = gateway["spec"]["infrastructure"]["annotations"].values()
+        return stack.cloud.primary_ips.get_by_id(int(id_)).ip
+
+    stack.ok("up", "--yes")
+    address = stack.outputs()["ingressAddress"]
+    assert address_of_gateway() == address
+    assert "protected" in typed(lab, stack.project, destroy).stdout
+    assert len(stack.agreed()) == 2
+
+    done = typed(lab, stack.project, f"{unprotect}\n{destroy}")
+    assert done.returncode == 0, done.stdout
+    assert stack.cloud_objects() == {}
+
+    for file in stack.project.glob("*config.secret"):
+        file.unlink()
+    stack.up()
+    assert address_of_gateway() == address
+
+    program = stack.project / "__main__.py"
+    program.write_text(re.sub(r"(protect|protection)=True", r"\1=False", program.read_text()))
+    stack.up()
+    stack.destroy()
+    assert stack.cloud.primary_ips.get_by_name("web-ingress") is None
