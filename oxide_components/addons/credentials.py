@@ -1,13 +1,14 @@
 """The Secret that gives controllers in the cluster access to the Hetzner API."""
 
 import hashlib
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 import pulumi
 
 from oxide_components.engine.component import unknown_if_skipped
 from oxide_components.hetzner_client.account import Account
+from oxide_components.mocked import TOKEN, is_offline
 
 from .objects import fixed_secret, id_text, named
 
@@ -54,7 +55,10 @@ def hcloud_credentials(
     Declare the Secret that Hetzner's Helm charts expect. It holds the Hetzner API token and the
     network ID.
     """
-    account = account.with_environment()
+    if is_offline():
+        account = replace(account, token=account.token or TOKEN)
+    else:
+        account = account.with_environment()
     if not account.token:
         raise pulumi.RunError(
             "oxide:addons: the cluster's controllers need a Hetzner API token, but no token is set; "

@@ -10,6 +10,7 @@ from pathlib import Path
 from oxide_components.engine.private_files import scratch_directory
 from oxide_components.errors import OxideError
 from oxide_components.formats.user_files import private_keys
+from oxide_components.mocked import is_offline
 from oxide_components.settings.etcd_snapshots import (
     ENCRYPTED,
     IN_STORAGE,
@@ -30,8 +31,8 @@ _NAME = re.compile(r".*/(.+)-(\d{4}-?\d\d-?\d\dT[\d:]+Z)\..+")
 def snapshot_file(backup: BackupSettings) -> str | None:
     """Return a local, decrypted file for `backup.restoreFrom`, cached in `backup.directory`."""
     source, bucket = backup.restore_from, bucket_of(backup.bucket)
-    if source is None:
-        return None
+    if source is None or is_offline():
+        return source
     if not source.startswith(IN_STORAGE):
         if snapshot_problem(source) != ENCRYPTED:
             return source

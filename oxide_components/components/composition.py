@@ -38,6 +38,7 @@ from .image import Image
 from .network import Network
 from .operations import Operations
 from .part import Part
+from .pool_aliases import following
 from .specs import argument_at, arguments_of, owner_advice, with_argument_names
 from .talos_secrets import TalosSecrets
 from .worker_pool import open_control_plane
@@ -86,7 +87,7 @@ def compose(cilium_name: str, cilium_spec: Mapping[str, Any]) -> Assembly:
     _claim_name(config.cluster_name, plane)
     if owns_process():
         exit_on_interrupt()
-    scope = Operations(plane, labelled(lambda: identity.uid)).scope
+    scope = Operations(plane, labelled(lambda: identity.uid).merge(following(plane.pools))).scope
     identity = declare_identity(config, scope, pools_so_far=_pools_so_far(plane, config))
     links: dict[str, Any] = {key: specs.links.get(key) for key in _LINKS}
     # Skip `config.pools[0]`, the default pool of the setting `workers`. It is empty here, and has

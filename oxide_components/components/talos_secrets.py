@@ -9,6 +9,7 @@ from oxide_components.engine.argument_keys import key_problems, require_mapping
 from oxide_components.engine.component import unknown_if_skipped, with_run_error
 from oxide_components.errors import refuse
 from oxide_components.facts import naming
+from oxide_components.mocked import required
 from oxide_components.talos.provider_functions import ClientConfiguration, MachineSecrets
 
 from .part import Part
@@ -93,7 +94,9 @@ class TalosSecrets(Part):
             ),
         )
         unknown_if_skipped(secrets, "machine_secrets", "client_configuration")
-        self.machine_secrets = pulumi.Output.secret(secrets.machine_secrets)
+        self.machine_secrets = pulumi.Output.secret(
+            required(secrets.machine_secrets, "machine secrets")
+        )
         self.client_configuration = pulumi.Output.secret(secrets.client_configuration)
         self.register_outputs(
             {

@@ -12,6 +12,7 @@ from oxide_components.engine.recorded_state import alias_advice, recorded_state
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import node_name
 from oxide_components.hetzner_client.account import Account, account_of
+from oxide_components.mocked import is_offline
 
 from . import api
 from .api import KINDS, SERVER, Kind
@@ -59,6 +60,8 @@ async def existing(component: pulumi.Resource, kind: Kind) -> list[Any] | None:
     """List a kind of resources in a component's Hetzner project, once per run. None on failure."""
 
     async def listed() -> list[Any] | None:
+        if is_offline():
+            return []
         account = account_of(pulumi.ResourceOptions(parent=component)).with_environment()
         return await asyncio.to_thread(_listed, account, kind) if account.is_known else None
 

@@ -14,6 +14,7 @@ from oxide_components.facts.firewall_rules import CURRENT, OPEN_FIREWALL, covers
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.facts.ports import TALOS_API_PORT
 from oxide_components.hetzner.project import Project
+from oxide_components.mocked import ADDRESS, is_offline
 
 LOOKUP_TIMEOUT = 5.0
 """Timeout of one request to the service that reports the public IP address, in seconds."""
@@ -65,6 +66,8 @@ def current_cidr() -> str:
     Return this machine's public IPv4 address as a /32. It is the value of the entry `current` in
     the setting `adminCidrs`.
     """
+    if is_offline():
+        return ADDRESS
     try:
         return _public_cidr(_IPV4_SERVICE, 32, _fetch)
     except OxideError as error:
@@ -114,7 +117,7 @@ def warn_of_new_address(recorded: pulumi.Output[list[str]]) -> None:
     """
 
     async def compare(cidrs: list[str]) -> None:
-        if not cidrs:
+        if not cidrs or is_offline():
             return
         looked_up = asyncio.to_thread(stranger_address, cidrs)
         with contextlib.suppress(TimeoutError):

@@ -24,6 +24,7 @@ from oxide_components.facts.versions import (
 from oxide_components.hetzner.image_builder import remove_snapshots
 from oxide_components.hetzner.project import Project
 from oxide_components.hetzner.ssh_key import remove_ssh_key
+from oxide_components.mocked import required
 from oxide_components.settings.checks.upgrade_steps import cilium_step_problem, newer_versions
 from oxide_components.talos.config_validation import config_refusals, with_validation_state
 from oxide_components.talos.talosctl import client_problem
@@ -235,6 +236,7 @@ class ClusterIdentity(Resource[IdentityProps], life_cycle=ClusterIdentityLifeCyc
         with_run_error(refuse)(f"ClusterIdentity {name}", key_problems(public, ClusterIdentityArgs))
         super().__init__(name, load(IdentityProps, args), opts)
         unknown_if_skipped(self, *ClusterIdentity.__annotations__)
+        self.uid = required(self.uid, "outputs for a ClusterIdentity")
 
 
 def _recorded(props: IdentityProps) -> IdentityProps:

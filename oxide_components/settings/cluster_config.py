@@ -18,6 +18,7 @@ from oxide_components.facts.firewall_rules import CURRENT, normalise
 from oxide_components.facts.hetzner_limits import ZONES
 from oxide_components.hetzner_client.account import Account, account_of
 from oxide_components.hetzner_client.client import ERRORS, suggested_fix
+from oxide_components.mocked import is_offline
 from oxide_components.private_names import require
 
 from .catalogue import Hetzner
@@ -236,8 +237,10 @@ def _hetzner(account: Account | None) -> Hetzner | None:
     """
     Return `account`, or by default the stack's Hetzner account, for validating the settings.
 
-    Return None if the account has no API token.
+    Return None if the account has no API token, or in a unit test.
     """
+    if is_offline():
+        return None
     account = (account or account_of(None)).with_environment()
     return Hetzner(token=account.token, endpoint=account.endpoint) if account.token else None
 

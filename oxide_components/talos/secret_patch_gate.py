@@ -15,6 +15,7 @@ from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.facts.versions import PROVIDER_CONTRACT
 from oxide_components.formats.newer_documents import split_patches
 from oxide_components.formats.secret_patches import PatchWithSecrets
+from oxide_components.mocked import is_offline
 
 from .config_validation import decoding_error
 from .talosctl import client_problem
@@ -47,7 +48,7 @@ def secret_patch_error(
         for index, patch in enumerate(patches)
         if isinstance(patch, PatchWithSecrets) or (are_secret and index > 0)
     ]
-    if not secret or client_problem(f"v{PROVIDER_CONTRACT}.0"):
+    if not secret or is_offline() or client_problem(f"v{PROVIDER_CONTRACT}.0"):
         return None
     # Oxide's own patch differs from node to node, but one node of a pool is enough.
     key = machine_type, *secret

@@ -211,6 +211,8 @@ def test_the_aliases_that_the_preview_names_move_the_components(stack: Stack) ->
         assert found[1] not in aliases, run.text
         aliases[found[1]] = [found[2]]
     servers, start = _server_ids(stack), node_events.last_order(stack.lab)
+    plan = stack.oxide("plan").stdout
+    assert plan.startswith("Nodes: no changes"), plan
     stack.up()
 
     assert aliases.keys() == {"plane", "keys", "net", "web"}

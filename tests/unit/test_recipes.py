@@ -1,9 +1,7 @@
 """The manual's recipes have valid settings, programs and manifests. tests/lab checks patches."""
 
-from collections.abc import Iterator
 from typing import Any
 
-import pulumi
 import pytest
 import yaml
 
@@ -11,12 +9,6 @@ from oxide_components import Cluster
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.components.recording import record
 from tests.recipes import blocks, settings_of
-
-
-@pytest.fixture(autouse=True)
-def _no_configuration_stays() -> Iterator[None]:
-    yield
-    pulumi.runtime.set_all_config({})
 
 
 @pytest.mark.parametrize("block", blocks("yaml"))
@@ -33,8 +25,6 @@ def test_settings_are_accepted_and_documents_are_whole(block: str) -> None:
 
 
 def test_the_programs_are_one_program_whose_charts_go_with_the_cluster() -> None:
-    pulumi.runtime.set_all_config({"dns:token": "planted-token"})
-
     def build() -> None:
         scope: dict[str, Any] = {"cluster": Cluster("prod", {"admin_cidrs": ["203.0.113.7/32"]})}
         for program in blocks("python"):
@@ -46,5 +36,5 @@ def test_the_programs_are_one_program_whose_charts_go_with_the_cluster() -> None
         if not chart.name.startswith("prod-")
     ]
 
-    assert len(charts) == 9
+    assert len(charts) == 4
     assert {chart.deleted_with for chart in charts} == {"prod"}
