@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final, TypeVar
 
-from oxide_components.engine.properties import load
+from oxide_components.engine.properties import is_known, load
 from oxide_components.facts.firewall_rules import FOR_CURRENT
 from oxide_components.facts.naming import PLAN_DATA
 from oxide_components.hetzner.api import FIREWALL
@@ -124,4 +124,5 @@ def _moves_current(step: Step) -> bool:
         return firewall.get("name"), firewall.get("labels"), texts
 
     is_update = (step.op, step.kind) == ("update", FIREWALL)
-    return is_update and fixed(step.recorded) == fixed(step.wanted)
+    is_comparable = is_update and is_known(step.wanted.get("rules"))
+    return is_comparable and fixed(step.recorded) == fixed(step.wanted)

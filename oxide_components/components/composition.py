@@ -47,6 +47,7 @@ from .image import Image
 from .network import Network
 from .operations import Operations
 from .part import Part
+from .pool_aliases import following
 from .talos_secrets import TalosSecrets
 from .worker_pool import ONLY_WITH_JOIN, open_control_plane
 
@@ -98,7 +99,8 @@ def compose(cilium_name: str, cilium_spec: Mapping[str, Any]) -> Assembly:
     _claim_name(config.cluster_name, plane)
     if owns_process():
         exit_on_interrupt()
-    scope = Operations(plane, labelled(lambda: identity.uid, lambda: hetzner_labels(config))).scope
+    labels = labelled(lambda: identity.uid, lambda: hetzner_labels(config))
+    scope = Operations(plane, labels.merge(following(plane.pools))).scope
     identity = declare_identity(config, scope, pools_so_far=_pools_so_far(plane, config))
     links: dict[str, Any] = {key: specs.links.get(key) for key in _LINKS}
     # Skip `config.pools[0]`, the default pool of the setting `workers`. It is empty here, and has
