@@ -11,8 +11,16 @@ ROOT = Path(__file__).parents[2]
 def copied_package(folder: Path) -> Path:
     """Copy what the package is built from."""
     ignore = shutil.ignore_patterns("__pycache__")
-    shutil.copytree(ROOT / "oxide_components", folder / "oxide_components", ignore=ignore)
-    for name in ("pyproject.toml", "README.md", "LICENSE"):
+    for name in ("oxide_components", "template"):
+        shutil.copytree(ROOT / name, folder / name, ignore=ignore)
+    for name in (
+        "pyproject.toml",
+        "setup.py",
+        "MANIFEST.in",
+        "requirements.txt",
+        "README.md",
+        "LICENSE",
+    ):
         shutil.copy(ROOT / name, folder / name)
     return folder
 
@@ -26,10 +34,15 @@ def wheel_of_checkout(folder: Path) -> Path:
 
 def git_repository(folder: Path) -> Path:
     """Turn a folder into a repository with one commit."""
-    git = ["git", "-C", folder, "-c", "user.name=x", "-c", "user.email=x@x"]
     for command in (["init", "--quiet"], ["add", "."], ["commit", "--quiet", "-m", "First"]):
-        subprocess.run([*git, *command], check=True)
+        git(folder, *command)
     return folder
+
+
+def git(folder: Path, *arguments: object) -> str:
+    """Run Git in a folder, and return its output."""
+    command = ["git", "-C", folder, "-c", "user.name=x", "-c", "user.email=x@x"]
+    return subprocess.check_output([*command, *map(str, arguments)], text=True).strip()
 
 
 def uv(*arguments: object) -> None:

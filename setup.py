@@ -1,0 +1,57 @@
+"""The steps of the build that pyproject.toml cannot express."""
+
+import os
+import re
+import shutil
+import subprocess
+import time
+import tomllib
+from pathlib import Path
+
+from setuptools import setup
+from setuptools.command.build_py import build_py
+
+ROOT = Path(__file__).parent
+PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+
+
+class BuildWithTemplate(build_py):
+    """Adds the template and the locked versions to the package, for `oxide new`."""
+
+    def run(self) -> None:
+        super().run()
+        files = Path(self.build_lib, "oxide_components", "commands", "new", "files")
+        shutil.rmtree(files, ignore_errors=True)
+        ignore = shutil.ignore_patterns("__pycache__")
+        shutil.copytree(ROOT / "template", files / "template", ignore=ignore)
+        shutil.copy(ROOT / "requirements.txt", files)
+
+
+def description() -> str:
+    """Return README.md with absolute links, because PyPI has none of the other files."""
+    base = f"{PROJECT['urls']['Repository']}/blob/v{PROJECT['version']}/"
+    return re.sub(r"(?<=\]\()(?![a-z]+:|#)", base, (ROOT / "README.md").read_text("utf-8"))
+
+
+def commit_suffix() -> str:
+    """
+    Return the commit's time and hash as a version suffix, or "" for a release or without Git.
+
+    pip does not install another commit if it has the same version. Releases set SOURCE_DATE_EPOCH.
+    """
+    if "SOURCE_DATE_EPOCH" in os.environ or not (ROOT / ".git").exists():
+        return ""
+    command = ["git", "-C", ROOT, "log", "-1", "--no-show-signature", "--format=%ct %H"]
+    try:
+        seconds, commit = subprocess.check_output(command, text=True).split()
+    except (OSError, subprocess.CalledProcessError):
+        return ""
+    return f"+{time.strftime('%Y%m%d%H%M%S', time.gmtime(int(seconds)))}.g{commit[:8]}"
+
+
+setup(
+    cmdclass={"build_py": BuildWithTemplate},
+    long_description=description(),
+    long_description_content_type="text/markdown",
+    options={"egg_info": {"tag_build": suffix}} if (suffix := commit_suffix()) else {},
+)
