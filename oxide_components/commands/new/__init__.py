@@ -1,0 +1,1 @@
+"""`oxide new`: create a project, or update Oxide in one."""

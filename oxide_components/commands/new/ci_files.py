@@ -1,0 +1,67 @@
+"""The workflows and the Renovate configuration of a project. They are inactive in `ci/`."""
+
+import json
+import re
+from collections.abc import Collection, Iterator
+from pathlib import Path
+from typing import Any, Final
+
+from oxide_components.facts import versions
+from oxide_components.facts.versions import CILIUM_KUBERNETES, TALOS_KUBERNETES, Minor
+
+_RENOVATE: Final = ("ci/renovate.json", ".github/renovate.json", "renovate.json")
+_OWN_RULE: Final = "Oxide: "
+"""The start of the description of each Renovate rule that an update of Oxide replaces."""
+
+
+def add_ci_files(project: Path, stack: str) -> None:
+    (project / "ci").mkdir()
+    for file in Path(__file__).with_name("ci").iterdir():
+        text = file.read_text().replace("@TALOS@", versions.DEFAULT_TALOS_VERSION)
+        (project / "ci" / file.name).write_text(text.replace('"@STACK@"', json.dumps(stack)))
+    update_renovate(project)
+
+
+def update_renovate(project: Path) -> None:
+    """Limit Renovate to the versions that this Oxide accepts. The user's own rules stay."""
+    for file in (project / name for name in _RENOVATE):
+        if not file.exists() or _OWN_RULE not in (text := file.read_text()):
+            continue
+        try:
+            config = json.loads(text)
+        except ValueError as error:
+            print(f"warning: {file} keeps its version limits, because it is not JSON: {error}")
+            continue
+        rules = config.get("packageRules", [])
+        others = [one for one in rules if not str(one.get("description")).startswith(_OWN_RULE)]
+        updated = config | {"packageRules": [*_limits(), *others]}
+        if updated != config:
+            pending = file.with_suffix(".new")
+            pending.write_text(json.dumps(updated, indent=2) + "\n")
+            pending.replace(file)
+
+
+def _limits() -> Iterator[dict[str, Any]]:
+    talos = [one for one in TALOS_KUBERNETES if one >= versions.MINIMUM_TALOS]
+    on_talos = {minor for one in talos for minor in TALOS_KUBERNETES[one]}
+    with_cilium = {minor for minors in CILIUM_KUBERNETES.values() for minor in minors}
+    yield from _steps("talos", talos)
+    yield from _steps("kubernetes", on_talos & with_cilium)
+    yield from _steps("cilium", CILIUM_KUBERNETES)
+
+
+def _steps(name: str, known: Collection[Minor]) -> Iterator[dict[str, Any]]:
+    """Yield the newest known minor version as a limit, then lower ones that prevent a skip."""
+    newest = max(known)
+    yield {
+        "description": f"{_OWN_RULE}this release supports {name} up to {newest}",
+        "matchDepNames": [name],
+        "allowedVersions": f"<{newest.successor}.0",
+    }
+    for minor in sorted(one for one in known if one.successor < newest):
+        yield {
+            "description": f"{_OWN_RULE}{name} {minor} is followed by {minor.successor}",
+            "matchDepNames": [name],
+            "matchCurrentValue": f"/^v?{re.escape(str(minor))}\\./",
+            "allowedVersions": f"<{minor.successor.successor}.0",
+        }
