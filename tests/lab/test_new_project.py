@@ -1,23 +1,40 @@
-"""A user's project, created as the README describes. The tests build on each other."""
+"""
+Users' projects, created as the README describes. The tests build on each other.
 
+Projects get Oxide's dependencies from the tests' virtualenv. In a soak, the first installs them.
+"""
+
+import fcntl
 import os
 import pty
 import re
 import shlex
+import shutil
+import struct
 import subprocess
 import sys
+import termios
+import zipfile
+from collections.abc import Iterator
 from contextlib import suppress
+from functools import partial
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
 
 from lab import api
 from lab.instance import Lab
+from tests.serving import serving
+from tests.soak import SOAK
 
 from .addons import deploy_web
+from .packages import ROOT, copied_package, git, git_repository, wheel_of_checkout
 from .stacks import Stack, ready_rows, typed
 
-ROOT = Path(__file__).parents[2]
+_, _, _SECTION = (ROOT / "README.md").read_text().partition("\n## A cluster at Hetzner\n")
+NEW, *OTHERS = re.findall(r"^    (\S.*)$", _SECTION.partition("\n## ")[0], re.MULTILINE)
+"""README's commands."""
 
 
 def _without_gnu_tools(folder: Path) -> str:
@@ -33,15 +50,42 @@ def _without_gnu_tools(folder: Path) -> str:
     return f"export PATH={shlex.quote(str(stubs))}:$PATH"
 
 
-def _dependencies(folder: Path) -> Path:
+@pytest.fixture(scope="module")
+def dependencies(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A directory with Oxide's dependencies, from the tests' virtualenv."""
     (site,) = (ROOT / ".venv").glob("lib/python*/site-packages")
-    links = folder.parent / "dependencies"
-    links.mkdir()
+    links = tmp_path_factory.mktemp("dependencies")
     for entry in site.iterdir():
         if not re.match(r"oxide|__editable__|pip\b|setuptools|wheel", entry.name):
             (links / entry.name).symlink_to(entry)
     return links
+
+
+def _shell(folder: Path, dependencies: Path | None) -> str:
+    """The lines that prepare a user's shell, which has uvx."""
+    lines = [f'uvx() {{ "{ROOT}/.venv/bin/uvx" "$@"; }}']
+    lines += [f"export UV_CACHE_DIR={folder.parent.parent}/uv-cache"]
+    if dependencies:
+        lines += [f"export PIP_NO_DEPS=1 PYTHONPATH={dependencies}"]
+    return "\n".join(lines)
+
+
+def _link(project: Path, dependencies: Path | None) -> None:
+    if dependencies:
+        (site,) = project.glob(".venv/lib/python*/site-packages")
+        (site / "dependencies.pth").write_text(str(dependencies))
+
+
+def _from(source: object, name: str = "prod") -> str:
+    """README's first command, for this source of Oxide."""
+    start, end = re.split(r"(?<=--from ).*(?= oxide new )", NEW)
+    return start + shlex.quote(str(source)) + end.replace("prod", name)
+
+
+def _folder(factory: pytest.TempPathFactory) -> Path:
+    folder = factory.mktemp("home") / "my clusters"
+    folder.mkdir()
+    return folder
 
 
 def _at_terminal(lab: Lab, folder: Path, script: str, answers: list[tuple[str, str]]) -> str:
@@ -51,7 +95,8 @@ def _at_terminal(lab: Lab, folder: Path, script: str, answers: list[tuple[str, s
     for name in ("HCLOUD_TOKEN", "PULUMI_SKIP_CONFIRMATIONS"):
         env.pop(name, None)
     keyboard, terminal = pty.openpty()
-    command = ["timeout", "--foreground", "300", "bash", "-e", "-c", script]
+    fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("4H", 50, 120, 0, 0))
+    command = ["timeout", "--foreground", "600", "bash", "-e", "-c", script]
     streams = dict.fromkeys(("stdin", "stdout", "stderr"), terminal)
     with subprocess.Popen(command, cwd=folder, env=env, start_new_session=True, **streams) as shell:
         os.close(terminal)
@@ -65,31 +110,11 @@ def _at_terminal(lab: Lab, folder: Path, script: str, answers: list[tuple[str, s
                     answered = len(screen)
         os.close(keyboard)
     assert (shell.returncode, answers) == (0, []), screen
-    return screen
+    return screen.replace("\r", "")
 
 
-@pytest.fixture(scope="module")
-def project(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
-    """The cluster of README's commands, in a new account while cx and cax are sold out."""
-    api.plan_fault(lab, {"kind": "sold_out", "server_type": "cx*,cax*"})
-    api.plan_fault(lab, {"kind": "limit", "servers": 5})
-    _, _, section = (ROOT / "README.md").read_text().partition("\n## A cluster at Hetzner\n")
-    clone, new, *others = re.findall(r"^    (\S.*)$", section.partition("\n## ")[0], re.MULTILINE)
-    assert clone.startswith("git clone ")
-    assert new.startswith("oxide/bin/new prod && ")
-    folder = tmp_path_factory.mktemp("own") / "my clusters"
-    folder.mkdir()
-    (folder / "oxide").symlink_to(ROOT)
-    dependencies = _dependencies(folder)
-    setup = f"{_without_gnu_tools(folder)}\nexport PIP_NO_DEPS=1 PYTHONPATH={dependencies}"
-    answers = [
-        ("Control planes", ""),
-        ("Workers", ""),
-        ("token", lab.token),
-        ("keep cx33", "cpx32"),
-    ]
-    screen = _at_terminal(lab, folder, f"{setup}\n{new}", answers)
-    assert re.search(r"cpx32 +4 +8 GB +35.49 +177.45", screen), screen
+def _create_cluster(lab: Lab, project: Path) -> str:
+    """Type README's other commands, and return their output."""
     charts = ROOT / "lab" / "charts"
     settings = {
         **{"hcloud:endpoint": lab.endpoint, "adminCidrs[0]": "127.0.0.0/8"},
@@ -100,17 +125,74 @@ def project(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
     }
     for_the_lab = " ".join(f"'--plaintext={key}={value}'" for key, value in settings.items())
     script = [
-        _without_gnu_tools(folder),
-        "cd prod",
-        f"echo {dependencies} > $(echo .venv/lib/python*/site-packages)/dependencies.pth",
+        _without_gnu_tools(project.parent),
+        f"cd {project.name}",
+        "unset HCLOUD_TOKEN",
         f"pulumi config set-all --path {for_the_lab}",
-        *others,
+        *OTHERS,
     ]
-    done = typed(lab, folder, "\n".join(script))
+    done = typed(lab, project.parent, "\n".join(script))
     assert done.returncode == 0, done.stdout
-    assert ready_rows(done.stdout) == 5
-    assert "Monthly cost of the cluster: 44.95 to 179.95 EUR" in done.stdout
+    return done.stdout
+
+
+def _fresh_clone(stack: Stack, folder: Path, dependencies: Path) -> Stack:
+    """The project as a colleague gets it, who has only its repository."""
+    git(folder, "clone", git_repository(stack.project), "clone")
+    script = f"cd clone && pulumi install && pulumi stack select {stack.name}"
+    done = typed(stack.lab, folder, f"{_shell(folder, dependencies)}\n{script}")
+    assert done.returncode == 0, done.stdout
+    _link(folder / "clone", dependencies)
+    return Stack(stack.lab, folder / "clone", stack.name)
+
+
+def _committed(project: Path) -> bytes:
+    files = git(project, "ls-files").splitlines()
+    return b"".join((project / name).read_bytes() for name in files)
+
+
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return _folder(tmp_path_factory)
+
+
+@pytest.fixture(scope="module")
+def screen(lab: Lab, folder: Path, dependencies: Path) -> str:
+    """`oxide new` from a wheel that is then deleted, in a new account with cx and cax sold out."""
+    api.plan_fault(lab, {"kind": "sold_out", "server_type": "cx*,cax*"})
+    api.plan_fault(lab, {"kind": "limit", "servers": 5})
+    wheel = wheel_of_checkout(folder.parent / "download")
+    answers = [("token", lab.token), ("Control planes", ""), ("Workers", ""), ("to keep it", "")]
+    linked = None if SOAK else dependencies
+    screen = _at_terminal(lab, folder, f"{_shell(folder, linked)}\n{_from(wheel)}", answers)
+    shutil.rmtree(wheel.parent)
+    _link(folder / "prod", linked)
+    (folder.parent / "screen.txt").write_text(screen)
+    return screen
+
+
+@pytest.fixture(scope="module")
+def project(lab: Lab, folder: Path, screen: str) -> Stack:
+    said = _create_cluster(lab, folder / "prod")
+    assert ready_rows(said) == 5
+    assert "Monthly cost of the cluster: 44.95 to 179.95 EUR" in said
     return Stack(lab, folder / "prod", "prod")
+
+
+def test_the_screen_has_questions_then_one_line_of_progress_then_readmes_commands(
+    lab: Lab, screen: str
+) -> None:
+    own = screen[screen.index("Hetzner API token") :]
+    questions, progress, steps = re.split(r"(?m)^(Installing .*)$", own)
+
+    assert re.search(r"cpx32 +4 +8 GB +35.49 +177.45", questions), screen
+    assert "will cost 44.95 to 179.95 EUR" in questions
+    assert re.fullmatch(r".*\.\.\. done in \d+ s\.", progress)
+    commands = [line.partition("#")[0].strip() for line in steps.splitlines() if line[:1] == " "]
+    assert commands == ["cd prod", *(line.partition("#")[0].strip() for line in OTHERS)]
+    assert len(own.splitlines()) <= 30
+    assert max(map(len, own.splitlines())) <= 120
+    assert lab.token not in screen
 
 
 def test_the_nodes_have_the_type_that_the_user_has_chosen(project: Stack) -> None:
@@ -132,16 +214,25 @@ def test_load_balancers_and_volumes_work_after_the_first_up(project: Stack) -> N
     deploy_web(project)
 
 
-def test_a_second_call_replaces_oxide_alone(project: Stack) -> None:
+def test_a_fresh_clone_needs_no_wheel_file_and_previews_no_change(
+    project: Stack, dependencies: Path, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    assert _fresh_clone(project, _folder(tmp_path_factory), dependencies).planned() == {}
+    assert project.lab.token.encode() not in _committed(project.project)
+
+
+def test_bin_new_replaces_oxide_alone(project: Stack, dependencies: Path) -> None:
     def files() -> dict[str, bytes]:
         return {
             file.name: file.read_bytes() for file in project.project.iterdir() if file.is_file()
         }
 
     before = files()
-    script = "oxide/bin/new prod && cd prod && .venv/bin/pip install --quiet --no-deps -r requirements.txt"
     folder = project.project.parent
-    done = typed(project.lab, folder, f"{_without_gnu_tools(folder)}\n{script}")
+    (folder / "oxide").symlink_to(ROOT)
+    script = "oxide/bin/new prod && cd prod && .venv/bin/pip install --quiet -r requirements.txt"
+    setup = f"{_without_gnu_tools(folder)}\n{_shell(folder, dependencies)}"
+    done = typed(project.lab, folder, f"{setup}\n{script}")
     after = files()
 
     assert done.returncode == 0, done.stdout
@@ -161,3 +252,77 @@ def test_it_is_destroyed_with_what_pods_have_ordered(project: Stack) -> None:
 
     assert project.cloud.servers.get_all(label_selector="cluster=prod") == []
     assert project.cloud.load_balancers.get_all() == project.cloud.ssh_keys.get_all() == []
+
+
+@pytest.fixture(scope="module")
+def repository(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Path, str]]:
+    """A repository of Oxide, and its URL on this machine."""
+    served = tmp_path_factory.mktemp("served")
+    source = git_repository(copied_package(served / "oxide"))
+    git(source, "update-server-info")
+    files = partial(SimpleHTTPRequestHandler, directory=served)
+    with serving(ThreadingHTTPServer(("127.0.0.1", 0), files)) as server:
+        yield source, f"http://127.0.0.1:{server.server_port}/oxide/.git"
+
+
+def test_a_project_from_a_git_url_depends_on_its_commit(
+    lab: Lab,
+    repository: tuple[Path, str],
+    dependencies: Path,
+    tmp_path_factory: pytest.TempPathFactory,
+) -> None:
+    api.plan_fault(lab, {"kind": "sold_out", "server_type": "cx*,cax*"})
+    (source, url), folder = repository, _folder(tmp_path_factory)
+    new = _from(f"git+{url.replace('//', '//me:s3cret@')}", "small")
+    script = f"{_shell(folder, dependencies)}\n{new}"
+    answers = [("token", lab.token), ("Control planes", "1"), ("Workers", "0"), ("to keep it", "")]
+    passphrase = Path(lab.env()["PULUMI_CONFIG_PASSPHRASE_FILE"]).read_text().strip()
+    answers = [("New passphrase", passphrase), ("again", passphrase), *answers]
+    _at_terminal(lab, folder, f"unset PULUMI_CONFIG_PASSPHRASE_FILE\n{script}", answers)
+    stack = Stack(lab, folder / "small", "small")
+    _link(stack.project, dependencies)
+
+    assert ready_rows(_create_cluster(lab, stack.project)) == 1
+    assert _fresh_clone(stack, _folder(tmp_path_factory), dependencies).planned() == {}
+    requirements = (stack.project / "requirements.txt").read_text().splitlines()
+    assert requirements[1] == f"oxide-components @ git+{url}@{git(source, 'rev-parse', 'HEAD')}"
+    assert list(stack.project.glob("*.whl")) == []
+    assert b"s3cret" not in _committed(stack.project)
+    stack.destroy()
+
+    if SOAK:
+        git(source, "commit", "--allow-empty", "-m", "Second")
+        git(source, "update-server-info")
+        done = typed(lab, folder, f"{script}\npulumi install")
+        assert done.returncode == 0, done.stdout
+        (installed,) = stack.project.glob(".venv/lib/python*/site-packages/oxide_components-*")
+        assert installed.stem.endswith(git(source, "rev-parse", "HEAD")[:8])
+
+
+@pytest.mark.skipif(not SOAK, reason="only in `make soak`")
+def test_the_commands_that_generate_only_prints_finish_the_project(
+    lab: Lab, dependencies: Path, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    folder = _folder(tmp_path_factory)
+    shell = _shell(folder, dependencies)
+    done = typed(lab, folder, f"{shell}\n{ROOT}/bin/new later -g -c workers=1 --offline")
+    assert done.returncode == 0, done.stdout
+    steps = re.findall(r"(?m)^    (.*)", done.stdout.partition("pulumi up")[0])
+
+    done = typed(lab, folder, "\n".join([shell, *steps]), lab.token)
+
+    assert done.returncode == 0, done.stdout
+    stack = Stack(lab, folder / "later", "later")
+    assert stack.ok("config", "get", "workers").text.strip() == "1"
+    assert stack.ok("config", "get", "hcloud:token").text.strip() == lab.token
+
+
+def test_the_links_of_the_description_for_pypi_are_absolute(tmp_path: Path) -> None:
+    with zipfile.ZipFile(wheel_of_checkout(tmp_path)) as wheel:
+        (name,) = (one for one in wheel.namelist() if one.endswith("/METADATA"))
+        links = re.findall(r"\]\((.*?)\)", wheel.read(name).decode())
+
+    assert [one for one in links if not one.startswith(("https://", "#"))] == []
+    files = re.findall(r"/blob/v[\d.]+/([^#\s]+)", "\n".join(links))
+    assert "docs/ci.md" in files
+    assert [one for one in files if not (ROOT / one).exists()] == []

@@ -1,0 +1,88 @@
+"""Makes a project depend on the running Oxide, at a fixed version."""
+
+import json
+import re
+import shutil
+from importlib.metadata import PathDistribution
+from pathlib import Path
+from typing import Any, Final
+from urllib.parse import urlsplit
+
+from oxide_components.errors import OxideError
+
+from .wheel import repack
+
+SITE: Final = Path(__file__).parents[3]
+"""The directory that contains the running package."""
+
+FILES: Final = Path(__file__).with_name("files")
+"""The template and the locked versions, which setup.py puts here."""
+
+_NAME: Final = "oxide-components"
+_CONSTRAINTS: Final = "oxide-constraints.txt"
+_OXIDE_LINE: Final = re.compile(r"^(?:oxide-components(?: @ |==)|\./oxide_components-).*", re.M)
+
+
+def installation() -> Path:
+    """Return the `.dist-info` directory of the running Oxide."""
+    found = next(SITE.glob("oxide_components-*.dist-info"), None)
+    if found is None or not FILES.is_dir():
+        raise OxideError(f"this Oxide runs from a checkout; use {SITE / 'bin' / 'new'} instead")
+    return found
+
+
+def check_requirements(project: Path) -> None:
+    file = project / "requirements.txt"
+    if not file.exists() or not _OXIDE_LINE.search(file.read_text()):
+        raise OxideError(
+            f"{file} does not install Oxide; add the line `{_NAME} @ new`, which this command then "
+            "replaces"
+        )
+
+
+def add_oxide(project: Path) -> None:
+    """Replace Oxide's line in requirements.txt and the constraints, then delete older wheels."""
+    metadata = installation()
+    line = requirement(metadata) or f"./{repack(metadata, project).name}"
+    shutil.copyfile(FILES / "requirements.txt", project / _CONSTRAINTS)
+    requirements = (project / "requirements.txt").resolve()
+    text = _OXIDE_LINE.sub(lambda _: line, requirements.read_text())
+    if f"-c {_CONSTRAINTS}" not in text:
+        text = f"-c {_CONSTRAINTS}\n{text}"
+    pending = requirements.with_suffix(".new")
+    pending.write_text(text)
+    pending.replace(requirements)
+    for old in project.glob("oxide_components-*.whl"):
+        if f"./{old.name}" != line:
+            old.unlink()
+
+
+def requirement(metadata: Path) -> str | None:
+    """Return the line that installs the same Oxide on another computer, if there can be one."""
+    package = PathDistribution(metadata)
+    if origin := package.read_text("direct_url.json"):
+        source = _fixed_source(json.loads(origin))
+        return source and f"{_NAME} @ {source}"
+    # `--find-links` records no origin either. Until Oxide is published, which replaces the
+    # placeholder URLs, its name on PyPI could belong to a stranger.
+    urls = package.metadata.get_all("Project-URL") or []
+    is_published = "+" not in package.version and not any(".invalid/" in url for url in urls)
+    return f"{_NAME}=={package.version}" if is_published else None
+
+
+def _fixed_source(origin: dict[str, Any]) -> str | None:
+    """Return the URL, without credentials, for the content of a `direct_url.json`."""
+    url = urlsplit(origin["url"])
+    # A query can be a signature, without which the URL does not work.
+    if url.scheme not in ("https", "http", "ssh", "git") or url.query:
+        return None
+    user = f"{url.username}@" if url.scheme == "ssh" and url.username else ""
+    public = f"{url.scheme}://{user}{url.netloc.rpartition('@')[2]}{url.path}"
+    if vcs := origin.get("vcs_info"):
+        inner = f"#subdirectory={origin['subdirectory']}" if "subdirectory" in origin else ""
+        return f"{vcs['vcs']}+{public}@{vcs['commit_id']}{inner}"
+    # The content of other archives, such as that of a branch, can change.
+    if not url.path.endswith(".whl") or "@" in url.netloc:
+        return None
+    digest = origin.get("archive_info", {}).get("hashes", {}).get("sha256")
+    return f"{public}#sha256={digest}" if digest else public
