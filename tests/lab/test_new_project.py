@@ -167,7 +167,6 @@ def screen(lab: Lab, folder: Path, dependencies: Path) -> str:
     screen = _at_terminal(lab, folder, f"{_shell(folder, linked)}\n{_from(wheel)}", answers)
     shutil.rmtree(wheel.parent)
     _link(folder / "prod", linked)
-    (folder.parent / "screen.txt").write_text(screen)
     return screen
 
 
