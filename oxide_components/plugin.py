@@ -25,11 +25,10 @@ from pulumi.provider import Provider
 from pulumi.runtime.proto import provider_pb2_grpc
 
 from .engine.life_cycle import LifeCycles
+from .engine.oxide_version import VERSION
 from .engine.progress import report_to
 from .engine.servicer import Servicer
 from .engine.watchdog import watch_engine
-
-VERSION: Final = "0.5.0"
 
 _GRPC_OPTIONS: Final = (
     ("grpc.max_receive_message_length", 400 * 1024 * 1024),

@@ -5,11 +5,8 @@ import sys
 from collections.abc import Sequence
 
 from oxide_components.errors import OxideError
-from oxide_components.hetzner_client.client import ERRORS, suggested_fix
 
-from .access import NO_ACCESS, access, secrets
-from .command_line import command_line
-from .recovery.recover import recover
+from .command_line import parse
 from .stack import PulumiCli, for_stack
 
 
@@ -18,19 +15,29 @@ def main(arguments: Sequence[str] | None = None) -> int:
     given = list(sys.argv[1:] if arguments is None else arguments)
     code = 1
     try:
-        code = _run(command_line().parse_args(given))
+        code = _run_at_hetzner(parse(given))
     except SystemExit as end:
         # argparse has printed the help, or a usage error.
         code = int(end.code or 0)
-    except ERRORS as error:
-        print(f"oxide: Hetzner: {error}; {suggested_fix(error)}", file=sys.stderr)
     except (OxideError, OSError) as error:
         print(f"oxide: {error}", file=sys.stderr)
     except KeyboardInterrupt:
         code = 130
     if code and given[:1] == ["access"] and not sys.stdout.isatty():
+        from .access import NO_ACCESS
+
         print(NO_ACCESS)
     return code
+
+
+def _run_at_hetzner(given: argparse.Namespace) -> int:
+    """Run the subcommand, and report Hetzner's errors. `--help` does not wait for its client."""
+    from oxide_components.hetzner_client.client import ERRORS, suggested_fix
+
+    try:
+        return _run(given)
+    except ERRORS as error:
+        raise OxideError(f"Hetzner: {error}; {suggested_fix(error)}") from None
 
 
 def _run(given: argparse.Namespace) -> int:
@@ -38,6 +45,11 @@ def _run(given: argparse.Namespace) -> int:
     Run the subcommand in the parsed arguments, and return its exit code. Modules that are slow to
     import are imported only by the subcommand that needs them.
     """
+    if given.command == "new":
+        from .new.command import Request, new
+
+        new(Request(**{key: one for key, one in vars(given).items() if key != "command"}))
+        return 0
     if given.command == "move-in":
         from .move_in import move_in
 
@@ -62,6 +74,8 @@ def _run(given: argparse.Namespace) -> int:
 
 
 def _access(pulumi: PulumiCli, given: argparse.Namespace) -> int:
+    from .access import access
+
     print(access(pulumi))
     if sys.stdout.isatty():
         hint = '# To run these lines in this shell: eval "$(oxide access)"'
@@ -90,11 +104,15 @@ def _config(pulumi: PulumiCli, given: argparse.Namespace) -> int:
 
 
 def _secrets(pulumi: PulumiCli, given: argparse.Namespace) -> int:
+    from .access import secrets
+
     print(secrets(pulumi, given.patch))
     return 0
 
 
 def _recover(pulumi: PulumiCli, given: argparse.Namespace) -> int:
+    from .recovery.recover import recover
+
     return recover(pulumi, confirmed=given.yes)
 
 

@@ -1,10 +1,11 @@
 """The commands, flags and help texts of `oxide`. They are also documented in docs/cli.md."""
 
 import argparse
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from oxide_components.engine.oxide_version import VERSION
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
 from oxide_components.own_command import spelled
 
@@ -18,15 +19,26 @@ _READ_ONLY = "Changes nothing. Exits with 1 if it finds a problem or cannot comp
 _NO_PROMPTS = "do not ask for confirmation"
 
 
+def parse(arguments: Sequence[str]) -> argparse.Namespace:
+    """Parse a command line. Only `new` accepts unknown flags, which it gets as `others`."""
+    parser = command_line()
+    given, others = parser.parse_known_args(arguments)
+    if given.command != "new":
+        return parser.parse_args(arguments)
+    return argparse.Namespace(**vars(given), others=others)
+
+
 def command_line() -> argparse.ArgumentParser:
     """Return the parser of all commands."""
     parser = argparse.ArgumentParser(
         prog="oxide",
-        description="Inspect and repair the cluster of a Pulumi stack. "
-        "Run it in the project directory.",
+        description="Create a project, and inspect and repair its cluster. "
+        "Run all commands except `new` in the project directory.",
         epilog="Run `oxide COMMAND --help` for the flags of a command.",
     )
-    parser.add_argument("--version", action=_Version, nargs=0, help="show the version and exit")
+    parser.add_argument(
+        "--version", action="version", version=f"oxide {VERSION}", help="show the version and exit"
+    )
     commands = parser.add_subparsers(dest="command", required=True)
 
     def add(
@@ -40,9 +52,43 @@ def command_line() -> argparse.ArgumentParser:
             command.add_argument("--cluster", help="cluster to use, if the stack has several")
         return command
 
+    _new(add)
     for declare in (_access, _checks, _plan, _config, _secrets, _recover, _replace, _move_in):
         declare(add)
     return parser
+
+
+def _new(add: _Add) -> None:
+    new = add(
+        "new",
+        "create a project, or update Oxide in one",
+        "Asks for the Hetzner token, the node counts and the server types, and installs the "
+        "project. Creates nothing at Hetzner. Passes other flags to `pulumi new`.",
+        stack=False,
+    )
+    new.add_argument("directory", metavar="DIRECTORY", type=Path, help="the project's directory")
+    new.add_argument(
+        "-c",
+        "--config",
+        action="append",
+        default=[],
+        metavar="KEY=VALUE",
+        help="set a setting, such as workers=3 or talos.diskEncryption=false",
+    )
+    new.add_argument("-n", "--name", help="name of the project (default: that of the directory)")
+    new.add_argument("-s", "--stack", help="name of the stack and the cluster (default: the same)")
+    new.add_argument(
+        "--secrets-provider",
+        default="default",
+        metavar="PROVIDER",
+        help="as in `pulumi stack init`",
+    )
+    for flags, meaning in {
+        ("-y", "--yes"): "ask no questions",
+        ("-f", "--force"): "write into a directory that is not empty",
+        ("-g", "--generate-only"): "only write the files, and print the remaining commands",
+    }.items():
+        new.add_argument(*flags, action="store_true", help=meaning)
 
 
 def _access(add: _Add) -> None:
@@ -173,15 +219,6 @@ def _move_in(add: _Add) -> None:
         "file", help="talosconfig of the cluster, or machine config of a control plane"
     )
     move_in.add_argument("--node", help="address of a control plane that this machine can reach")
-
-
-class _Version(argparse.Action):
-    def __call__(self, parser: argparse.ArgumentParser, *_: object) -> None:
-        # Import late: the plugin module is slow to import.
-        from oxide_components.plugin import VERSION
-
-        print(f"oxide {VERSION}")
-        parser.exit()
 
 
 def _seconds(text: str) -> float:

@@ -11,6 +11,7 @@ import pulumi
 import pytest
 import yaml
 
+from oxide_components.commands.new.first_settings import SECURE_SETTINGS
 from oxide_components.identity import admin_address
 from oxide_components.programs import program
 from oxide_components.settings.cluster_config import ClusterConfig
@@ -58,7 +59,7 @@ def _config(example: str) -> dict[str, str]:
 
 def test_no_new_cluster_depends_on_the_certificate_approver() -> None:
     """Without approved certificates, `kubectl logs` cannot show why a first update has failed."""
-    of_new_project = raw(runpy.run_path(str(ROOT / "bin" / "new"))["SECURE_SETTINGS"])
+    of_new_project = raw(SECURE_SETTINGS)
     of_example = {key.removeprefix("oxide:"): one for key, one in _config("production").items()}
 
     for settings in (of_new_project, of_example):

@@ -25,7 +25,8 @@ SETTING = re.compile(r"pulumi config (set|rm) [^&]+")
 NOT_RUN = {
     r"pulumi (stack init|up( --suppress-outputs)?$|config set --secret hcloud:token)": "the fixture `life` types it",
     r"git (clone|pull|-C oxide pull)": "the repository's address is not in it",
-    r"oxide/bin/new |cd prod ": "test_new_project.py::test_a_second_call_replaces_oxide_alone",
+    r"cd prod ": "test_new_project.py::test_bin_new_replaces_oxide_alone",
+    r"uvx |bin/oxide new |pulumi new$": "test_new_project.py::test_a_project_from_a_git_url_depends_on_its_commit",
     r"devcontainer ": "it needs Docker",
     r"git rm": "it is for checkouts by Git for Windows",
     r"pulumi cancel": "it would end the run of a test",

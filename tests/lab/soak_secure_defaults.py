@@ -2,7 +2,6 @@
 
 import base64
 import json
-import runpy
 import subprocess
 import sys
 from pathlib import Path
@@ -13,6 +12,7 @@ from cryptography import x509
 
 from lab import paths
 from lab.instance import Lab
+from oxide_components.commands.new.first_settings import SECURE_SETTINGS
 from tests.unit.test_node_profiles import document
 
 from .addons import ALL, objects
@@ -63,7 +63,7 @@ def _has_wireguard() -> bool:
 @pytest.fixture(scope="module")
 def real(real_lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
     """A control plane and a worker. The nodes use this machine's kernel for WireGuard."""
-    settings = dict(runpy.run_path(str(paths.ROOT / "bin" / "new"))["SECURE_SETTINGS"])
+    settings = dict(SECURE_SETTINGS)
     settings["talos.signedKubeletCertificates"] = "true"
     if not _has_wireguard():
         del settings["cilium.encryption"]

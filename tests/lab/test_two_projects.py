@@ -145,7 +145,7 @@ def test_an_older_oxide_is_rejected_unless_the_downgrade_is_deliberate(
         source = folder.resolve()
         folder.unlink()
         shutil.copytree(source, folder)
-    plugin = package / "plugin.py"
+    plugin = package / "engine" / "oxide_version.py"
     text = plugin.read_text()
     plugin.write_text(text.replace(f'"{VERSION}"', '"99.0.0"'))
     stack.up()

@@ -2,12 +2,12 @@
 
 import ast
 import re
-import runpy
 from functools import cache
 from pathlib import Path
 
 import pytest
 
+from oxide_components.commands.new.first_settings import SECURE_SETTINGS
 from oxide_components.facts import firewall_rules, hetzner_limits
 from oxide_components.nodes import journal
 from oxide_components.servers.join import JoinArgs
@@ -152,7 +152,7 @@ def test_the_default_firewalls_open_only_the_documented_ports(
 
 def test_the_protections_that_the_page_ascribes_to_bin_new_are_set_by_it() -> None:
     rows = re.findall(r"^\|.*¹.*\|(.*)\|$", SECURITY, re.MULTILINE)
-    written = runpy.run_path(str(ROOT / "bin" / "new"))["SECURE_SETTINGS"]
+    written = SECURE_SETTINGS
 
     assert set(re.findall(r"`(.+?)`", "".join(rows))) == written.keys() - {"talos.filesystemTrim"}
 
