@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from oxide_components import testing
+from oxide_components.commands.new.first_settings import SECURE_SETTINGS
 from oxide_components.facts.versions import HCLOUD_CCM_CHART_VERSION
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.testing.stack_config import stack_config
@@ -46,7 +47,7 @@ def _run(example: str, **config: object) -> testing.Recorder:
 
 def test_no_new_cluster_depends_on_the_certificate_approver() -> None:
     """Without approved certificates, `kubectl logs` cannot show why a first update has failed."""
-    of_new_project = raw(runpy.run_path(str(ROOT / "bin" / "new"))["SECURE_SETTINGS"])
+    of_new_project = raw(SECURE_SETTINGS)
     config = stack_config(EXAMPLES / "production", "prod", {}).values
     of_example = {key.removeprefix("production:"): one for key, one in config.items()}
 
