@@ -35,6 +35,7 @@ from .findings_nodes import (
     secret_findings,
     silent_findings,
 )
+from .findings_volumes import volume_findings
 from .recorded_cluster import RecordedCluster
 from .stack import for_stack
 from .survey import Survey, Topic
@@ -63,7 +64,12 @@ def findings(survey: Survey, selected: str | None = None) -> list[Finding]:
             found += [one for one in check(survey) if one.subject not in named]
     with_other_secrets = {one.subject for one in secret_findings(survey)}
     found += [one for one in drift_findings(survey) if one.subject not in with_other_secrets]
-    found += [*_unfinished(cluster), *_releases(survey), *_components(survey)]
+    found += [
+        *volume_findings(survey),
+        *_unfinished(cluster),
+        *_releases(survey),
+        *_components(survey),
+    ]
     found += [*_certificates(survey), *_budgets(survey), *_backups(survey)]
     found += [
         *encryption_findings(survey),

@@ -51,6 +51,10 @@ class RecordedNode:
     def is_control_plane(self) -> bool:
         return self.role == naming.ROLE_CONTROL_PLANE
 
+    @property
+    def has_user_volumes(self) -> bool:
+        return self.wanted is not None and "UserVolumeConfig" in self.wanted.config
+
 
 class RecordedCluster:
     """One cluster, also read from the resources, because a failed run keeps the old outputs."""

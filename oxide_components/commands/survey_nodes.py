@@ -18,6 +18,7 @@ from oxide_components.talos.config_diff import summary
 from oxide_components.talos.many_nodes import TalosNodes
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl, TalosError
+from oxide_components.talos.volume_status import VolumeStatus
 
 from .recorded_cluster import RecordedNode
 
@@ -40,6 +41,8 @@ class NodeReport:
     member: etcd.MemberStatus | None = None
     given_up: dict[str, str] = field(default_factory=dict)
     """The last event of each failed service that Talos no longer restarts, by service name."""
+    volumes: Sequence[VolumeStatus] = ()
+    """Read only from a node whose desired config has a user volume."""
 
     @property
     def name(self) -> str:
@@ -137,11 +140,15 @@ class NodeSurvey:
         versions = TalosNodes(first, addresses, self.control_planes).versions()
         nodes = TalosNodes(self.patient, addresses, self.control_planes)
         with_schematic = {x.address for x in group if x.recorded and x.recorded.has_new_schematic}
+        with_volumes = [x.address for x in group if x.recorded and x.recorded.has_user_volumes]
+        disks = TalosNodes(self.patient, with_volumes, self.control_planes)
         with ThreadPoolExecutor() as threads:
             configs = threads.submit(nodes.configs)
             schematics = threads.submit(nodes.schematics if with_schematic else dict)
+            volumes = threads.submit(disks.volumes if with_volumes else dict)
             _each(self._ask_services, group)
         for one in group:
+            one.volumes = volumes.result().get(one.address, ())
             one.observed = replace(
                 one.observed,
                 talos_version=versions.get(one.address),

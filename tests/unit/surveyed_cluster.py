@@ -64,6 +64,9 @@ for address, node in nodes.items():
     elif words[0] == "service":
         state, event = ("Failed", node[words[1]]) if words[1] in node else ("Running", "ok")
         print(f"STATE    {state}\\nEVENTS   [{state}]: {event} (2m ago)")
+    elif words[1] == "volumestatus":
+        for volume in node["volumes"]:
+            print(json.dumps({"node": address, **volume}, indent=4))
     elif words[1] in ("version", "machineconfig"):
         spec = {"version": node["version"]} if words[1] == "version" else node["config"]
         print(json.dumps({"node": address, "spec": spec}, indent=4))

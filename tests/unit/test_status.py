@@ -85,6 +85,48 @@ def test_a_disk_that_predates_its_encryption_gets_a_warning(demo: SurveyedCluste
     }
 
 
+def _with_volume(demo: SurveyedCluster, name: str, **spec: str) -> None:
+    """Give a node the user volume `data`, beside a system volume that is never ready."""
+    document = "---\n{apiVersion: v1alpha1, kind: UserVolumeConfig, name: data}\n"
+    machine, labels = demo.machine(name), {"talos.dev/user-volume": ""}
+    machine["config"] += document
+    demo.resource("Node", name)["inputs"]["machine_configuration"] = machine["config"]
+    machine["volumes"] = [
+        {"metadata": {"id": "IMAGECACHE"}, "spec": {"phase": "missing"}},
+        {"metadata": {"id": "u-data", "labels": labels}, "spec": spec},
+    ]
+
+
+def test_user_volumes_cost_one_call_and_only_if_there_are_any(demo: SurveyedCluster) -> None:
+    call = "get volumestatus -o json"
+    assert demo.status()["health"] == "healthy"
+    assert call not in demo.talos_calls
+
+    for name in (WORKER_1, WORKER_2):
+        _with_volume(demo, name, phase="ready")
+    assert demo.status()["health"] == "healthy"
+    assert demo.talos_calls.count(call) == 1
+
+
+def test_a_user_volume_that_is_not_ready_is_a_problem(demo: SurveyedCluster) -> None:
+    no_disk = "no disks matched selector for volume"
+    formatted = "no disks matched for volume (1 matched selector): 1 have wrong format"
+    _with_volume(demo, CP_1, phase="waiting")
+    _with_volume(demo, WORKER_1, phase="failed", errorMessage=no_disk)
+    _with_volume(demo, WORKER_2, phase="failed", errorMessage=formatted)
+    found, problem = demo.findings(), "problem: the user volume data is not ready"
+
+    assert found[CP_1].startswith(f"{problem}: its phase is waiting -> look at `talosctl -n 10.")
+    assert found[WORKER_1].startswith(f"{problem}: {no_disk} -> attach its Hetzner volume")
+    assert found[WORKER_2].startswith(f"{problem}: {formatted} -> Talos needs a disk without a")
+
+
+def test_a_node_whose_volumes_are_unreadable_is_not_healthy(demo: SurveyedCluster) -> None:
+    _with_volume(demo, WORKER_1)
+
+    assert demo.status()["health"] == "unknown"
+
+
 def test_drift_by_hand_is_a_problem_and_a_paused_upgrade_is_not(demo: SurveyedCluster) -> None:
     demo.machine(CP_1)["config"] += "debug: true\n"
     demo.machine(CP_2)["config"] = demo.machine(CP_2)["config"].replace(
