@@ -21,7 +21,6 @@ from oxide_components.facts.certificates import (
 )
 from oxide_components.facts.naming import CERTIFICATE_APPROVER, ETCD_BACKUP
 from oxide_components.facts.rotation import PAGE as ROTATION_PAGE
-from oxide_components.settings.checks.upgrade_steps import deadline
 
 from .finding import Finding, Severity
 from .findings_etcd import etcd_findings
@@ -35,6 +34,7 @@ from .findings_nodes import (
     secret_findings,
     silent_findings,
 )
+from .findings_support import support_findings
 from .findings_volumes import volume_findings
 from .recorded_cluster import RecordedCluster
 from .stack import for_stack
@@ -75,7 +75,7 @@ def findings(survey: Survey, selected: str | None = None) -> list[Finding]:
         *encryption_findings(survey),
         *_conditions(survey),
         *stock_findings(survey),
-        *_support(cluster),
+        *support_findings(cluster, datetime.now(UTC).date()),
     ]
     if all(one.severity == Severity.WARNING for one in found):
         found += _unchecked(survey)
@@ -119,17 +119,6 @@ def _expiry(configs: Mapping[str, str]) -> Iterator[Finding]:
             "move to a new cluster"
         )
         yield Finding("CAs", f"are valid until {end:%Y-%m-%d}", step, Severity.WARNING)
-
-
-def _support(cluster: RecordedCluster) -> Iterator[Finding]:
-    identity, today = cluster.identity, datetime.now(UTC).date()
-    kubernetes, cilium, talos = (
-        identity.get(f"{one}_version", "") for one in ("kubernetes", "cilium", "talos")
-    )
-    untested = bool(identity.get("untested_versions"))
-    if kubernetes and (text := deadline(kubernetes, cilium, talos, today, untested=untested)):
-        problem, _, step = text.partition(". ")
-        yield Finding("support", problem, step, Severity.WARNING)
 
 
 def _unfinished(cluster: RecordedCluster) -> Iterator[Finding]:

@@ -3,12 +3,12 @@
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict
-from datetime import UTC, datetime
+from datetime import UTC, date, datetime
 from math import isnan
 from typing import Any, Final
 
 from oxide_components.facts.certificates import authority_expiry, client_expiry
-from oxide_components.facts.versions import KUBERNETES_ENDS, parse
+from oxide_components.facts.versions import KUBERNETES_ENDS, TALOS_ENDS, Minor, parse
 from oxide_components.settings.catalogue import Catalogue
 from oxide_components.settings.cost import current_cost
 
@@ -51,15 +51,21 @@ def _data(survey: Survey, found: list[Finding]) -> dict[str, Any]:
     last = survey.backups.last_success if survey.backups else None
     backups = {"is_scheduled": bool(survey.backups), "last_success": last}
     names = ("talos", "kubernetes", "cilium")
+    desired = {name: cluster.identity.get(f"{name}_version") for name in names}
+    nodes = [_node(survey, one) for one in survey.nodes]
+    support = {
+        f"{name}_support": _support([one[name] for one in nodes], desired[name], table)
+        for name, table in (("kubernetes", KUBERNETES_ENDS), ("talos", TALOS_ENDS))
+    }
     return {
         "cluster": cluster.name,
         "health": verdict(found),
-        "desired_versions": {name: cluster.identity.get(f"{name}_version") for name in names},
-        "nodes": [_node(survey, one) for one in survey.nodes],
+        "desired_versions": desired,
+        "nodes": nodes,
         "workloads": None if components is None else [asdict(one) for one in components],
         "backups": None if Topic.BACKUPS in survey.unknown else backups,
         "credentials_expire": {name: end and f"{end:%Y-%m-%d}" for name, end in ends.items()},
-        "kubernetes_support": _support(survey),
+        **support,
         "monthly_cost": _cost(survey.catalogue),
         "findings": [asdict(one) for one in found],
         "not_checked": {topic: survey.unknown[topic] for topic in Topic if topic in survey.unknown},
@@ -102,17 +108,14 @@ def _cost(catalogue: Catalogue | None) -> dict[str, Any] | None:
     return {"total": round(total, 2), "currency": billing.currency, "parts": rounded}
 
 
-def _support(survey: Survey) -> dict[str, Any]:
-    """
-    Return the oldest Kubernetes minor version that a kubelet runs, and the date when its support
-    ends.
-
-    If no Node object could be read, use the desired Kubernetes version from the state.
-    """
-    running = [one.observed.node.kubelet_version[1:] for one in survey.nodes if one.observed.node]
-    texts = running or [survey.cluster.identity.get("kubernetes_version", "")]
-    minor = min((version.series for text in texts if (version := parse(text))), default=None)
-    end = KUBERNETES_ENDS.get(minor) if minor else None
+def _support(
+    running: Sequence[str | None], desired: str | None, ends: Mapping[Minor, date]
+) -> dict[str, Any]:
+    """Return the oldest minor version that runs, or else the desired one, and its support's end."""
+    texts = [*filter(None, running)] or [desired or ""]
+    parsed = (parse(text.removeprefix("v")) for text in texts)
+    minor = min((version.series for version in parsed if version), default=None)
+    end = ends.get(minor) if minor else None
     return {"version": minor and str(minor), "ends": end and end.isoformat()}
 
 
@@ -164,8 +167,13 @@ def _facts(data: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     yield "Last backup", _backup(data["backups"])
     ends = (f"{name} until {end or _UNKNOWN}" for name, end in data["credentials_expire"].items())
     yield "Credentials", ", ".join(ends)
-    if (support := data["kubernetes_support"])["version"]:
-        yield "Support", f"Kubernetes {support['version']} until {support['ends'] or _UNKNOWN}"
+    support = [
+        f"{name} {one['version']} until {one['ends'] or otherwise}"
+        for name, otherwise in (("Kubernetes", _UNKNOWN), ("Talos", "its next minor release"))
+        if (one := data[f"{name.lower()}_support"])["version"]
+    ]
+    if support:
+        yield "Support", ", ".join(support)
     text = "unknown"
     if cost := data["monthly_cost"]:
         parts = ", ".join(f"{kind} {price:.2f}" for kind, price in cost["parts"].items())

@@ -168,6 +168,16 @@ The end-of-life date of each Kubernetes minor version, 14 months after its relea
 Source: content/en/releases/patch-releases.md in kubernetes/website.
 """
 
+TALOS_ENDS: Final[dict[Minor, date]] = {Minor(1, 13): date(2026, 9, 3)}
+"""
+The end of community support of each Talos minor version, which is the release date of the next one.
+
+Source: Talos' support matrix, and the release of v1.14.0.
+"""
+
+TALOS_PLANNED_END: Final = Minor(1, 14), date(2026, 12, 27)
+"""The newest known Talos version, and the support matrix's tentative date for its successor."""
+
 KUBERNETES_RELEASES: Final = {
     Minor(1, 33): "1.33.10",
     Minor(1, 34): "1.34.10",

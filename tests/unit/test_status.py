@@ -3,6 +3,7 @@
 import json
 import time
 from collections.abc import Iterator
+from datetime import date
 from pathlib import Path
 from typing import Any
 
@@ -10,9 +11,11 @@ import pytest
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
+from oxide_components.commands.findings_support import support_findings
 from oxide_components.commands.survey_workloads import backups_of
 from oxide_components.facts.firewall_rules import FOR_CURRENT
 from oxide_components.facts.naming import NODE_GROUP_LABEL
+from oxide_components.facts.versions import TALOS_ENDS, TALOS_PLANNED_END, TALOS_RELEASES
 from oxide_components.hetzner.api import FIREWALL
 from tests.certificates import day, kubeconfig, talosconfig
 from tests.stored_objects import APPS
@@ -28,10 +31,15 @@ NO_IMAGE = "Failed to run pre stage: no image"
 def demo(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> Iterator[SurveyedCluster]:
-    # The end of support is tested with the previews.
-    monkeypatch.setattr("oxide_components.commands.findings.deadline", lambda *_, **__: None)
+    _set_date(monkeypatch, date(2026, 12, 1))
     with running(Settings(token=TOKEN, action_seconds=0)) as root:
         yield SurveyedCluster(root, tmp_path, monkeypatch, capsys)
+
+
+def _set_date(monkeypatch: pytest.MonkeyPatch, today: date) -> None:
+    """Set the date with which the ends of support are compared."""
+    name = "oxide_components.commands.findings.support_findings"
+    monkeypatch.setattr(name, lambda cluster, _: support_findings(cluster, today))
 
 
 def _row(text: str, name: str) -> str:
@@ -230,6 +238,46 @@ def test_expired_credentials_are_the_only_finding(demo: SurveyedCluster) -> None
     assert found.startswith(
         f"problem: kubeconfig and talosconfig expired on {day(-1)} -> run `pulumi up`"
     )
+
+
+@pytest.mark.parametrize(
+    ("talos", "kubernetes", "fix"),
+    [
+        ("v1.13.9", "1.36.8", "`pulumi config set talosVersion v1.14.9` and `pulumi up`"),
+        ("v1.13.0", "1.36.8", "`pulumi config set talosVersion v1.13.14` and `pulumi up`"),
+        ("v1.13.14", "1.31.9", "Upgrade Kubernetes first"),
+    ],
+)
+def test_an_unsupported_talos_gets_a_warning_and_a_possible_upgrade(
+    demo: SurveyedCluster, talos: str, kubernetes: str, fix: str
+) -> None:
+    demo.identity |= {"talos_version": talos, "kubernetes_version": kubernetes}
+    for name in NAMES:
+        demo.machine(name)["version"] = talos
+        demo.node(name)["status"]["nodeInfo"]["kubeletVersion"] = f"v{kubernetes}"
+    data = demo.status()
+    found = data["findings"][-1]
+
+    assert data["health"] == "healthy"
+    assert data["talos_support"] == {"version": "1.13", "ends": "2026-09-03"}
+    assert found["problem"] == "Talos 1.13 reached the end of its community support on 3 Sep 2026"
+    assert fix in found["next_step"]
+
+
+def test_the_newest_talos_gets_a_warning_when_its_successor_is_overdue(
+    demo: SurveyedCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    _set_date(monkeypatch, date(2027, 3, 26))
+    text = demo.run("status", "--timeout=20")[1]
+    assert "Kubernetes 1.36 until 2027-06-28, Talos 1.14 until its next minor release\n" in text
+    assert "warning" not in text
+
+    _set_date(monkeypatch, date(2027, 3, 27))
+    assert "1.15, which was planned for Dec 2026 -> Update Oxide" in demo.findings()["support"]
+
+
+def test_every_known_talos_version_has_an_end_of_support() -> None:
+    assert [*TALOS_ENDS, TALOS_PLANNED_END[0]] == sorted(TALOS_RELEASES)
 
 
 def test_sold_out_types_and_their_return(demo: SurveyedCluster) -> None:
