@@ -5,6 +5,9 @@ config:
   production:workers: 3
   production:workerServerType: cx43
   production:fallbackServerTypes: [cpx32, cpx42]
+  production:talosVersion: v1.14.9
+  production:kubernetesVersion: 1.36.8
+  production:podCidr: 10.0.128.0/17 # room for 100 nodes; it cannot change later
   # Replace `current` with the CIDRs of your office or VPN.
   production:adminCidrs: [current]
   production:talos:
@@ -12,7 +15,13 @@ config:
     workloadIsolation: true
     filesystemTrim: true
   production:cilium:
+    version: 1.20.5
     encryption: wireguard
+  production:backup:
+    schedule: 0 3 * * *
+    bucket: # replace it with yours
+      endpoint: https://fsn1.your-objectstorage.com
+      bucket: my-backups
   production:addons:
     cloudController: true
     csi:

@@ -9,6 +9,7 @@ from oxide_components.errors import listed
 
 from .finding import Finding, Severity
 from .findings import findings, verdict
+from .findings_production import PAGE, Gap, production_gaps, state_backend
 from .recorded_cluster import recorded_cluster
 from .stack import PulumiCli
 from .survey import THOROUGH_TIMEOUT, Survey, Topic
@@ -20,12 +21,14 @@ def diagnose(pulumi: PulumiCli, *, as_json: bool) -> int:
     Print the cluster's problems and warnings, each with its fix. Return the exit code: 0 if the
     cluster is known to be healthy, otherwise 1.
     """
+    backend = state_backend(pulumi)
     survey = Survey(recorded_cluster(pulumi, partial=True), THOROUGH_TIMEOUT)
     found = findings(survey, pulumi.cluster)
     if as_json:
         print(json.dumps([asdict(one) for one in found], indent=2))
     else:
-        print("\n".join(_lines(survey, found)))
+        gaps = production_gaps(survey.cluster, backend.result(), pulumi.cluster)
+        print("\n".join([*_lines(survey, found), *_gap_lines(gaps)]))
     return int(verdict(found) != "healthy")
 
 
@@ -44,6 +47,12 @@ def _lines(survey: Survey, found: Sequence[Finding]) -> Iterator[str]:
     yield wrapped(f"Checked: {', '.join(checked)}.")
     if unknown := [one for one in Topic if one in survey.unknown]:
         yield wrapped(f"Not checked: {', '.join(unknown)}.")
+
+
+def _gap_lines(gaps: Sequence[Gap]) -> Iterator[str]:
+    if gaps:
+        yield f"\nBefore you use this cluster in production ({PAGE}):"
+    yield from (f"{one.name}: {one.risk}\n  -> {one.next_step}" for one in gaps)
 
 
 def grouped(found: Sequence[Finding]) -> Iterator[tuple[str, str]]:

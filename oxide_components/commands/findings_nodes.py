@@ -24,7 +24,7 @@ def access_findings(survey: Survey) -> Iterator[Finding]:
     running = [one for one in survey.nodes if one.observed.is_control_plane and not one.is_stopped]
     if survey.is_reachable or not running:
         return
-    admitted = survey.admin_cidrs
+    admitted = survey.cluster.admin_cidrs
     open_it = f"`{OPEN_FIREWALL}`"
     if lost := _lost_admin_cidrs(survey):
         problem = f"was changed outside Pulumi, and no longer allows {listed(lost)} to reach the Talos API"

@@ -11,8 +11,9 @@ from oxide_components.engine.properties import load
 from oxide_components.engine.shared_credentials import CREDENTIALS
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
+from oxide_components.facts.firewall_rules import FOR_CURRENT
 from oxide_components.facts.nodes import Endpoint, WantedNode
-from oxide_components.hetzner.api import SERVER
+from oxide_components.hetzner.api import FIREWALL, SERVER
 from oxide_components.settings.schema.wait_conditions import WaitCondition
 
 from .accounts import Accounts, stack_account
@@ -101,6 +102,23 @@ class RecordedCluster:
         return [
             load(WaitCondition, one) for roster in rosters for one in roster.get("wait_for") or ()
         ]
+
+    @property
+    def admin_cidrs(self) -> list[str]:
+        """Prefer the firewalls in the state, because a failed run does not update the outputs."""
+        firewalls = self.inputs(FIREWALL)
+        cidrs = (
+            cidr
+            for rule in (rule for one in firewalls for rule in one.get("rules") or ())
+            if str(rule.get("description")).endswith((" for administrators", FOR_CURRENT))
+            for cidr in rule.get("sourceIps") or ()
+        )
+        return list(dict.fromkeys(cidrs)) or self.outputs.get("adminCidrs") or []
+
+    @property
+    def is_protected(self) -> bool:
+        identities = (one for one in self._resources if one["type"] == f"{_OWN}ClusterIdentity")
+        return any(one.get("protect") for one in identities)
 
     def inputs(self, kind: str) -> list[dict[str, Any]]:
         """Return the inputs of the cluster's resources of a type. `oxide:index:` is optional."""

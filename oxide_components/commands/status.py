@@ -16,6 +16,7 @@ from .diagnose import grouped
 from .finding import Finding
 from .findings import credentials_of, findings, verdict
 from .findings_hetzner import kind_of
+from .findings_production import PAGE, production_gaps, state_backend
 from .recorded_cluster import recorded_cluster
 from .stack import PulumiCli, for_stack
 from .survey import Survey, Topic, brief_timeout
@@ -31,10 +32,12 @@ def status(pulumi: PulumiCli, *, as_json: bool, timeout: float | None) -> int:
     Print the cluster's status. Return the exit code: 0 if the cluster is known to be healthy,
     otherwise 1.
     """
+    backend = state_backend(pulumi)
     cluster = recorded_cluster(pulumi, partial=True)
     survey = Survey(cluster, timeout or brief_timeout(len(cluster.nodes)))
     found = findings(survey, pulumi.cluster)
-    data = _data(survey, found)
+    gaps = production_gaps(cluster, backend.result(), pulumi.cluster)
+    data = {**_data(survey, found), "production_gaps": [asdict(one) for one in gaps]}
     print(json.dumps(data, indent=2) if as_json else "\n".join(_lines(data, found, pulumi)))
     return int(data["health"] != "healthy")
 
@@ -139,6 +142,7 @@ def _lines(data: Mapping[str, Any], found: Sequence[Finding], pulumi: PulumiCli)
     if found:
         yield ""
         yield from (wrapped(f"- {text}") for text, _ in grouped(found))
+    if found or data["production_gaps"]:
         yield for_stack("Run `oxide diagnose` for the fixes.", pulumi.stack, pulumi.cluster)
 
 
@@ -179,6 +183,8 @@ def _facts(data: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
         parts = ", ".join(f"{kind} {price:.2f}" for kind, price in cost["parts"].items())
         text = f"{cost['total']:.2f} {cost['currency']} at list prices without VAT ({parts})"
     yield "Monthly cost", text
+    gaps = ", ".join(one["name"] for one in data["production_gaps"])
+    yield "Production", gaps or f"no gaps found; {PAGE} lists what to check yourself"
 
 
 def _backup(backups: Mapping[str, Any] | None) -> str:

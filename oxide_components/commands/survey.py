@@ -12,7 +12,6 @@ from urllib.parse import urlsplit
 from hcloud import Client
 
 from oxide_components.errors import OxideError, listed
-from oxide_components.facts.firewall_rules import FOR_CURRENT
 from oxide_components.hetzner import api as hetzner_api
 from oxide_components.hetzner_client.client import ERRORS
 from oxide_components.identity.admin_address import stranger_address
@@ -107,18 +106,6 @@ class Survey:
         return any(urlsplit(server).hostname in own for server in serving) or any(
             one.observed.talos_version for one in self.nodes
         )
-
-    @property
-    def admin_cidrs(self) -> list[str]:
-        """Prefer the firewalls in the state, because a failed run does not update the outputs."""
-        firewalls = self.cluster.inputs(hetzner_api.FIREWALL)
-        cidrs = (
-            cidr
-            for rule in (rule for one in firewalls for rule in one.get("rules") or ())
-            if str(rule.get("description")).endswith((" for administrators", FOR_CURRENT))
-            for cidr in rule.get("sourceIps") or ()
-        )
-        return list(dict.fromkeys(cidrs)) or self.cluster.outputs.get("adminCidrs") or []
 
     @property
     def is_bootstrapped(self) -> bool:
@@ -266,7 +253,7 @@ class Survey:
         def look_up() -> None:
             self.refused_address = stranger_address(admitted)
 
-        if admitted := self.admin_cidrs:
+        if admitted := self.cluster.admin_cidrs:
             # Use a daemon thread, so that a slow IP lookup service cannot delay the command.
             (thread := Thread(target=look_up, daemon=True)).start()
             thread.join(self._timeout / 3)

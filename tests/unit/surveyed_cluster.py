@@ -38,6 +38,7 @@ cd "$(dirname "$0")"
 case "$*" in
     *export*) cat state.json ;;
     *preview*--refresh*) echo '{}' ;;
+    *whoami*) cat whoami.json ;;
     *config*) echo '{}' ;;
     *) exit 1 ;;
 esac
@@ -88,6 +89,7 @@ class SurveyedCluster:
         self._image = talos(self.cloud)
         self.own_address: str | None = None
         """The IP address of this machine, if the firewall does not allow it."""
+        self.backend = "s3://state"
         self.resources: list[dict[str, Any]] = []
         self.pending: list[dict[str, Any]] = []
         self.talos: dict[str, dict[str, Any]] = {}
@@ -181,6 +183,7 @@ class SurveyedCluster:
         state = {"resources": [stack, *self.resources], "pending_operations": self.pending}
         (self._folder / "state.json").write_text(json.dumps({"deployment": state}))
         (self._folder / "talos.json").write_text(json.dumps(self.talos))
+        (self._folder / "whoami.json").write_text(json.dumps({"url": self.backend}))
         code = main(arguments)
         printed = self._capsys.readouterr()
         assert printed.err == ""
