@@ -51,7 +51,7 @@ class ControlPlaneArgs(TypedDict):
     """Reverse DNS name, with `{name}` for the server's name. Default: the name from Hetzner."""
     load_balancer: NotRequired[LoadBalancerAccess | None]
     """Load balancer for the Kubernetes API, from `ApiLoadBalancer.access`. Default: none."""
-    config_patches: NotRequired[Sequence[str]]
+    config_patches: NotRequired[pulumi.Input[Sequence[str]]]
     """Strategic merge patches for the control planes, as YAML. Default: none."""
     workers: NotRequired[Sequence[RosterNode | PlannedNode]]
     """
@@ -78,15 +78,6 @@ class ControlPlaneArgs(TypedDict):
     The enabled add-ons, out of `cloudController`, `csi` and `csi.encryptedStorageClass`. Removing
     an entry is rejected while objects in the cluster depend on that add-on. Default: none.
     """
-
-
-def is_explicit(args: Mapping[str, Any]) -> bool:
-    """
-    Return whether `args` are `ControlPlaneArgs`, for a standalone component, rather than a
-    `ControlPlaneSpec`.
-    """
-    own = ControlPlaneArgs.__required_keys__ - {"server_type", "location"}
-    return "network" not in args and not own.isdisjoint(args)
 
 
 def explicit_problems(args: Mapping[str, Any]) -> Iterator[Problem]:
