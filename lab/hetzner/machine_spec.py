@@ -42,6 +42,7 @@ def machine_of(store: Store, server: Record) -> dict[str, Any]:
         "firewall": _rules(store, server),
         "power": server["power"],
         "labels": server["labels"],
+        "volumes": [volume["id"] for volume in store.where("volume", server=server["id"])],
     }
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 from lab.hetzner import catalog
@@ -92,7 +93,8 @@ def _attach(call: Call) -> Reply:
         raise refused("service_error", "volume and server are in different locations")
     volume["server"] = server["id"]
     subjects = [("volume", volume["id"]), ("server", server["id"])]
-    return call.started(call.begin("attach_volume", *subjects, share=0.25))
+    work = partial(call.project.machines.apply, server["id"])
+    return call.started(call.begin("attach_volume", *subjects, share=0.25, work=work))
 
 
 def _detach(call: Call) -> Reply:
@@ -100,8 +102,9 @@ def _detach(call: Call) -> Reply:
     if not volume["server"]:
         raise refused("service_error", f"volume {volume['id']} is not attached")
     subjects = [("volume", volume["id"]), ("server", volume["server"])]
+    work = partial(call.project.machines.apply, volume["server"])
     volume["server"] = None
-    return call.started(call.begin("detach_volume", *subjects, share=0.25))
+    return call.started(call.begin("detach_volume", *subjects, share=0.25, work=work))
 
 
 def _resize(call: Call) -> Reply:

@@ -87,6 +87,7 @@ def test_a_machine_is_described_as_the_server_was_ordered(
         ],
         "power": "on",
         "labels": {"cluster": "lab", "role": "worker"},
+        "volumes": [],
     }
 
 

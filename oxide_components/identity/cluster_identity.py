@@ -24,7 +24,11 @@ from oxide_components.facts.versions import (
 from oxide_components.hetzner.image_builder import remove_snapshots
 from oxide_components.hetzner.project import Project
 from oxide_components.hetzner.ssh_key import remove_ssh_key
-from oxide_components.settings.checks.upgrade_steps import cilium_step_problem, newer_versions
+from oxide_components.settings.checks.upgrade_steps import (
+    VERSION_SETTINGS,
+    cilium_step_problem,
+    newer_versions,
+)
 from oxide_components.talos.config_validation import config_refusals, with_validation_state
 from oxide_components.talos.talosctl import client_problem
 
@@ -118,8 +122,10 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
             new or old or default
             for new, old, default in zip(news.versions, recorded, at_creation, strict=True)
         )
+        chosen = zip(VERSION_SETTINGS, news.versions, (talos, cilium, kubernetes), strict=True)
         filled = replace(
             news,
+            unpinned={setting: used for setting, given, used in chosen if not given} or None,
             talos_version=talos,
             cilium_version=cilium,
             kubernetes_version=kubernetes,

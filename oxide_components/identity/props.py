@@ -33,6 +33,8 @@ class IdentityProps(ValidatedProps):
     network_id: int = _fixed("network.id", default=0)
     kubernetes_version: str = ""
     cilium_version: str = ""
+    unpinned: Mapping[str, str] | None = None
+    """The version in use for each version setting that is not set. `oxide status` reports them."""
     untested_versions: bool = False
     detect_admin_cidrs: bool = False
     allows_current: bool = False

@@ -11,6 +11,7 @@ from typing import Any
 from oxide_components.facts.nodes import Endpoint
 
 from .talosctl import Talosctl, TalosError
+from .volume_status import VolumeStatus, volume_of
 
 
 class TalosNodes:
@@ -45,6 +46,12 @@ class TalosNodes:
             metadata = one["spec"].get("metadata") or {}
             if metadata.get("name") == "schematic":
                 found[one["node"]] = metadata.get("version", "")
+        return found
+
+    def volumes(self) -> dict[str, list[VolumeStatus]]:
+        found: dict[str, list[VolumeStatus]] = {}
+        for one in self._get("volumestatus"):
+            found.setdefault(one["node"], []).append(volume_of(one))
         return found
 
     def _get(self, *resource: str) -> list[dict[str, Any]]:

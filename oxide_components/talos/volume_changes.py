@@ -16,7 +16,7 @@ from oxide_components.facts.document_kinds import SYSTEM_VOLUMES
 from oxide_components.formats import go_yaml
 from oxide_components.formats.newer_documents import newer_parts
 from oxide_components.formats.paths import value_at
-from oxide_components.settings.checks.combined_patches import DIRECTORY_VOLUMES
+from oxide_components.settings.checks.combined_patches import DIRECTORY_VOLUMES, HETZNER_VOLUME
 
 from .config_diff import documents_by_name, load_documents, with_versions_of
 
@@ -27,9 +27,10 @@ _ON_EVERY_NODE: Final = tuple(f"{_SYSTEM}/{name}" for name in SYSTEM_VOLUMES)
 _OTHERS: Final = ("UserVolumeConfig", "RawVolumeConfig", "SwapVolumeConfig")
 """The config document kinds that define volumes other than Talos' system volumes."""
 
+_SELECTOR: Final = "provisioning.diskSelector"
 _AT_CREATION: Final = (
     ("volumeType", "partition"),
-    ("provisioning.diskSelector", None),
+    (_SELECTOR, None),
     ("filesystem.type", "xfs"),
 )
 """
@@ -40,7 +41,8 @@ _LEAST: Final = "provisioning.minSize"
 _MOST: Final = "provisioning.maxSize"
 
 _WITH_THE_NEXT_BOOT: Final = re.compile(
-    rf"{_SYSTEM}/(?![^.]+\.(trim|scrub)\b).*|({'|'.join(_OTHERS)})/[^.]+\.(provisioning|encryption)\b.*"
+    rf"{_SYSTEM}/(?![^.]+\.(trim|scrub)\b).*|"
+    rf"({'|'.join(_OTHERS)})/[^.]+\.(?!{_SELECTOR})(provisioning|encryption)\b.*"
 )
 _ON_THE_SYSTEM_DISK: Final = re.compile(r"(?<!!)\bsystem_disk\b")
 
@@ -202,8 +204,10 @@ def _changes(
 
     `grows` is the default value of `provisioning.grow` for this volume.
     """
+    # Allow other IDs: they change when a pool scales, and a wrong one must be correctable.
+    free = _SELECTOR if _is_on_hetzner_volume(old) and _is_on_hetzner_volume(new) else None
     for path, default in _AT_CREATION:
-        if (value_at(old, path) or default) != (value_at(new, path) or default):
+        if path != free and (value_at(old, path) or default) != (value_at(new, path) or default):
             yield (
                 f"Talos reads {path} only when it creates a volume, so {path} of {volume} cannot "
                 "change"
@@ -225,6 +229,12 @@ def _changes(
         yield f"Talos cannot shrink a volume, so {refusal}"
     elif value_at(new, "provisioning.grow") not in ((True, None) if grows else (True,)):
         yield f"provisioning.grow is not true, so {refusal}"
+
+
+def _is_on_hetzner_volume(volume: Mapping[str, Any]) -> bool:
+    """Return whether a document adds a partition on a Hetzner volume that it selects by ID."""
+    is_partition = volume.get("kind") in _OTHERS and volume.get("volumeType") in (None, "partition")
+    return is_partition and HETZNER_VOLUME in str(value_at(volume, _SELECTOR))
 
 
 def _no_room(volume: str, new: Mapping[str, Any], system: Mapping[str, Any]) -> Iterator[str]:

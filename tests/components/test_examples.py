@@ -14,6 +14,7 @@ import yaml
 from oxide_components.identity import admin_address
 from oxide_components.programs import program
 from oxide_components.settings.cluster_config import ClusterConfig
+from tests import production_example
 from tests.unit.stack_values import raw
 
 from .recording import record
@@ -25,6 +26,7 @@ SERVERS = {
     "minimal": 2,
     "production": 6,
     "from-components": 5,
+    "data-disks": 5,
     "pool-in-another-stack": 2,
     "two-clusters": 10,
 }
@@ -47,6 +49,8 @@ def _offline(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 def _config(example: str) -> dict[str, str]:
     """Return the example's settings, for the project that the mocks name `oxide`."""
+    if example == "production":
+        return {f"oxide:{key}": one for key, one in production_example.settings().items()}
     values: dict[str, Any] = {REQUIRED[example]: "planted"} if example in REQUIRED else {}
     for file in (EXAMPLES / example).glob("Pulumi*.yaml"):
         values |= yaml.safe_load(file.read_text()).get("config", {})
@@ -62,7 +66,7 @@ def test_no_new_cluster_depends_on_the_certificate_approver() -> None:
     of_example = {key.removeprefix("oxide:"): one for key, one in _config("production").items()}
 
     for settings in (of_new_project, of_example):
-        assert not ClusterConfig.parse(settings).signs_kubelet_certificates
+        assert not ClusterConfig.parse(settings, secret_keys=["backup"]).signs_kubelet_certificates
 
 
 @pytest.mark.parametrize("example", SERVERS)
@@ -70,7 +74,7 @@ def test_an_example_declares_its_servers_without_a_warning(
     example: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     def run() -> None:
-        pulumi.runtime.set_all_config(_config(example))
+        pulumi.runtime.set_all_config(_config(example), ["oxide:backup"])
         runpy.run_path(str(EXAMPLES / example / "__main__.py"))
 
     assert len(record(run).of_type("hcloud:index/server:Server")) == SERVERS[example]

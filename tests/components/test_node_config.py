@@ -279,6 +279,11 @@ def _data(**keys: Any) -> dict[str, Any]:
     return _volume("UserVolumeConfig", "data", **keys)
 
 
+def _on_hetzner(id_: int, **keys: Any) -> dict[str, Any]:
+    match = f"'/dev/disk/by-id/scsi-0HC_Volume_{id_}' in disk.symlinks"
+    return _data(provisioning={"diskSelector": {"match": match}}, **keys)
+
+
 SYSTEM_DISK = {"diskSelector": {"match": "system_disk"}}
 
 
@@ -320,6 +325,13 @@ SYSTEM_DISK = {"diskSelector": {"match": "system_disk"}}
         ([], [_data(provisioning=SYSTEM_DISK)], "no space for volume data"),
         ([_sized("50GiB")], [_sized("50GiB"), _data(provisioning=SYSTEM_DISK)], ""),
         ([_data()], [], ""),
+        ([_on_hetzner(1)], [_on_hetzner(2)], ""),
+        ([_on_hetzner(1)], [_data(provisioning=SYSTEM_DISK)], "provisioning.diskSelector of data"),
+        (
+            [_on_hetzner(1, volumeType="disk")],
+            [_on_hetzner(2, volumeType="disk")],
+            "provisioning.diskSelector of data",
+        ),
         ([], [_volume(name="LOG", provisioning={"maxSize": "5GB"})], "LOG cannot move between"),
         ([_volume(name="CRI", provisioning={"maxSize": "5GB"})], [], "CRI cannot move between"),
         ([], [_volume(name="KUBELET")], ""),
@@ -342,6 +354,21 @@ def test_what_talos_ignores_of_volumes_that_exist_is_refused(
     assert ("increase the pool's generation" in refusal) == bool(said)
     # New servers have nothing on their disks.
     assert not _refused(living, olds, {**news, "server_id": "10"})
+
+
+def test_other_hetzner_volumes_are_selected_without_a_reboot(living: Living) -> None:
+    name = "demo-worker-1"
+    first, second = (
+        living.props(
+            name, machine_configuration=config_of(name) + "---\n" + yaml.safe_dump(_on_hetzner(id_))
+        )
+        for id_ in (1, 2)
+    )
+
+    assert living.preview(Owner(), first, second)
+    assert living.said == [
+        "UserVolumeConfig/data.provisioning.diskSelector.match (changed in service)"
+    ]
 
 
 def test_a_volume_that_may_grow_does_so_with_a_reboot(living: Living) -> None:

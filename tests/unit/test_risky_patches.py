@@ -46,7 +46,8 @@ def enforce(level: str) -> dict[str, Any]:
         ({"workerPools": [pool(configPatches=[disk("!(system_disk)")])]}, OF_A_PVC),
         (patches(disk("system_disk")), "which EPHEMERAL fills"),
         (patches(disk("system_disk", "SwapVolumeConfig")), "which EPHEMERAL fills"),
-        (patches(disk(BY_ID)) | ENCRYPTED, "is not encrypted"),
+        (patches(disk(BY_ID)) | ENCRYPTED, "with a static or kms key"),
+        (patches(disk("system_disk"), volume("EPHEMERAL")) | ENCRYPTED, "nodeID"),
         (patches(disk(BY_ID, "SwapVolumeConfig")) | ENCRYPTED, "is not encrypted"),
         (patches(api_server(admissionControl=DELETE)), NO_POD_SECURITY),
         (

@@ -111,7 +111,7 @@ The names of the Talos volumes that are directories on the EPHEMERAL partition b
 """
 
 HETZNER_VOLUME: Final = "/dev/disk/by-id/scsi-0HC_Volume_"
-_USER_VOLUME: Final = "use a UserVolumeConfig document (docs/talos.md)"
+_USER_VOLUME: Final = "use a UserVolumeConfig document (docs/storage.md)"
 
 _SETTING_OF: Final = {
     "SecurityProfileConfig": "talos.workloadIsolation",

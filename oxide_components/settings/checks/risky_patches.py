@@ -84,12 +84,15 @@ def _volume_warnings(
         reason = "selects the system disk, which EPHEMERAL fills, so the volume is never created"
         fix = (
             "set provisioning.maxSize in a VolumeConfig named EPHEMERAL, which only new servers "
-            "apply, or use a Hetzner volume (docs/talos.md)"
+            "apply, or use a Hetzner volume (docs/storage.md)"
         )
         yield document.problem(path, selector, reason, fix, WARNING)
     if _last(ephemeral, "encryption")[1] and not _last(volume, "encryption")[1]:
         reason = "is not encrypted: the encryption of the system disk does not cover other volumes"
         fix = "add `encryption: {provider: luks2, keys: [{slot: 0, nodeID: {}}]}` to a new volume"
+        if HETZNER_VOLUME in str(selector):
+            # A nodeID key would lock the volume when its server is replaced.
+            fix = "add `encryption` with a static or kms key to a new volume (docs/storage.md)"
         yield document.problem(kind, document.at("name"), reason, fix, WARNING)
 
 

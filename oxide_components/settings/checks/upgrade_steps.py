@@ -27,7 +27,7 @@ etcd-io/website). Talos 1.13.0 has etcd 3.6.9, and Talos 1.13.1 has etcd 3.6.11.
 _Versions = tuple[str, ...]
 """The versions of Talos, Cilium and Kubernetes, in the order in which they are upgraded."""
 
-_SETTINGS: Final = ("talosVersion", "cilium.version", "kubernetesVersion")
+VERSION_SETTINGS: Final = ("talosVersion", "cilium.version", "kubernetesVersion")
 _RELEASES: Final = (
     [f"v{release}" for release in TALOS_RELEASES.values()],
     list(versions.CILIUM_RELEASES.values()),
@@ -232,7 +232,7 @@ def _steps_to_next_kubernetes(here: _Versions, *, untested: bool) -> list[tuple[
                 is_new = then not in seen and _numbers(release) > _numbers(now[index])
                 if is_new and is_accepted(now, then, untested=untested):
                     seen.add(then)
-                    ways.append((then, [*steps, (_SETTINGS[index], release)]))
+                    ways.append((then, [*steps, (VERSION_SETTINGS[index], release)]))
     return []
 
 
@@ -307,7 +307,7 @@ def newer_versions(
     best = max(fitting, key=lambda one: [*map(_numbers, reversed(one))], default=here)
     if best == here:
         return None
-    changes = zip(_SETTINGS, here, best, strict=True)
+    changes = zip(VERSION_SETTINGS, here, best, strict=True)
     found = [f"{key} {new}" for key, old, new in changes if new != old]
     return f"newer versions are tested together: {', '.join(found)} (docs/upgrades.md)"
 

@@ -23,6 +23,7 @@ type Server struct {
 	Firewall     []FirewallRule    `json:"firewall"`
 	Power        string            `json:"power"`
 	Labels       map[string]string `json:"labels"`
+	Volumes      []int             `json:"volumes"`
 }
 
 // Image is the system that a new disk starts with.

@@ -39,6 +39,7 @@ func (b *Boot) watchResources(ctx context.Context) {
 
 		if b.Configured() {
 			b.writeNode(ctx)
+			b.writeUserVolumes(ctx, b.machine.Hardware().Volumes)
 			b.writeMembers(ctx)
 			b.writeKubernetes(ctx)
 			b.writeEtcd(ctx)
