@@ -1,7 +1,7 @@
 """The Python programs in examples/ under mocks. tests/lab runs them against the lab."""
 
+import json
 import re
-import runpy
 from pathlib import Path
 
 import pytest
@@ -10,7 +10,7 @@ from oxide_components import testing
 from oxide_components.commands.new.first_settings import SECURE_SETTINGS
 from oxide_components.facts.versions import HCLOUD_CCM_CHART_VERSION
 from oxide_components.settings.cluster_config import ClusterConfig
-from oxide_components.testing.stack_config import stack_config
+from tests import production_example
 from tests.unit.stack_values import raw
 
 ROOT = Path(__file__).parents[2]
@@ -20,6 +20,7 @@ SERVERS = {
     "minimal": 2,
     "production": 6,
     "from-components": 5,
+    "data-disks": 5,
     "pool-in-another-stack": 2,
     "two-clusters": 10,
     "web": 5,
@@ -38,6 +39,11 @@ REQUIRED = {
 
 
 def _run(example: str, **config: object) -> testing.Recorder:
+    if example == "production":
+        # The commands in its README add the bucket's keys.
+        backup = json.loads(production_example.settings()["backup"])
+        backup["bucket"]["secretKey"] = {"secure": "encrypted"}
+        config["backup"] = backup
     return testing.run(
         EXAMPLES / example / "__main__.py",
         stack="prod" if example == "production" else None,
@@ -48,11 +54,10 @@ def _run(example: str, **config: object) -> testing.Recorder:
 def test_no_new_cluster_depends_on_the_certificate_approver() -> None:
     """Without approved certificates, `kubectl logs` cannot show why a first update has failed."""
     of_new_project = raw(SECURE_SETTINGS)
-    config = stack_config(EXAMPLES / "production", "prod", {}).values
-    of_example = {key.removeprefix("production:"): one for key, one in config.items()}
+    of_example = production_example.settings()
 
     for settings in (of_new_project, of_example):
-        assert not ClusterConfig.parse(settings).signs_kubelet_certificates
+        assert not ClusterConfig.parse(settings, secret_keys=["backup"]).signs_kubelet_certificates
 
 
 @pytest.mark.parametrize("example", SERVERS)

@@ -1,13 +1,17 @@
 """examples/minimal, production and web, with the commands of their READMEs."""
 
+import json
 import re
 import shlex
 import shutil
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from lab.instance import Lab
+from tests import production_example
+from tests.object_storage import ACCESS_KEY, REGION, SECRET_KEY, object_storage
 
 from .addons import objects
 from .examples import CHARTS, EXAMPLES, readme_commands, web_stack
@@ -20,15 +24,36 @@ ADDONS = {
 }
 
 
+@pytest.fixture
+def bucket() -> Iterator[dict[str, str]]:
+    with object_storage("my-backups") as storage:
+        yield {"backup.bucket.endpoint": storage.endpoint, "backup.bucket.region": REGION}
+
+
+def _production_readme() -> str:
+    """The lab has no DNS, so a load balancer replaces the API's hostname."""
+    balancer = "set-all --path --plaintext api.loadBalancer=public --plaintext api.allowPublic=true"
+    text = production_example.readme().replace("set apiHostname api.example.com", balancer)
+    return text.replace("ACCESS_KEY", ACCESS_KEY).replace("SECRET_KEY", SECRET_KEY)
+
+
 @pytest.mark.parametrize(
     ("example", "name", "nodes"), [("minimal", "dev", 2), ("production", "prod", 6)]
 )
 def test_an_example_creates_its_cluster(
-    lab: Lab, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, example: str, name: str, nodes: int
+    lab: Lab,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    bucket: dict[str, str],
+    example: str,
+    name: str,
+    nodes: int,
 ) -> None:
     clone = copied_package(tmp_path / "clone")
     project = shutil.copytree(EXAMPLES / example, clone / "examples" / example)
-    install, init, *others = readme_commands(example)
+    readme = (project / "README.md").read_text()
+    lines = (_production_readme() if example == "production" else readme).splitlines()
+    install, init, *others = (line.strip() for line in lines if line.startswith("    "))
     # The dependencies are those of the tests: pip would take a minute to install them.
     monkeypatch.setenv("PIP_NO_DEPS", "1")
     installed = typed(lab, project, install)
@@ -38,8 +63,8 @@ def test_an_example_creates_its_cluster(
     (site / "dependencies.pth").write_text(str(dependencies))
     settings = {
         **{"hcloud:endpoint": lab.endpoint, "adminCidrs[0]": "127.0.0.0/8"},
-        **{"deletionProtection": "false", "cilium.chart": CHARTS / "cilium"},
-        **(ADDONS if example == "production" else {}),
+        "cilium.chart": CHARTS / "cilium",
+        **(ADDONS | bucket if example == "production" else {}),
     }
     script = [init]
     if example == "production":
@@ -52,6 +77,11 @@ def test_an_example_creates_its_cluster(
 
     assert done.returncode == 0, done.stdout
     assert len(stack.agreed()) == nodes
+    if example == "production":
+        status = typed(lab, project, ".venv/bin/oxide status --json --timeout 20").stdout
+        assert [one["name"] for one in json.loads(status)["production_gaps"]] == ["local state"]
+    stack.set("deletionProtection", False)
+    stack.up()
     stack.destroy()
     assert stack.cloud_objects() == {}
 

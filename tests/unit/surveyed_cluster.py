@@ -38,6 +38,7 @@ cd "$(dirname "$0")"
 case "$*" in
     *export*) cat state.json ;;
     *preview*--refresh*) echo '{}' ;;
+    *whoami*) cat whoami.json ;;
     *config*) echo '{}' ;;
     *) exit 1 ;;
 esac
@@ -64,6 +65,9 @@ for address, node in nodes.items():
     elif words[0] == "service":
         state, event = ("Failed", node[words[1]]) if words[1] in node else ("Running", "ok")
         print(f"STATE    {state}\\nEVENTS   [{state}]: {event} (2m ago)")
+    elif words[1] == "volumestatus":
+        for volume in node["volumes"]:
+            print(json.dumps({"node": address, **volume}, indent=4))
     elif words[1] in ("version", "machineconfig"):
         spec = {"version": node["version"]} if words[1] == "version" else node["config"]
         print(json.dumps({"node": address, "spec": spec}, indent=4))
@@ -85,6 +89,7 @@ class SurveyedCluster:
         self._image = talos(self.cloud)
         self.own_address: str | None = None
         """The IP address of this machine, if the firewall does not allow it."""
+        self.backend = "s3://state"
         self.resources: list[dict[str, Any]] = []
         self.pending: list[dict[str, Any]] = []
         self.talos: dict[str, dict[str, Any]] = {}
@@ -178,6 +183,7 @@ class SurveyedCluster:
         state = {"resources": [stack, *self.resources], "pending_operations": self.pending}
         (self._folder / "state.json").write_text(json.dumps({"deployment": state}))
         (self._folder / "talos.json").write_text(json.dumps(self.talos))
+        (self._folder / "whoami.json").write_text(json.dumps({"url": self.backend}))
         code = main(arguments)
         printed = self._capsys.readouterr()
         assert printed.err == ""

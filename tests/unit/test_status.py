@@ -3,6 +3,7 @@
 import json
 import time
 from collections.abc import Iterator
+from datetime import date
 from pathlib import Path
 from typing import Any
 
@@ -10,9 +11,11 @@ import pytest
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
+from oxide_components.commands.findings_support import support_findings
 from oxide_components.commands.survey_workloads import backups_of
 from oxide_components.facts.firewall_rules import FOR_CURRENT
 from oxide_components.facts.naming import NODE_GROUP_LABEL
+from oxide_components.facts.versions import TALOS_ENDS, TALOS_PLANNED_END, TALOS_RELEASES
 from oxide_components.hetzner.api import FIREWALL
 from tests.certificates import day, kubeconfig, talosconfig
 from tests.stored_objects import APPS
@@ -28,10 +31,15 @@ NO_IMAGE = "Failed to run pre stage: no image"
 def demo(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> Iterator[SurveyedCluster]:
-    # The end of support is tested with the previews.
-    monkeypatch.setattr("oxide_components.commands.findings.deadline", lambda *_, **__: None)
+    _set_date(monkeypatch, date(2026, 12, 1))
     with running(Settings(token=TOKEN, action_seconds=0)) as root:
         yield SurveyedCluster(root, tmp_path, monkeypatch, capsys)
+
+
+def _set_date(monkeypatch: pytest.MonkeyPatch, today: date) -> None:
+    """Set the date with which the ends of support are compared."""
+    name = "oxide_components.commands.findings.support_findings"
+    monkeypatch.setattr(name, lambda cluster, _: support_findings(cluster, today))
 
 
 def _row(text: str, name: str) -> str:
@@ -83,6 +91,48 @@ def test_a_disk_that_predates_its_encryption_gets_a_warning(demo: SurveyedCluste
         WORKER_1: "warning: has an unencrypted system disk, unlike its settings -> run "
         f"`oxide replace {WORKER_1}`, which erases the disk\n"
     }
+
+
+def _with_volume(demo: SurveyedCluster, name: str, **spec: str) -> None:
+    """Give a node the user volume `data`, beside a system volume that is never ready."""
+    document = "---\n{apiVersion: v1alpha1, kind: UserVolumeConfig, name: data}\n"
+    machine, labels = demo.machine(name), {"talos.dev/user-volume": ""}
+    machine["config"] += document
+    demo.resource("Node", name)["inputs"]["machine_configuration"] = machine["config"]
+    machine["volumes"] = [
+        {"metadata": {"id": "IMAGECACHE"}, "spec": {"phase": "missing"}},
+        {"metadata": {"id": "u-data", "labels": labels}, "spec": spec},
+    ]
+
+
+def test_user_volumes_cost_one_call_and_only_if_there_are_any(demo: SurveyedCluster) -> None:
+    call = "get volumestatus -o json"
+    assert demo.status()["health"] == "healthy"
+    assert call not in demo.talos_calls
+
+    for name in (WORKER_1, WORKER_2):
+        _with_volume(demo, name, phase="ready")
+    assert demo.status()["health"] == "healthy"
+    assert demo.talos_calls.count(call) == 1
+
+
+def test_a_user_volume_that_is_not_ready_is_a_problem(demo: SurveyedCluster) -> None:
+    no_disk = "no disks matched selector for volume"
+    formatted = "no disks matched for volume (1 matched selector): 1 have wrong format"
+    _with_volume(demo, CP_1, phase="waiting")
+    _with_volume(demo, WORKER_1, phase="failed", errorMessage=no_disk)
+    _with_volume(demo, WORKER_2, phase="failed", errorMessage=formatted)
+    found, problem = demo.findings(), "problem: the user volume data is not ready"
+
+    assert found[CP_1].startswith(f"{problem}: its phase is waiting -> look at `talosctl -n 10.")
+    assert found[WORKER_1].startswith(f"{problem}: {no_disk} -> attach its Hetzner volume")
+    assert found[WORKER_2].startswith(f"{problem}: {formatted} -> Talos needs a disk without a")
+
+
+def test_a_node_whose_volumes_are_unreadable_is_not_healthy(demo: SurveyedCluster) -> None:
+    _with_volume(demo, WORKER_1)
+
+    assert demo.status()["health"] == "unknown"
 
 
 def test_drift_by_hand_is_a_problem_and_a_paused_upgrade_is_not(demo: SurveyedCluster) -> None:
@@ -188,6 +238,46 @@ def test_expired_credentials_are_the_only_finding(demo: SurveyedCluster) -> None
     assert found.startswith(
         f"problem: kubeconfig and talosconfig expired on {day(-1)} -> run `pulumi up`"
     )
+
+
+@pytest.mark.parametrize(
+    ("talos", "kubernetes", "fix"),
+    [
+        ("v1.13.9", "1.36.8", "`pulumi config set talosVersion v1.14.9` and `pulumi up`"),
+        ("v1.13.0", "1.36.8", "`pulumi config set talosVersion v1.13.14` and `pulumi up`"),
+        ("v1.13.14", "1.31.9", "Upgrade Kubernetes first"),
+    ],
+)
+def test_an_unsupported_talos_gets_a_warning_and_a_possible_upgrade(
+    demo: SurveyedCluster, talos: str, kubernetes: str, fix: str
+) -> None:
+    demo.identity |= {"talos_version": talos, "kubernetes_version": kubernetes}
+    for name in NAMES:
+        demo.machine(name)["version"] = talos
+        demo.node(name)["status"]["nodeInfo"]["kubeletVersion"] = f"v{kubernetes}"
+    data = demo.status()
+    found = data["findings"][-1]
+
+    assert data["health"] == "healthy"
+    assert data["talos_support"] == {"version": "1.13", "ends": "2026-09-03"}
+    assert found["problem"] == "Talos 1.13 reached the end of its community support on 3 Sep 2026"
+    assert fix in found["next_step"]
+
+
+def test_the_newest_talos_gets_a_warning_when_its_successor_is_overdue(
+    demo: SurveyedCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    _set_date(monkeypatch, date(2027, 3, 26))
+    text = demo.run("status", "--timeout=20")[1]
+    assert "Kubernetes 1.36 until 2027-06-28, Talos 1.14 until its next minor release\n" in text
+    assert "warning" not in text
+
+    _set_date(monkeypatch, date(2027, 3, 27))
+    assert "1.15, which was planned for Dec 2026 -> Update Oxide" in demo.findings()["support"]
+
+
+def test_every_known_talos_version_has_an_end_of_support() -> None:
+    assert [*TALOS_ENDS, TALOS_PLANNED_END[0]] == sorted(TALOS_RELEASES)
 
 
 def test_sold_out_types_and_their_return(demo: SurveyedCluster) -> None:
