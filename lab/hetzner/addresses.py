@@ -90,6 +90,12 @@ def public_ipv4(prefix: str, number: int) -> str:
     return f"{prefix}.{third + 1}.{fourth + 1}"
 
 
+def public_number(address: str) -> int:
+    """The position of an address in the public pool: the inverse of `public_ipv4`."""
+    *_, third, fourth = Address(address).packed
+    return (third - 1) * _HOSTS_PER_OCTET + fourth - 1
+
+
 def public_ipv6(number: int) -> str:
     """The n-th /64 (from 0) of the documentation range, as `2001:db8:0:1::/64`."""
     return f"{ipaddress.IPv6Address(_IPV6_POOL + ((number + 1) << 64))}/64"

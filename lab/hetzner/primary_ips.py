@@ -153,6 +153,7 @@ def _delete(call: Call) -> Reply:
         message = f"primary IP {record['id']} must be unassigned before it can be deleted"
         raise refused("must_be_unassigned", message)
     call.store.remove("primary_ip", record["id"])
+    call.project.hand_back(record)
     return Reply(204)
 
 

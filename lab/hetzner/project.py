@@ -84,7 +84,7 @@ class Project:
             raise conflict(kind)
 
     def new_public_ipv4(self) -> str:
-        """A free address of the public pool; a released one is used again only after all others."""
+        """The next free address of the public pool, or the one that was just handed back."""
         store = self.store.of(None)
         used = {r["ip"] for kind in ("primary_ip", "floating_ip") for r in store.all(kind)}
         used |= {balancer["ipv4"] for balancer in store.all("load_balancer")}
@@ -93,6 +93,11 @@ class Project:
             return addresses.public_ipv4(self.settings.public_prefix, number)
 
         return self._next_address("public_ipv4", address, used, 254 * 254)
+
+    def hand_back(self, deleted: Record | None) -> None:
+        """Give the address of a deleted primary IP to the next order, as Hetzner often does."""
+        if deleted and deleted["type"] == "ipv4":
+            self.store.counters["public_ipv4"] = addresses.public_number(deleted["ip"])
 
     def new_public_ipv6(self) -> str:
         """An unused /64."""

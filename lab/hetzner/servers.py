@@ -61,11 +61,14 @@ def _delete(call: Call) -> Reply:
     if server["protection"]["delete"]:
         raise protected("server")
     call.project.require_unlocked("server", key)
+    address = primary_ips.of_server(call.store, key, "ipv4")
     forget(call.store, key)
 
     async def destroy() -> None:
         call.project.rescue.end(key)
         await call.project.machines.destroy(key)
+        # Not earlier: the machine listens on the address.
+        call.project.hand_back(address if address and address["auto_delete"] else None)
 
     action = call.begin("delete_server", ("server", key), share=SHARE, work=destroy)
     return Reply(200, {"action": call.project.board.view(action)})

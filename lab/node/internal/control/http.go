@@ -195,7 +195,11 @@ func (f *Fleet) addFault(w http.ResponseWriter, r *http.Request) {
 		refuse(w, http.StatusUnprocessableEntity, "no fault of kind %q (there are %s)", fault.Kind, strings.Join(machine.FaultKinds, ", "))
 
 		return
-	case fault.Server == "":
+	case fault.Kind == machine.FaultBlockedAddress && !fault.Address.Is4():
+		refuse(w, http.StatusUnprocessableEntity, "fault %s needs a public IPv4 address", fault.Kind)
+
+		return
+	case fault.Kind != machine.FaultBlockedAddress && fault.Server == "":
 		refuse(w, http.StatusUnprocessableEntity, "fault %s needs the name of a server, or * for all", fault.Kind)
 
 		return

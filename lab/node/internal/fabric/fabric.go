@@ -134,14 +134,14 @@ func (f *Fabric) Route(from hardware.Server, to netip.Addr, port int) (Host, err
 	return nil, &UnreachableError{address, "no route to host"}
 }
 
-// Internet returns nil if a machine reaches the internet over IPv4, which registries need: with an address of its own, or
-// through a private network whose default route goes to a running server that has one. Everything else is silence.
-func (f *Fabric) Internet(from hardware.Server) error {
+// Internet returns the IPv4 address with which a machine reaches the internet, which registries need: its own, or that of
+// the running server to which the default route of a private network goes. Everything else is silence.
+func (f *Fabric) Internet(from hardware.Server) (netip.Addr, error) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 
 	if from.Public().IsValid() {
-		return nil
+		return from.Public(), nil
 	}
 
 	reason := "no public IPv4 address and no default route in its networks"
@@ -159,12 +159,12 @@ func (f *Fabric) Internet(from hardware.Server) error {
 			id, inside := hw.Network(gateway)
 
 			if inside && id == net.NetworkID && hw.ID != from.ID && hw.Power == hardware.On && hw.Public().IsValid() {
-				return nil
+				return hw.Public(), nil
 			}
 		}
 	}
 
-	return fmt.Errorf("i/o timeout (%s)", reason)
+	return netip.Addr{}, fmt.Errorf("i/o timeout (%s)", reason)
 }
 
 // owner finds the host with a public address; loopback addresses of the lab's own range are public ones there.

@@ -50,7 +50,7 @@ func TestTheInternetIsReachedThroughAnAddressOrARunningGateway(t *testing.T) {
 			f.Attach(1, test.gateway)
 			f.Attach(2, host(test.server))
 
-			err := f.Internet(test.server)
+			_, err := f.Internet(test.server)
 			if (err == nil) != (test.reason == "") || err != nil && !strings.Contains(err.Error(), test.reason) {
 				t.Errorf("got %v, want %q", err, test.reason)
 			}

@@ -109,8 +109,15 @@ func (k *Kubelet) syncPods(ctx context.Context) error {
 	return nil
 }
 
+// sandboxImage is the image that containerd needs for every pod.
+const sandboxImage = "registry.k8s.io/pause:3.10.2"
+
 // pullImages gets the images of a pod.
 func (k *Kubelet) pullImages(pod *corev1.Pod) error {
+	if err := k.Pull(sandboxImage); err != nil {
+		return err
+	}
+
 	for _, container := range append(slices.Clone(pod.Spec.InitContainers), pod.Spec.Containers...) {
 		if err := k.Pull(container.Image); err != nil {
 			return err

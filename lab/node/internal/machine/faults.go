@@ -2,6 +2,8 @@ package machine
 
 import (
 	"context"
+	"net/netip"
+	"slices"
 	"sync"
 	"time"
 )
@@ -26,12 +28,14 @@ const (
 	FaultFallsBack = "upgrade_falls_back"
 	// FaultSlowInstall makes an installation take Seconds.
 	FaultSlowInstall = "slow_install"
+	// FaultBlockedAddress makes registry.k8s.io answer Address with 403, whichever server has that address.
+	FaultBlockedAddress = "blocked_address"
 )
 
 // FaultKinds are all kinds of faults.
 var FaultKinds = []string{
 	FaultSlowBoot, FaultNeverBoots, FaultRebootNeverReturns, FaultDead, FaultApplyFails, FaultImageNotFound, FaultFallsBack,
-	FaultSlowInstall, FaultServiceImageNotFound,
+	FaultSlowInstall, FaultServiceImageNotFound, FaultBlockedAddress,
 }
 
 // Fault is something that goes wrong on demand.
@@ -42,6 +46,8 @@ type Fault struct {
 	Seconds float64 `json:"seconds"`
 	// Count is how often it happens; 0 means until it is removed.
 	Count int `json:"count"`
+	// Address is the public IPv4 address of FaultBlockedAddress, which has no Server.
+	Address netip.Addr `json:"address,omitzero"`
 }
 
 // Faults are the faults in force.
@@ -106,6 +112,11 @@ func (f *Faults) Hangs(server string) func(ctx context.Context) bool {
 			return true
 		}
 	}
+}
+
+// Blocks tells whether registry.k8s.io blocks an address.
+func (f *Faults) Blocks(address netip.Addr) bool {
+	return slices.ContainsFunc(f.All(), func(fault Fault) bool { return fault.Kind == FaultBlockedAddress && fault.Address == address })
 }
 
 // Take uses up a fault once; false if there is none of the kind.

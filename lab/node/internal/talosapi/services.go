@@ -2,6 +2,7 @@ package talosapi
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/siderolabs/talos/pkg/machinery/api/cluster"
@@ -86,7 +87,7 @@ func (s *imageServer) Pull(in *machineapi.ImageServicePullRequest, stream grpc.S
 		return status.Error(codes.InvalidArgument, "image reference is required")
 	}
 
-	if err := pull(s.boot, in.GetImageRef()); err != nil {
+	if err := pull(stream.Context(), s.boot, in.GetImageRef()); err != nil {
 		return err
 	}
 
@@ -94,7 +95,7 @@ func (s *imageServer) Pull(in *machineapi.ImageServicePullRequest, stream grpc.S
 }
 
 // pull pretends to pull an image. Installers must be there to be run; control plane images the lab must have.
-func pull(boot *machine.Boot, image string) error {
+func pull(ctx context.Context, boot *machine.Boot, image string) error {
 	if machine.IsInstaller(image) {
 		return boot.PullInstaller(image)
 	}
@@ -103,11 +104,28 @@ func pull(boot *machine.Boot, image string) error {
 		return status.Error(codes.NotFound, err.Error())
 	}
 
-	if err := boot.Pull(image); err != nil {
+	switch err := boot.Pull(image); {
+	case err == nil:
+		return nil
+	case !errors.Is(err, machine.ErrForbidden):
 		return status.Error(codes.Unavailable, "error pulling image: "+err.Error())
+	case boot.Version().Minor < 14:
+		// Talos 1.13 retries for twenty minutes, and only logs the error meanwhile.
+		boot.Kernel("retrying error: %s", err)
+		<-ctx.Done()
+
+		return ctx.Err()
+	default:
+		return err
+	}
+}
+
+func (s *imageServer) Remove(_ context.Context, in *machineapi.ImageServiceRemoveRequest) (*emptypb.Empty, error) {
+	if err := s.boot.RemoveImage(in.GetImageRef()); err != nil {
+		return nil, status.Error(codes.NotFound, err.Error())
 	}
 
-	return nil
+	return &emptypb.Empty{}, nil
 }
 
 func (s *imageServer) List(*machineapi.ImageServiceListRequest, grpc.ServerStreamingServer[machineapi.ImageServiceListResponse]) error {

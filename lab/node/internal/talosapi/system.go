@@ -181,12 +181,12 @@ func (s *machineServer) Logs(in *machineapi.LogsRequest, stream machineapi.Machi
 	return stream.Send(&common.Data{Bytes: []byte(strings.Join(lines, ""))})
 }
 
-func (s *machineServer) ImagePull(_ context.Context, in *machineapi.ImagePullRequest) (*machineapi.ImagePullResponse, error) {
+func (s *machineServer) ImagePull(ctx context.Context, in *machineapi.ImagePullRequest) (*machineapi.ImagePullResponse, error) {
 	if in.Reference == "" {
 		return nil, status.Error(codes.InvalidArgument, "image reference is empty")
 	}
 
-	if err := pull(s.boot, in.Reference); err != nil {
+	if err := pull(ctx, s.boot, in.Reference); err != nil {
 		return nil, err
 	}
 
