@@ -17,6 +17,7 @@ from oxide_components.kubernetes.addon_guard import switch_off_refusals
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.kubernetes.helm_history import KnowsReleases, incomplete_releases
 from oxide_components.nodes.waiting import no_server_reason, wait_for
+from oxide_components.talos.blocked_address import blocked_reason
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.startup import startup_obstacle
 from oxide_components.talos.talosctl import Talosctl
@@ -117,7 +118,8 @@ def _obstacle(props: ApiGateProps) -> str:
         return gone
     with Talosctl(props.talosconfig) as talosctl:
         machine = TalosNode(talosctl, node.name, node.private_address, [node])
-        return startup_obstacle(machine, is_control_plane=True)
+        blocked = blocked_reason(machine, node.public_address * node.is_public)
+        return blocked or startup_obstacle(machine, is_control_plane=True)
 
 
 class ApiGate(Resource[ApiGateProps], KnowsReleases, life_cycle=ApiGateLifeCycle):

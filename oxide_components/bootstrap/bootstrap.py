@@ -26,6 +26,7 @@ from oxide_components.nodes.reaching import DESTROY
 from oxide_components.nodes.waiting import revive_kubelet, wait_for
 from oxide_components.settings.etcd_snapshots import is_copied
 from oxide_components.talos import etcd
+from oxide_components.talos.blocked_address import blocked_reason
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl, TalosError, ask
 
@@ -177,6 +178,7 @@ def _bootstrap(props: BootstrapProps, *, is_new: bool = False) -> str | None:
             # After a bootstrap, check only the first control plane. The others wait to join it.
             lambda: _no_member_reason(talosctl, nodes if holder else [first]),
             lambda: None if holder else _bootstrap_again(talosctl, machine, props),
+            lambda: _stop_if_blocked(machine, first),
         )
         # Wait for the kubelet, which starts the API server that the rest of the run needs.
         wait_for(
@@ -300,6 +302,13 @@ def _bootstrap_again(talosctl: Talosctl, machine: TalosNode, props: BootstrapPro
         log_warning(props.urn, f"{machine.name}: bootstrapping etcd again: {service.event}")
         # This starts no second cluster: it is the same node, and Talos rejects it if it has data.
         _bootstrap_refusal(talosctl, nodes[0], snapshot)
+
+
+def _stop_if_blocked(machine: TalosNode, node: Endpoint) -> str:
+    """End the wait for etcd if its image cannot be pulled. Otherwise the cause is unknown."""
+    if reason := blocked_reason(machine, node.public_address * node.is_public):
+        raise OxideError(reason)
+    return ""
 
 
 def _no_kubelet_reason(machine: TalosNode) -> str | None:

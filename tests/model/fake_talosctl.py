@@ -15,6 +15,11 @@ from .machine_config_text import kubelet_version, needs_1_14, needs_reboot, with
 from .things import Server
 from .world import MARK, STATIC_PODS, World
 
+FORBIDDEN = (
+    "unexpected status from HEAD request to https://registry.k8s.io/v2/pause/manifests/3.10: "
+    "403 Forbidden"
+)
+
 
 class FakeTalosctl:
     """talosctl with the credentials of the one cluster."""
@@ -101,9 +106,21 @@ class FakeTalosctl:
         return ""
 
     def _image(self, server: Server, words: Sequence[str], _flags: dict[str, str]) -> str:
+        if words[0] == "remove":
+            return ""
         assert words[0] == "pull", words
-        self._pull(server, words[-1])
+        if not words[-1].startswith("registry.k8s.io/"):
+            self._pull(server, words[-1])
+        elif server.public in self._world.blocked:
+            if not server.talos.startswith("v1.13."):
+                raise _failed(["image"], server.private, FORBIDDEN)
+            # Talos 1.13 keeps retrying.
+            self._world.sleep(self._timeout)
+            raise NoAnswerError(f"talosctl image on {server.private}: no answer")
         return ""
+
+    def _dmesg(self, server: Server, _words: Sequence[str], _flags: dict[str, str]) -> str:
+        return f"[talos] retrying error: {FORBIDDEN}\n" * (server.public in self._world.blocked)
 
     def _pull(self, server: Server, image: str) -> tuple[str, str]:
         """Talos version and schematic of an installer."""

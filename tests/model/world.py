@@ -44,6 +44,10 @@ class World:
         self.images = {"4711": (FIRST_TALOS, FIRST_SCHEMATIC)}
         """Talos version and schematic of each snapshot, by its id."""
         self.flaws: list[Flaw] = []
+        self.blocked: set[str] = set()
+        """The addresses that registry.k8s.io blocks. Their servers run no etcd and no pods."""
+        self.released: list[str] = []
+        """The addresses of the primary IPs that Oxide has deleted."""
         self.warnings: list[str] = []
         self.has_cilium = True
         """False after a user has deleted Cilium's DaemonSet."""
@@ -149,6 +153,8 @@ class World:
 
     def is_broken(self, server: Server, *parts: Part) -> bool:
         """Whether a bad value breaks one of these parts of it now."""
+        if server.public in self.blocked and parts != ("boot",):
+            return True
         for flaw in self.flaws:  # noqa: SIM110  `any` would be a tenth of a life's time
             if flaw.part in parts and flaw.breaks(server):
                 return True

@@ -12,6 +12,7 @@ from oxide_components.nodes.conditions import wait_for_conditions
 from oxide_components.nodes.journal import Do
 from oxide_components.nodes.view import NodeView, Power
 from oxide_components.nodes.waiting import wait_for
+from oxide_components.talos.blocked_address import blocked_reason
 from oxide_components.talos.startup import running_api_server
 from oxide_components.talos.talosctl import TalosError
 
@@ -163,7 +164,14 @@ def _wait(node: ManagedNode, revival: Revival, reason: Callable[[], str | None])
             # The node is rebooting, and its new boot ID is not known yet.
             node.boot_id = ""
 
-    cause = partial(node.health.cause, node.machine)
+    def cause() -> str:
+        address = node.props.public_address
+        blocked = blocked_reason(node.machine, address * (address != node.props.private_address))
+        # A node that was restarted may still come back with the images that it has.
+        if blocked and (node.view.is_new or not node.went_down):
+            raise OxideError(blocked)
+        return blocked or node.health.cause(node.machine)
+
     wait_for(node.name, node.urn, node.props.node_timeout, reason, start_services, cause)
 
 
