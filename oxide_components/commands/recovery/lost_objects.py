@@ -24,6 +24,7 @@ class View:
     def __init__(self, resources: Sequence[Mapping[str, Any]], client: Client) -> None:
         self._client = client
         self._nodes = [one.get("inputs") or {} for one in resources if one["type"] == _NODE]
+        self._addresses = [one for one in resources if one["type"] == PRIMARY_IP]
         self._server_ids = _recorded_servers(resources, self._nodes)
         self._recorded = {
             (resource["type"], str(resource["id"]))
@@ -121,7 +122,13 @@ class View:
         Return a mapping from old to new public IP address, for each control plane whose address at
         Hetzner differs from the one in the state.
         """
-        moved = {}
+        # A first update that failed has recorded the primary IPs, but no `Node` yet.
+        moved = {
+            before: str(found.ipv4.ip)
+            for one in self._addresses
+            if (before := (one.get("outputs") or {}).get("ipAddress"))
+            and (found := self.public_net_for(one.get("inputs") or {}))
+        }
         for node in self._nodes:
             server = self._recorded_server(node.get("node_name", ""))
             is_public = node.get("public_address") != node.get("private_address")
@@ -159,8 +166,14 @@ def _recorded_servers(
     resources: Sequence[Mapping[str, Any]], nodes: Sequence[Mapping[str, Any]]
 ) -> dict[str, str]:
     """Return the server IDs in the state, by node name."""
-    ids = {one.get("urn"): str(one["id"]) for one in resources if one["type"] == SERVER}
-    return {
+    servers = [one for one in resources if one["type"] == SERVER]
+    ids = {one.get("urn"): str(one["id"]) for one in servers}
+    labelled = {
+        name: str(one["id"])
+        for one in servers
+        if (name := naming.node_name("", (one.get("inputs") or {}).get("labels") or {}))
+    }
+    return labelled | {
         # Prefer the ID of the hcloud server resource to the ID that the `Node` resource recorded.
         # An interrupted run may have replaced the server without updating the `Node`.
         str(node["node_name"]): ids.get(node.get("server_urn", ""), str(node.get("server_id")))

@@ -169,6 +169,17 @@ def _begun(deployment: Mapping[str, Any], accounts: Accounts, account: Account) 
     return found
 
 
+def record_addresses(pulumi: PulumiCli) -> None:
+    """Save the control planes' current public IPs in the state, if they have changed."""
+    current = deployment = exported(pulumi, "--show-secrets")
+    accounts = Accounts(pulumi, deployment)
+    with api.explained("the control planes' IP addresses"):
+        for account in accounts.of_clusters:
+            current = _with_addresses(current, accounts, account)
+    if current != deployment:
+        pulumi.write(json.dumps(current), "stack", "import")
+
+
 def _with_addresses(
     deployment: Mapping[str, Any], accounts: Accounts, account: Account
 ) -> dict[str, Any]:
@@ -194,7 +205,9 @@ def _with_addresses(
                     # At the end, `recover` warns that this IP is not in the state.
                     left = api.client(account).primary_ips.get_by_id(int(before))
                     left.update(name=f"{left.name}-{before}")
-                resource.update(_with_id(resource, str(found.primary_ipv4.id)))
+                # Keep the other outputs: an update without a refresh reads the address there.
+                id_ = resource["id"] = str(found.primary_ipv4.id)
+                resource["outputs"] = {**(resource.get("outputs") or resource["inputs"]), "id": id_}
     return current
 
 
