@@ -12,6 +12,7 @@ from oxide_components.hetzner.sold_out import sold_out_reason
 from oxide_components.kubernetes.places import maybe_local_warning
 from oxide_components.nodes.replacement import Loss, Replacement, Target
 
+from . import replace_address
 from .replace_targets import targets_of
 from .stack import PulumiCli, for_stack
 
@@ -23,6 +24,7 @@ class Request:
     nodes: Sequence[str]
     confirmed: bool = False
     new_server: bool = False
+    new_address: bool = False
     erase_local_volumes: bool = False
     ignore_stock: bool = False
 
@@ -30,6 +32,7 @@ class Request:
         """Return the command line that repeats this request, with `more` flags appended."""
         flags = {
             "--new-server": self.new_server,
+            "--new-address": self.new_address,
             "--ignore-stock": self.ignore_stock,
             "--erase-local-volumes": self.erase_local_volumes,
             "--yes": self.confirmed,
@@ -43,6 +46,8 @@ class Request:
 
 def replace_nodes(pulumi: PulumiCli, request: Request) -> int:
     """Run `oxide replace`, and return its exit code."""
+    if request.new_address:
+        return _change_addresses(pulumi, request)
     targets = targets_of(pulumi, request.nodes)
     if request.new_server and targets:
         _refuse_new_servers(pulumi, targets, request)
@@ -59,6 +64,23 @@ def replace_nodes(pulumi: PulumiCli, request: Request) -> int:
         names = ", ".join(request.nodes)
         print(f"{names} has no server. Running an update with a refresh to create one.", flush=True)
         _create_servers(pulumi, request.without(request.nodes))
+    return 0
+
+
+def _change_addresses(pulumi: PulumiCli, request: Request) -> int:
+    if request.new_server:
+        raise OxideError(
+            "--new-address keeps the server, so it cannot be combined with --new-server. Run "
+            f"`{replace(request, new_server=False).command()}`"
+        )
+    targets = replace_address.checked(pulumi, request.nodes)
+    if not _confirms(request):
+        print("Nothing was changed.", file=sys.stderr)
+        return 1
+    try:
+        replace_address.change_addresses(pulumi, targets)
+    except OxideError as error:
+        raise OxideError(f"{error}. To resume, run `{request.command()}`") from None
     return 0
 
 
@@ -158,6 +180,10 @@ def _is_agreed(request: Request, targets: Sequence[Target], losses: Mapping[str,
             f"The nodes get Talos {versions} and the machine config of the last `pulumi up`. "
             "Settings that you have changed since then are not used."
         )
+    return _confirms(request)
+
+
+def _confirms(request: Request) -> bool:
     if request.confirmed:
         return True
     print("Type yes to continue: ", end="", flush=True)

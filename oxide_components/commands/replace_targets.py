@@ -11,10 +11,10 @@ from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError, listed
 from oxide_components.facts.certificates import has_expired
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE
-from oxide_components.hetzner.api import SERVER
+from oxide_components.hetzner.api import PRIMARY_IP, SERVER
 from oxide_components.hetzner.project import Project
 from oxide_components.nodes.inputs import inputs_of_server
-from oxide_components.nodes.reaching import DESTROY, RESTORE, fetched_kubeconfig
+from oxide_components.nodes.reaching import DESTROY, RESTORE, fetched_kubeconfig, issued_kubeconfig
 from oxide_components.nodes.replacement import Target
 from oxide_components.nodes.resources.node_config import NodeConfigProps
 from oxide_components.nodes.resources.node_props import NodeProps
@@ -25,7 +25,9 @@ from .recorded_cluster import unwrapped
 from .stack import PulumiCli, exported, identities_of, resources_of
 
 
-def targets_of(pulumi: PulumiCli, names: Sequence[str]) -> list[Target]:
+def targets_of(
+    pulumi: PulumiCli, names: Sequence[str], *, new_address: bool = False
+) -> list[Target]:
     """
     Return those of the named nodes that have a server, control planes first.
 
@@ -33,7 +35,7 @@ def targets_of(pulumi: PulumiCli, names: Sequence[str]) -> list[Target]:
     A failed or killed run may never have reached the node's own `Node` resource.
     """
     state = _State(pulumi)
-    found = [target for name in names if (target := state.target(name))]
+    found = [target for name in names if (target := state.target(name, new_address=new_address))]
     return sorted(found, key=lambda one: not one.props.is_control_plane)
 
 
@@ -48,8 +50,12 @@ class _State:
         )
         self._clusters: dict[str, tuple[RosterProps, dict[str, BoundServer]]] = {}
 
-    def target(self, name: str) -> Target | None:
+    def target(self, name: str, *, new_address: bool) -> Target | None:
         config, roster = self._settings(name)
+        edits_state = new_address and config.wanted.role == ROLE_CONTROL_PLANE
+        if edits_state and self._deployment["deployment"].get("pending_operations"):
+            # `pulumi stack import` would drop them.
+            raise OxideError("An update is running or was killed. Wait, or run `oxide recover`")
         if roster["urn"] not in self._clusters:
             self._clusters[roster["urn"]] = self._cluster(roster)
         cluster, servers = self._clusters[roster["urn"]]
@@ -57,6 +63,12 @@ class _State:
             return None
         if all(one.get("id") != str(server.id) for one in self._of_type(SERVER)):
             raise OxideError(f"The server of {name} is not in the state. Run `oxide recover`")
+        if edits_state and not cluster.kubeconfig:
+            # An interrupted change has left the only control plane off, or at another address.
+            issued = issued_kubeconfig(
+                config.wanted.config, cluster.control_planes, cluster.cluster_name
+            )
+            cluster = replace(cluster, kubeconfig=issued)
         if not cluster.kubeconfig:
             fix = RESTORE if self._is_bootstrapped(cluster.cluster_name) else DESTROY
             raise OxideError(
@@ -69,8 +81,17 @@ class _State:
         if (recorded := self._recorded(name, server)) and recorded.private_address:
             # The server can be attached to several networks.
             props = replace(props, private_address=recorded.private_address)
-        wanted = config.wanted
-        return Target(props=props, wanted=wanted, location=server.location.name, recorded=recorded)
+        return Target(
+            props=props,
+            wanted=config.wanted,
+            location=server.location.name,
+            recorded=recorded,
+            is_bootstrapped=self._is_bootstrapped(cluster.cluster_name),
+            retains_address=any(
+                one.get("retainOnDelete") and one["inputs"].get("name") == f"{name}-ipv4"
+                for one in self._of_type(PRIMARY_IP)
+            ),
+        )
 
     def _of_type(self, kind: str) -> list[Any]:
         return [one for one in self._resources if one["type"] in (kind, f"oxide:index:{kind}")]

@@ -52,6 +52,8 @@ def needs(cluster: ClusterView) -> Iterator[Action]:
         need: Need = None
         if node.goal in REPLACEMENTS:
             need = _replacement(node)
+        elif node.goal == Goal.NEW_ADDRESS:
+            need = _new_address(cluster, node)
         elif node.goal in REPAIRS and node.wanted and not node.error:
             need = _repair(cluster, node, node.wanted)
         elif node.goal == Goal.UPDATE:
@@ -95,6 +97,22 @@ def _replacement(node: NodeView) -> Do | None:
     if node.looks_down and not node.is_down:
         return Do.AWAIT
     return _first_untried(node, [*TAKE_OUT, erase])
+
+
+def _new_address(cluster: ClusterView, node: NodeView) -> Need:
+    if Do.CHANGE_ADDRESS in node.tried:
+        return None
+    if node.power != Power.ON:
+        is_off = node.power == Power.OFF
+        return Do.CHANGE_ADDRESS if is_off else gone_reason(node.name, node.server_id)
+    if (node.looks_down or node.config is None) and Do.AWAIT not in node.tried:
+        return Do.AWAIT
+    if node.config is None and not gate.is_known_down(cluster, node):
+        return (
+            f"{node.name} does not answer: {node.silent.get('Talos')}. If you know that it is "
+            f"down, run `hcloud server poweroff {node.server_id}` first"
+        )
+    return _first_untried(node, [*TAKE_OUT, Do.CHANGE_ADDRESS])
 
 
 def _repair(cluster: ClusterView, node: NodeView, wanted: WantedNode) -> Do | None:
@@ -203,6 +221,9 @@ def _change(cluster: ClusterView, node: NodeView, wanted: WantedNode) -> Need:
     todo = steps(node, wanted)
     if Do.CHANGE_TYPE in todo and Do.CHANGE_TYPE in node.tried:
         return node.error or f"{node.name} stays {node.server_type}"
+    if node.power == Power.OFF and node.journal and node.journal.action == Do.CHANGE_ADDRESS:
+        # The server may have no public IP address now.
+        return f"{node.name} is off: run `oxide replace {node.name} --new-address` again"
     if node.power == Power.OFF:
         is_fresh = todo[0] not in node.since(*RETURNS)
         return todo[0] if is_fresh else f"{node.name} does not answer: its server is off"

@@ -14,7 +14,14 @@ from .steps import config_changes
 from .view import REPLACEMENTS, ClusterView, Goal, NodeView, Power
 
 ERASES: Final = (Do.REMOVE, Do.REBUILD, Do.DELETE)
-_TAKES_OUT: Final = (Do.PREPARE, Do.CORDON, Do.INSTALL, Do.REBOOT, Do.CHANGE_TYPE)
+_TAKES_OUT: Final = (
+    Do.PREPARE,
+    Do.CORDON,
+    Do.INSTALL,
+    Do.REBOOT,
+    Do.CHANGE_TYPE,
+    Do.CHANGE_ADDRESS,
+)
 
 _IF_DELETED: Final = " (if its Node object was deleted, `pulumi up --refresh` registers it again)"
 

@@ -49,6 +49,8 @@ class Do(StrEnum):
     """Install the running Talos again, in place of one that was installed but never booted."""
     REBOOT = "reboot"
     CHANGE_TYPE = "change-type"
+    CHANGE_ADDRESS = "change-address"
+    """Shut the server down, exchange its primary IPv4 address, and start it."""
     UNCORDON = "uncordon"
     RECOVER = "recover"
     """Wait until a repaired node is no longer down."""

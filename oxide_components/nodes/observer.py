@@ -133,7 +133,7 @@ class Observer:
         ):
             node = replace(node, has_crashing_controller_manager=True)
         is_suspect = node.looks_down or node.journal or node.has_crashing_controller_manager
-        if turn.goal == Goal.UPDATE or (is_repair and is_suspect):
+        if turn.goal in (Goal.UPDATE, Goal.NEW_ADDRESS) or (is_repair and is_suspect):
             node = self._with_talos(node, turn)
         if "Talos" not in node.silent and (node.is_new or not node.looks_down):
             attempts.tried[:] = [one for one in attempts.tried if one != Do.AWAIT]

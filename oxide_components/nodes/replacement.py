@@ -36,6 +36,9 @@ class Target:
     location: str
     recorded: NodeProps | None
     """The outputs of its `Node` resource. None if no update has reached this server."""
+    is_bootstrapped: bool = True
+    retains_address: bool = False
+    """Whether its primary IP has the option `retain_on_delete`."""
 
 
 @dataclass(frozen=True, kw_only=True)

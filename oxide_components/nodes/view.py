@@ -13,7 +13,7 @@ from oxide_components.talos.etcd import Member, MemberStatus
 
 from .journal import ANY_BOOT, Do, Entry, boot_tag, entry_of
 
-RESTARTS: Final = (Do.START, Do.REBOOT, Do.CHANGE_TYPE, Do.REBUILD)
+RESTARTS: Final = (Do.START, Do.REBOOT, Do.CHANGE_TYPE, Do.CHANGE_ADDRESS, Do.REBUILD)
 RETURNS: Final = (Do.UNCORDON, Do.RECOVER, Do.FINISH)
 """The actions after which a node is in service again."""
 
@@ -38,6 +38,8 @@ class Goal(StrEnum):
     """The user has confirmed `oxide replace`."""
     DELETE = "delete"
     """The user has confirmed `oxide replace --new-server`."""
+    NEW_ADDRESS = "new-address"
+    """The user has confirmed `oxide replace --new-address`, which erases nothing."""
 
 
 REPAIRS: Final = (Goal.REPAIR, Goal.UNBLOCK)

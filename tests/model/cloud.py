@@ -11,6 +11,7 @@ from hcloud import APIException
 
 from oxide_components.facts.hetzner_limits import server_type_architecture
 
+from .primary_ips import PrimaryIps
 from .program import PRIMARY_IP, SERVER
 from .stock import LIMIT, LOCATIONS, NO_STOCK, SIZES, exceeds
 from .things import Server
@@ -90,7 +91,7 @@ class Cloud:
                 "serverType": server.type,
             }
         elif type_ == PRIMARY_IP:
-            found["address"] = self._world.objects[type_, id_]["address"]
+            found["address"] = found["ipAddress"] = self._world.objects[type_, id_]["address"]
         return found
 
     def exists(self, type_: str, id_: str) -> bool:
@@ -197,7 +198,7 @@ class Client:
         self.networks = _Objects(world, NETWORK)
         self.firewalls = _Objects(world, "hcloud:index/firewall:Firewall")
         self.placement_groups = _Objects(world, GROUP)
-        self.primary_ips = _Objects(world, PRIMARY_IP)
+        self.primary_ips = PrimaryIps(world)
         self.load_balancers = _Objects(world, "hcloud:index/loadBalancer:LoadBalancer")
         # The cluster's controllers create no volumes in the model.
         self.volumes = _Objects(world, "hcloud:index/volume:Volume")
@@ -216,9 +217,7 @@ class _Objects:
             SimpleNamespace(
                 id=int(id_),
                 name=found["name"] if found.get("is_unused") else f"renamed-{id_}",
-                ip=found.get("address"),
                 labels=dict(found.get("labels") or {}),
-                assignee_id=None,
                 delete=partial(_delete, self._world, type_, id_),
                 servers=[
                     int(server.id)
@@ -347,14 +346,8 @@ class _BoundServer:
     def __init__(self, world: World, server: Server) -> None:
         self._world, self._server = world, server
         self.id, self.created = int(server.id), server.created
-        primary = (
-            SimpleNamespace(id=int(id_))
-            for (type_, id_), found in world.objects.items()
-            if type_ == PRIMARY_IP and found["address"] == server.public
-        )
-        self.public_net = SimpleNamespace(
-            ipv4=SimpleNamespace(ip=server.public), primary_ipv4=next(primary, None), firewalls=[]
-        )
+        primary = PrimaryIps(world).of(server)
+        self.public_net = SimpleNamespace(ipv4=primary, primary_ipv4=primary, firewalls=[])
         self.placement_group = SimpleNamespace(id=int(server.placement_group))
         # The model has one network, and every server is in it.
         self.private_net = [SimpleNamespace(network=SimpleNamespace(id=ANY), ip=server.private)]

@@ -239,7 +239,12 @@ class Life:
         assert recorded == nodes, "state: nodes"
         assert self.engine.state.pending == [], "pending operations"
         known = {(r.type, r.id) for r in resources if r.type.startswith("hcloud:")}
-        there = {*world.objects, *((SERVER, id_) for id_ in world.servers)}
+        # A worker's primary IP is deleted with its server.
+        used = {server.public for server in world.servers.values()}
+        parts = {
+            k for k, v in world.objects.items() if v.get("autoDelete") and v["address"] in used
+        }
+        there = {*world.objects, *((SERVER, id_) for id_ in world.servers)} - parts
         assert known == there, f"objects at Hetzner: {known ^ there}"
         assert not world.trials, "trial servers"
         assert world.has_cilium, "Cilium"

@@ -15,7 +15,15 @@ from oxide_components.nodes.steps import steps
 from oxide_components.nodes.view import RESTARTS, RETURNS, Goal, NodeView, Power
 from oxide_components.talos.talosctl import Talosctl
 
-from . import etcd_membership, machine_config, rebuild, server_type, talos_upgrade, waits
+from . import (
+    etcd_membership,
+    machine_config,
+    public_address,
+    rebuild,
+    server_type,
+    talos_upgrade,
+    waits,
+)
 from .cluster_node import back_on_failure
 from .managed_node import ManagedNode
 from .new_authorities import follow_up
@@ -77,7 +85,7 @@ class Executor:
 
 def _prepare(node: ManagedNode) -> None:
     view, todo = node.view, steps(node.view, node.wanted)
-    if view.goal not in (Goal.REBUILD, Goal.DELETE):
+    if view.goal not in (Goal.REBUILD, Goal.DELETE, Goal.NEW_ADDRESS):
         if Do.CHANGE_TYPE in todo:
             server_type.prepare(node)
         if view.config:
@@ -158,6 +166,7 @@ _ACTIONS: Final[Mapping[Do, Callable[[ManagedNode], None]]] = {
     Do.REINSTALL: talos_upgrade.reinstall,
     Do.REBOOT: _reboot,
     Do.CHANGE_TYPE: _change_type,
+    Do.CHANGE_ADDRESS: public_address.change,
     Do.UNCORDON: ManagedNode.put_back,
     Do.RECOVER: waits.recover,
     Do.FINISH: _finish,
