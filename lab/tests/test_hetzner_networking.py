@@ -27,6 +27,17 @@ def test_addresses_are_freed_with_a_server_unless_they_were_the_user_s(cloud: Cl
     assert [(left.id, left.assignee_id) for left in cloud.primary_ips.get_all()] == [(ip.id, None)]
 
 
+def test_a_released_address_goes_to_the_next_order(cloud: Client) -> None:
+    server = new_server(cloud, "a")
+    address = server.public_net.ipv4.ip
+    assert cloud.primary_ips.create("ipv4", "early", Location("nbg1")).primary_ip.ip != address
+    finish(server.delete())
+    late = cloud.primary_ips.create("ipv4", "late", Location("nbg1")).primary_ip
+    assert late.ip == address
+    late.delete()
+    assert new_server(cloud, "b").public_net.ipv4.ip == address
+
+
 def test_a_primary_ip_moves_only_between_stopped_servers(cloud: Client) -> None:
     server = new_server(cloud, "a", public_net=ServerCreatePublicNetwork(enable_ipv4=False))
     ip = cloud.primary_ips.create("ipv4", "x", Location("nbg1")).primary_ip

@@ -114,6 +114,7 @@ def _replace(pulumi: PulumiCli, given: argparse.Namespace) -> int:
         nodes=list(dict.fromkeys(given.node)),
         confirmed=given.yes,
         new_server=given.new_server,
+        new_address=given.new_address,
         erase_local_volumes=given.erase_local_volumes,
         ignore_stock=given.ignore_stock,
     )

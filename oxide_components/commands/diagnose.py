@@ -7,6 +7,7 @@ from dataclasses import asdict
 
 from oxide_components.errors import listed
 
+from .blocked_addresses import with_blocked_addresses
 from .finding import Finding, Severity
 from .findings import findings, verdict
 from .recorded_cluster import recorded_cluster
@@ -21,7 +22,7 @@ def diagnose(pulumi: PulumiCli, *, as_json: bool) -> int:
     cluster is known to be healthy, otherwise 1.
     """
     survey = Survey(recorded_cluster(pulumi, partial=True), THOROUGH_TIMEOUT)
-    found = findings(survey, pulumi.cluster)
+    found = with_blocked_addresses(survey, findings(survey, pulumi.cluster))
     if as_json:
         print(json.dumps([asdict(one) for one in found], indent=2))
     else:

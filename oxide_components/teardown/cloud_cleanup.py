@@ -32,6 +32,7 @@ from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.facts.hetzner_limits import SERVICE_LABEL
 from oxide_components.facts.naming import ENCRYPTION_SECRET, PASSPHRASE_KEY
+from oxide_components.hetzner.address_swap import unfinished_swaps
 from oxide_components.hetzner.api import HetznerError, HetznerObject, noun, unless_gone
 from oxide_components.hetzner.deletion_refusals import is_protected
 from oxide_components.hetzner.project import REMOVAL_TIMEOUT, Project, autoscaled, remove_server
@@ -196,6 +197,11 @@ class Leftovers:
             with _noted(failures, f"load balancer {balancer.name} of a Service"):
                 self._clear_balancer(balancer)
         failures += self._clear_routes()
+        # An interrupted `oxide replace --new-address` leaves primary IPs that the state lacks.
+        for address in (one.address for one in unfinished_swaps(self._project)):
+            if not (address.assignee_id or is_protected(address)):
+                with _noted(failures, f"primary IP {address.name}"):
+                    address.delete()
         for volume in self._volumes:
             if volume not in self._kept:
                 with _noted(failures, f"volume {_volume(volume)}"):

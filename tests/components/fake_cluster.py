@@ -137,6 +137,8 @@ class FakeCluster(KubernetesApi):
                 return ""
             case ["version"]:
                 return f"Client:\n\tTag:  v1.13.0\nServer:\n\tTag:  {self.versions[name]}\n"
+            case ["image", "pull" | "remove", image] if image.startswith("registry.k8s.io/pause"):
+                return ""
             case ["image", "pull", image]:
                 assert "--namespace=system" in args
                 if self.images_missing:

@@ -51,6 +51,7 @@ class Cloud:
         self.networks = SimpleNamespace(get_by_id=self._network)
         self.servers = SimpleNamespace(get_all=self._servers)
         self.load_balancers = SimpleNamespace(get_all=self._listed(self.balancer_objects))
+        self.primary_ips = SimpleNamespace(get_all=lambda **_: [])
         self.volumes = SimpleNamespace(
             get_all=self._listed(self.volume_objects), get_by_id=lambda _: self.volume_objects[0]
         )

@@ -102,12 +102,13 @@ def _readdressed(stack: Stack, index: int) -> str:
     old = cloud.primary_ips.get_by_id(server.public_net.primary_ipv4.id)
     server.power_off().wait_until_finished()
     old.unassign().wait_until_finished()
-    old.delete()
     made = cloud.primary_ips.create(
         "ipv4", f"unblocked-{index}", assignee_id=server.id, assignee_type="server"
     )
     if made.action:
         made.action.wait_until_finished()
+    # Not earlier, or the new IP would get the same address.
+    old.delete()
     server.power_on().wait_until_finished()
     eventually("it is back", lambda: of_stack(stack, "boot-end", after=events))
     return str(made.primary_ip.ip)

@@ -31,7 +31,9 @@ from .node_views import (
     tried,
 )
 
-update, repair, unblock, remove, rebuild, delete = (partial(node, goal=one) for one in Goal)
+update, repair, unblock, remove, rebuild, delete, readdress = (
+    partial(node, goal=one) for one in Goal
+)
 
 OUT = "PREPARE CORDON DRAIN"
 INSTALLED = journal(Do.INSTALL, installed_in=THIS_BOOT)
@@ -202,6 +204,21 @@ TABLE = {
         "REBUILD cp1",
     ),
     "replaced": (cluster(rebuild("w1", **tried(f"{OUT} REBUILD"))), ""),
+    # `oxide replace --new-address`
+    "new address": (cluster(readdress("w1", **tried(OUT), **CORDON)), "CHANGE_ADDRESS w1"),
+    "new address beside a dead control plane": (
+        cluster(readdress("cp1", **tried(OUT), **CORDON), node("cp3", **DEAD)),
+        "CHANGE_ADDRESS cp1 waits",
+    ),
+    "new address for a server that is off": (cluster(readdress("w1", **OFF)), "CHANGE_ADDRESS w1"),
+    "new address for a node that is only silent": (
+        cluster(readdress("cp1", **LOCKED_OUT), control_planes=1),
+        "STOP cp1 cp1 does not answer",
+    ),
+    "off during an interrupted change of its address": (
+        cluster(update("w1", **OFF, **journal(Do.CHANGE_ADDRESS))),
+        "STOP w1 w1 is off: run `oxide replace w1 --new-address`",
+    ),
 }
 
 

@@ -30,7 +30,7 @@ leaving, replaced = partial(node, goal=Goal.REMOVE), partial(node, goal=Goal.REB
 skipped = partial(node, is_skipped=True)
 
 CP1, W1 = node("cp1"), node("w1")
-STOPS = (Do.PREPARE, Do.CORDON, Do.INSTALL, Do.REBOOT, Do.CHANGE_TYPE)
+STOPS = (Do.PREPARE, Do.CORDON, Do.INSTALL, Do.REBOOT, Do.CHANGE_TYPE, Do.CHANGE_ADDRESS)
 ANY = (Do.APPLY, *STOPS)
 APPLY, REMOVE, REPLACE = (Do.APPLY,), (Do.REMOVE,), (Do.REBUILD, Do.DELETE)
 ALARM = {"member": MemberStatus(leader="1", alarms=[Alarm("NOSPACE", 1)])}
