@@ -7,6 +7,7 @@ from dataclasses import asdict
 
 from oxide_components.errors import listed
 
+from .blocked_addresses import with_blocked_addresses
 from .finding import Finding, Severity
 from .findings import findings, verdict
 from .findings_production import PAGE, Gap, production_gaps, state_backend
@@ -23,7 +24,7 @@ def diagnose(pulumi: PulumiCli, *, as_json: bool) -> int:
     """
     backend = state_backend(pulumi)
     survey = Survey(recorded_cluster(pulumi, partial=True), THOROUGH_TIMEOUT)
-    found = findings(survey, pulumi.cluster)
+    found = with_blocked_addresses(survey, findings(survey, pulumi.cluster))
     if as_json:
         print(json.dumps([asdict(one) for one in found], indent=2))
     else:
