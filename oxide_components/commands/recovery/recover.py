@@ -302,7 +302,7 @@ def _recordable(resource: Mapping[str, Any]) -> dict[str, Any]:
         # Set a placeholder, which the refresh replaces with the real image. A refresh updates only
         # inputs that are present, and without an `image` input Pulumi would replace the server.
         inputs["image"] = "0"
-    if labels := inputs.get("labels"):
+    if isinstance(labels := inputs.get("labels"), dict):
         inputs["labels"] = {
             key: value for key, value in labels.items() if value not in (None, UNKNOWN)
         }
