@@ -71,7 +71,7 @@ config:
     description: DNS name of the Kubernetes API for external clients, such as api.example.com. It is added to the certificates and used in the kubeconfig.
   addons:
     default: {}
-    description: 'Cluster add-ons. Each is true, false, or a mapping of options, which also enables it. Add-ons are disabled by default; projects from bin/new enable cloudController and csi. Its keys: cloudController, csi, metricsServer.'
+    description: 'Cluster add-ons. Each is true, false, or a mapping of options, which also enables it. Add-ons are disabled by default; projects from oxide new enable cloudController and csi. Its keys: cloudController, csi, metricsServer.'
   deletionProtection:
     default: true
     description: Blocks pulumi destroy while true. To destroy the cluster, set it to false and run pulumi up first.

@@ -31,7 +31,7 @@ _WITH_COMPONENTS = {"CiliumRelease", "ControlPlane", "WorkerPool"}
 """Components whose modules extend the spec type with arguments that are other components."""
 
 _POOL_MEANINGS = {
-    "name": "Name of the pool, unique in the cluster. A change replaces the nodes. "
+    "name": "Name of the pool, unique in the cluster. Cannot be changed later. "
     "Default: the name of the component.",
     "server_type": "Hetzner server type. A change drains the nodes. "
     f"Default: `{Settings.worker_server_type}`.",

@@ -11,11 +11,19 @@ import yaml
 
 from tests.unit.stack_values import raw
 
+_DOCS = Path(__file__).parents[1] / "docs"
+
 PAGES = tuple(
-    Path(__file__).parents[1] / "docs" / f"{name}.md"
-    for name in ("recipes", "access", "networking", "ingress", "storage", "monitoring", "ci")
+    _DOCS / f"{name}.md"
+    for name in ("access", "networking", "ingress", "storage", "monitoring", "ci")
 )
-"""Pages whose commands need external services. The first one defines the Python helpers."""
+"""Pages whose commands need external services."""
+
+_ELSEWHERE = {
+    "project.md": ("Installing Helm charts",),
+    "talos.md": ("Patching the machine config", "Using a registry mirror"),
+}
+"""The recipes on other pages. The first one defines the Python helpers."""
 
 
 def code(text: str, language: str) -> list[str]:
@@ -45,7 +53,8 @@ def settings_of(block: str) -> dict[str, str]:
 
 
 def _recipes() -> Iterator[tuple[str, str]]:
-    for page in PAGES:
+    for page in (*(_DOCS / name for name in _ELSEWHERE), *PAGES):
         for section in re.split(r"^##+ ", page.read_text(), flags=re.MULTILINE):
             heading, _, text = section.partition("\n")
-            yield heading, text
+            if page in PAGES or heading in _ELSEWHERE[page.name]:
+                yield heading, text

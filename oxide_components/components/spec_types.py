@@ -154,7 +154,7 @@ class ControlPlaneSettings(TypedDict, total=False):
     addons: AddonsDict
     """
     Cluster add-ons. Each is `true`, `false`, or a mapping of options, which also enables it.
-    Add-ons are disabled by default; projects from `bin/new` enable `cloud_controller` and `csi`.
+    Add-ons are disabled by default; projects from `oxide new` enable `cloud_controller` and `csi`.
     Default: every key has its own default.
     """
     deletion_protection: bool | None
@@ -343,7 +343,7 @@ class WorkerPoolSettings(TypedDict, total=False):
 
     name: str | None
     """
-    Name of the pool, unique in the cluster. A change replaces the nodes. Default: the name of the
+    Name of the pool, unique in the cluster. Cannot be changed later. Default: the name of the
     component.
     """
     count: int | None

@@ -632,7 +632,7 @@ class ClusterDict(TypedDict, total=False):
     addons: AddonsDict
     """
     Cluster add-ons. Each is `true`, `false`, or a mapping of options, which also enables it.
-    Add-ons are disabled by default; projects from `bin/new` enable `cloud_controller` and `csi`.
+    Add-ons are disabled by default; projects from `oxide new` enable `cloud_controller` and `csi`.
     """
     deletion_protection: bool | None
     """

@@ -14,13 +14,13 @@ ALLOW_DOWNGRADE: Final = "OXIDE_ALLOW_DOWNGRADE"
 """The environment variable that lets an older version of Oxide change the stack anyway."""
 
 _VERSION: Final = re.compile(r"(\d+)\.(\d+)\.(\d+)(?:\+(\d{14}))?")
-"""Matches a release version and the optional build timestamp that `bin/new` appends."""
+"""Matches a release version and the optional build timestamp that `oxide new` appends."""
 
 
 def installed_version(release: str, packages: Path = Path(__file__).parents[2]) -> str:
     """
     Return the installed version of Oxide. That is the version number `release`, followed by
-    `+<build timestamp>` if `bin/new` built the package.
+    `+<build timestamp>` if `oxide new` built the package.
     """
     # Avoid importlib.metadata: it would slow down each run, and can find another installation of
     # the package than the one that is running.

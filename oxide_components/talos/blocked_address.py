@@ -36,7 +36,7 @@ def explanation(node: str, address: str, *, is_autoscaled: bool = False) -> Expl
     """Explain the 403. `address` is the node's public IPv4 address, or "" if it has none."""
     blocked = f"its IP address {address}" if address else "the IP address of its NAT gateway"
     cause = f"registry.k8s.io blocks {blocked} (403 Forbidden), so it cannot pull images"
-    mirror = "use a mirror (docs/recipes.md, 'Registry mirrors')"
+    mirror = "use a mirror (docs/talos.md, 'Using a registry mirror')"
     if not address:
         return Explanation(cause, f"give the gateway a different public IP address, or {mirror}")
     if is_autoscaled:

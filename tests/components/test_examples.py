@@ -11,6 +11,7 @@ from oxide_components.commands.new.first_settings import SECURE_SETTINGS
 from oxide_components.facts.versions import HCLOUD_CCM_CHART_VERSION
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests import production_example
+from tests.recipes import blocks
 from tests.unit.stack_values import raw
 
 ROOT = Path(__file__).parents[2]
@@ -97,8 +98,12 @@ def test_the_gateway_and_the_dns_record_of_the_web_example_have_one_lasting_addr
 
 def test_the_python_blocks_of_the_manual_run() -> None:
     page = (ROOT / "docs" / "components.md").read_text()
-    composed, with_outputs, workloads, joining = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
-    with_workloads = composed.partition("oxide.CiliumRelease")[0] + workloads
+    composed, with_outputs, joining = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
+    # The changes that the manual names for a composed cluster.
+    helpers = blocks("python")[0].values[0].replace("cluster.kubeconfig", "plane.kubeconfig")
+    helpers = helpers.replace("[cluster], deleted_with=cluster", "[cilium], deleted_with=plane")
+    with_cilium = composed.replace("oxide.CiliumRelease", "cilium = oxide.CiliumRelease")
+    with_workloads = f'{with_cilium}\n{helpers}\nnamespace("shop")'
 
     def servers(text: str) -> int:
         config = {"app:proxy": "http://proxy.example.com"}

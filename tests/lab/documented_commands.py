@@ -11,7 +11,7 @@ ROOT = Path(__file__).parents[2]
 _INLINE = re.compile(r"`((?:talosctl|kubectl|pulumi|helm|hcloud|bin/oxide|make|git) [^`]+)`")
 
 RUN = re.compile(
-    r'eval "\$\(bin/oxide access|bin/oxide (access|diagnose|plan|status)|export HCLOUD_TOKEN='
+    r'eval "\$\(bin/oxide access|bin/oxide (--version|access|diagnose|plan|status)|export HCLOUD_TOKEN='
     r"|talosctl (-n \S+ )?(containers|dmesg|get|list|logs|read|reboot|service|version)\b"
     r"|talosctl (-n \S+ )?etcd (defrag|members|snapshot|status)\b"
     r"|kubectl (-n \S+ )?(config|describe|drain|events|get|label|rollout|taint|uncordon)\b"
@@ -29,6 +29,7 @@ NOT_RUN = {
     r"uvx |bin/oxide new |pulumi new$": "test_new_project.py::test_a_project_from_a_git_url_depends_on_its_commit",
     r"devcontainer ": "it needs Docker",
     r"git rm": "it is for checkouts by Git for Windows",
+    r"pulumi stack rm": "soak_leaving.py::test_a_cluster_outlives_its_stack",
     r"pulumi cancel": "it would end the run of a test",
     r'pulumi install|chmod |eval "\$\(\.venv/bin/oxide ': "test_own_program.py::test_a_fresh_clone_creates_a_cluster_as_documented",
     r'(LAB_NODES=real )?make |eval "\$\(make ': "it makes and ends the lab that tests run in",

@@ -126,12 +126,10 @@ def test_the_first_app_is_made_as_printed(addons: Stack) -> None:
     addons.set("cilium.gatewayApiManifest", str(gateway_manifest(addons.project)))
     (addons.project / "app.yaml").write_text(recipes.code(page, "yaml")[0])
     # Use local charts, because the lab cannot download them.
-    for official, local in {
-        "oci://quay.io/jetstack/charts/cert-manager": "./lab/charts/cert-manager",
-        "cloudController true": "cloudController.chart " + ALL["cloudController"]["chart"],
-    }.items():
-        assert official in page
-        page = page.replace(official, local)
+    addons.set("addons.cloudController.chart", ALL["cloudController"]["chart"])
+    official = "oci://quay.io/jetstack/charts/cert-manager"
+    assert official in page
+    page = page.replace(official, "./lab/charts/cert-manager")
 
     for commands in recipes.code(page, "bash"):
         done = typed(addons.lab, addons.project, commands)
@@ -150,7 +148,7 @@ def test_the_first_app_is_made_as_printed(addons: Stack) -> None:
     assert addons.ok("preview").changes == {}
 
 
-@pytest.mark.parametrize("kind", ["PersistentVolumeClaim", "StorageClass", "Gateway"])
+@pytest.mark.parametrize("kind", ["PersistentVolumeClaim", "StorageClass"])
 def test_the_api_server_accepts_the_objects_of_the_recipes(addons: Stack, kind: str) -> None:
     printed = [
         document

@@ -42,7 +42,7 @@ for name in ("kubeconfig", "talosconfig", "nodes", "admin_cidrs", "join"):
 """
 
 
-FRAGMENT_HEAD = "import pulumi\nimport oxide_components as oxide\nplane: oxide.ControlPlane\n"
+FRAGMENT_HEAD = "import pulumi\nimport oxide_components as oxide\nplane: oxide.ControlPlane\ncluster: oxide.Cluster\n"
 """The names that a fragment in the manual takes from the program above it."""
 
 AUTOMATION = """

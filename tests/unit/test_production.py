@@ -101,7 +101,7 @@ def test_the_stack_of_a_pool_answers_only_for_its_state(demo: SurveyedCluster) -
 
 
 def test_the_manual_has_the_checklist_of_the_code() -> None:
-    page = (Path(__file__).parents[2] / PAGE).read_text()
+    page = (Path(__file__).parents[2] / PAGE).read_text().partition("## What Oxide checks")[2]
     _head, *rows = re.findall(r"^\| (.+?) \| (.+?) \|", page, re.MULTILINE)
 
     assert rows == [(name, f"{risk[0].upper()}{risk[1:]}.") for name, risk in RISKS.items()]

@@ -432,7 +432,7 @@ class Settings(Part):
     addons: Annotated[Addons, SECRET] = Addons()
     """
     Cluster add-ons. Each is `true`, `false`, or a mapping of options, which also enables it.
-    Add-ons are disabled by default; projects from `bin/new` enable `cloudController` and `csi`.
+    Add-ons are disabled by default; projects from `oxide new` enable `cloudController` and `csi`.
     """
     deletion_protection: bool = True
     """
