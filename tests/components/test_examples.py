@@ -100,7 +100,9 @@ def test_the_python_blocks_of_the_manual_run() -> None:
     page = (ROOT / "docs" / "components.md").read_text()
     composed, with_outputs, joining = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
     # The changes that the manual names for a composed cluster.
-    helpers = blocks("python")[0].values[0].replace("cluster.kubeconfig", "plane.kubeconfig")
+    helpers = (
+        blocks("python")[0].values[0].replace("cluster.kubeconfig", "plane.provider_kubeconfig")
+    )
     helpers = helpers.replace("[cluster], deleted_with=cluster", "[cilium], deleted_with=plane")
     with_cilium = composed.replace("oxide.CiliumRelease", "cilium = oxide.CiliumRelease")
     with_workloads = f'{with_cilium}\n{helpers}\nnamespace("shop")'

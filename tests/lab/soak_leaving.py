@@ -7,9 +7,9 @@ from .stacks import Stack, ready_rows, typed
 STEPS = """
 eval "$(bin/oxide access)"
 bin/oxide secrets > secrets.yaml
-bin/oxide config --out configs --show-secrets
+bin/oxide config leaving-cp-1 --show-secrets > cp-1.yaml
 pulumi stack rm --force --yes
-talosctl -n 10.0.0.11 apply-config --file configs/controlplane.yaml
+talosctl -n 10.0.0.11 apply-config --file cp-1.yaml
 kubectl get nodes
 """
 
