@@ -37,6 +37,8 @@ from oxide_components.hetzner.deletion_refusals import is_protected
 from oxide_components.hetzner.project import REMOVAL_TIMEOUT, Project, autoscaled, remove_server
 from oxide_components.hetzner_client.client import ERRORS
 
+from .verify_objects import is_test_balancer, is_test_volume
+
 SAVE_PASSPHRASE = (
     f"kubectl -n kube-system get secret {ENCRYPTION_SECRET} "
     f"-o jsonpath='{{.data.{PASSPHRASE_KEY}}}' | base64 -d"
@@ -165,9 +167,18 @@ class Leftovers:
         self._network = project.network(int(props.network_id))
         others = {one.id for one in project.all("server") if not project.owns(one)}
         balancers = project.all("load balancer", SERVICE_LABEL)
-        self._balancers = [one for one in balancers if props.is_of_service(one, others)]
+        self._balancers = [
+            one
+            for one in balancers
+            if props.is_of_service(one, others)
+            or is_test_balancer(one, props.cluster_name, props.network_id)
+        ]
         self._volumes = project.volumes(int(props.network_id))
-        self._kept = [one for one in self._volumes if not props.delete_volumes or is_protected(one)]
+        self._kept = [
+            one
+            for one in self._volumes
+            if is_protected(one) or not (props.delete_volumes or is_test_volume(one))
+        ]
 
     def announce(self) -> None:
         """Log which load balancers and volumes a destroy would delete or keep."""
@@ -189,7 +200,7 @@ class Leftovers:
         each deletion that failed.
 
         Objects with delete protection are kept. Volumes are deleted only if `delete_volumes` is
-        set.
+        set, except for the one that `oxide verify` may have left.
         """
         failures: list[str] = []
         for balancer in self._balancers:

@@ -41,7 +41,7 @@ class Cloud:
         """Load balancers whose deletion fails after it has begun."""
         self.alive: list[Any] = []
         """Servers."""
-        self.volume_objects = [self.thing("pvc-1", size=12, server=None, id=21)]
+        self.volume_objects = [self.thing("pvc-1", size=12, server=None, id=21, labels={})]
         self.balancer_objects = [
             self.balancer("ours", 7, "10.0.1.9"),
             self.balancer("other-subnet", 7, "10.0.3.9"),
@@ -183,6 +183,19 @@ def test_volumes_go_where_that_is_wanted(cloud: Cloud, said: list[str]) -> None:
     destroy(delete_volumes=True)
 
     assert "pvc-1" in cloud.deleted
+
+
+def test_the_objects_of_verify_always_go(cloud: Cloud, said: list[str]) -> None:
+    for name, claim in {"pvc-2": "oxide-verify", "pvc-3": "data"}.items():
+        labels = {"pvc-namespace": "oxide-verify", "pvc-name": claim}
+        cloud.volume_objects.append(cloud.thing(name, size=10, id=22, labels=labels))
+    for name in ("oxide-verify-demo-7", "oxide-verify-demo-8"):
+        cloud.balancer_objects.append(unattached := cloud.balancer(name, 7, "10.0.1.10"))
+        unattached.private_net = []
+
+    destroy()
+
+    assert cloud.deleted == ["ours", "oxide-verify-demo-7", "10.0.16.128/25", "pvc-2"]
 
 
 def test_servers_that_nobody_stands_for_are_named_and_the_next_destroy_clears_the_rest(
