@@ -37,13 +37,18 @@ def keep(file: Path, bucket: Bucket) -> str:
 
 
 def listed(address: str, bucket: Bucket) -> list[str]:
-    """Return the object URLs under `s3://BUCKET/FOLDER/`, oldest first. Raise if there are none."""
+    """Like `objects`, but raise if there are none."""
+    if not (found := objects(address, bucket)):
+        raise OxideError(f"{address}: no objects found")
+    return found
+
+
+def objects(address: str, bucket: Bucket) -> list[str]:
+    """Return the object URLs under `s3://BUCKET/FOLDER/`, oldest first."""
     name, folder = _parts(address)
     with _client(bucket, address) as client:
         pages = client.get_paginator("list_objects_v2").paginate(Bucket=name, Prefix=folder)
         found = [one for page in pages for one in page.get("Contents", ())]
-    if not found:
-        raise OxideError(f"{address}: no objects found")
     found.sort(key=lambda one: one["LastModified"])
     return [f"s3://{name}/{one['Key']}" for one in found]
 

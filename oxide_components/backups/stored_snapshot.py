@@ -1,11 +1,13 @@
-"""Download, decrypt and verify an etcd snapshot before a restore."""
+"""Find, download, decrypt and verify stored etcd snapshots."""
 
 import hashlib
 import re
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from datetime import datetime
 from pathlib import Path
+from typing import Any
 
 from oxide_components.engine.private_files import scratch_directory
 from oxide_components.errors import OxideError
@@ -25,6 +27,31 @@ from .etcd_snapshot import make_directory
 
 _NAME = re.compile(r".*/(.+)-(\d{4}-?\d\d-?\d\dT[\d:]+Z)\..+")
 """Captures the cluster and the time in snapshot names from upgrades and scheduled backups."""
+
+
+class WrongKeyError(OxideError):
+    """A snapshot is encrypted for another age key."""
+
+
+def newest_scheduled(bucket: Bucket, cluster: str) -> tuple[datetime, str] | None:
+    """Return the time and URL of the newest snapshot of the backup job, not of an upgrade."""
+    found = object_storage.objects(f"s3://{bucket['name']}/{bucket['prefix']}/{cluster}-", bucket)
+    named = (_NAME.fullmatch(address) for address in found if address.endswith(".snap.age"))
+    own = (match for match in named if match and match[1] == cluster)
+    return max(((datetime.fromisoformat(match[2]), match[0]) for match in own), default=None)
+
+
+def decrypt(encrypted: Path, keys: Sequence[Any]) -> Path:
+    """Decrypt a file into its directory. Raise WrongKeyError, or OxideError if it is damaged."""
+    import pyrage
+
+    plain = encrypted.with_name("plain")
+    try:
+        pyrage.decrypt_file(str(encrypted), str(plain), keys)
+    except (pyrage.DecryptError, OSError) as error:
+        kind = WrongKeyError if "No matching keys" in str(error) else OxideError
+        raise kind(str(error)) from None
+    return plain
 
 
 def snapshot_file(backup: BackupSettings) -> str | None:
@@ -108,13 +135,10 @@ def _download(source: str, bucket: Bucket, file: Path) -> None:
 
 
 def _decrypted(source: str, encrypted: Path, key_file: str | None) -> Path:
-    import pyrage
-
     if key_file is None:
         raise OxideError(
             f"{source} is encrypted; set backup.ageKeyFile to the file with the private key"
         )
-    plain = encrypted.with_name("plain")
     try:
         keys = private_keys(key_file)
     except ValueError as error:
@@ -122,9 +146,8 @@ def _decrypted(source: str, encrypted: Path, key_file: str | None) -> Path:
             f"backup.ageKeyFile: {key_file} {error}; use the file that `age-keygen` created"
         ) from None
     try:
-        pyrage.decrypt_file(str(encrypted), str(plain), keys)
-    except (pyrage.DecryptError, OSError) as error:
+        return decrypt(encrypted, keys)
+    except OxideError as error:
         raise OxideError(
             f"{source} cannot be decrypted with the key in {key_file}: {error}"
         ) from None
-    return plain
