@@ -60,6 +60,9 @@ func (i images) make(name, tag, last, program string) *registry.Image {
 		return image(registry.Layer{"usr/bin/cilium-envoy-starter": i.box})
 	case name == "lab/box":
 		return entry("/bin/wait", registry.Layer{"bin/wait": i.box, "bin/serve": i.box, "bin/get": i.box})
+	case name == "lab/busybox":
+		// Debian's shell finds the other applets without links.
+		return image(registry.Layer{"bin/busybox": filepath.Join(i.tools, "usr", "bin", "busybox"), "bin/sh": registry.LinkTo + "busybox"})
 	case last == "kubelet-serving-cert-approver":
 		// The lab approves the certificates. The pod only has to answer its probes.
 		return &registry.Image{Layers: []registry.Layer{{"serve": i.box}}, Entrypoint: []string{"/serve", "8080", "ok"}}
