@@ -1,0 +1,1 @@
+"""`oxide verify`: send real traffic through a cluster, and report each check."""

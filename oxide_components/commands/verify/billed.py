@@ -1,0 +1,137 @@
+"""Check a volume and a load balancer, for which Hetzner bills an hour each."""
+
+from collections.abc import Iterator, Sequence
+from itertools import permutations
+from typing import Any, Final
+
+import requests
+
+from oxide_components.commands.finding import Finding
+from oxide_components.commands.recorded_cluster import RecordedCluster
+from oxide_components.engine.progress import WaitTimeoutError, wait_until
+from oxide_components.errors import listed
+from oxide_components.facts.naming import NOT_A_LOAD_BALANCER_TARGET
+from oxide_components.hetzner import api as hetzner_api
+from oxide_components.kubernetes.objects import KubeNode
+from oxide_components.teardown.verify_objects import NAME, balancer_name
+
+from . import scripts
+from .checks import Check, Result, judged, skipped
+from .leftovers import NAMESPACE_PATH, network_id
+from .servers import SERVICE_SPEC, Servers
+
+CHECKS: Final = (Check.VOLUME, Check.LOAD_BALANCER)
+TIMEOUT: Final = 180.0
+
+_DRIVER: Final = "csi.hetzner.cloud"
+_DEFAULT_CLASS: Final = "storageclass.kubernetes.io/is-default-class"
+_SERVICE: Final = "load-balancer"
+_PAGE: Final = "see docs/troubleshooting.md, 'A PVC or load balancer is Pending'"
+
+
+class Balancer:
+    """The constructor orders the load balancer, so that it starts during the volume's check."""
+
+    def __init__(self, cluster: RecordedCluster, servers: Servers) -> None:
+        self._cluster, self._servers, self._namespace = cluster, servers, servers.namespace
+        self._name = balancer_name(cluster.name, network_id(cluster))
+        self._obstacle = _obstacle(list(servers.nodes.values()))
+        if servers.running and not self._obstacle:
+            named = {"load-balancer.hetzner.cloud/name": self._name}
+            spec = {**SERVICE_SPEC, "type": "LoadBalancer"}
+            self._namespace.create("services", _SERVICE, spec, annotations=named)
+
+    def result(self) -> Result:
+        if self._obstacle:
+            return skipped(Check.LOAD_BALANCER, self._obstacle)
+        found = self._findings() if self._servers.running else self._servers.gaps
+        return judged(Check.LOAD_BALANCER, "it responds, and all its targets are healthy", found)
+
+    def _findings(self) -> Iterator[Finding]:
+        try:
+            wait_until("the load balancer", None, TIMEOUT, self._problem, 5)
+        except WaitTimeoutError:
+            if problem := self._problem():
+                step = "make sure that no host firewall or network policy blocks the node ports"
+                yield Finding("load balancer", problem, step if self._address() else _PAGE)
+
+    def _address(self) -> str:
+        status = self._namespace.get("services", _SERVICE)["status"]["loadBalancer"]
+        addresses = (one.get("ip", "") for one in status.get("ingress", ()))
+        return next((one for one in addresses if "." in one), "")
+
+    def _problem(self) -> str | None:
+        if not (address := self._address()):
+            return f"has no IP address. {self._namespace.warning(_SERVICE)}".removesuffix(". ")
+        client = hetzner_api.client(self._cluster.account)
+        with hetzner_api.explained(self._name):
+            balancer = client.load_balancers.get_by_name(self._name)
+        names = {one.provider_id: one.name for one in self._servers.nodes.values()}
+        ids = (f"hcloud://{id_}" for id_ in _unhealthy(balancer))
+        if unhealthy := [names.get(id_, id_) for id_ in ids]:
+            return f"has unhealthy targets: {listed(unhealthy)}"
+        try:
+            text = requests.get(f"http://{address}/small", timeout=5).text
+        except requests.RequestException:
+            return "does not respond to this machine"
+        return None if text.strip() == NAME else "does not forward to the test pods"
+
+
+def _obstacle(nodes: Sequence[KubeNode]) -> str:
+    if not any(one.provider_id.startswith("hcloud://") for one in nodes):
+        return "addons.cloudController is not enabled"
+    if all(NOT_A_LOAD_BALANCER_TARGET in one.labels for one in nodes):
+        return "all nodes are excluded from load balancers"
+    return ""
+
+
+def _unhealthy(balancer: Any) -> Iterator[int]:
+    for target in (balancer and balancer.targets) or ():
+        if target.server and {one.status for one in target.health_status or ()} != {"healthy"}:
+            yield target.server.id
+
+
+def volume(servers: Servers) -> Result:
+    """Write to a volume of the default StorageClass on one node, and read it on another."""
+    classes = servers.namespace.api.items("/apis/storage.k8s.io/v1/storageclasses")
+    defaults = [
+        one
+        for one in classes
+        if one["metadata"].get("annotations", {}).get(_DEFAULT_CLASS) == "true"
+    ]
+    if not defaults or any(one["provisioner"] != _DRIVER for one in defaults):
+        return skipped(Check.VOLUME, "the default StorageClass is not one of addons.csi")
+    if not servers.running:
+        return judged(Check.VOLUME, "", servers.gaps)
+    places = {
+        name: servers.nodes[name].labels.get(f"{_DRIVER}/location") for name in servers.running
+    }
+    if lacking := [name for name, place in places.items() if not place]:
+        step = "look at its pod hcloud-csi-node: `kubectl -n kube-system get pods -o wide`"
+        found = (Finding(name, "has not registered the CSI driver", step) for name in lacking)
+        return judged(Check.VOLUME, "", found)
+    # Prefer workers, whose names sort last. A volume cannot leave its location.
+    pairs = (one for one in permutations(reversed(places), 2) if places[one[0]] == places[one[1]])
+    if (pair := next(pairs, None)) is None:
+        return skipped(Check.VOLUME, "needs two nodes in one location")
+    return judged(
+        Check.VOLUME, f"written on {pair[0]}, and read on {pair[1]}", _move(servers, *pair)
+    )
+
+
+def _move(servers: Servers, writer: str, reader: str) -> Iterator[Finding]:
+    namespace = servers.namespace
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "10Gi"}}}
+    namespace.create("persistentvolumeclaims", NAME, claim)
+    for verb, node, script in (("write", writer, scripts.WRITE), ("read", reader, scripts.READ)):
+        name = namespace.start(verb, node, script, claim=NAME)
+        pod = namespace.wait(f"a pod to {verb} the volume", {node: name}, TIMEOUT)[node]
+        if pod.output is None:
+            is_bound = namespace.get("persistentvolumeclaims", NAME)["spec"].get("volumeName")
+            reason = (not is_bound and namespace.warning(NAME)) or namespace.reason(pod)
+            yield Finding(node, f"cannot {verb} a volume: {reason}", _PAGE)
+            return
+        namespace.api.call("DELETE", f"{NAMESPACE_PATH}/pods/{name}")
+    if not (pod.output or "").startswith(scripts.checksum()):
+        step = "do not store data in this StorageClass, and report this as a bug"
+        yield Finding(reader, f"reads other data from a volume than {writer} wrote", step)

@@ -1,0 +1,97 @@
+"""Find and delete the objects of `oxide verify`, also those of a run that was killed."""
+
+import time
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from hcloud import Client
+
+from oxide_components.commands.finding import Finding, Severity
+from oxide_components.commands.recorded_cluster import RecordedCluster
+from oxide_components.engine.progress import log_progress
+from oxide_components.errors import OxideError
+from oxide_components.hetzner import api as hetzner_api
+from oxide_components.hetzner.api import HetznerObject
+from oxide_components.hetzner.project import Project
+from oxide_components.kubernetes.api import MERGE_PATCH, KubernetesApi
+from oxide_components.teardown.verify_objects import NAME, is_test_balancer, is_test_volume
+
+LABEL: Final = "oxide/verify"
+NAMESPACE_PATH: Final = f"/api/v1/namespaces/{NAME}"
+TIMEOUT: Final = 180.0
+
+_VOLUMES: Final = "/api/v1/persistentvolumes"
+
+
+def network_id(cluster: RecordedCluster) -> str:
+    """Return the ID of the cluster's network, or "" if another stack owns the cluster."""
+    return next((str(one["network_id"]) for one in cluster.inputs("CloudCleanup")), "")
+
+
+def in_kubernetes(api: KubernetesApi) -> list[str]:
+    """Name the namespace of a run, if it exists. A namespace without the label is a user's."""
+    metadata = (api.call("GET", NAMESPACE_PATH) or {}).get("metadata", {})
+    return [f"namespace {NAME}"] if LABEL in metadata.get("labels", {}) else []
+
+
+def at_hetzner(cluster: RecordedCluster, client: Client) -> list[str]:
+    return [f"{kind} {one.name} (billed)" for kind, one in _billed(cluster, client)]
+
+
+def leftover_findings(names: Sequence[str]) -> Iterator[Finding]:
+    """Warn of the objects that `in_kubernetes` and `at_hetzner` have named."""
+    if names:
+        problem = f"is running, or has left objects behind: {', '.join(sorted(names))}"
+        step = "unless it is running, run `oxide verify`, which deletes them"
+        yield Finding("oxide verify", problem, step, Severity.WARNING)
+
+
+def remove(cluster: RecordedCluster, api: KubernetesApi) -> None:
+    """
+    Delete the namespace, and wait until Hetzner's controllers have deleted what belongs to it.
+
+    It does not use `wait_until`, because it has to finish after Ctrl-C.
+    """
+    if in_kubernetes(api):
+        api.call("DELETE", NAMESPACE_PATH)
+    end = time.monotonic() + TIMEOUT
+    while left := in_kubernetes(api) + _release_volumes(api):
+        log_progress(None, f"deleting {' and '.join(left)}")
+        if time.monotonic() > end:
+            billed = at_hetzner(cluster, hetzner_api.look(cluster.account))
+            raise OxideError(
+                f"not deleted after {TIMEOUT:.0f} s: {', '.join(left + billed)}. Run `oxide "
+                "diagnose` to check the add-ons that delete them, then `oxide verify` again"
+            )
+        time.sleep(1)
+    # Kubernetes no longer knows these objects, for example after a restore of etcd.
+    for kind, one in _billed(cluster, hetzner_api.cleaner(cluster.account, 60)):
+        with hetzner_api.explained(f"{kind} {one.name} is still billed"), hetzner_api.unless_gone():
+            if kind == "volume" and one.server:
+                one.detach().wait_until_finished()
+            one.delete()
+
+
+def _release_volumes(api: KubernetesApi) -> list[str]:
+    """Name the PersistentVolumes of the PVC, and override a StorageClass that retains them."""
+    names = []
+    for one in api.items(_VOLUMES):
+        claim, name = one["spec"].get("claimRef") or {}, one["metadata"]["name"]
+        if claim.get("namespace") == claim.get("name") == NAME:
+            names.append(f"PersistentVolume {name}")
+            if one["spec"]["persistentVolumeReclaimPolicy"] != "Delete":
+                patch = {"spec": {"persistentVolumeReclaimPolicy": "Delete"}}
+                api.call("PATCH", f"{_VOLUMES}/{name}", patch, MERGE_PATCH)
+    return names
+
+
+def _billed(cluster: RecordedCluster, client: Client) -> list[HetznerObject]:
+    if not (network := network_id(cluster)):
+        return []
+    project = Project(cluster.name, client)
+    found: list[HetznerObject] = [
+        ("load balancer", one)
+        for one in project.all("load balancer")
+        if is_test_balancer(one, cluster.name, network)
+    ]
+    return found + [("volume", one) for one in project.volumes(int(network)) if is_test_volume(one)]

@@ -1,0 +1,135 @@
+"""Check the time, MTU and volumes of each node through the Talos API, and report its hardware."""
+
+import hashlib
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from functools import cached_property
+from typing import Any, Final
+
+from oxide_components.commands.finding import Finding
+from oxide_components.commands.recorded_cluster import RecordedCluster
+from oxide_components.facts.hetzner_limits import PRIVATE_NETWORK_MTU
+from oxide_components.formats import go_yaml
+from oxide_components.kubernetes.objects import KubeNode
+from oxide_components.talos.node_api import TalosNode
+from oxide_components.talos.talosctl import Talosctl, TalosError
+from oxide_components.talos.volume_changes import encrypted_volumes
+from oxide_components.talos.volume_status import VolumeStatus, volumes_of
+
+from .checks import Check, Result, judged, skipped, unchecked
+
+_Verdicts = Iterator[Finding | None]
+"""One item for each thing that a check has looked at. None means that it is in order."""
+
+_THREADS: Final = 8
+
+
+class Machine:
+    """One node, as its Talos API describes it. Methods raise TalosError."""
+
+    def __init__(self, talosctl: Talosctl, cluster: RecordedCluster, node: KubeNode) -> None:
+        self.name, self._node = node.name, node
+        self._talos = TalosNode(talosctl, node.name, node.internal_address, cluster.control_planes)
+        self._wanted = next((one.wanted for one in cluster.nodes if one.name == node.name), None)
+
+    def time(self) -> _Verdicts:
+        for status in self._get("timestatus").values():
+            # Talos reports a clock that it does not synchronize as in sync.
+            if not status.get("syncDisabled"):
+                step = (
+                    "allow outgoing UDP to port 123, and look at "
+                    f"`talosctl -n {self._node.internal_address} get timeservers`"
+                )
+                problem = "its clock is not synchronized with a time server"
+                yield None if status.get("synced") else Finding(self.name, problem, step)
+
+    def mtu(self) -> _Verdicts:
+        address, addresses = self._node.internal_address, self._get("addresses").values()
+        own = (one["linkName"] for one in addresses if one["address"].startswith(f"{address}/"))
+        if (link := next(own, None)) is None:
+            raise TalosError(f"no link has the address {address}")
+        mtu = self._get("links", link)[link]["mtu"]
+        problem = f"its private link {link} has the MTU {mtu}, not {PRIVATE_NETWORK_MTU}"
+        step = "remove the patch that sets this MTU, if there is one, and run `pulumi up --refresh`"
+        yield None if mtu == PRIVATE_NETWORK_MTU else Finding(self.name, problem, step)
+
+    def encryption(self) -> _Verdicts:
+        config = (self._wanted and self._wanted.config) or self._talos.config()
+        for name in sorted(encrypted_volumes(config)):
+            encrypted = {one.id for one in self._volumes if one.encryption_provider == "luks2"}
+            problem = f"its partition {name} is not encrypted, unlike its settings"
+            step = "run `oxide diagnose`: only a reinstallation encrypts a node's disk"
+            yield None if name in encrypted else Finding(self.name, problem, step)
+
+    def user_volumes(self) -> _Verdicts:
+        for one in self._volumes:
+            if one.is_user_volume:
+                problem = f"its user volume {one.name} is {one.phase}, not ready"
+                status = f"talosctl -n {self._node.internal_address} get volumestatus {one.id}"
+                step = f"check that its disk is attached, and look at `{status} -o yaml`"
+                yield None if one.is_ready else Finding(self.name, problem, step)
+
+    def hardware(self) -> dict[str, str | None]:
+        """Return a hash of the UUID only, because Talos derives the disk's key from the UUID."""
+        firmware = fingerprint = None
+        with suppress(TalosError):
+            is_efi = "efi" in self._talos.ask("list", "/sys/firmware").split()
+            firmware = "UEFI" if is_efi else "BIOS"
+        if uuid := self._node.raw["status"].get("nodeInfo", {}).get("systemUUID"):
+            fingerprint = hashlib.sha256(uuid.encode()).hexdigest()[:12]
+        return {
+            "name": self.name,
+            "talos": self._node.talos_version,
+            "kubernetes": self._node.kubelet_version,
+            "firmware": firmware,
+            "uuid_hash": fingerprint,
+        }
+
+    @cached_property
+    def _volumes(self) -> list[VolumeStatus]:
+        return volumes_of(self._talos)
+
+    def _get(self, *resource: str) -> dict[str, Mapping[str, Any]]:
+        documents = go_yaml.load_all(self._talos.ask("get", *resource, "-o", "yaml"))
+        if not (found := {one["metadata"]["id"]: one["spec"] for one in documents if one}):
+            raise TalosError(f"talosctl get {resource[0]}: the response is empty")
+        return found
+
+
+CHECKS: Final[Mapping[Check, tuple[Callable[[Machine], _Verdicts], str, str]]] = {
+    Check.TIME: (Machine.time, "the clocks are synchronized", "time sync is disabled"),
+    Check.MTU: (Machine.mtu, f"the private links have the MTU {PRIVATE_NETWORK_MTU}", ""),
+    Check.ENCRYPTION: (Machine.encryption, "the system disks use LUKS2", "not configured"),
+    Check.USER_VOLUMES: (Machine.user_volumes, "the user volumes are ready", "not configured"),
+}
+"""Each check's method, its summary if it passes, and its summary if it applies to no node."""
+
+
+def examine(
+    machines: Sequence[Machine], wanted: Collection[Check]
+) -> tuple[list[Result], list[dict[str, str | None]]]:
+    """Return the results of the wanted checks, and the hardware of each node."""
+    checks = [check for check in CHECKS if check in wanted]
+
+    def ask(machine: Machine) -> dict[Check, list[Finding | None]]:
+        verdicts: dict[Check, list[Finding | None]] = {}
+        for check in checks:
+            try:
+                verdicts[check] = list(CHECKS[check][0](machine))
+            except TalosError as error:
+                verdicts[check] = [unchecked(machine.name, str(error))]
+        return verdicts
+
+    with ThreadPoolExecutor(_THREADS) as threads:
+        answers, hardware = threads.map(ask, machines), threads.map(Machine.hardware, machines)
+    by_node = list(answers)
+    return [_result(check, [one[check] for one in by_node]) for check in checks], list(hardware)
+
+
+def _result(check: Check, by_node: Sequence[Sequence[Finding | None]]) -> Result:
+    _, proof, not_applicable = CHECKS[check]
+    if not (count := sum(map(bool, by_node))):
+        return skipped(check, not_applicable)
+    findings = (one for verdicts in by_node for one in verdicts if one)
+    return judged(check, f"{proof} on {count} of {len(by_node)} nodes", findings)

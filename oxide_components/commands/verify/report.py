@@ -1,0 +1,61 @@
+"""The report of `oxide verify`, as text or JSON. It has no secrets."""
+
+import json
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import asdict, dataclass, field, replace
+
+from oxide_components.commands.diagnose import grouped
+from oxide_components.commands.finding import Finding
+from oxide_components.commands.terminal import columns, spans
+from oxide_components.errors import listed, without_credentials
+
+from .checks import Check, Result, Status
+
+
+@dataclass
+class Report:
+    cluster: str
+    spell: Callable[[str], str]
+    """Completes the commands in a fix."""
+    results: dict[Check, Result] = field(default_factory=dict)
+    nodes: Sequence[Mapping[str, str | None]] = ()
+
+    def add(self, *results: Result) -> None:
+        """Add results. The first result of a check counts, so a skipped check stays skipped."""
+        for one in results:
+            found = [self._shown(finding) for finding in one.findings]
+            subjects = listed(spans(dict.fromkeys(finding.subject for finding in found)))
+            summary = without_credentials(": ".join(filter(None, (one.summary, subjects))))
+            self.results.setdefault(one.check, replace(one, summary=summary, findings=found))
+
+    @property
+    def verdict(self) -> str:
+        """One of "passed", "failed" and "incomplete": a requested check could not be completed."""
+        if any(one.status == Status.FAILED for one in self.results.values()):
+            return "failed"
+        return "incomplete" if any(one.findings for one in self.results.values()) else "passed"
+
+    def as_json(self) -> str:
+        checks = [asdict(self.results[check]) for check in Check]
+        data = {"cluster": self.cluster, "result": self.verdict, "checks": checks}
+        return json.dumps({**data, "nodes": self.nodes}, indent=2)
+
+    def lines(self) -> Iterator[str]:
+        results = [self.results[check] for check in Check]
+        rows = ((one.check, one.status, one.summary) for one in results)
+        yield from columns([("CHECK", "RESULT", "DETAILS"), *rows])
+        yield ""
+        cells = ([value or "?" for value in node.values()] for node in self.nodes)
+        yield from columns([("NODE", "TALOS", "KUBERNETES", "FIRMWARE", "UUID HASH"), *cells])
+        yield ""
+        found = dict.fromkeys(finding for one in results for finding in one.findings)
+        yield from (f"{text}\n  -> {step}" for text, step in grouped(list(found)))
+        counts = Counter(one.status for one in results)
+        yield (
+            f"Cluster {self.cluster}: " + ", ".join(f"{counts[one]} {one}" for one in Status) + "."
+        )
+
+    def _shown(self, finding: Finding) -> Finding:
+        problem = without_credentials(finding.problem)
+        return replace(finding, problem=problem, next_step=self.spell(finding.next_step))
