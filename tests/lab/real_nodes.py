@@ -114,18 +114,30 @@ def mock(lab: Lab) -> AbstractContextManager[None]:
 @contextmanager
 def at_routers(lab: Lab, *command: str) -> Iterator[None]:
     """Runs a server at the routers of all networks."""
-    daemon = lab.daemons[0].running()
-    assert daemon is not None
-    spaces = {
-        os.readlink(fd): fd for fd in Path(f"/proc/{daemon.pid}/fd").iterdir() if _is_network(fd)
-    }
-    servers = [subprocess.Popen(["nsenter", f"--net={fd}", *command]) for fd in spaces.values()]
+    servers = [subprocess.Popen(["nsenter", f"--net={fd}", *command]) for fd in _networks(lab)]
     try:
         yield
     finally:
         for server in servers:
             server.kill()
             server.wait()
+
+
+def in_network(lab: Lab, address: str, *command: str) -> None:
+    """Run a command in the network namespace of the node or router with this IP address."""
+
+    def run(space: Path, *words: str) -> str:
+        return subprocess.check_output(["nsenter", f"--net={space}", *words], text=True)
+
+    (own,) = (one for one in _networks(lab) if f" {address}/32 " in run(one, "ip", "address"))
+    run(own, *command)
+
+
+def _networks(lab: Lab) -> list[Path]:
+    daemon = lab.daemons[0].running()
+    assert daemon is not None
+    descriptors = Path(f"/proc/{daemon.pid}/fd").iterdir()
+    return list({os.readlink(fd): fd for fd in descriptors if _is_network(fd)}.values())
 
 
 def _is_network(fd: Path) -> bool:

@@ -28,6 +28,7 @@ from .real_nodes import (
 )
 from .stacks import Stack, typed
 from .talos_support import eventually
+from .verifying import ON_REAL_NODES, passed, verify
 
 __all__ = ["real_lab"]
 
@@ -60,6 +61,12 @@ def test_a_pod_reaches_another_by_a_service(real: Stack) -> None:
     real.apply(*APPLICATION)
 
     assert serves(real)
+
+
+def test_verify_passes(real: Stack) -> None:
+    code, results = verify(real)
+
+    assert (code, passed(results)) == (0, ON_REAL_NODES), results
 
 
 def test_pods_do_not_reach_what_the_policy_of_the_metadata_service_forbids(real: Stack) -> None:
