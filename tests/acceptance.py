@@ -1,8 +1,9 @@
 """
 Tests one small cluster at the real Hetzner, from creation to deletion.
 
-The cluster is reconfigured, upgraded, scaled up, healed, and given a server type of another family.
-The test prints the firmware and the routes of each node.
+The cluster has the settings of a new project, and a private API load balancer. It is reconfigured,
+upgraded, scaled up, healed and given other server types. `oxide verify --billed` runs after each
+major step, and the results go into a report.
 
     HCLOUD_TOKEN=... make acceptance
 
@@ -12,12 +13,15 @@ pulumi, kubectl and talosctl must be on PATH. Other variables:
 - ACCEPTANCE_YES: 1 accepts the price without a prompt.
 - ACCEPTANCE_SETTINGS: stack settings as JSON with string values, such as {"location": "hel1"} if
   nbg1 is sold out.
-- ACCEPTANCE_OTHER_TYPE: the workers' second server type, of another family. Default: cpx22.
+- ACCEPTANCE_OTHER_TYPE: the workers' later server types, in order. Default: cx43,cpx32.
+- ACCEPTANCE_SKIP: the value of `oxide verify --skip`.
+- ACCEPTANCE_REPORT: the report's file. Default: acceptance-report.md.
 - HCLOUD_ENDPOINT: a different Hetzner API, such as the lab's.
 """
 
 import json
 import os
+import runpy
 import secrets
 import shutil
 import signal
@@ -27,16 +31,23 @@ import tempfile
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
+from functools import partial
+from itertools import pairwise
 from pathlib import Path
 from textwrap import indent
+from typing import Any
 
+import yaml
 from hcloud import APIException, Client
 from requests import RequestException
 
+from lab.paths import ROOT
 from lab.program import copy_program
 from lab.tools.progress import duration
 from oxide_components.engine.progress import comes_true
+from oxide_components.facts.naming import api_load_balancer_name
 from oxide_components.facts.versions import DEFAULT_KUBERNETES_VERSION, DEFAULT_TALOS_VERSION
+from tests.acceptance_report import Report, Stage
 
 NAME = "acceptance"
 """Name of stack and cluster."""
@@ -45,7 +56,7 @@ _KINDS = (
     *("servers", "networks", "firewalls", "primary_ips", "floating_ips", "load_balancers"),
     *("volumes", "placement_groups", "ssh_keys", "certificates"),
 )
-_OTHER_TYPE = os.environ.get("ACCEPTANCE_OTHER_TYPE", "cpx22")
+_OTHER_TYPES = os.environ.get("ACCEPTANCE_OTHER_TYPE", "cx43,cpx32").split(",")
 _YES = ("--yes", "--skip-preview")
 
 
@@ -107,22 +118,29 @@ class _Cluster:
             raise RuntimeError(f"{len(fit)} nodes show {', '.join(wanted)}, not {nodes}:\n{table}")
         self.run("bin/oxide", "diagnose")
 
-    def print_hardware(self) -> None:
-        """Print what only the real Hetzner can show: how each node has booted, and its routes."""
+    def verify(self) -> dict[str, Any]:
+        """Return the report of `oxide verify --billed`, also if checks have failed."""
+        skip = [f"--skip={names}"] if (names := os.environ.get("ACCEPTANCE_SKIP")) else []
+        file = self._project / "verify.json"
+        try:
+            self.run(
+                "sh", "-c", f'exec bin/oxide verify --billed --json "$@" >{file.name}', "-", *skip
+            )
+        except RuntimeError:
+            if not file.read_text():
+                raise
+        return dict(json.loads(file.read_text()))
+
+    def print_routes(self) -> None:
+        """Print each node's routes, which come from Hetzner's DHCP."""
         self.run("sh", "-c", "pulumi stack output talosconfig --show-secrets > talosconfig")
         for node in json.loads(self.run("kubectl", "get", "nodes", "-o=json"))["items"]:
             addresses = {one["type"]: one["address"] for one in node["status"]["addresses"]}
-            talosctl = ("talosctl", "--nodes", addresses["InternalIP"])
             try:
-                entries = self.run(*talosctl, "list", "/sys/firmware").split()
-                firmware = "UEFI" if "efi" in entries else "BIOS"
+                routes = self.run("talosctl", "--nodes", addresses["InternalIP"], "get", "routes")
             except RuntimeError as error:
-                firmware = f"unknown ({_last_line(error)})"
-            try:
-                routes = self.run(*talosctl, "get", "routes")
-            except RuntimeError as error:
-                routes = f"routes unknown ({_last_line(error)})"
-            print(f"  {node['metadata']['name']}: firmware {firmware}")
+                routes = f"unknown ({_last_line(error)})"
+            print(f"  routes of {node['metadata']['name']}:")
             print(indent(routes.rstrip(), "    "), flush=True)
 
 
@@ -130,55 +148,84 @@ def _last_line(error: Exception) -> str:
     return str(error).strip().splitlines()[-1].strip()
 
 
-def _live(cluster: _Cluster, cloud: Client, settings: dict[str, str]) -> None:
+def _verify(cluster: _Cluster, cloud: Client, report: Report, name: str) -> None:
+    """Add a stage to the report. A failed check does not end the run, which can show more."""
+    with _step(report, f"verify after {name}"):
+        verified = cluster.verify()
+        servers = cloud.servers.get_all(label_selector=f"cluster={NAME}")
+        names = {one.id: one.name for one in servers}
+
+        def targets() -> dict[str, str]:
+            balancer = cloud.load_balancers.get_by_name(api_load_balancer_name(NAME))
+            return {
+                names[one.server.id]: "/".join(port.status for port in one.health_status)
+                for one in balancer.targets
+            }
+
+        comes_true(lambda: set(targets().values()) == {"healthy"}, 60, interval=5)
+        types = {one.name: one.server_type.name for one in servers}
+        report.stages.append(
+            Stage(name=name, verified=verified, server_types=types, api_targets=targets())
+        )
+    print(f"  checks: {verified['result']}", flush=True)
+
+
+def _live(cluster: _Cluster, cloud: Client, settings: dict[str, str], report: Report) -> None:
+    step, verify = partial(_step, report), partial(_verify, cluster, cloud, report)
     rolled_out = ("kubectl", "rollout", "status", "deployment/web", "--timeout=5m")
-    with _step("create 3 control planes and 1 worker"):
+    with step("create 3 control planes and 1 worker"):
         cluster.run("pulumi", "stack", "init", NAME, "--no-select")
         # Pass the token through stdin, because all local users can read command arguments.
         token = 'printf %s "$HCLOUD_TOKEN" | pulumi config set --secret hcloud:token'
         cluster.run("sh", "-c", token)
         cluster.up(settings, 4)
-    cluster.print_hardware()
-    with _step("find nothing to change"):
+    cluster.print_routes()
+    verify("creation")
+    with step("find nothing to change"):
         cluster.run("pulumi", "refresh", *_YES)
         cluster.run("pulumi", "up", "--expect-no-changes", *_YES)
-    with _step("run 2 pods"):
+    with step("run 2 pods"):
         image = "--image=registry.k8s.io/pause:3.10"
         cluster.run("kubectl", "create", "deployment", "web", image, "--replicas=2")
         cluster.run(*rolled_out)
-    with _step("label all nodes"):
+    with step("label all nodes"):
         label = {"talos.patches.all[0]": "machine: {nodeLabels: {acceptance: labelled}}"}
         cluster.up(label, 4, "acceptance=labelled")
     new = {"talosVersion": DEFAULT_TALOS_VERSION, "kubernetesVersion": DEFAULT_KUBERNETES_VERSION}
     shown = (f"Talos ({DEFAULT_TALOS_VERSION})", f" v{DEFAULT_KUBERNETES_VERSION} ")
-    with _step("upgrade " + ", ".join(f"{key} {settings[key]} -> {new[key]}" for key in new)):
+    with step("upgrade " + ", ".join(f"{key} {settings[key]} -> {new[key]}" for key in new)):
         cluster.up(new, 4, *shown)
-    with _step("add a worker"):
+    verify("upgrade")
+    with step("add a worker"):
         cluster.up({"workers": "2"}, 5, *shown)
-    with _step("lose a worker and get it back"):
+    with step("lose a worker and get it back"):
         cloud.servers.get_by_name(f"{NAME}-worker-1").delete().wait_until_finished()
+        # If the new server joined first, the cloud controller could delete its Node object.
+        cluster.run("kubectl", "wait", "--for=delete", f"node/{NAME}-worker-1", "--timeout=5m")
         cluster.up({"workers": "2"}, 5, *shown)
         cluster.run(*rolled_out)
     for name in (f"{NAME}-worker-2", f"{NAME}-cp-2"):
-        with _step(f"rebuild {name} with oxide replace"):
+        with step(f"rebuild {name} with oxide replace"):
             before = cloud.servers.get_by_name(name).id
             cluster.run("bin/oxide", "replace", name, "--yes")
             if cloud.servers.get_by_name(name).id != before:
                 raise RuntimeError(f"{name} has a different server")
             cluster.run("pulumi", "up", "--refresh", "--expect-no-changes", *_YES)
             cluster.run(*rolled_out)
-    with _step(f"change the workers' type {settings['workerServerType']} -> {_OTHER_TYPE}"):
-        cluster.up({"workerServerType": _OTHER_TYPE}, 5, *shown)
-        workers = cloud.servers.get_all(label_selector="pool=worker")
-        if (types := {one.server_type.name for one in workers}) != {_OTHER_TYPE}:
-            raise RuntimeError(f"the workers have the types {', '.join(sorted(types))}")
-        cluster.run(*rolled_out)
-    cluster.print_hardware()
+    verify("replacement")
+    for old, new_type in pairwise([settings["workerServerType"], *_OTHER_TYPES]):
+        with step(f"change the workers' type {old} -> {new_type}"):
+            cluster.up({"workerServerType": new_type}, 5, *shown)
+            workers = cloud.servers.get_all(label_selector="pool=worker")
+            if (types := {one.server_type.name for one in workers}) != {new_type}:
+                raise RuntimeError(f"the workers have the types {', '.join(sorted(types))}")
+            cluster.run(*rolled_out)
+        verify(f"change to {new_type}")
 
 
 @contextmanager
-def _step(title: str) -> Iterator[None]:
-    """Print a step's title, duration and error, if any."""
+def _step(report: Report, title: str) -> Iterator[None]:
+    """Print a step's title, duration and error, if any, and add the step to the report."""
     print(f"{title} ... ", end="", flush=True)
     begin, problem = time.monotonic(), ""
     try:
@@ -187,7 +234,9 @@ def _step(title: str) -> Iterator[None]:
         problem = f", failed: {str(error) or 'interrupted'}"
         raise
     finally:
-        print(f"{duration(time.monotonic() - begin)}{problem}", flush=True)
+        took = duration(time.monotonic() - begin)
+        report.steps.append((title, took, "failed" if problem else "done"))
+        print(f"{took}{problem}", flush=True)
 
 
 def _ignore_interrupts() -> None:
@@ -214,37 +263,51 @@ def _cost(cloud: Client, settings: Mapping[str, str]) -> str:
     """
     prices = {
         (kind.name, price["location"]): float(price["price_hourly"]["gross"])
-        for kind in cloud.server_types.get_all()
+        for kind in (*cloud.server_types.get_all(), *cloud.load_balancer_types.get_all())
         for price in kind.prices or ()
     }
     location = settings["location"]
     control_planes, workers = settings["controlPlaneServerType"], settings["workerServerType"]
-    hourly = 3 * prices[control_planes, location] + 2 * prices[workers, location]
+    balancer = prices["lb11", location]
+    hourly = 3 * prices[control_planes, location] + 2 * prices[workers, location] + balancer
     # One worker is lost, and two servers, which cost about as much, write the images of both Talos
     # versions.
-    total = hourly + 3 * prices[workers, location] + 2 * prices[_OTHER_TYPE, location]
+    brief = 3 * prices[workers, location] + sum(2 * prices[one, location] for one in _OTHER_TYPES)
+    total = 2 * hourly + brief + (3 + len(_OTHER_TYPES)) * balancer
     return (
-        f"3 {control_planes} and 2 {workers} in {location} for about an hour, at {hourly:.3f} per "
-        f"hour. With 3 more workers and 2 {_OTHER_TYPE} that run for minutes, the total is "
-        f"{total:.2f}. These are Hetzner's list prices in your currency, with VAT and without "
-        "public IP addresses"
+        f"3 {control_planes}, 2 {workers} and a load balancer in {location} for about two hours, at "
+        f"{hourly:.3f} per hour. With the servers and load balancers that run for minutes, the total "
+        f"is {total:.2f}. These are Hetzner's list prices in your currency, with VAT and without "
+        "public IP addresses and volumes"
     )
+
+
+def _settings() -> dict[str, str]:
+    """The settings of a new project, with older versions from which to upgrade."""
+    talos, _, talos_patch = DEFAULT_TALOS_VERSION.rpartition(".")
+    major, minor, patch = DEFAULT_KUBERNETES_VERSION.split(".")
+    settings = {
+        **runpy.run_path(str(ROOT / "bin" / "new"))["SECURE_SETTINGS"],
+        **{"controlPlanes": "3", "workers": "1", "deletionProtection": "false"},
+        **{"location": "nbg1", "controlPlaneServerType": "cx33", "workerServerType": "cx33"},
+        "api.loadBalancer": "private",
+        "talosVersion": f"{talos}.{int(talos_patch) - 1}",
+        # An older minor has had at least as many patches.
+        "kubernetesVersion": f"{major}.{int(minor) - 1}.{patch}",
+        **json.loads(os.environ.get("ACCEPTANCE_SETTINGS", "{}")),
+    }
+    for addon in yaml.safe_load((ROOT / "template" / "Pulumi.yaml").read_text())["config"]:
+        # Any setting of an add-on enables it.
+        if not any(key.startswith(addon) for key in settings):
+            settings[addon] = "true"
+    return settings
 
 
 def main() -> None:
     """Return 0 if every step passed and no resources are left."""
     if missing := [tool for tool in ("pulumi", "kubectl", "talosctl") if not shutil.which(tool)]:
         sys.exit(f"{', '.join(missing)} not found on PATH; see README.md to install them")
-    talos, _, talos_patch = DEFAULT_TALOS_VERSION.rpartition(".")
-    major, minor, patch = DEFAULT_KUBERNETES_VERSION.split(".")
-    settings = {
-        **{"controlPlanes": "3", "workers": "1", "deletionProtection": "false"},
-        **{"location": "nbg1", "controlPlaneServerType": "cx23", "workerServerType": "cx23"},
-        "talosVersion": f"{talos}.{int(talos_patch) - 1}",
-        # An older minor has had at least as many patches.
-        "kubernetesVersion": f"{major}.{int(minor) - 1}.{patch}",
-        **json.loads(os.environ.get("ACCEPTANCE_SETTINGS", "{}")),
-    }
+    settings = _settings()
     endpoint = os.environ.get("HCLOUD_ENDPOINT", "https://api.hetzner.cloud/v1")
     cloud = Client(token=os.environ.get("HCLOUD_TOKEN", ""), api_endpoint=endpoint)
     try:
@@ -264,23 +327,29 @@ def main() -> None:
             sys.exit("nothing was created")
 
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    begin, passed = time.monotonic(), False
+    begin, passed, report = time.monotonic(), False, Report(endpoint, settings["location"])
     with tempfile.TemporaryDirectory(prefix="oxide-", ignore_cleanup_errors=True) as folder:
         cluster = _Cluster(Path(folder))
         # The failing step has already printed its error.
         with suppress(Exception, KeyboardInterrupt):
             try:
-                _live(cluster, cloud, settings)
+                _live(cluster, cloud, settings, report)
             finally:
                 _ignore_interrupts()
-                with _step("destroy"):
+                with _step(report, "destroy"):
                     cluster.run("pulumi", "destroy", *_YES)
-            passed = True
+            passed = report.has_passed
     # Primary IPs may be deleted a moment after their servers.
     comes_true(lambda: contents(cloud) <= before, 30, interval=5)
     left = ", ".join(sorted(contents(cloud) - before))
     verdict = f"{'passed' if passed else 'FAILED'} after {duration(time.monotonic() - begin)}"
     rest = f"delete these leftovers in Hetzner's console: {left}" if left else "nothing is left"
+    file = Path(os.environ.get("ACCEPTANCE_REPORT", "acceptance-report.md"))
+    try:
+        file.write_text(report.text(f"{verdict}; {rest}") + "\n")
+        print(f"wrote {file}")
+    except OSError as error:
+        print(f"{report.text(verdict)}\n\ncannot write {file}: {error.strerror}")
     print(f"{verdict}; {rest}")
     sys.exit(not passed or bool(left))
 
