@@ -47,6 +47,7 @@ def _run(given: argparse.Namespace) -> int:
         "access": _access,
         "status": _check,
         "diagnose": _check,
+        "verify": _verify,
         "plan": _plan,
         "config": _config,
         "secrets": _secrets,
@@ -105,6 +106,15 @@ def _check(pulumi: PulumiCli, given: argparse.Namespace) -> int:
     if given.command == "status":
         return status(pulumi, as_json=given.json, timeout=given.timeout)
     return diagnose(pulumi, as_json=given.json)
+
+
+def _verify(pulumi: PulumiCli, given: argparse.Namespace) -> int:
+    from .verify.command import Request, verify
+
+    request = Request(
+        skip=given.skip, billed=given.billed, image=given.image, age_key=given.age_key
+    )
+    return verify(pulumi, request, as_json=given.json)
 
 
 def _replace(pulumi: PulumiCli, given: argparse.Namespace) -> int:

@@ -8,6 +8,8 @@ from pathlib import Path
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
 from oxide_components.own_command import spelled
 
+from .verify.checks import IMAGE, Check
+
 _Add = Callable[..., argparse.ArgumentParser]
 """
 The type of the function that adds a subcommand to the parser, given the subcommand's name, one-line
@@ -40,7 +42,8 @@ def command_line() -> argparse.ArgumentParser:
             command.add_argument("--cluster", help="cluster to use, if the stack has several")
         return command
 
-    for declare in (_access, _checks, _plan, _config, _secrets, _recover, _replace, _move_in):
+    inspecting = (_access, _checks, _verify, _plan, _config, _secrets)
+    for declare in (*inspecting, _recover, _replace, _move_in):
         declare(add)
     return parser
 
@@ -70,6 +73,33 @@ def _checks(add: _Add) -> None:
     summary = "list the cluster's problems and how to fix them"
     diagnose = add("diagnose", summary, _READ_ONLY, cluster=True)
     diagnose.add_argument("--json", action="store_true", help="print JSON")
+
+
+def _verify(add: _Add) -> None:
+    verify = add(
+        "verify",
+        "test the cluster with real traffic",
+        "Runs pods in a temporary namespace. Exits with 1 if a check fails or cannot be completed.",
+        cluster=True,
+    )
+    verify.add_argument("--json", action="store_true", help="print JSON")
+    verify.add_argument(
+        "--billed",
+        action="store_true",
+        help="also test a volume and a load balancer, which Hetzner bills for one hour",
+    )
+    verify.add_argument(
+        "--skip",
+        type=_check_names,
+        action="extend",
+        default=[],
+        metavar="CHECKS",
+        help=f"checks to skip, separated by commas: {', '.join(Check)}",
+    )
+    verify.add_argument("--image", default=IMAGE, help=f"BusyBox image (default: {IMAGE})")
+    verify.add_argument(
+        "--age-key", metavar="FILE", help="private age key, to check the newest backup's content"
+    )
 
 
 def _plan(add: _Add) -> None:
@@ -182,6 +212,12 @@ class _Version(argparse.Action):
 
         print(f"oxide {VERSION}")
         parser.exit()
+
+
+def _check_names(text: str) -> list[Check]:
+    if unknown := [name for name in text.split(",") if name not in list(Check)]:
+        raise argparse.ArgumentTypeError(f"no check is named {unknown[0]}; use {', '.join(Check)}")
+    return list(map(Check, text.split(",")))
 
 
 def _seconds(text: str) -> float:

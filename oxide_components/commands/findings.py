@@ -39,6 +39,7 @@ from .recorded_cluster import RecordedCluster
 from .stack import for_stack
 from .survey import Survey, Topic
 from .survey_workloads import RELEASE, Component, releases_of
+from .verify.leftovers import leftover_findings
 
 _OPERATOR_LABELS: Final = {("cnpg.io/cluster", None), ("application", "spilo")}
 """
@@ -69,6 +70,7 @@ def findings(survey: Survey, selected: str | None = None) -> list[Finding]:
         *encryption_findings(survey),
         *_conditions(survey),
         *stock_findings(survey),
+        *leftover_findings(survey.verify_leftovers),
         *_support(cluster),
     ]
     if all(one.severity == Severity.WARNING for one in found):

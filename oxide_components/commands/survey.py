@@ -32,6 +32,7 @@ from .recorded_cluster import RecordedCluster, RecordedNode
 from .survey_hetzner import Servers, prices_of, servers_of
 from .survey_nodes import NodeReport, NodeSurvey, check_health
 from .survey_workloads import Backups, Component, backups_of, components_of, uncertified_nodes
+from .verify import leftovers
 
 _T = TypeVar("_T")
 
@@ -86,6 +87,7 @@ class Survey:
         self.budgets: list[dict[str, Any]] | None = None
         self.backups: Backups | None = None
         self.unmet_conditions: list[str] | None = None
+        self.verify_leftovers: list[str] = []
         self._conditions = cluster.wait_conditions
         self.topics = [one for one in Topic if one != Topic.CONDITIONS or self._conditions]
         self.may_have_etcd_data = True
@@ -182,6 +184,8 @@ class Survey:
         def ask_prices(servers: Servers) -> None:
             if found := self._try(Topic.PRICES, lambda: prices_of(cluster, client(), servers)):
                 self.catalogue, self.disk_sizes = found
+            billed = self._try(Topic.PRICES, lambda: leftovers.at_hetzner(cluster, client()))
+            self.verify_leftovers.extend(billed or ())
 
         servers = self._try(Topic.SERVERS, lambda: servers_of(cluster, client()))
         if servers and not servers.is_elsewhere:
@@ -222,6 +226,8 @@ class Survey:
         self.budgets = self._try(Topic.BUDGETS, lambda: api.items(budgets))
         self.backups = self._try(Topic.BACKUPS, lambda: backups_of(api))
         self.components = self._try(Topic.COMPONENTS, lambda: [*components_of(self.cluster, api)])
+        left = self._try(Topic.COMPONENTS, lambda: leftovers.in_kubernetes(api))
+        self.verify_leftovers.extend(left or ())
         self.incomplete_releases = self._try(Topic.COMPONENTS, lambda: incomplete_releases(api))
         if any(map(_requests_certificate, self.cluster.nodes)):
             self.uncertified = self._try(Topic.COMPONENTS, lambda: uncertified_nodes(api))

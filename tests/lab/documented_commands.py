@@ -56,6 +56,7 @@ NOT_RUN = {
     r"pulumi up .*cloud-cleanup": "test_addons.py::test_a_dead_cluster_keeps_its_add_ons_and_loses_its_volumes_where_the_stack_says_so",
     r"pulumi up .*Firewall": "test_interruptions.py::test_the_firewall_can_be_updated_alone_while_the_settings_add_resources",
     r"pulumi up .*Kubeconfig": "test_life.py::test_a_kubeconfig_is_made_anew_without_anything_else",
+    r"bin/oxide verify": "test_real_nodes.py::test_verify_passes",
     r"bin/oxide replace": "soak_replace.py::test_a_worker_is_rebuilt_within_its_budget",
     r"pulumi up --replace$": "test_nodes_that_go.py::test_a_broken_control_plane_is_replaced_and_joins_the_same_cluster",
     r"pulumi state delete": "test_other_hands.py::test_servers_that_somebody_took_out_of_the_state_are_taken_over",
