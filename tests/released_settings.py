@@ -18,7 +18,7 @@ from oxide_components.errors import ConfigError
 from oxide_components.settings.catalogue import Catalogue, Hetzner
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.schema.declaration import settings_of
-from oxide_components.settings.schema.settings import ExtraRule
+from oxide_components.settings.schema.settings import ExtraRule, Settings
 from tests.released import VERSIONS, golden
 
 _OTHERS = {
@@ -58,7 +58,8 @@ def meaning(path: str, given: Any) -> Any:
         texts, secret_keys=["backup"], stack="demo", hetzner=_SilentHetzner(token="")
     )
     for part in path.split("."):
-        name = next(one.name for one in settings_of(type(found)) if one.key == part)
+        kind = Settings if isinstance(found, ClusterConfig) else type(found)
+        name = next(one.name for one in settings_of(kind) if one.key == part)
         found = getattr(found, name)
     return _clean(found)
 
