@@ -200,8 +200,6 @@ def _live(cluster: _Cluster, cloud: Client, settings: dict[str, str], report: Re
         cluster.up({"workers": "2"}, 5, *shown)
     with step("lose a worker and get it back"):
         cloud.servers.get_by_name(f"{NAME}-worker-1").delete().wait_until_finished()
-        # If the new server joined first, the cloud controller could delete its Node object.
-        cluster.run("kubectl", "wait", "--for=delete", f"node/{NAME}-worker-1", "--timeout=5m")
         cluster.up({"workers": "2"}, 5, *shown)
         cluster.run(*rolled_out)
     for name in (f"{NAME}-worker-2", f"{NAME}-cp-2"):

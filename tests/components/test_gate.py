@@ -10,7 +10,7 @@ import pytest
 from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
 from oxide_components.facts.versions import Minor
-from oxide_components.kubernetes.objects import CORDONED
+from oxide_components.kubernetes.objects import CORDONED, KubeNode
 from oxide_components.nodes.actions import waits
 from oxide_components.nodes.actions.managed_node import ManagedNode
 from oxide_components.nodes.inputs import NodeInputs
@@ -299,6 +299,35 @@ def test_a_node_whose_node_object_was_deleted_gets_its_kubelet_restarted(
     assert living.said == [
         f"{name} had no Node object in Kubernetes; its kubelet was restarted to register the node again"
     ]
+
+
+def test_a_new_node_registers_again_if_its_node_object_is_deleted(
+    living: Living, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The cloud controller deletes a Node object that a new server took over from the old one."""
+    name, restarted, find = "demo-worker-1", [], living.cluster.node
+    old = KubeNode({**find(name).raw, "status": {}})
+
+    def find_once(_name: str) -> Any:
+        monkeypatch.setattr(living.cluster, "node", find)
+        restarted.append(_delete_node(living, name, monkeypatch))
+        return old
+
+    node = _managed(living, name, 600, is_new=True)
+    monkeypatch.setattr(living.cluster, "node", find_once)
+
+    waits.finish(node)
+
+    assert restarted == [[name]]
+
+
+def test_a_new_node_gets_time_to_register(living: Living, monkeypatch: pytest.MonkeyPatch) -> None:
+    restarted = _delete_node(living, "demo-worker-1", monkeypatch)
+
+    with pytest.raises(OxideError, match="demo-worker-1"):
+        waits.finish(_managed(living, "demo-worker-1", 600, is_new=True))
+
+    assert restarted == []
 
 
 def test_a_refresh_notices_a_missing_node_object(living: Living) -> None:

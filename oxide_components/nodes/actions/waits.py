@@ -130,11 +130,13 @@ def recover(node: ManagedNode) -> None:
 
 def finish(node: ManagedNode) -> None:
     """Wait until the node is healthy with its change, then return it to service."""
-    revival, found = _revival(node), None
+    revival, found, was_registered = _revival(node), None, not node.view.is_new
 
     def reason() -> str | None:
-        nonlocal found
-        found = node.api.node(node.name) if node.view.is_new else revival.registered_node()
+        nonlocal found, was_registered
+        found = revival.registered_node() if was_registered else node.api.node(node.name)
+        # A new server can take over the old server's Node, which the cloud controller deletes.
+        was_registered |= found is not None
         if found and found.is_ready and node.sign_of_life:
             if why := node.sign_of_life():
                 return why
