@@ -12,6 +12,12 @@ import yaml
 
 from .own_command import spelled
 
+Form = Literal["stack", "schema", "cluster", "composed", "pool"]
+"""
+How the settings are given: in the stack's config, in another language, or in Python as arguments
+of a `Cluster`, of composed components, or of a `WorkerPool` with `join`.
+"""
+
 _PLAIN_TEXT = re.compile(r"[\w./:@=,+-]+")
 _SHOWN_LENGTH = 80
 _SEARCHED_LENGTH = 8000

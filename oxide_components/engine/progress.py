@@ -14,10 +14,9 @@ from typing import Any, Final
 import grpc
 from pulumi.runtime.proto import engine_pb2, engine_pb2_grpc
 
-from oxide_components.errors import OxideError
+from oxide_components.errors import Form, OxideError
 from oxide_components.facts.naming import PLAN_DATA
 from oxide_components.own_command import spelled
-from oxide_components.settings.argument_messages import Form, with_arguments
 
 _FAILED_REQUEST: Final = re.compile(
     r"talosctl \w+ on |HTTP \d{3}|https://\S+: |\[Errno |Connection "
@@ -72,6 +71,11 @@ def word_for(form: Form) -> None:
 
 def worded(message: str) -> str:
     """Return a message with the commands and argument names that work in this project."""
+    if _form[0] == "stack":
+        return spelled(message)
+    # The settings' declarations would slow down the start of the plugin.
+    from oxide_components.settings.argument_messages import with_arguments
+
     return with_arguments(spelled(message), _form[0])
 
 

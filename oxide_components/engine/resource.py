@@ -9,8 +9,8 @@ import pulumi
 from pulumi.resource import DependencyResource
 from pulumi.runtime import settings as runtime
 
+from oxide_components.errors import Form
 from oxide_components.hetzner_client.account import Account, account_of, hcloud_provider
-from oxide_components.settings.argument_messages import Form
 
 from .dependencies import without_dependencies
 from .life_cycle import LifeCycle, P

@@ -3,19 +3,13 @@
 import re
 from dataclasses import replace
 from functools import cache
-from typing import Any, Final, Literal
+from typing import Any, Final
 
-from oxide_components.errors import Problem, snake_case
+from oxide_components.errors import Form, Problem, snake_case
 
 from .component_arguments import argument_at
 from .schema.declaration import Setting, settings_of
 from .schema.settings import ExtraRule, Settings, SnapshotBucket, WorkerPoolConfig
-
-Form = Literal["stack", "schema", "cluster", "composed", "pool"]
-"""
-How the settings are given: in the stack's config, in another language, or in Python as arguments
-of a `Cluster`, of composed components, or of a `WorkerPool` with `join`.
-"""
 
 _OF_POOL: Final = {
     "workers": "count",

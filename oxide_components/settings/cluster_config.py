@@ -11,6 +11,7 @@ from oxide_components.errors import (
     SECRET_TEXT,
     WARNING,
     ConfigError,
+    Form,
     Problem,
     listed,
     set_command,
@@ -23,7 +24,7 @@ from oxide_components.hetzner_client.client import ERRORS, suggested_fix
 from oxide_components.mocked import is_offline
 from oxide_components.private_names import require
 
-from .argument_messages import Form, for_program
+from .argument_messages import for_program
 from .catalogue import Catalogue, Hetzner
 from .checks.rules import problems, with_defaults
 from .cost import MonthlyCost, announcement, monthly_cost, worker_prices
