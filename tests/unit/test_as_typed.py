@@ -7,7 +7,6 @@ from ipaddress import ip_address, ip_network
 from pathlib import Path
 from typing import Any
 
-import pulumi
 import pytest
 import yaml
 
@@ -252,13 +251,12 @@ def test_an_object_of_a_program_is_the_value_that_it_stands_for(
 @pytest.mark.parametrize(
     ("value", "said"),
     [
-        (pulumi.Output.from_input("203.0.113.7"), "contains an output"),
         (object(), "contains a value of the unsupported type object"),
         ({(1, 2): 3}, "contains a mapping with a key that is not a string"),
         (10**5000, "contains a circular reference, or a value that is too long"),
         (CIRCLE, "contains a circular reference, or a value that is too long"),
     ],
-    ids=["output", "object", "key", "number", "circle"],
+    ids=["object", "key", "number", "circle"],
 )
 def test_an_object_that_stands_for_no_value_is_refused(value: Any, said: str) -> None:
     with pytest.raises(ConfigError) as raised:

@@ -17,7 +17,7 @@ def test_every_documented_command_has_a_rule() -> None:
 
 def test_what_is_not_run_of_the_documents_has_a_reason_that_holds() -> None:
     commands = documented()
-    for pattern, reason in NOT_RUN.items():
-        assert any(re.match(pattern, command) for command in commands), pattern
+    assert [one for one in NOT_RUN if not any(re.match(one, line) for line in commands)] == []
+    for reason in NOT_RUN.values():
         for file, test in re.findall(r"(test_\w+\.py)::(\w+)", reason):
             assert f"def {test}(" in (ROOT / "tests" / "lab" / file).read_text(), reason

@@ -2,7 +2,7 @@
 
 import json
 
-from oxide_components.servers.workers import WorkerPoolArgs
+from oxide_components import WorkerPoolArgs
 from oxide_components.settings.schema.declaration import key_of
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 from scripts.package_schema import GOLDEN, SCHEMA, without_texts
@@ -18,7 +18,9 @@ def test_a_cluster_takes_every_setting_and_a_pool_every_argument() -> None:
 
     assert set(resources["oxide:index:Cluster"]["inputProperties"]) == set(SETTINGS_BY_KEY)
     pool = set(resources["oxide:index:WorkerPool"]["inputProperties"])
-    assert pool == {key_of(name) for name in WorkerPoolArgs.__annotations__}
+    # Other languages have only the form with `join`.
+    composed = {"autoscale", "controlPlane"}
+    assert pool == {key_of(name) for name in WorkerPoolArgs.__annotations__} - composed
 
 
 def test_every_type_that_the_schema_names_is_in_it() -> None:
