@@ -39,6 +39,10 @@ AUTOSCALED = {
 }
 
 
+def _identity(config: ClusterConfig) -> dict[str, Any]:
+    return dict(arguments.identity(config, arguments.profiles(config)))
+
+
 class Stack:
     """The identity of one cluster through several runs."""
 
@@ -71,7 +75,7 @@ class Stack:
                 "oxide_components.settings.parsing.report.Report.problems",
                 lambda *_, **__: ([], []),
             )
-            return dict(arguments.identity(ClusterConfig.parse(values, secret_keys=secret_keys)))
+            return _identity(ClusterConfig.parse(values, secret_keys=secret_keys))
 
 
 @pytest.fixture
@@ -152,7 +156,7 @@ def test_every_recipe_passes(stack: Stack) -> None:
     assert with_patches
     for values in with_patches:
         Engine(ClusterIdentity).up(
-            {**arguments.identity(ClusterConfig.parse(values)), "detect_admin_cidrs": False}
+            {**_identity(ClusterConfig.parse(values)), "detect_admin_cidrs": False}
         )
     assert stack.warnings == []
 
