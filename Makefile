@@ -14,7 +14,7 @@ REAL := -n 0 -m real_nodes
 EMULATED := -m "not real_nodes"
 # The soak files, and the tests that cover more cases in a soak than in `make test-all`.
 SOAK_TESTS := tests/model tests/unit $(sort $(wildcard tests/lab/soak_*.py lab/tests/soak_*.py lab/tests/test_hetzner_*.py)) \
-  $(patsubst %,tests/lab/test_%.py,killed_engine killed_upgrade load_balancer matrix output_arguments rehearsal)
+  $(shell grep -l -e tests.soak -e small_cluster tests/lab/test_*.py)
 # The flags of the installation, so that checks find its compiled packages.
 GO := GOFLAGS="-mod=readonly -trimpath -buildvcs=false -gcflags=all=-dwarf=false" CGO_ENABLED=0 GOWORK=off go
 UPGRADE ?= --upgrade

@@ -7,8 +7,12 @@ Reuse the seed of a failed soak to reproduce the failure.
 
 import os
 
+import pytest
+
 SEED = int(os.environ.get("OXIDE_SOAK", "0"))
 """The random seed for the examples."""
 
 SOAK = SEED != 0
 """Whether this is a soak."""
+
+only_in_soak = pytest.mark.skipif(not SOAK, reason="only in `make soak`")

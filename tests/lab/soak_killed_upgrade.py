@@ -3,8 +3,7 @@
 
 Each upgrade crosses an etcd minor version, up or down.
 
-`make soak` kills the engine at every point of every node, and `make test-all` at one point of a
-control plane.
+The engine is killed at every point of every node.
 """
 
 import signal
@@ -16,7 +15,6 @@ from itertools import groupby, pairwise
 import pytest
 
 from lab.api import plan_fault
-from tests.soak import SOAK
 
 from . import node_events
 from .stacks import TRACEBACK, Stack
@@ -24,7 +22,7 @@ from .versions_seen import cordoned, recorded, running, unfinished
 
 VERSIONS = ("v1.14.9", "v1.13.13")
 POOLS = {
-    pool: [f"cut-{pool}-{index + 1}" for index in range(size if SOAK else 1)]
+    pool: [f"cut-{pool}-{index + 1}" for index in range(size)]
     for pool, size in {"cp": 3, "worker": 2}.items()
 }
 MOMENTS = {"installs": "upgrade-begin", "has gone down": "power-off", "is back": "reboot-end"}
@@ -74,7 +72,7 @@ def cut(new_stack: Callable[..., Stack]) -> Stack:
     return stack
 
 
-@pytest.mark.parametrize("point", EVERY if SOAK else EVERY[:1], ids=str)
+@pytest.mark.parametrize("point", EVERY, ids=str)
 def test_recover_finishes_the_upgrade_that_a_killed_engine_began(cut: Stack, point: Point) -> None:
     nodes = POOLS[point.pool]
     before = recorded(cut)

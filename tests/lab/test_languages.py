@@ -20,6 +20,7 @@ from lab.tools.build import GO_ENVIRONMENT
 from oxide_components import Cluster, WorkerPool
 from tests.components.recording import record
 from tests.planted_patches import PLANTED, STORED_AS_SECRET
+from tests.soak import only_in_soak
 
 from .packages import copied_package
 from .stacks import TRACEBACK, Stack, typed
@@ -254,6 +255,7 @@ def test_the_typescript_example_compiles_and_plans_its_nodes(
     assert nodes == {"cluster-cp-1", "cluster-worker-1", "batch-1"}
 
 
+@only_in_soak
 def test_the_program_in_go_passes_vet(sdks: Path, tmp_path: Path) -> None:
     program = tmp_path / "main.go"
     page = (paths.ROOT / "docs" / "components.md").read_text()

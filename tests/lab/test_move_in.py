@@ -20,6 +20,7 @@ from hcloud.server_types import ServerType
 from hcloud.servers import ServerCreatePublicNetwork
 
 from lab.instance import Lab
+from tests.soak import SOAK
 
 from .addons import switch_on
 from .availability import NAME as APPLICATION
@@ -217,7 +218,7 @@ def by_former_oxide(lab: Lab, directory: Path) -> OldCluster:
     return cluster
 
 
-@pytest.fixture(params=[by_talosctl, by_former_oxide])
+@pytest.fixture(params=[by_talosctl, by_former_oxide] if SOAK else [by_talosctl])
 def old(request: pytest.FixtureRequest, lab: Lab, tmp_path: Path) -> Iterator[OldCluster]:
     """An old cluster, and the Talos image of its time."""
     cloud = Client(token=lab.token, api_endpoint=lab.endpoint)

@@ -26,7 +26,7 @@ import pytest
 from lab import api
 from lab.instance import Lab
 from tests.serving import serving
-from tests.soak import SOAK
+from tests.soak import SOAK, only_in_soak
 
 from .addons import deploy_web
 from .packages import ROOT, copied_package, git, git_repository, wheel_of_checkout
@@ -264,6 +264,7 @@ def repository(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Path,
         yield source, f"http://127.0.0.1:{server.server_port}/oxide/.git"
 
 
+@only_in_soak
 def test_a_project_from_a_git_url_depends_on_its_commit(
     lab: Lab,
     repository: tuple[Path, str],
@@ -289,16 +290,15 @@ def test_a_project_from_a_git_url_depends_on_its_commit(
     assert b"s3cret" not in _committed(stack.project)
     stack.destroy()
 
-    if SOAK:
-        git(source, "commit", "--allow-empty", "-m", "Second")
-        git(source, "update-server-info")
-        done = typed(lab, folder, f"{script}\npulumi install")
-        assert done.returncode == 0, done.stdout
-        (installed,) = stack.project.glob(".venv/lib/python*/site-packages/oxide_components-*")
-        assert installed.stem.endswith(git(source, "rev-parse", "HEAD")[:8])
+    git(source, "commit", "--allow-empty", "-m", "Second")
+    git(source, "update-server-info")
+    done = typed(lab, folder, f"{script}\npulumi install")
+    assert done.returncode == 0, done.stdout
+    (installed,) = stack.project.glob(".venv/lib/python*/site-packages/oxide_components-*")
+    assert installed.stem.endswith(git(source, "rev-parse", "HEAD")[:8])
 
 
-@pytest.mark.skipif(not SOAK, reason="only in `make soak`")
+@only_in_soak
 def test_the_commands_that_generate_only_prints_finish_the_project(
     lab: Lab, dependencies: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> None:

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from lab.instance import Lab
+from tests.soak import SOAK
 
 from .packages import copied_package, git_repository, wheel_of_checkout
 from .stacks import TRACEBACK, Stack, ready_rows, typed
@@ -77,8 +78,10 @@ def _package_managers(
     monkeypatch.setenv("PIP_NO_DEPS", "1")
 
 
-@pytest.mark.parametrize("source", ["wheel", "git"])
-@pytest.mark.parametrize("toolchain", ["pip", "uv"])
+@pytest.mark.parametrize(
+    ("toolchain", "source"),
+    [("pip", "wheel"), ("uv", "git"), *([("pip", "git"), ("uv", "wheel")] if SOAK else [])],
+)
 def test_a_fresh_clone_creates_a_cluster_as_documented(
     lab: Lab, tmp_path: Path, sources: dict[str, str], toolchain: str, source: str
 ) -> None:

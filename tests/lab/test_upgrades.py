@@ -345,7 +345,7 @@ def test_the_key_of_the_bucket_is_nowhere_in_plain_text(up: Stack) -> None:
 
 
 def test_talos_goes_back_to_the_minor_before_without_losing_a_member(up: Stack) -> None:
-    """test_killed_upgrade.py goes forward again."""
+    """soak_killed_upgrade.py goes forward again."""
     control_planes = [name for name in NODES if "-cp-" in name]
     up.set("rollout.canary[0]", "cp")
     up.set("talosVersion", OLD_TALOS)
