@@ -9,6 +9,8 @@ other document has an `apiVersion`, a `kind` and sometimes a `name`.
 import json
 import re
 from collections.abc import Iterable, Iterator, Sequence
+from copy import deepcopy
+from functools import lru_cache
 from typing import Any, Final
 
 from oxide_components.errors import OxideError
@@ -125,6 +127,12 @@ def summary(keys: Sequence[str], most: int = 6) -> str:
 
 def load_documents(config: str) -> list[Any]:
     """Parse a machine config into documents as Talos does. Raise OxideError on invalid YAML."""
+    return deepcopy(_parsed(config))
+
+
+@lru_cache(maxsize=256)
+def _parsed(config: str) -> list[Any]:
+    """Cached, because each decision about a node reads its two configs many times."""
     try:
         documents = go_yaml.load_all(config)
         # Reject recursive anchors, which are valid YAML.
@@ -144,7 +152,7 @@ def documents_by_name(config: str) -> dict[str, Any]:
     [] are removed from the documents. Raises OxideError if the config is invalid.
     """
     found: dict[str, Any] = {}
-    for document in map(_without_empty, load_documents(config)):
+    for document in map(_without_empty, _parsed(config)):
         if document is None:
             continue
         if not isinstance(document, dict):

@@ -8,6 +8,7 @@ Debian's lacks `wget -T` and `nc -z`. `ping` would need a capability.
 import hashlib
 import shlex
 from collections.abc import Iterable, Sequence
+from functools import cache
 from typing import Final, NamedTuple
 
 from oxide_components.teardown.verify_objects import NAME
@@ -64,6 +65,7 @@ class Answer(NamedTuple):
         return "no response" if self.is_timeout else self.line or f"exit code {self.code}"
 
 
+@cache
 def checksum() -> str:
     """Return the SHA-256 of the megabyte that the pods serve and write."""
     lines = "".join(f"{number}\n" for number in range(_FIRST, _LAST + 1))
