@@ -1,11 +1,11 @@
 PYTHON3 ?= python3
 PYTHON := .venv/bin/python
-QUICK_TESTS := tests/unit tests/components tests/program tests/model
+QUICK_TESTS := tests/unit tests/components tests/program
 # The main job from the first `up` to the last `destroy`, and what goes wrong on the way.
 MAIN_JOB := tests/lab/test_life.py tests/lab/test_errors.py
 # What `make test` runs. Its lab files use only the tools that `make up` installs.
 DEFAULT_TESTS := $(MAIN_JOB) tests/lab/test_day_two.py $(QUICK_TESTS)
-OTHER_TESTS := $(filter-out $(DEFAULT_TESTS),$(sort $(wildcard tests/lab/test_*.py))) lab/tests
+OTHER_TESTS := $(filter-out $(DEFAULT_TESTS),$(sort $(wildcard tests/lab/test_*.py))) tests/model lab/tests
 # Several files at a time, each in order, because tests that share a cluster build on each other. They mostly wait.
 # On a busy machine, Go programs take an eighth less time with GOMAXPROCS=1.
 PYTEST := GOMAXPROCS=1 $(PYTHON) -m pytest -n 4 --dist loadfile --no-loadscope-reorder --durations=15 --summary
@@ -55,7 +55,7 @@ recover: venv ## Recover the lab's stack after pulumi was killed
 down: venv ## Destroy the cluster and stop the lab
 	@$(PYTHON) -m lab down
 
-check: venv lint ## Run the linters and the tests that need no lab (also works on macOS)
+check: venv lint ## Run the linters and the quick tests that need no lab (also works on macOS)
 	@$(PYTEST) -n 2 $(QUICK_TESTS)
 
 smoke: install lint ## Run check, and test one cluster from creation to deletion in the lab (minutes)
@@ -64,7 +64,7 @@ smoke: install lint ## Run check, and test one cluster from creation to deletion
 test: install lint ## Run smoke and the day-two tests (minutes)
 	@LAB_INSTALL=never $(PYTEST) $(DEFAULT_TESTS)
 
-test-all: install-emulated lint ## Run test, all other tests with emulated nodes, and the lab's own tests
+test-all: install-emulated lint ## Run test, the model, all other tests with emulated nodes, and the lab's own tests
 	@$(PYTEST) $(EMULATED) tests lab/tests
 
 test-rest: install-emulated ## Run the part of test-all that test omits

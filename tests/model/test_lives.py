@@ -1,8 +1,8 @@
 """
 Random lives of clusters: whatever is changed, broken, killed or interrupted, the invariants hold.
 
-The real program and the real life cycles run on a world in memory. `make check` runs the same few
-lives each time. With OXIDE_SOAK, the lives start at that number, and OXIDE_LIVES says how many.
+The real program and the real life cycles run on a world in memory. `make test-all` runs the same
+few lives each time. With OXIDE_SOAK, the lives start at that number, and OXIDE_LIVES says how many.
 """
 
 import os
