@@ -16,6 +16,8 @@ from oxide_components.formats import go_yaml
 from oxide_components.talos.config_diff import (
     IMMEDIATE_MACHINE_KEYS,
     changed_keys,
+    documents_by_name,
+    load_documents,
     reboot_keys,
     summary,
     taints_of,
@@ -297,3 +299,11 @@ def test_taints_of_a_worker_that_its_kubelet_gets_as_an_argument(argument: Any) 
         ("dedicated", "db", "NoSchedule"),
         ("a", "", "NoExecute"),
     ]
+
+
+def test_a_change_of_parsed_documents_does_not_reach_the_next_caller() -> None:
+    load_documents(WORKER)[0]["machine"].clear()
+    documents_by_name(WORKER)[""]["machine"].clear()
+
+    assert load_documents(WORKER)[0]["machine"]["certSANs"][0] == "api.demo.internal"
+    assert documents_by_name(WORKER)[""]["machine"]["certSANs"][0] == "api.demo.internal"
