@@ -10,7 +10,7 @@ from oxide_components.errors import OxideError
 from oxide_components.hetzner.api import LOOKUP_TIMEOUT
 from oxide_components.hetzner.project import Project
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
-from oxide_components.talos.node_api import TalosNode
+from oxide_components.talos.node_api import Service, TalosNode
 from oxide_components.talos.talosctl import TalosError
 
 GATE_TIMEOUT = 300.0
@@ -83,9 +83,10 @@ def is_api_down(api: KubernetesApi, node: str) -> bool:
     return not comes_true(answers, API_DOWN_AFTER)
 
 
-def revive_kubelet(machine: TalosNode, urn: str | None) -> None:
-    """Start a kubelet that Talos has given up on, as after two minutes of failed image pulls."""
+def revive_kubelet(machine: TalosNode, urn: str | None) -> Service:
+    """Return the kubelet's state, and start it if Talos has given up, as after failed pulls."""
     kubelet = machine.service("kubelet")
     if kubelet.is_given_up:
         machine.run_once("service", "kubelet", "start")
         log_warning(urn, f"{machine.name}: restarting its kubelet: {kubelet.event}")
+    return kubelet

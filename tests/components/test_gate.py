@@ -10,7 +10,7 @@ import pytest
 from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
 from oxide_components.facts.versions import Minor
-from oxide_components.kubernetes.objects import CORDONED, KubeNode
+from oxide_components.kubernetes.objects import CORDONED
 from oxide_components.nodes.actions import waits
 from oxide_components.nodes.actions.managed_node import ManagedNode
 from oxide_components.nodes.inputs import NodeInputs
@@ -22,6 +22,7 @@ from oxide_components.nodes.resources.roster import RosterLifeCycle
 from oxide_components.nodes.servers import Servers
 from oxide_components.nodes.view import NodeView
 from oxide_components.nodes.waiting import GATE_TIMEOUT
+from oxide_components.talos.node_api import Service, TalosNode
 from tests.by_text import ByText
 
 from .leaving_cluster import roster_props
@@ -305,29 +306,13 @@ def test_a_new_node_registers_again_if_its_node_object_is_deleted(
     living: Living, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The cloud controller deletes a Node object that a new server took over from the old one."""
-    name, restarted, find = "demo-worker-1", [], living.cluster.node
-    old = KubeNode({**find(name).raw, "status": {}})
+    name = "demo-worker-1"
+    restarted = _delete_node(living, name, monkeypatch)
 
-    def find_once(_name: str) -> Any:
-        monkeypatch.setattr(living.cluster, "node", find)
-        restarted.append(_delete_node(living, name, monkeypatch))
-        return old
+    waits.finish(_managed(living, name, 600, is_new=True))
 
-    node = _managed(living, name, 600, is_new=True)
-    monkeypatch.setattr(living.cluster, "node", find_once)
-
-    waits.finish(node)
-
-    assert restarted == [[name]]
-
-
-def test_a_new_node_gets_time_to_register(living: Living, monkeypatch: pytest.MonkeyPatch) -> None:
-    restarted = _delete_node(living, "demo-worker-1", monkeypatch)
-
-    with pytest.raises(OxideError, match="demo-worker-1"):
-        waits.finish(_managed(living, "demo-worker-1", 600, is_new=True))
-
-    assert restarted == []
+    assert restarted == [name]
+    assert living.cluster.clock.now < 120
 
 
 def test_a_refresh_notices_a_missing_node_object(living: Living) -> None:
@@ -347,10 +332,12 @@ def test_the_other_control_planes_get_theirs_back_as_well(
     assert restarted == ["demo-cp-3"]
 
 
-def test_a_new_node_may_take_its_time_to_register(
+def test_a_new_node_may_take_its_time_to_start_its_kubelet(
     living: Living, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     restarted = _delete_node(living, "demo-cp-3", monkeypatch)
+    pulling = Service(state="Preparing", event="Running pre state", is_given_up=False)
+    monkeypatch.setattr(TalosNode, "service", lambda *_: pulling)
 
     with pytest.raises(OxideError, match="has not joined"):
         _finish(living, "demo-cp-3", 100, is_new=True)

@@ -27,15 +27,22 @@ class Revival:
         machine: TalosNode,
         endpoint: Endpoint | None,
         urn: str | None,
+        *,
+        is_new: bool,
     ) -> None:
         self._talosctl, self._api, self._machine = talosctl, api, machine
         self._endpoint, self._urn, self._name = endpoint, urn, machine.name
         self._missing_since: float | None = None
+        self._should_be_registered = not is_new
+        """
+        For a new node, true once its kubelet runs. It can take over the Node of the previous
+        server, which the cloud controller then deletes.
+        """
 
     def start_services(self) -> bool:
         """Restart the kubelet or etcd if Talos has given up. Return whether the node rebooted."""
         with suppress(TalosError):
-            revive_kubelet(self._machine, self._urn)
+            self._should_be_registered |= revive_kubelet(self._machine, self._urn).is_running
             if self._endpoint and (service := self._machine.service("etcd")).is_given_up:
                 if etcd.has_data(self._talosctl, self._endpoint) and self._has_pods():
                     return False
@@ -48,7 +55,7 @@ class Revival:
     def registered_node(self) -> KubeNode | None:
         """Return the Node object. If repeated calls find none, restart the kubelet to register."""
         found, now = self._api.node(self._name), time.monotonic()
-        if found is not None:
+        if found is not None or not self._should_be_registered:
             self._missing_since = None
         elif self._missing_since is None:
             self._missing_since = now

@@ -130,13 +130,11 @@ def recover(node: ManagedNode) -> None:
 
 def finish(node: ManagedNode) -> None:
     """Wait until the node is healthy with its change, then return it to service."""
-    revival, found, was_registered = _revival(node), None, not node.view.is_new
+    revival, found = _revival(node, is_new=node.view.is_new), None
 
     def reason() -> str | None:
-        nonlocal found, was_registered
-        found = revival.registered_node() if was_registered else node.api.node(node.name)
-        # A new server can take over the old server's Node, which the cloud controller deletes.
-        was_registered |= found is not None
+        nonlocal found
+        found = revival.registered_node()
         if found and found.is_ready and node.sign_of_life:
             if why := node.sign_of_life():
                 return why
@@ -177,5 +175,5 @@ def _wait(node: ManagedNode, revival: Revival, reason: Callable[[], str | None])
     wait_for(node.name, node.urn, node.props.node_timeout, reason, start_services, cause)
 
 
-def _revival(node: ManagedNode) -> Revival:
-    return Revival(node.talosctl, node.api, node.machine, node.endpoint, node.urn)
+def _revival(node: ManagedNode, *, is_new: bool = False) -> Revival:
+    return Revival(node.talosctl, node.api, node.machine, node.endpoint, node.urn, is_new=is_new)
