@@ -42,11 +42,13 @@ def new(project: Project, version: str, location: str, **fields: Any) -> Record:
         location: the location in which it can be used.
         fields: overrides of the record's other fields.
     """
-    ip = project.new_public_ipv4() if version == "ipv4" else project.new_public_ipv6()
+    ip = project.new_public_ipv4(location) if version == "ipv4" else project.new_public_ipv6()
     dns = [{"ip": ip, "dns_ptr": addresses.reverse_name(ip)}] if version == "ipv4" else []
+    counted = project.store.counters[f"public_{version}"]
+    number = addresses.public_number(ip) + 1 if version == "ipv4" else counted
     record: Record = {
         "ip": ip,
-        "name": f"primary_ip-{project.store.counters.get(f'public_{version}', 0)}",
+        "name": f"primary_ip-{number}",
         "type": version,
         "labels": {},
         "protection": {"delete": False},

@@ -83,8 +83,8 @@ class Project:
         if self.board.is_held(kind, key):
             raise conflict(kind)
 
-    def new_public_ipv4(self) -> str:
-        """The next free address of the public pool, or the one that was just handed back."""
+    def new_public_ipv4(self, location: str = "") -> str:
+        """The address that was last handed back in `location`, or the pool's next free one."""
         store = self.store.of(None)
         used = {r["ip"] for kind in ("primary_ip", "floating_ip") for r in store.all(kind)}
         used |= {balancer["ipv4"] for balancer in store.all("load_balancer")}
@@ -92,12 +92,16 @@ class Project:
         def address(number: int) -> str:
             return addresses.public_ipv4(self.settings.public_prefix, number)
 
+        last = self.store.counters.pop(f"handed_back_{location}", None)
+        if last is not None and address(last) not in used:
+            return address(last)
         return self._next_address("public_ipv4", address, used, 254 * 254)
 
     def hand_back(self, deleted: Record | None) -> None:
-        """Give the address of a deleted primary IP to the next order, as Hetzner often does."""
+        """Give a deleted primary IP's address to its location's next order, as Hetzner may."""
         if deleted and deleted["type"] == "ipv4":
-            self.store.counters["public_ipv4"] = addresses.public_number(deleted["ip"])
+            number = addresses.public_number(deleted["ip"])
+            self.store.counters[f"handed_back_{deleted['location']}"] = number
 
     def new_public_ipv6(self) -> str:
         """An unused /64."""

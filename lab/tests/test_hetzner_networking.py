@@ -38,6 +38,15 @@ def test_a_released_address_goes_to_the_next_order(cloud: Client) -> None:
     assert new_server(cloud, "b").public_net.ipv4.ip == address
 
 
+def test_a_released_address_stays_in_its_location(cloud: Client) -> None:
+    old = cloud.primary_ips.create(type="ipv4", name="old", location="nbg1").primary_ip
+    old.delete()
+
+    assert (
+        cloud.primary_ips.create(type="ipv4", name="new", location="fsn1").primary_ip.ip != old.ip
+    )
+
+
 def test_a_primary_ip_moves_only_between_stopped_servers(cloud: Client) -> None:
     server = new_server(cloud, "a", public_net=ServerCreatePublicNetwork(enable_ipv4=False))
     ip = cloud.primary_ips.create("ipv4", "x", Location("nbg1")).primary_ip
