@@ -39,12 +39,10 @@ def test_a_released_address_goes_to_the_next_order(cloud: Client) -> None:
 
 
 def test_a_released_address_stays_in_its_location(cloud: Client) -> None:
-    old = cloud.primary_ips.create(type="ipv4", name="old", location="nbg1").primary_ip
+    old = cloud.primary_ips.create("ipv4", "old", Location("nbg1")).primary_ip
     old.delete()
 
-    assert (
-        cloud.primary_ips.create(type="ipv4", name="new", location="fsn1").primary_ip.ip != old.ip
-    )
+    assert cloud.primary_ips.create("ipv4", "new", Location("fsn1")).primary_ip.ip != old.ip
 
 
 def test_a_primary_ip_moves_only_between_stopped_servers(cloud: Client) -> None:
