@@ -16,12 +16,7 @@ import pulumi
 
 from oxide_components.engine.argument_keys import unknown_arguments
 from oxide_components.engine.component import with_run_error
-from oxide_components.engine.program_end import (
-    exit_on_interrupt,
-    has_ended,
-    owns_process,
-    running_program,
-)
+from oxide_components.engine.program_end import has_ended, running_program
 from oxide_components.errors import ConfigError, Problem
 from oxide_components.facts.naming import DEFAULT_WORKER_POOL
 from oxide_components.hetzner.api import SERVER
@@ -97,8 +92,6 @@ def compose(cilium_name: str, cilium_spec: Mapping[str, Any]) -> Assembly:
     specs, account = _Specs(plane, title, cilium_spec), account_of(plane.options)
     config = with_run_error(specs.validated)(account)
     _claim_name(config.cluster_name, plane)
-    if owns_process():
-        exit_on_interrupt()
     labels = labelled(lambda: identity.uid, lambda: hetzner_labels(config))
     scope = Operations(plane, labels.merge(following(plane.pools))).scope
     identity = declare_identity(config, scope, pools_so_far=_pools_so_far(plane, config))
