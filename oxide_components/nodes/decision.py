@@ -242,10 +242,12 @@ def _change_of_running(
         return Do.AWAIT
     if _may_have_leftovers_in_etcd(node) and cluster.is_bootstrapped:
         return Do.RESUME
-    if not restarts(todo) and _reads_config_at_boot(node):
+    if _reads_config_at_boot(node):
         if node.tried[-1] == Do.APPLY:
+            # The config may repair the node, which then needs a drain before any restart.
             return Do.AWAIT
-        todo = [*todo, *TAKE_OUT, Do.REBOOT]
+        if not restarts(todo):
+            todo = [*todo, *TAKE_OUT, Do.REBOOT]
     if restarts(todo) and (reason := _no_restart_reason(node, wanted)):
         return reason
     return _first_untried(node, todo)

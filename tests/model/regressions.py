@@ -823,4 +823,16 @@ REGRESSIONS = (
             ),
         ),
     ),
+    Story(
+        seed=90082,
+        steps=(
+            Step(what="control_planes", value=1),
+            Step(what="api_argument", value=3, flaw=Flaw(setting="api_argument", part="api")),
+            Step(
+                what="control_plane_type",
+                value=3,
+                flaw=Flaw(setting="type", part="kubelet", node="demo-cp-2"),
+            ),
+        ),
+    ),
 )
