@@ -146,19 +146,26 @@ class Engine:
         for resource in self.state.resources.values():
             if resource.protect and resource.urn not in wanted:
                 run.failures[resource.name] = "protected"
+        unknown = set[str]()
+
+        def known(token: str) -> Any:
+            return None if token in unknown else self._known(token)
+
         for goal in goals:
             if goal.type not in LIFE_CYCLES:
                 continue
             life_cycle = LIFE_CYCLES[goal.type]
             old = self.state.resources.get(goal.urn)
-            inputs = with_unknowns(filled(goal.inputs, self._known))
+            inputs = with_unknowns(filled(goal.inputs, known))
             self.world.said.clear()
             checked = life_cycle.check(dict(old.inputs) if old else {}, inputs)
             if checked.failures:
                 run.failures[goal.name] = "; ".join(f.reason for f in checked.failures)
             elif old is not None:
                 try:
-                    life_cycle.diff(old.id, dict(old.outputs), checked.inputs)
+                    diff = life_cycle.diff(old.id, dict(old.outputs), checked.inputs)
+                    if goal.type == ROSTER and diff.changes:
+                        unknown.add(f"{goal.name}.superseded")
                 except OxideError as error:
                     run.failures[goal.name] = str(error)
             run.announced += [f"{node_of(goal.name) or ''}: {text}" for text in self.world.said]

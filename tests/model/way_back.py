@@ -167,7 +167,7 @@ def _run_between(life: "Life", between: Wish, failed: Run) -> None:
     if _NO_SERVER.search(str(run.failures)):
         life.world.stock = Stock()
     for one in advice_in(run.failures.values()):
-        if one.command.startswith("hcloud server disable-protection"):
+        if one.command.startswith(("hcloud server disable-protection", "kubectl -n default del")):
             one.follow(life)
 
 
