@@ -129,10 +129,11 @@ def test_type_talos_and_config_together_cost_one_drain_and_one_reboot() -> None:
 
 
 def test_a_repair_whose_run_fails_before_the_nodes_turn_is_reverted_too() -> None:
-    life = _started(THREE, Flaw("talos", "upgrade"))
+    stays_down = Flaw("kubelet_argument", "kubelet", "demo-cp-2")
+    life = _started(THREE, Flaw("talos", "upgrade"), stays_down)
     # Without a Node object it is down, goes first, and cannot be marked.
     del life.world.nodes["demo-cp-2"]
-    assert not life.up(replace(THREE, talos=BAD)).ok
+    assert not life.up(replace(THREE, talos=BAD, kubelet_argument=BAD)).ok
     assert "upgrade" in _done_to(life, "demo-cp-2")
 
     _reverts(life, THREE)
