@@ -113,6 +113,9 @@ def _run(life: "Life", words: list[str], message: str) -> str | None:
             for server in world.servers.values():
                 if world.hangs(server):
                     world.boot(server)
+        case ["hcloud", "server", "reset", name] if name in life.replaced_servers:
+            # The warning came first: Pulumi does not tell a program what `--replace` names.
+            pass
         case ["hcloud", "server", verb, name, *rest]:
             server = _server(life, name)
             return _on_server(life, server, [verb, *rest]) if server else "no such server"

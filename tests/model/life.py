@@ -56,6 +56,8 @@ class Life:
         self.good: Wish | None = None
         """The last settings without a bad value for which `up` has succeeded."""
         self.checked_advice: set[str] = set()
+        self.replaced_servers: set[str] = set()
+        """The IDs of the servers that the last `up` deleted because of `--replace`."""
         self.killed = False
         self._was_downgraded = False
         self.cordoned_by_hand: set[str] = set()
@@ -84,11 +86,13 @@ class Life:
         self._was_downgraded |= wish.kubernetes < before.kubernetes
         self._bring_on(trouble)
         self.world.warnings.clear()
+        named = {one.id for one in self.world.servers.values() if one.name in replace}
         try:
             run = self._run(wish, trouble, replace)
         finally:
             progress._interrupted.clear()
         self._end_trouble()
+        self.replaced_servers = named - self.world.servers.keys()
         self.cordoned_by_hand &= set(self.world.nodes)
         self.runs += 1
         self._check(run, wish, concerned, started, confirmed=replace)
@@ -211,9 +215,12 @@ class Life:
             self.check_repeated()
 
     def check_repeated(self) -> None:
-        """A second `up` does nothing."""
+        """A second `up` does nothing, but check the nodes whose repair the first one gave up."""
         started = len(self.world.touched)
+        has_given_up = any("was not repaired" in one for one in self.world.warnings)
         run = self.engine.up(self._goals(self.wish))
+        if run.ok and has_given_up and {kind for _, kind, _ in run.ops} == {ROSTER}:
+            run = self.engine.up(self._goals(self.wish))
         assert run.ok, run.failures
         assert run.ops == [], f"the second up is not empty: {run.ops}"
         assert len(self.world.touched) == started, self.world.touched[started:]

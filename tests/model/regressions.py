@@ -835,4 +835,48 @@ REGRESSIONS = (
             ),
         ),
     ),
+    Story(
+        seed=90209,
+        steps=(
+            Step(what="control_planes", value=3, also=(Step(what="count", value=1, pool="a"),)),
+            Step(what="crash any node", value=16),
+            Step(
+                what="talos",
+                value=3,
+                flaw=Flaw(setting="talos", part="kubelet", node="demo-worker-2"),
+            ),
+            Step(what="max_unavailable", value=2),
+            Step(what="revert"),
+            Step(what="lose a node", value=5),
+            Step(what="change stock", value=14, pause=300.0),
+            Step(what="replace a broken node", value=7),
+        ),
+    ),
+    Story(
+        seed=90302,
+        steps=(
+            Step(what="change stock", value=1),
+            Step(
+                what="control_planes",
+                value=3,
+                also=(
+                    Step(what="count", value=1, pool="a"),
+                    Step(what="extensions"),
+                    Step(
+                        what="control_plane_type",
+                        value=3,
+                        flaw=Flaw(setting="type", part="boot", node="demo-cp-2"),
+                    ),
+                ),
+                pause=5.0,
+            ),
+            Step(what="udev", value=1, pause=300.0),
+            Step(
+                what="kubernetes",
+                value=1,
+                also=(Step(what="reorder pools"), Step(what="kubernetes_minor", value=36)),
+                pause=5.0,
+            ),
+        ),
+    ),
 )
