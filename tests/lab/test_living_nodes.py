@@ -17,6 +17,7 @@ from tests.planted_patches import PLANTED, STORED_AS_SECRET, WITHOUT_REBOOT
 
 from . import node_events
 from .availability import run_application, watched
+from .pod_readiness import assert_ready_is_restored
 from .stacks import TRACEBACK, Stack, typed
 from .talos_support import PATIENCE, eventually
 
@@ -51,6 +52,10 @@ def test_the_preview_says_what_happens_to_which_node_and_no_value(live: Stack) -
     assert "SUBSYSTEM" not in text
     # The nodes, and `Roster`.
     assert re.findall(r"\d+ to \w+", text) == [f"{len(NODES) + 1} to update"]
+
+
+def test_a_kubelet_restores_the_ready_condition_of_its_pods(live: Stack) -> None:
+    assert_ready_is_restored(live)
 
 
 def test_the_plan_names_what_holds_up_the_change(live: Stack) -> None:

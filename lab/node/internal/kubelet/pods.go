@@ -81,6 +81,10 @@ func (k *Kubelet) syncPods(ctx context.Context) error {
 			continue
 		}
 
+		if err := k.restoreReady(ctx, pod); err != nil {
+			return err
+		}
+
 		wanted := corev1.ConditionTrue
 		started := podCondition(pod, corev1.PodReadyToStartContainers)
 
@@ -107,6 +111,21 @@ func (k *Kubelet) syncPods(ctx context.Context) error {
 	}
 
 	return nil
+}
+
+// restoreReady undoes what the node controller does to the pods of a node that it last saw as not Ready: it resets their Ready
+// condition, possibly after their containers have started again.
+func (k *Kubelet) restoreReady(ctx context.Context, pod *corev1.Pod) error {
+	_, waits := k.restarts.due[pod.UID]
+	runs := !waits && pod.DeletionTimestamp == nil && pod.Status.Phase == corev1.PodRunning
+
+	if !runs || podCondition(pod, corev1.ContainersReady) != corev1.ConditionTrue || podCondition(pod, corev1.PodReady) == corev1.ConditionTrue {
+		return nil
+	}
+
+	ready := corev1.PodCondition{Type: corev1.PodReady, Status: corev1.ConditionTrue, LastTransitionTime: metav1.Now()}
+
+	return k.patchStatus(ctx, pod, map[string]any{"conditions": []corev1.PodCondition{ready}})
 }
 
 // sandboxImage is the image that containerd needs for every pod.
