@@ -64,7 +64,7 @@ def _unblock(stack: Stack, name: str, address: str) -> None:
     assert address not in stack.state(plain=True)
     now = stack.cloud.servers.get_by_name(name)
     assert (now.id, now.public_net.ipv4.dns_ptr) == (server, f"{name}.example.com")
-    assert HEALTHY in stack.diagnose().stdout
+    assert HEALTHY in stack.assert_healthy()
 
 
 def test_a_first_update_whose_only_control_plane_is_blocked(barred: Stack) -> None:

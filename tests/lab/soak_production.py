@@ -20,7 +20,7 @@ def test_the_printed_commands_close_their_gaps(new_stack: Callable[..., Stack]) 
         *("one control plane", "one worker", "no scheduled backup", "local state"),
         *("unpinned versions", "no deletion protection"),
     ]
-    said = stack.diagnose().stdout
+    said = stack.assert_healthy()
     print(stack.oxide("status", "--timeout=20").stdout, said)
     assert HEALTHY in said
     commands = re.findall(r"`(pulumi config set [^`]+)`", said)

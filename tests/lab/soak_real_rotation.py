@@ -49,8 +49,7 @@ def _rotate(real: Stack) -> None:
     # Cilium and CoreDNS learn of these objects only if they reach the API.
     real.apply(*APPLICATION)
     assert serves(real)
-    found = real.diagnose()
-    assert found.returncode == 0, found.stdout
+    real.assert_healthy()
     assert real.up().changes == {}
 
 

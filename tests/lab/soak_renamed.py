@@ -60,7 +60,7 @@ def test_a_cluster_with_other_names_is_well_and_nothing_is_made_anew(names: Stac
     before, events = _ids(names), last_order(names.lab)
     _rename(names)
 
-    assert HEALTHY in names.diagnose().stdout
+    assert HEALTHY in names.assert_healthy()
     assert names.ok("up", "--yes").changes == {}
     run = names.recover()
     assert run.code == 0, run.text
@@ -69,7 +69,7 @@ def test_a_cluster_with_other_names_is_well_and_nothing_is_made_anew(names: Stac
     assert of_stack(names, "reboot-begin", "power-off", "cordon", after=events) == []
     # The recovery refreshes the state, and names are set back.
     assert len(_agreed(names)) == 5
-    assert HEALTHY in names.diagnose().stdout
+    assert HEALTHY in names.assert_healthy()
     assert names.up().changes == {}
 
 
@@ -135,7 +135,7 @@ def test_control_planes_keep_the_addresses_that_they_have_got_at_hetzner(names: 
     for address in (first, second):
         assert address in names.outputs()["kubeconfig"]
         assert address in names.outputs()["talosconfig"]
-    assert HEALTHY in names.diagnose().stdout
+    assert HEALTHY in names.assert_healthy()
     assert all(one.assignee_id for one in names.cloud.primary_ips.get_all())
     assert server_ids(names) == servers
     assert len(_agreed(names)) == 4

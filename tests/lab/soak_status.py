@@ -80,7 +80,7 @@ def test_changes_by_hand(prod: Stack) -> None:
         assert name in plan, plan
     assert "shop-cp-2: has a different machine config (machine.sysctls" in prod.diagnose().stdout
     prod.ok(*UP, "--refresh")
-    assert HEALTHY in (said := prod.diagnose().stdout), said
+    assert HEALTHY in prod.assert_healthy()
 
 
 def test_a_closed_firewall(prod: Stack) -> None:
@@ -92,7 +92,7 @@ def test_a_closed_firewall(prod: Stack) -> None:
 
     (found,) = json.loads(prod.diagnose("--json").stdout)
     prod.ok(*shlex.split(found["next_step"].split("`")[1])[1:], "--yes")
-    assert HEALTHY in (said := prod.diagnose().stdout), said
+    assert HEALTHY in prod.assert_healthy()
 
 
 def _expire(stack: Stack) -> None:
@@ -133,7 +133,7 @@ def test_expired_credentials_are_renewed_as_advised(prod: Stack) -> None:
 
     assert notice in prod.ok("up", "--yes").text
     assert prod.oxide("access").returncode == 0
-    assert HEALTHY in (said := prod.diagnose().stdout), said
+    assert HEALTHY in prod.assert_healthy()
     prod.kubectl("-n", "kube-system", "delete", "configmap", "cilium-config")
     assert "ConfigMap cilium-config" in prod.ok(*UP, "--refresh").text
 

@@ -8,6 +8,7 @@ import base64
 import gzip
 import json
 import re
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -23,7 +24,7 @@ from oxide_components.kubernetes.objects import CORDONED
 from tests import recipes, vault
 
 from .documented_commands import NOT_RUN, documented, position
-from .stacks import NODE, SERVER, TRACEBACK, Stack, ready_rows, typed
+from .stacks import NODE, SERVER, TRACEBACK, Stack, ready_rows, typed, with_current_pod_counts
 
 ROOT = Path(__file__).parents[2]
 NODES = ["prod-cp-1", "prod-cp-2", "prod-cp-3", "prod-worker-1", "prod-worker-2"]
@@ -238,7 +239,8 @@ def test_documented_commands_work_as_they_stand_there(life: Stack) -> None:
     places = {c: at for c, at in documented().items() if not any(re.match(n, c) for n in NOT_RUN)}
     failures = []
     for command in sorted(places, key=position):
-        done = typed(life.lab, life.project, command.replace("<your address>", "127.0.0.1"))
+        script = command.replace("<your address>", "127.0.0.1")
+        done = with_current_pod_counts(partial(typed, life.lab, life.project, script))
         if done.returncode or re.search(f"{TRACEBACK}|Flag .* deprecated", done.stdout):
             failures.append(
                 f"{places[command]}: {command}: {done.returncode}\n{done.stdout[-600:]}"

@@ -141,8 +141,7 @@ def test_control_planes_that_let_strangers_ask_are_healthy_too(edge: Stack) -> N
     time.sleep(15)
 
     assert len(_api(edge, "admin@edge-api").items("/api/v1/nodes")) == 4
-    done = edge.diagnose()
-    assert HEALTHY in done.stdout, done.stdout
+    assert HEALTHY in edge.assert_healthy()
 
 
 def test_it_can_be_taken_away_and_set_up_again_on_a_living_cluster(edge: Stack) -> None:

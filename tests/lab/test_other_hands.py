@@ -119,8 +119,7 @@ def test_servers_whose_attachment_failed_are_attached_by_the_next_up(hands: Stac
 
 
 def test_a_cluster_without_a_problem_is_healthy(hands: Stack) -> None:
-    done = hands.diagnose()
-    assert (done.returncode, HEALTHY in done.stdout) == (0, True), done.stdout + done.stderr
+    assert HEALTHY in hands.assert_healthy()
 
 
 def test_a_deleted_daemon_set_is_found_and_restored(hands: Stack) -> None:
@@ -134,7 +133,7 @@ def test_a_deleted_daemon_set_is_found_and_restored(hands: Stack) -> None:
     assert "DaemonSet cilium" in plan.stdout
     assert hands.lab.state_of(hands.project, hands.name).read_bytes() == state
     hands.ok(*found["next_step"].split("`")[1].split()[1:], "--yes", "--skip-preview")
-    assert HEALTHY in hands.diagnose().stdout
+    assert HEALTHY in hands.assert_healthy()
     assert (plan := hands.oxide(*drift)).returncode == 0, plan.stdout + plan.stderr
 
 
@@ -146,7 +145,7 @@ def test_a_stack_of_an_older_release_restores_an_object_with_helm(hands: Stack) 
     done = typed(hands.lab, hands.project, f"{access}\n{command}")
 
     assert done.returncode == 0, done.stdout
-    assert HEALTHY in hands.diagnose().stdout
+    assert HEALTHY in hands.assert_healthy()
 
 
 def test_a_local_volume_keeps_its_node_until_the_pvc_is_deleted(hands: Stack) -> None:
@@ -218,7 +217,7 @@ def test_a_server_that_somebody_deleted_is_named_and_made_anew(hands: Stack) -> 
     hands.ok("up", "--refresh", "--yes", "--skip-preview")
 
     assert len(hands.agreed()) == 2
-    assert HEALTHY in hands.diagnose().stdout
+    assert HEALTHY in hands.assert_healthy()
 
 
 def test_a_budget_that_blocks_drains_and_a_cordoned_node_are_named(hands: Stack) -> None:

@@ -14,6 +14,7 @@ from oxide_components.addons.metadata_policy import METADATA_ADDRESS, metadata_r
 
 from .documented_commands import documented
 from .documented_restore import perform, restoring, take_snapshot
+from .pod_readiness import assert_ready_is_restored
 from .real_nodes import (
     APPLICATION,
     MOCK_PORT,
@@ -150,10 +151,12 @@ def test_a_lost_control_plane_comes_back_with_the_objects_of_a_snapshot(real: St
     assert serves(real)
 
 
-def test_diagnose_finds_nothing_wrong_and_up_nothing_to_do(real: Stack) -> None:
-    found = real.diagnose()
+def test_a_kubelet_restores_the_ready_condition_of_its_pods(real: Stack) -> None:
+    assert_ready_is_restored(real)
 
-    assert found.returncode == 0, found.stdout + found.stderr
+
+def test_diagnose_finds_nothing_wrong_and_up_nothing_to_do(real: Stack) -> None:
+    real.assert_healthy()
     assert real.up().changes == {}
 
 

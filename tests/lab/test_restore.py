@@ -158,7 +158,7 @@ def test_a_backup_that_fails_is_reported_with_its_reason(
     assert "SignatureDoesNotMatch" in restore.diagnose().stdout
     monkeypatch.undo()
     _back_up(restore, "last", "condition=complete")
-    assert HEALTHY in restore.diagnose().stdout
+    assert HEALTHY in restore.assert_healthy()
 
 
 def test_control_planes_that_took_the_quorum_with_them_are_not_made_anew(restore: Stack) -> None:

@@ -101,8 +101,7 @@ def test_each_cluster_has_the_token_of_its_own_project(
 
     assert base64.b64decode(secret["data"]["token"]).decode() == tokens[cluster]
     assert tokens[cluster] not in stack.state() + stack.log
-    found = stack.diagnose("--cluster", cluster)
-    assert found.returncode == 0, found.stdout + found.stderr
+    stack.assert_healthy("--cluster", cluster)
 
 
 def test_a_pool_without_the_provider_of_its_cluster_is_rejected(stack: Stack) -> None:
