@@ -106,8 +106,8 @@ def test_every_tool_is_pinned_with_its_checksums() -> None:
             assert own or executable.version.startswith("v")
 
 
-@pytest.mark.parametrize("module", ["real", "real/coredns"])
-def test_real_nodes_reuse_the_compiled_packages_of_the_other_tools(module: str) -> None:
+@pytest.mark.parametrize("module", ["real", "real/coredns", "plugins/kubernetes", "plugins/talos"])
+def test_other_modules_reuse_the_compiled_packages_of_the_other_tools(module: str) -> None:
     # A different version of one of these makes Go recompile everything that imports it, a fifth of
     # the installation.
     basic = (
@@ -139,6 +139,7 @@ def test_nothing_waits_for_the_build_of_a_tool_that_it_does_not_need(
     later = replace(tool, name="extra", executables=[extra], on_demand=True)
     monkeypatch.setattr(install, "makers_tools", lambda: [later])
     monkeypatch.setattr(install, "own_programs", lambda: replace(tool, executables=[]))
+    monkeypatch.setattr(install, "kubernetes_plugin", lambda: replace(tool, executables=[]))
     monkeypatch.setattr(install, "talos_plugin", lambda: replace(tool, executables=[]))
     monkeypatch.setattr(install.virtualenv, "install", lambda _: None)
     (paths.BIN / "pulumi").symlink_to("/usr/bin/true")
@@ -184,6 +185,7 @@ def test_a_tool_for_later_is_built_when_it_is_first_used(
     # With the tool's name, these would take its lock, and it would get no launcher.
     other = replace(tool, name="other", executables=[])
     monkeypatch.setattr(install, "own_programs", lambda: other)
+    monkeypatch.setattr(install, "kubernetes_plugin", lambda: other)
     monkeypatch.setattr(install, "talos_plugin", lambda: other)
     monkeypatch.setattr(install.virtualenv, "install", lambda _: None)
     # An external Pulumi includes its language host.

@@ -13,6 +13,7 @@ from lab import paths, provider_plugins
 from lab.errors import LabError
 from lab.tools import releases, stamps
 from lab.tools.releases import Release
+from oxide_components.facts.tools import OLDEST_PULUMI_VERSION, PULUMI_VERSION
 
 Version = tuple[int, int, int]
 
@@ -21,6 +22,8 @@ _REPLACED = _LAB / "replaced"
 _PLUGINS = _LAB / "plugins"
 _TALOS_PLUGIN = _PLUGINS / "talos"
 """A Go module of its own, because it has an older Talos library than the rest of the lab."""
+_KUBERNETES_PLUGIN = _PLUGINS / "kubernetes"
+"""A Go module of its own, because it has an older Pulumi library."""
 _ETCD = _LAB / "tools" / "etcd"
 _NEWER = _LAB / "tools" / "newer-kubernetes"
 
@@ -111,14 +114,14 @@ def pinned(module: str, directory: Path = _LAB) -> str:
 
 def catalog() -> list[Tool]:
     """Returns everything to install, in the order of installation."""
-    return [*makers_tools(), own_programs(), talos_plugin()]
+    return [*makers_tools(), own_programs(), kubernetes_plugin(), talos_plugin()]
 
 
 def makers_tools() -> list[Tool]:
     """Returns the upstream tools."""
     kubernetes = pinned("k8s.io/kubernetes")
     newer = pinned("k8s.io/kubernetes", _NEWER)
-    pulumi = pinned("github.com/pulumi/pulumi/pkg/v3")
+    pulumi = f"v{PULUMI_VERSION}"
     return [
         Tool(
             name="tools",
@@ -199,7 +202,7 @@ def _kubernetes(
 
 
 def own_programs() -> Tool:
-    """Returns lab-node and the provider plugins for Hetzner and Kubernetes."""
+    """Returns lab-node and the provider plugin for Hetzner."""
     return Tool(
         name="lab-programs",
         executables=[
@@ -208,9 +211,19 @@ def own_programs() -> Tool:
                 file=paths.BIN / "lab-node",
                 release=releases.lab_node(node_source()),
             ),
-            *_plugins("./plugins/cmd", "hcloud", "kubernetes"),
+            *_plugins("./plugins/cmd", "hcloud"),
         ],
         sources=(_LAB / "node", _PLUGINS / "cmd", _PLUGINS / "internal", _REPLACED),
+    )
+
+
+def kubernetes_plugin() -> Tool:
+    """Returns the provider plugin for Kubernetes."""
+    return Tool(
+        name="kubernetes-plugin",
+        module=_KUBERNETES_PLUGIN,
+        executables=_plugins(".", "kubernetes"),
+        sources=(_KUBERNETES_PLUGIN, _REPLACED),
     )
 
 
@@ -263,12 +276,13 @@ def _plugin(directory: str, name: str, asked: provider_plugins.Plugin | None) ->
 
 
 def _pulumi(version: str) -> Executable:
+    oldest = parse_version(OLDEST_PULUMI_VERSION) or (0, 0, 0)
     return Executable(
         package="github.com/pulumi/pulumi/pkg/v3/cmd/pulumi",
         file=paths.BIN / "pulumi",
         version=version,
         version_arguments=("version",),
-        fits=lambda found: (3, 246, 0) <= found < (4, 0, 0),
+        fits=lambda found: oldest <= found < (4, 0, 0),
         beside=(
             "pulumi-language-python",
             "pulumi-language-python-exec",

@@ -13,6 +13,7 @@ from lab.tools.build import build, recipe
 from lab.tools.catalog import (
     Executable,
     Tool,
+    kubernetes_plugin,
     language_host,
     makers_tools,
     own_programs,
@@ -71,7 +72,7 @@ def install(only: set[str] | None = None, *, everything: bool = False, real: boo
         if only is None or "virtualenv" in only:
             _install_virtualenv(progress)
         # The virtualenv comes first, because its SDKs determine the plugin versions.
-        take([own_programs(), talos_plugin()])
+        take([own_programs(), kubernetes_plugin(), talos_plugin()])
 
     # Run both parts concurrently: some steps wait for the network, others for the CPU.
     with locks.installation(), ThreadPoolExecutor(1) as beside:

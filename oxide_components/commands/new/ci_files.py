@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Any, Final
 
-from oxide_components.facts import versions
+from oxide_components.facts import tools, versions
 from oxide_components.facts.versions import CILIUM_KUBERNETES, TALOS_KUBERNETES, Minor
 
 _RENOVATE: Final = ("ci/renovate.json", ".github/renovate.json", "renovate.json")
@@ -16,9 +16,17 @@ _OWN_RULE: Final = "Oxide: "
 
 def add_ci_files(project: Path, stack: str) -> None:
     (project / "ci").mkdir()
+    values = {
+        "@PULUMI@": tools.PULUMI_VERSION,
+        "@UV@": tools.UV_VERSION,
+        "@TALOS@": versions.DEFAULT_TALOS_VERSION,
+        '"@STACK@"': json.dumps(stack),
+    }
     for file in Path(__file__).with_name("ci").iterdir():
-        text = file.read_text().replace("@TALOS@", versions.DEFAULT_TALOS_VERSION)
-        (project / "ci" / file.name).write_text(text.replace('"@STACK@"', json.dumps(stack)))
+        text = file.read_text()
+        for placeholder, value in values.items():
+            text = text.replace(placeholder, value)
+        (project / "ci" / file.name).write_text(text)
     update_renovate(project)
 
 
