@@ -3,7 +3,7 @@ description: ${DESCRIPTION}
 runtime:
   name: python
   options:
-    toolchain: pip
+    toolchain: uv
     virtualenv: .venv
 plugins:
   providers:

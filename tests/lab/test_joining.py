@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from lab.instance import Lab
+from oxide_components.commands.new.dependency import switch_to_pip
 from tests.released import LAST, WHEELS
 
 from .availability import run_application
@@ -25,10 +26,8 @@ def cluster(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
     """
     folder = tmp_path_factory.mktemp("installed")
     template = shutil.copytree(ROOT / "template", folder / "template")
-    requirements = template / "requirements.txt"
-    text, replaced = re.subn(r"file://\S+", WHEELS[LAST].as_uri(), requirements.read_text())
-    assert replaced == 1
-    requirements.write_text(text)
+    switch_to_pip(template)
+    (template / "requirements.txt").write_text(f"{WHEELS[LAST]}\n")
 
     stack = Stack(lab, folder / "cluster", "demo")
     stack.project.mkdir()

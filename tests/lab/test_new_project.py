@@ -1,8 +1,4 @@
-"""
-Users' projects, created as the README describes. The tests build on each other.
-
-Projects get Oxide's dependencies from the tests' virtualenv. In a soak, the first installs them.
-"""
+"""Users' projects, created as the README describes. The tests build on each other."""
 
 import fcntl
 import os
@@ -14,6 +10,7 @@ import struct
 import subprocess
 import sys
 import termios
+import tomllib
 import zipfile
 from collections.abc import Iterator
 from contextlib import suppress
@@ -22,14 +19,15 @@ from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
+import yaml
 
 from lab import api
 from lab.instance import Lab
 from tests.serving import serving
-from tests.soak import SOAK, only_in_soak
+from tests.soak import only_in_soak
 
 from .addons import deploy_web
-from .packages import ROOT, copied_package, git, git_repository, wheel_of_checkout
+from .packages import ROOT, copied_package, git, git_repository, uv, wheel_of_checkout
 from .stacks import Stack, ready_rows, typed
 
 _, _, _SECTION = (ROOT / "README.md").read_text().partition("\n## A cluster at Hetzner\n")
@@ -51,29 +49,25 @@ def _without_gnu_tools(folder: Path) -> str:
 
 
 @pytest.fixture(scope="module")
-def dependencies(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A directory with Oxide's dependencies, from the tests' virtualenv."""
+def without_downloads(tmp_path_factory: pytest.TempPathFactory) -> str:
+    """A shell line that gives `bin/new` Oxide's dependencies from the tests' virtualenv."""
     (site,) = (ROOT / ".venv").glob("lib/python*/site-packages")
     links = tmp_path_factory.mktemp("dependencies")
     for entry in site.iterdir():
         if not re.match(r"oxide|__editable__|pip\b|setuptools|wheel", entry.name):
             (links / entry.name).symlink_to(entry)
-    return links
+    return f"export PIP_NO_DEPS=1 PYTHONPATH={links}"
 
 
-def _shell(folder: Path, dependencies: Path | None) -> str:
-    """The lines that prepare a user's shell, which has uvx."""
-    lines = [f'uvx() {{ "{ROOT}/.venv/bin/uvx" "$@"; }}']
-    lines += [f"export UV_CACHE_DIR={folder.parent.parent}/uv-cache"]
-    if dependencies:
-        lines += [f"export PIP_NO_DEPS=1 PYTHONPATH={dependencies}"]
-    return "\n".join(lines)
-
-
-def _link(project: Path, dependencies: Path | None) -> None:
-    if dependencies:
-        (site,) = project.glob(".venv/lib/python*/site-packages")
-        (site / "dependencies.pth").write_text(str(dependencies))
+@pytest.fixture(scope="module", autouse=True)
+def _uv_on_path(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    tools = tmp_path_factory.mktemp("tools")
+    for name in ("uv", "uvx"):
+        (tools / name).symlink_to(ROOT / ".venv" / "bin" / name)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PATH", str(tools), prepend=":")
+        patch.setenv("UV_CACHE_DIR", str(tmp_path_factory.getbasetemp() / "uv-cache"))
+        yield
 
 
 def _from(source: object, name: str = "prod") -> str:
@@ -136,14 +130,14 @@ def _create_cluster(lab: Lab, project: Path) -> str:
     return done.stdout
 
 
-def _fresh_clone(stack: Stack, folder: Path, dependencies: Path) -> Stack:
-    """The project as a colleague gets it, who has only its repository."""
-    git(folder, "clone", git_repository(stack.project), "clone")
-    script = f"cd clone && pulumi install && pulumi stack select {stack.name}"
-    done = typed(stack.lab, folder, f"{_shell(folder, dependencies)}\n{script}")
-    assert done.returncode == 0, done.stdout
-    _link(folder / "clone", dependencies)
-    return Stack(stack.lab, folder / "clone", stack.name)
+def _fresh_clone(stack: Stack, folder: Path) -> Stack:
+    """The project as a colleague gets it, who has only its repository and has installed nothing."""
+    shutil.rmtree(stack.project / ".git", ignore_errors=True)
+    git_repository(stack.project)
+    git(folder, "clone", stack.project, "clone")
+    clone = Stack(stack.lab, folder / "clone", stack.name)
+    clone.ok("stack", "select", stack.name)
+    return clone
 
 
 def _committed(project: Path) -> bytes:
@@ -157,16 +151,14 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="module")
-def screen(lab: Lab, folder: Path, dependencies: Path) -> str:
+def screen(lab: Lab, folder: Path) -> str:
     """`oxide new` from a wheel that is then deleted, in a new account with cx and cax sold out."""
     api.plan_fault(lab, {"kind": "sold_out", "server_type": "cx*,cax*"})
     api.plan_fault(lab, {"kind": "limit", "servers": 5})
     wheel = wheel_of_checkout(folder.parent / "download")
     answers = [("token", lab.token), ("Control planes", ""), ("Workers", ""), ("to keep it", "")]
-    linked = None if SOAK else dependencies
-    screen = _at_terminal(lab, folder, f"{_shell(folder, linked)}\n{_from(wheel)}", answers)
+    screen = _at_terminal(lab, folder, _from(wheel), answers)
     shutil.rmtree(wheel.parent)
-    _link(folder / "prod", linked)
     return screen
 
 
@@ -213,14 +205,51 @@ def test_load_balancers_and_volumes_work_after_the_first_up(project: Stack) -> N
     deploy_web(project)
 
 
-def test_a_fresh_clone_needs_no_wheel_file_and_previews_no_change(
-    project: Stack, dependencies: Path, tmp_path_factory: pytest.TempPathFactory
+def test_it_locks_the_tested_versions(project: Stack) -> None:
+    packages = tomllib.loads((project.project / "uv.lock").read_text())["package"]
+    locked = {(one["name"], one["version"]) for one in packages}
+
+    assert locked >= set(re.findall(r"(?m)^(\S+)==(\S+)", (ROOT / "requirements.txt").read_text()))
+
+
+def test_a_fresh_clone_needs_no_wheel_file_and_no_usable_python3(
+    project: Stack, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    assert _fresh_clone(project, _folder(tmp_path_factory), dependencies).planned() == {}
+    python = Path(sys.executable).resolve()
+    (tmp_path / f"python3.{sys.version_info.minor}").symlink_to(python)
+    (tmp_path / "python3").symlink_to(shutil.which("false"))
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    clone = _fresh_clone(project, tmp_path)
+
+    assert clone.ok("refresh", "--yes", "--skip-preview").changes.keys() <= {"updated"}
+    assert clone.planned() == {}
     assert project.lab.token.encode() not in _committed(project.project)
 
 
-def test_bin_new_replaces_oxide_alone(project: Stack, dependencies: Path) -> None:
+@pytest.mark.parametrize("layout", ["workspace", "activated"])
+def test_it_runs_with_an_environment_elsewhere(
+    project: Stack, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, layout: str
+) -> None:
+    clone = _fresh_clone(project, tmp_path)
+    (clone.project / "uv.lock").unlink()
+    file = clone.project / "Pulumi.yaml"
+    described = yaml.safe_load(file.read_text())
+    if layout == "workspace":
+        del described["runtime"]["options"]["virtualenv"]
+        (tmp_path / "pyproject.toml").write_text('[tool.uv.workspace]\nmembers = ["clone"]\n')
+        uv("lock", "--directory", tmp_path)
+    else:
+        described["runtime"] = "python"
+        uv("pip", "install", "--python", project.project / ".venv", "pip")
+        monkeypatch.setenv("PATH", str(project.project / ".venv" / "bin"), prepend=":")
+    file.write_text(yaml.safe_dump(described))
+
+    assert clone.planned() == {}
+    assert clone.oxide("secrets").returncode == 0
+    assert not (clone.project / ".venv").exists()
+
+
+def test_bin_new_replaces_oxide_alone(project: Stack, without_downloads: str) -> None:
     def files() -> dict[str, bytes]:
         return {
             file.name: file.read_bytes() for file in project.project.iterdir() if file.is_file()
@@ -229,16 +258,15 @@ def test_bin_new_replaces_oxide_alone(project: Stack, dependencies: Path) -> Non
     before = files()
     folder = project.project.parent
     (folder / "oxide").symlink_to(ROOT)
-    script = "oxide/bin/new prod && cd prod && .venv/bin/pip install --quiet -r requirements.txt"
-    setup = f"{_without_gnu_tools(folder)}\n{_shell(folder, dependencies)}"
-    done = typed(project.lab, folder, f"{setup}\n{script}")
+    script = f"({without_downloads}; oxide/bin/new prod) && cd prod && pulumi install"
+    done = typed(project.lab, folder, f"{_without_gnu_tools(folder)}\n{script}")
     after = files()
 
     assert done.returncode == 0, done.stdout
     (old,) = before.keys() - after.keys()
     (new,) = after.keys() - before.keys()
     assert new != old
-    assert after["requirements.txt"].decode() == f"-c oxide-constraints.txt\n./{new}\n"
+    assert after["pyproject.toml"] == before["pyproject.toml"].replace(old.encode(), new.encode())
     (installed,) = project.project.glob(".venv/lib/python*/site-packages/oxide_components-*")
     assert new.startswith(installed.name.removesuffix(".dist-info") + "-")
     # The provider records the new build, so that colleagues with the old one are stopped.
@@ -246,8 +274,10 @@ def test_bin_new_replaces_oxide_alone(project: Stack, dependencies: Path) -> Non
     assert project.up().changes == {"updated": 1}
 
 
-def test_it_is_destroyed_with_what_pods_have_ordered(project: Stack) -> None:
-    project.destroy()
+def test_a_fresh_clone_destroys_it_with_what_pods_have_ordered(
+    project: Stack, tmp_path: Path
+) -> None:
+    _fresh_clone(project, tmp_path).destroy()
 
     assert project.cloud.servers.get_all(label_selector="cluster=prod") == []
     assert project.cloud.load_balancers.get_all() == project.cloud.ssh_keys.get_all() == []
@@ -268,24 +298,21 @@ def repository(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Path,
 def test_a_project_from_a_git_url_depends_on_its_commit(
     lab: Lab,
     repository: tuple[Path, str],
-    dependencies: Path,
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
     api.plan_fault(lab, {"kind": "sold_out", "server_type": "cx*,cax*"})
     (source, url), folder = repository, _folder(tmp_path_factory)
-    new = _from(f"git+{url.replace('//', '//me:s3cret@')}", "small")
-    script = f"{_shell(folder, dependencies)}\n{new}"
+    script = _from(f"git+{url.replace('//', '//me:s3cret@')}", "small")
     answers = [("token", lab.token), ("Control planes", "1"), ("Workers", "0"), ("to keep it", "")]
     passphrase = Path(lab.env()["PULUMI_CONFIG_PASSPHRASE_FILE"]).read_text().strip()
     answers = [("New passphrase", passphrase), ("again", passphrase), *answers]
     _at_terminal(lab, folder, f"unset PULUMI_CONFIG_PASSPHRASE_FILE\n{script}", answers)
     stack = Stack(lab, folder / "small", "small")
-    _link(stack.project, dependencies)
 
     assert ready_rows(_create_cluster(lab, stack.project)) == 1
-    assert _fresh_clone(stack, _folder(tmp_path_factory), dependencies).planned() == {}
-    requirements = (stack.project / "requirements.txt").read_text().splitlines()
-    assert requirements[1] == f"oxide-components @ git+{url}@{git(source, 'rev-parse', 'HEAD')}"
+    assert _fresh_clone(stack, _folder(tmp_path_factory)).planned() == {}
+    sources = tomllib.loads((stack.project / "pyproject.toml").read_text())["tool"]["uv"]["sources"]
+    assert sources == {"oxide-components": {"git": url, "rev": git(source, "rev-parse", "HEAD")}}
     assert list(stack.project.glob("*.whl")) == []
     assert b"s3cret" not in _committed(stack.project)
     stack.destroy()
@@ -300,15 +327,16 @@ def test_a_project_from_a_git_url_depends_on_its_commit(
 
 @only_in_soak
 def test_the_commands_that_generate_only_prints_finish_the_project(
-    lab: Lab, dependencies: Path, tmp_path_factory: pytest.TempPathFactory
+    lab: Lab, without_downloads: str, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     folder = _folder(tmp_path_factory)
-    shell = _shell(folder, dependencies)
-    done = typed(lab, folder, f"{shell}\n{ROOT}/bin/new later -g -c workers=1 --offline")
+    done = typed(
+        lab, folder, f"{without_downloads}\n{ROOT}/bin/new later -g -c workers=1 --offline"
+    )
     assert done.returncode == 0, done.stdout
     steps = re.findall(r"(?m)^    (.*)", done.stdout.partition("pulumi up")[0])
 
-    done = typed(lab, folder, "\n".join([shell, *steps]), lab.token)
+    done = typed(lab, folder, "\n".join(steps), lab.token)
 
     assert done.returncode == 0, done.stdout
     stack = Stack(lab, folder / "later", "later")

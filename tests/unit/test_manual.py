@@ -39,6 +39,7 @@ PRINTED_BY_OTHERS = {
         "failed to read resource state due to unreachable cluster",
         "failed to initialize completely",
     ],
+    "pip": ["requires a different Python"],
     "Helm": ["pending-upgrade"],
     "Hetzner's API": [
         "resource_limit_exceeded",
@@ -86,7 +87,7 @@ PRINTED_BY_OTHERS = {
 }
 FOREIGN = {text for texts in PRINTED_BY_OTHERS.values() for text in texts}
 
-NOT_CONTACTED = {"www.talos.dev", "fsn1.your-objectstorage.com"}
+NOT_CONTACTED = {"www.talos.dev", "docs.astral.sh", "fsn1.your-objectstorage.com"}
 """Hosts that messages only show, as a link or an example."""
 
 

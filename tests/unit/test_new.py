@@ -20,6 +20,7 @@ from oxide_components.commands.__main__ import main
 from oxide_components.commands.new import dependency, questions
 from oxide_components.commands.new.first_settings import first_settings
 from oxide_components.settings.cluster_config import ClusterConfig
+from tests.released import LAST, WHEELS
 
 from .stack_values import raw
 
@@ -53,6 +54,16 @@ match words:
             config["fallbackServerTypes"] = json.dumps([fallback])
         top = {k if ":" in k else f"prod:{k}": v for k, v in config.items() if "." not in k}
         print(json.dumps({key: {"value": value} for key, value in top.items()}))
+"""
+
+UV = """
+import os, sys
+with open("uv.calls", "a") as calls:
+    print(*sys.argv[1:], file=calls)
+with open("pyproject.toml", "a") as file:
+    print("#", sys.argv[1], file=file)
+if os.environ.get("FAILS") == f"uv {sys.argv[1]}":
+    sys.exit("error: planted at https://me:s3cret@example.com")
 """
 
 
@@ -99,6 +110,10 @@ class User:
         return {key: value for key, value in self.config.items() if key not in usual}
 
     @property
+    def uv_calls(self) -> list[str]:
+        return (self.project / "uv.calls").read_text().splitlines()
+
+    @property
     def requirements(self) -> list[str]:
         return (self.project / "requirements.txt").read_text().splitlines()
 
@@ -112,11 +127,12 @@ def hetzner() -> Iterator[str]:
 
 @pytest.fixture
 def user(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, hetzner: str) -> User:
-    """Oxide is installed from a local directory, and only `pulumi` is on PATH."""
+    """Oxide is installed from a local directory, and only `pulumi` and `uv` are on PATH."""
     user = User(tmp_path, monkeypatch)
-    pulumi = tmp_path / "pulumi"
+    tools = (tmp_path / "pulumi", tmp_path / "uv")
     for file, text in {
-        pulumi: f'#!/bin/sh\nexec "{sys.executable}" -S "$0.py" "$@"\n',
+        **dict.fromkeys(tools, f'#!/bin/sh\nexec "{sys.executable}" -S "$0.py" "$@"\n'),
+        tmp_path / "uv.py": UV,
         tmp_path / "pulumi.py": PULUMI,
         tmp_path / "pulumi.py.calls": "",
         user.metadata / "METADATA": "Name: oxide-components\nVersion: 9.0.0+1.gabc\n",
@@ -125,7 +141,8 @@ def user(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, hetzner: str) -> User:
     }.items():
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text(text)
-    pulumi.chmod(0o755)
+    for tool in tools:
+        tool.chmod(0o755)
     user.installed_from("file:///home/me/oxide", dir_info={})
     monkeypatch.setattr(dependency, "SITE", tmp_path / "site")
     monkeypatch.setattr(dependency, "FILES", ROOT)
@@ -156,6 +173,19 @@ def test_a_new_project_is_named_after_its_directory_and_locked(user: User) -> No
     assert user.calls[1].endswith(" --offline")
     assert user.calls[2] == "stack init --secrets-provider=default --stack prod"
     assert user.calls[-1] == "install"
+    assert "toolchain: uv" in (user.project / "Pulumi.yaml").read_text()
+    assert user.uv_calls == [f"add --no-sync --constraints {ROOT}/requirements.txt ./{wheel.name}"]
+
+
+def test_without_uv_a_new_project_uses_pip(user: User, capsys: pytest.CaptureFixture[str]) -> None:
+    (user.folder / "uv").unlink()
+
+    assert user.new("--yes") == 0
+
+    (wheel,) = user.project.glob("*.whl")
+    assert "so the project uses pip" in capsys.readouterr().out
+    assert "toolchain: pip" in (user.project / "Pulumi.yaml").read_text()
+    assert not (user.project / "pyproject.toml").exists()
     assert user.requirements == ["-c oxide-constraints.txt", f"./{wheel.name}"]
     lock = (ROOT / "requirements.txt").read_text()
     assert (user.project / "oxide-constraints.txt").read_text() == lock
@@ -227,6 +257,97 @@ def test_the_name_on_pypi_is_used_only_by_a_published_oxide(
     (user.metadata / "METADATA").write_text(metadata)
 
     assert dependency.requirement(user.metadata) == line
+
+
+@pytest.fixture
+def with_uv(existing: Path) -> Path:
+    (existing / "Pulumi.yaml").write_text("runtime: {name: python, options: {toolchain: uv}}")
+    (existing / "requirements.txt").unlink()
+    (existing / "pyproject.toml").write_text('dependencies = ["oxide-components"]\n')
+    return existing
+
+
+@pytest.mark.parametrize(
+    ("options", "lock", "uses_uv"),
+    [
+        ("toolchain: 'uv'", None, True),
+        ("# toolchain: pip", "uv.lock", True),
+        ("", "../uv.lock", True),
+        ("toolchain: pip", "uv.lock", False),
+        ("", None, False),
+    ],
+)
+def test_an_existing_project_keeps_its_toolchain(
+    user: User, existing: Path, options: str, lock: str | None, uses_uv: bool
+) -> None:
+    described = f"runtime:\n  name: python\n  options:\n    {options}\n"
+    (existing / "Pulumi.yaml").write_text(described)
+    (existing / "pyproject.toml").write_text('dependencies = ["oxide-components"]\n')
+    if lock:
+        (existing / lock).touch()
+
+    assert user.new() == 0
+
+    assert (existing / "uv.calls").exists() == uses_uv
+    assert (existing / "oxide-constraints.txt").exists() != uses_uv
+    assert (existing / "Pulumi.yaml").read_text() == described
+    assert not (existing / OLD_WHEEL).exists()
+
+
+def test_a_failed_update_with_uv_keeps_the_old_package(
+    user: User, with_uv: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    user.patch.setenv("FAILS", "uv add")
+    user.patch.setattr(dependency, "requirement", lambda _: "oxide-components==9.0.0")
+    before = (with_uv / "pyproject.toml").read_text()
+
+    assert user.new() == 1
+
+    assert user.uv_calls[0] == "remove --frozen oxide-components"
+    assert (with_uv / "pyproject.toml").read_text() == before
+    assert (with_uv / OLD_WHEEL).exists()
+    said = capsys.readouterr().err
+    assert "planted" in said
+    assert "s3cret" not in said
+
+
+def test_a_project_that_needs_uv_says_so(
+    user: User, with_uv: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    (user.folder / "uv").unlink()
+
+    assert user.new() == 1
+    assert "uses uv, which is not on PATH" in capsys.readouterr().err
+
+
+def test_force_keeps_the_users_pyproject(user: User) -> None:
+    user.project.mkdir(parents=True)
+    (user.project / "pyproject.toml").write_text("# mine\n")
+
+    assert user.new("-yf") == 0
+    assert (user.project / "pyproject.toml").read_text() == "# mine\n# add\n"
+
+
+def _scripts(project: Path) -> dict[str, bytes]:
+    return {file.name: file.read_bytes() for file in (project / "bin").iterdir()}
+
+
+@pytest.mark.parametrize("is_edited", [False, True])
+def test_an_update_replaces_the_scripts_of_the_last_release_unless_one_is_edited(
+    user: User, existing: Path, capsys: pytest.CaptureFixture[str], is_edited: bool
+) -> None:
+    (existing / "bin").mkdir()
+    with ZipFile(WHEELS[LAST]) as wheel:
+        for name in (one for one in wheel.namelist() if "/template/bin/" in one):
+            (existing / "bin" / Path(name).name).write_bytes(wheel.read(name))
+    if is_edited:
+        (existing / "bin" / "oxide").write_text("mine")
+    before = _scripts(existing)
+
+    assert user.new() == 0
+
+    assert _scripts(existing) == (before if is_edited else _scripts(ROOT / "template"))
+    assert ("oxide was edited" in capsys.readouterr().out) == is_edited
 
 
 def test_a_failed_update_keeps_the_old_package(user: User, existing: Path) -> None:
@@ -369,7 +490,7 @@ def test_a_passphrase_is_asked_if_the_backend_needs_one(
 
 
 @pytest.mark.parametrize(
-    "failing", ["whoami", "new", "stack init", "config set-all", "config set "]
+    "failing", ["whoami", "new", "uv add", "stack init", "config set-all", "config set "]
 )
 def test_a_failure_leaves_nothing_and_keeps_an_existing_stack(
     user: User, capsys: pytest.CaptureFixture[str], failing: str

@@ -1,6 +1,5 @@
 """The files that `pulumi new` copies work with the release that it installs."""
 
-import os
 import re
 import shutil
 import subprocess
@@ -22,8 +21,8 @@ TEMPLATE = ROOT / "template"
 
 def test_the_template_and_the_documents_install_the_clone() -> None:
     """The repository has no tags, and a clone can be newer than the last release."""
-    for file in (TEMPLATE / "requirements.txt", ROOT / "docs" / "project.md"):
-        sources = re.findall(r"^oxide-components @ (.*)$", file.read_text(), re.MULTILINE)
+    for file in (TEMPLATE / "pyproject.toml", ROOT / "docs" / "project.md"):
+        sources = re.findall(r'^[ "]*oxide-components @ ([^"\n]*)', file.read_text(), re.MULTILINE)
         assert sources == ["file:///path/to/your/clone"], file.name
 
 
@@ -44,33 +43,6 @@ def test_the_documents_show_its_plugin_script() -> None:
     script = (TEMPLATE / "bin" / "pulumi-resource-oxide").read_text()
 
     assert f"```sh\n{script}```" in (ROOT / "docs" / "project.md").read_text()
-
-
-@pytest.mark.parametrize(
-    ("options", "virtualenv"),
-    [
-        ({"TOOLCHAIN": "uv"}, "my project/.venv"),
-        ({"TOOLCHAIN": "pip", "VIRTUALENV": "env"}, "my project/env"),
-        ({"TOOLCHAIN": "poetry"}, "poetry cache"),
-    ],
-)
-def test_the_plugin_script_finds_the_virtualenv_of_each_toolchain(
-    tmp_path: Path, options: dict[str, str], virtualenv: str
-) -> None:
-    scripts = shutil.copytree(TEMPLATE / "bin", tmp_path / "my project" / "bin")
-    for file, body in {
-        tmp_path / virtualenv / "bin" / "pulumi-resource-oxide": 'echo "started $1"',
-        tmp_path / "poetry": f"echo '{tmp_path}/poetry cache'",
-    }.items():
-        file.parent.mkdir(parents=True, exist_ok=True)
-        file.write_text(f"#!/bin/sh\n{body}\n")
-        file.chmod(0o755)
-    env = {f"PULUMI_RUNTIME_{name}": value for name, value in options.items()}
-    env["PATH"] = f"{tmp_path}:{os.defpath}"
-
-    said = subprocess.check_output([scripts / "pulumi-resource-oxide", "engine"], env=env)
-
-    assert said == b"started engine\n"
 
 
 def test_its_answers_make_a_highly_available_cluster_with_load_balancers_and_volumes() -> None:

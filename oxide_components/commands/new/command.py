@@ -19,6 +19,7 @@ from oxide_components.errors import OxideError, without_credentials
 from . import dependency, questions
 from .ci_files import add_ci_files, update_renovate
 from .first_settings import first_settings
+from .scripts import update_scripts
 from .stock import TOKEN, check_stock, store_token
 
 
@@ -53,8 +54,9 @@ def new(request: Request) -> None:
     dependency.installation()
     project = request.project
     if (project / "Pulumi.yaml").exists():
-        dependency.check_requirements(project)
+        dependency.check_dependency(project)
         dependency.add_oxide(project)
+        update_scripts(project, dependency.FILES / "template")
         update_renovate(project)
         print(f"Updated Oxide in {project}. Next, run there: pulumi install && pulumi up")
         return
@@ -127,8 +129,12 @@ def _generate(request: Request, stack: str) -> None:
         # Wheels do not reliably keep file modes.
         for script in (template / "bin").iterdir():
             script.chmod(0o755)
-        (template / "requirements.txt").write_text("oxide-components @ new\n")
-        dependency.add_oxide(template)
+        if shutil.which("uv") is None:
+            print(f"uv ({dependency.UV_PAGE}) is not on PATH, so the project uses pip.")
+            dependency.switch_to_pip(template)
+        elif (project / "pyproject.toml").exists():
+            # `--force` would overwrite the user's file.
+            (template / "pyproject.toml").unlink()
         add_ci_files(template, stack)
         _pulumi(
             PulumiCli(None),
@@ -139,6 +145,7 @@ def _generate(request: Request, stack: str) -> None:
     # Pulumi records the template's path, which is temporary.
     file = project / "Pulumi.yaml"
     file.write_text(re.sub(r"(?m)^  pulumi:tags:\n(?:    .*\n)*", "", file.read_text()))
+    dependency.add_oxide(project)
 
 
 def _pulumi(pulumi: PulumiCli, *arguments: str, fix: str = "") -> None:

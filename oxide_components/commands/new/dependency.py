@@ -3,12 +3,13 @@
 import json
 import re
 import shutil
+import subprocess
 from importlib.metadata import PathDistribution
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from oxide_components.errors import OxideError
+from oxide_components.errors import OxideError, without_credentials
 
 from .wheel import repack
 
@@ -18,9 +19,12 @@ SITE: Final = Path(__file__).parents[3]
 FILES: Final = Path(__file__).with_name("files")
 """The template and the locked versions, which setup.py puts here."""
 
+UV_PAGE: Final = "https://docs.astral.sh/uv/"
+
 _NAME: Final = "oxide-components"
 _CONSTRAINTS: Final = "oxide-constraints.txt"
 _OXIDE_LINE: Final = re.compile(r"^(?:oxide-components(?: @ |==)|\./oxide_components-).*", re.M)
+_TOOLCHAIN: Final = re.compile(r"""^[^#\n]*\btoolchain: *["']?(\w+)""", re.M)
 
 
 def installation() -> Path:
@@ -31,7 +35,16 @@ def installation() -> Path:
     return found
 
 
-def check_requirements(project: Path) -> None:
+def check_dependency(project: Path) -> None:
+    """Raise OxideError unless the existing project depends on Oxide."""
+    if _uses_uv(project):
+        file = project / "pyproject.toml"
+        if _NAME not in file.read_text():
+            raise OxideError(
+                f"{file} does not install Oxide; run `uv add --frozen {_NAME}` there, and this "
+                "command again, which then sets the source"
+            )
+        return
     file = project / "requirements.txt"
     if not file.exists() or not _OXIDE_LINE.search(file.read_text()):
         raise OxideError(
@@ -41,9 +54,35 @@ def check_requirements(project: Path) -> None:
 
 
 def add_oxide(project: Path) -> None:
-    """Replace Oxide's line in requirements.txt and the constraints, then delete older wheels."""
+    """Make the project depend on this Oxide and its tested versions, then delete older wheels."""
     metadata = installation()
     line = requirement(metadata) or f"./{repack(metadata, project).name}"
+    if _uses_uv(project):
+        _add_with_uv(project, line)
+    else:
+        _add_with_pip(project, line)
+    for old in project.glob("oxide_components-*.whl"):
+        if f"./{old.name}" != line:
+            old.unlink()
+
+
+def switch_to_pip(template: Path) -> None:
+    (template / "pyproject.toml").unlink()
+    (template / "requirements.txt").write_text(f"{_NAME} @ new\n")
+    file = template / "Pulumi.yaml"
+    file.write_text(file.read_text().replace("toolchain: uv", "toolchain: pip"))
+
+
+def _uses_uv(project: Path) -> bool:
+    """Return whether Pulumi installs the project with uv. It also detects uv by the lock file."""
+    if not (project / "pyproject.toml").exists():
+        return False
+    if named := _TOOLCHAIN.search((project / "Pulumi.yaml").read_text()):
+        return named[1] == "uv"
+    return any((folder / "uv.lock").exists() for folder in (project, *project.parents))
+
+
+def _add_with_pip(project: Path, line: str) -> None:
     shutil.copyfile(FILES / "requirements.txt", project / _CONSTRAINTS)
     requirements = (project / "requirements.txt").resolve()
     text = _OXIDE_LINE.sub(lambda _: line, requirements.read_text())
@@ -52,9 +91,31 @@ def add_oxide(project: Path) -> None:
     pending = requirements.with_suffix(".new")
     pending.write_text(text)
     pending.replace(requirements)
-    for old in project.glob("oxide_components-*.whl"):
-        if f"./{old.name}" != line:
-            old.unlink()
+
+
+def _add_with_uv(project: Path, line: str) -> None:
+    """Set Oxide's source in pyproject.toml, and lock the tested versions in uv.lock."""
+    file = project / "pyproject.toml"
+    original = file.read_text()
+    try:
+        # Without this, uv would keep the old source for a version from the package index.
+        if line.startswith(f"{_NAME}==") and _NAME in original:
+            _uv(project, "remove", "--frozen", _NAME)
+        _uv(project, "add", "--no-sync", "--constraints", str(FILES / "requirements.txt"), line)
+    except BaseException:
+        file.write_text(original)
+        raise
+
+
+def _uv(project: Path, *arguments: str) -> None:
+    if shutil.which("uv") is None:
+        raise OxideError(f"{project} uses uv, which is not on PATH; install it ({UV_PAGE})")
+    done = subprocess.run(
+        ["uv", *arguments], cwd=project, check=False, capture_output=True, text=True
+    )
+    if done.returncode != 0:
+        reason = without_credentials(done.stderr.strip())
+        raise OxideError(f"uv {arguments[0]} failed; fix the cause and run this again:\n{reason}")
 
 
 def requirement(metadata: Path) -> str | None:
