@@ -16,6 +16,7 @@ from oxide_components.bootstrap.bootstrap import Bootstrap
 from oxide_components.engine.component import (
     apply_all,
     computed,
+    none_if_skipped,
     secret_after,
     unknown_if_skipped,
     with_run_error,
@@ -61,7 +62,7 @@ class ApiAccess:
         self._raw = apply_all(
             rotated_kubeconfig, issued.kubeconfig_raw, args["client_configuration"]
         )
-        direct = {name: node["address"] for name, node in nodes.items()}
+        direct = {name: _address(node) for name, node in nodes.items()}
         by_address = self._kubeconfig(direct)
         self.gate = ApiGate(
             scope.name("api"),
@@ -105,6 +106,16 @@ class ApiAccess:
             return with_run_error(external_kubeconfig)(text, self._cluster_name, contexts, host)
 
         return pulumi.Output.secret(pulumi.Output.all(self._raw, current, hosts).apply(rewritten))
+
+
+def _address(node: NodeInfo) -> pulumi.Output[str]:
+    """
+    Return a control plane's address for a kubeconfig, without a dependency on its primary IP.
+
+    With `--target`, the engine rejects a Kubernetes provider that depends on a skipped resource.
+    """
+    address = without_dependencies(none_if_skipped(node["address"]))
+    return apply_all(lambda own, private: own or private, address, node["private_address"])
 
 
 def _admin_kubeconfig(
@@ -156,5 +167,5 @@ def _hosts_for_users(
 def _public_address(
     balancer: LoadBalancerAccess, otherwise: pulumi.Input[str]
 ) -> pulumi.Output[str]:
-    addresses = balancer["public_addresses"]
+    addresses = without_dependencies(balancer["public_addresses"])
     return apply_all(lambda public, other: public[0] if public else other, addresses, otherwise)

@@ -15,6 +15,7 @@ import pulumi
 import pulumi_kubernetes as kubernetes
 
 from oxide_components.addons.wiring import Addons
+from oxide_components.engine.component import none_if_skipped
 from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.program_end import exit_on_interrupt, owns_process
 from oxide_components.engine.progress import fact_text
@@ -293,12 +294,12 @@ class Assembly:
         plane.outputs = {
             "endpoint": plane.endpoint,
             "adminCidrs": self.base.admin_cidrs,
-            "nodes": node_table(self.nodes),
+            "nodes": none_if_skipped(node_table(self.nodes)),
             "kubeconfig": plane.kubeconfig,
             "talosconfig": plane.talosconfig,
             # Make the whole value secret: YAML programs do not keep nested values secret, and the
             # value is too long to display.
-            "join": pulumi.Output.secret(plane.join),
+            "join": pulumi.Output.secret(none_if_skipped(plane.join)),
             "versions": self.versions,
             # Pulumi sorts the outputs by name, so this one is shown last.
             "whatNext": what_next(plane.kubeconfig),

@@ -9,7 +9,7 @@ from typing import Any
 
 import pulumi
 
-from oxide_components.engine.component import apply_all, unknown_if_skipped
+from oxide_components.engine.component import apply_all, none_if_skipped, unknown_if_skipped
 from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import as_resolved
 from oxide_components.engine.scope import Scope
@@ -132,7 +132,7 @@ def _keyring_of(authorities: Authorities, props: AuthoritiesProps) -> pulumi.Out
     The value is None if the cluster still has its original CAs and `--target` skips the creation of
     `authorities`.
     """
-    or_none = authorities.keyring
+    or_none = none_if_skipped(authorities.keyring)
     unknown_if_skipped(authorities, "keyring")
     text: pulumi.Output[Any]
     if pulumi.runtime.is_dry_run():

@@ -10,6 +10,7 @@ from typing import Any
 import pulumi
 from pulumi.runtime import get_root_resource
 
+from oxide_components.engine.component import none_if_skipped
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.own_command import command
 from oxide_components.servers.node_info import NodeInfo
@@ -28,16 +29,20 @@ def print_summary(
     pulumi.Output.from_input(name).apply(lambda _: _warn_of_lost_outputs(name, kubeconfig, parent))
     if pulumi.runtime.is_dry_run():
         return
-    planes = sum(node["role"] == ROLE_CONTROL_PLANE for node in nodes)
-    size = f"{_count(planes, 'control plane')} and {_count(len(nodes) - planes, 'worker')}"
 
-    def tell(known: Sequence[Mapping[str, str]]) -> None:
-        versions = "Talos {talos}, Kubernetes {kubernetes}, Cilium {cilium}".format_map(known[0])
+    def tell(known: Sequence[Any]) -> None:
+        running, server_ids, *_ = known
+        # With `--target`, the engine can skip the creation of servers.
+        roles = [node["role"] for node, id_ in zip(nodes, server_ids, strict=True) if id_]
+        planes = roles.count(ROLE_CONTROL_PLANE)
+        size = f"{_count(planes, 'control plane')} and {_count(len(roles) - planes, 'worker')}"
+        versions = "Talos {talos}, Kubernetes {kubernetes}, Cilium {cilium}".format_map(running)
         pulumi.log.info(f"{name}: {size}, {versions}", parent)
         # Repeat the stack output `whatNext` here, because `--suppress-outputs` hides it.
         pulumi.log.info(f"To use kubectl and talosctl, run: {_access(kubeconfig)}", parent)
 
-    pulumi.Output.all(outputs["versions"], *(one.urn for one in finished)).apply(tell)
+    ids = none_if_skipped([node["server"].id for node in nodes])
+    pulumi.Output.all(outputs["versions"], ids, *(one.urn for one in finished)).apply(tell)
 
 
 def what_next(kubeconfig: pulumi.Output[str]) -> pulumi.Output[str]:

@@ -82,8 +82,8 @@ def unknown_if_skipped(resource: pulumi.CustomResource, *outputs: str) -> None:
     Make the named outputs of a resource unknown if the engine skips its creation, as with
     `--target`.
 
-    By default, Pulumi marks only the ID of a skipped resource as unknown, and resolves its other
-    outputs to None.
+    Older versions of Pulumi mark only the ID of a skipped resource as unknown, and resolve its
+    other outputs to None.
     """
     if pulumi.runtime.is_dry_run():
         return
@@ -91,18 +91,28 @@ def unknown_if_skipped(resource: pulumi.CustomResource, *outputs: str) -> None:
         vars(resource)[name] = resource.id.apply(partial(_first, getattr(resource, name)))
 
 
+def none_if_skipped(value: Any) -> Any:
+    """
+    Return the value with None in place of each output of a resource that the engine has skipped.
+
+    Use this for credentials and stack outputs. They must stay known, because the engine updates
+    providers and stack outputs in every run, even with `--target`.
+    """
+    if isinstance(value, Mapping):
+        return {key: none_if_skipped(entry) for key, entry in value.items()}
+    if isinstance(value, list | tuple):
+        return [none_if_skipped(entry) for entry in value]
+    if not isinstance(value, pulumi.Output) or pulumi.runtime.is_dry_run():
+        return value
+    is_known: pulumi.Output[Any] = pulumi.Output.from_input(value.is_known())
+    return is_known.apply(lambda known: value if known else None)
+
+
 def without_skipped(
     addresses: Sequence[pulumi.Input[str]],
 ) -> "pulumi.Output[list[str]] | list[str]":
-    """
-    Return the IP addresses that are not empty. An address is empty if the engine skipped its
-    resource because of `--target`.
-
-    The addresses are written into the cluster's credentials, and a skipped address would make the
-    credentials unknown. They must stay known, because the engine updates providers and stack
-    outputs in every run, even with `--target`.
-    """
-    return computed(lambda *known: [one for one in known if one], *addresses)
+    """Return the IP addresses of the resources that the engine has not skipped."""
+    return computed(lambda *known: [one for one in known if one], *none_if_skipped(addresses))
 
 
 def _first(value: _R, _other: object) -> _R:

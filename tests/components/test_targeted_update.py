@@ -1,8 +1,13 @@
-"""`pulumi up --target` skips new resources. They get no id, and their outputs are None."""
+"""
+`pulumi up --target` skips new resources, which get no ID. Their outputs are unknown, or None if the
+engine or the SDK is older.
+"""
 
 from pathlib import Path
 from typing import Any
 
+import pulumi
+import pulumi_kubernetes as kubernetes
 import pytest
 
 from oxide_components import Cluster
@@ -32,13 +37,20 @@ ADDITIONS = {
 }
 
 
+def _program(arguments: dict[str, Any]) -> Cluster:
+    cluster = Cluster("demo", arguments)
+    kubernetes.Provider("own", kubeconfig=cluster.kubeconfig, cluster_identifier="demo")
+    return cluster
+
+
+@pytest.mark.parametrize("as_unknown", [True, False], ids=["unknown", "None"])
 @pytest.mark.parametrize("addition", [*ADDITIONS, "the whole cluster"])
 def test_the_program_ends_if_the_engine_skips_new_resources(
-    addition: str, monkeypatch: pytest.MonkeyPatch
+    addition: str, as_unknown: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("HCLOUD_TOKEN", "planted")
     monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
-    before = record(lambda: Cluster("demo", SMALL) and None).registrations
+    before = record(lambda: _program(SMALL) and None).registrations
     existing = {one.urn for one in before if addition in ADDITIONS or "Firewall" in one.type}
     register, skipped = Recorder.RegisterResource, []
 
@@ -48,16 +60,31 @@ def test_the_program_ends_if_the_engine_skips_new_resources(
             skipped.append(request.name)
             response.ClearField("id")
             response.ClearField("object")
+            if hasattr(response, "unknown"):
+                response.unknown = as_unknown
         return response
 
     monkeypatch.setattr(Recorder, "RegisterResource", register_or_skip)
-    arguments, clusters = {**SMALL, **ADDITIONS.get(addition, {})}, []
-    after = record(lambda: clusters.append(Cluster("demo", arguments)))
+    said, clusters = [], []
+    monkeypatch.setattr(pulumi.log, "info", lambda text, *_: said.append(text))
+    arguments = {**SMALL, **ADDITIONS.get(addition, {})}
+    after = record(lambda: clusters.append(_program(arguments)))
 
     assert skipped
     assert after.named("demo-firewall-worker")
     assert after.named("demo-destroy-guard")
-    if addition in ADDITIONS:
-        # Users and the Kubernetes provider keep credentials that work.
-        for credentials in (clusters[0].kubeconfig, clusters[0].talosconfig):
-            assert isinstance(resolve(credentials)[0], str)
+    if addition not in ADDITIONS:
+        return
+    # The engine updates providers and stack outputs in every run.
+    for provider in after.of_type("pulumi:providers:kubernetes"):
+        assert set(provider.dependencies).isdisjoint(skipped)
+        assert isinstance(provider.inputs["kubeconfig"], str)
+    outputs = {name: resolve(_known(one))[0] for name, one in clusters[0].outputs.items()}
+    assert [name for name, value in outputs.items() if value is None] == []
+    assert "//None" not in outputs["kubeconfig"]
+    assert any(text.startswith("demo: 1 control plane and 1 worker, ") for text in said)
+
+
+def _known(value: Any) -> pulumi.Output[Any]:
+    """The value, or None if a part of it is unknown."""
+    return pulumi.Output.from_input(value).apply(lambda known: known)
