@@ -12,9 +12,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
-	"runtime"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/pulumi/pulumi/sdk/v3/go/common/util/rpcutil"
@@ -30,8 +28,9 @@ const (
 	errorShown = 32
 	// grace is the time that an interrupted program has before it is killed.
 	grace = 5 * time.Second
-	// engineInterval is the pause between two looks for the engine. A killed one ends none of its helpers.
-	engineInterval = time.Second
+	// engineInterval is the pause between two health checks of the engine. As with the official host, a killed engine goes
+	// unnoticed for that long.
+	engineInterval = 5 * time.Minute
 )
 
 func main() {
@@ -45,8 +44,6 @@ func run() error {
 	ctx, end := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer end()
 
-	go followParent(ctx, end)
-
 	program, err := os.Executable()
 	if err != nil {
 		return err
@@ -56,6 +53,10 @@ func run() error {
 
 	if len(os.Args) > 1 {
 		h.engine = os.Args[len(os.Args)-1]
+
+		if err := rpcutil.Healthcheck(ctx, h.engine, engineInterval, end); err != nil {
+			return err
+		}
 	}
 
 	over := make(chan bool)
@@ -86,16 +87,6 @@ type host struct {
 	// script is the file that runs a program in its own Python.
 	script string
 	engine string
-}
-
-// followParent ends the host with the engine, which has started it. A question to the engine would interrupt a program, without a word,
-// where one answer is lost.
-func followParent(ctx context.Context, end context.CancelFunc) {
-	for parent := os.Getppid(); ctx.Err() == nil && os.Getppid() == parent; {
-		time.Sleep(engineInterval)
-	}
-
-	end()
 }
 
 func (h *host) Handshake(_ context.Context, request *pulumirpc.LanguageHandshakeRequest) (*pulumirpc.LanguageHandshakeResponse, error) {
@@ -201,6 +192,14 @@ func (h *host) GetRequiredPackages(
 		return nil, err
 	}
 
+	// The official host always lists the packages. With uv, that installs them and fails on an outdated lock file. With pip, it
+	// only takes time.
+	if request.Info.Options.AsMap()["toolchain"] == "uv" {
+		if _, err := tools.ListPackages(ctx, true); err != nil {
+			return nil, err
+		}
+	}
+
 	virtualenv, err := tools.VirtualEnvPath(ctx)
 	if err != nil {
 		return nil, err
@@ -230,7 +229,7 @@ func (h *host) GetRequiredPackages(
 
 		if plugin.Resource {
 			response.Packages = append(response.Packages, &pulumirpc.PackageDependency{
-				Kind: "resource", Name: plugin.Name, Version: plugin.Version, Server: plugin.Server,
+				Kind: "resource", Name: plugin.Name, Version: "v" + plugin.Version, Server: plugin.Server,
 			})
 		}
 	}
@@ -266,11 +265,6 @@ func (h *host) Run(ctx context.Context, request *pulumirpc.RunRequest) (*pulumir
 	program.Stdout, program.Stderr = os.Stdout, os.Stderr
 	program.Cancel = func() error { return program.Process.Signal(os.Interrupt) }
 	program.WaitDelay = grace
-	// The system kills the program with the thread that has started it, so also where the host itself is killed.
-	program.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
 
 	err = program.Run()
 
@@ -304,7 +298,7 @@ func settings(request *pulumirpc.RunRequest) ([]string, error) {
 func (h *host) arguments(request *pulumirpc.RunRequest) []string {
 	return append([]string{
 		"--monitor=" + request.MonitorAddress,
-		"--engine=" + h.engine,
+		"--engine", h.engine,
 		"--project=" + request.Project,
 		"--root_directory=" + request.Info.RootDirectory,
 		"--stack=" + request.Stack,

@@ -1,6 +1,6 @@
 """
-Terminates provider plugins that are still running after their Pulumi engine was killed. They could
-interfere with the next run.
+Terminates the provider plugins, language hosts and programs that are still running after their
+Pulumi engine was killed. They could interfere with the next run.
 
 This module does not use psutil. If psutil were installed, OpenTelemetry would import it in every
 Pulumi process.
@@ -24,15 +24,22 @@ _PROC = Path("/proc")
 
 _ONE_LINE = str.maketrans("\0\n", "  ")
 
+_ENGINE = r"(?P<host>127\.0\.0\.1|\[::1\]):(?P<port>\d+)"
+
 _PLUGIN = re.compile(
-    r"^\s*(?P<pid>\d+)\s+.*?(?P<name>pulumi-resource-[\w.-]+|oxide_components\.plugin)\s.*?"
-    r"(?P<host>127\.0\.0\.1|\[::1\]):(?P<port>\d+)",
+    r"\s*(?P<pid>\d+)\s+(?:.*?[/ ])??"
+    r"(?P<name>pulumi-(?:resource|language)-[\w.-]+|oxide_components\.plugin)"
+    rf"\s+(?:-.*\s)?{_ENGINE}\s*$"
+)
+
+_PROGRAM = re.compile(
+    rf"\s*(?P<pid>\d+)\s+.*?/(?P<name>pulumi-language-python-exec)\s.*?--engine[ =]{_ENGINE}"
 )
 
 
 @dataclass(frozen=True)
 class Plugin:
-    """A running provider plugin, with the host and port of the Pulumi engine that started it."""
+    """A running plugin or program, with the host and port of its Pulumi engine."""
 
     pid: int
     name: str
@@ -40,11 +47,11 @@ class Plugin:
 
 
 def plugins(processes: str) -> list[Plugin]:
-    """Find the provider plugins, with their engines' addresses, in the output of `processes`."""
+    """Find the plugins and programs in the output of `processes`."""
     return [
         Plugin(int(found["pid"]), found["name"], (found["host"].strip("[]"), int(found["port"])))
         for line in processes.splitlines()
-        if (found := _PLUGIN.match(line))
+        if (found := _PLUGIN.match(line) or _PROGRAM.match(line))
     ]
 
 
@@ -58,7 +65,7 @@ def end_orphans() -> list[str]:
     for number in (signal.SIGTERM, signal.SIGKILL):
         for plugin in orphans:
             with contextlib.suppress(ProcessLookupError, PermissionError):
-                os.kill(plugin.pid, number)
+                _signal(plugin.pid, number)
         comes_true(lambda: not any(_runs(plugin.pid) for plugin in orphans), GRACE, interval=0.1)
     return [f"{plugin.name} (pid {plugin.pid})" for plugin in orphans]
 
@@ -78,6 +85,14 @@ def processes() -> str:
         # Without a process list, no plugins are found. That is acceptable, because orphaned plugins
         # exit by themselves within minutes.
         return ""
+
+
+def _signal(pid: int, number: int) -> None:
+    """Pulumi gives each plugin a process group, which also has its children, such as talosctl."""
+    if os.getpgid(pid) == pid:
+        os.killpg(pid, number)
+    else:
+        os.kill(pid, number)
 
 
 def _command(entry: Path) -> str:

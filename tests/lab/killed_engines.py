@@ -44,7 +44,7 @@ def kill_and_recover(stack: Stack, point: Point, removed: int = 0) -> str:
     where = f"{moment} + {point.delay:.2f} s"
     code = interrupt(stack, lambda pid: os.kill(pid, signal.SIGKILL), moment, point.delay, last)
     assert code == -signal.SIGKILL, f"the run had ended before it was killed at {where}"
-    assert stack.own_helpers_left(GONE_WITHIN) == []
+    assert stack.own_helpers_left(GONE_WITHIN, killed=True) == []
     started = time.monotonic()
     run = stack.recover()
     seconds = time.monotonic() - started

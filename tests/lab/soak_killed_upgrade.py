@@ -144,4 +144,4 @@ def _kill_when(stack: Stack, point: Point, start: int) -> None:
     stack.log += (said := output.read_text())
     assert code == -signal.SIGKILL, said
     assert TRACEBACK not in said
-    assert stack.own_helpers_left(GONE_WITHIN) == []
+    assert stack.own_helpers_left(GONE_WITHIN, killed=True) == []

@@ -290,13 +290,14 @@ class Stack:
             time.sleep(0.2)
         return [" ".join(process.command) for process in left]
 
-    def own_helpers_left(self, within: float) -> list[str]:
+    def own_helpers_left(self, within: float, *, killed: bool = False) -> list[str]:
         """
         Like `helpers_left`, without the official plugins. They may linger for minutes until
-        `recover`.
+        `recover`. If the engine was `killed`, so may the language host and its program.
         """
+        official = re.compile("/pulumi-(resource|language)-" if killed else "/pulumi-resource-")
         deadline = time.monotonic() + within
-        while left := [one for one in self.helpers_left(0) if "/pulumi-resource-" not in one]:
+        while left := [one for one in self.helpers_left(0) if not official.search(one)]:
             if time.monotonic() >= deadline:
                 break
             time.sleep(0.2)

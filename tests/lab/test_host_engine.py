@@ -21,6 +21,7 @@ from pulumi.runtime.proto import language_pb2, language_pb2_grpc
 
 from lab import paths, procfs
 from lab.instance import Lab
+from oxide_components.engine.orphans import end_orphans
 
 PROGRAM = """
 import os, signal, sys
@@ -187,14 +188,22 @@ def test_an_interrupted_run_ends_without_traceback(
     assert wait_until(lambda: helpers(env) == [], 5)
 
 
-def test_nothing_outlives_a_killed_engine(pulumi: Pulumi, stack: str, env: dict[str, str]) -> None:
+def test_recover_ends_what_outlives_a_killed_engine(
+    pulumi: Pulumi, stack: str, env: dict[str, str]
+) -> None:
+    def runs(name: str) -> bool:
+        return any(name in one for one in helpers(env))
+
     pulumi("config", "set", "size", "slow")
     with pulumi("up", "--yes", "--skip-preview", background=True) as engine:
-        assert wait_until(lambda: any("toy.py" in one for one in helpers(env)), 30)
+        assert wait_until(lambda: runs("toy.py"), 30)
         engine.kill()
 
         # It may only just be starting.
-        assert wait_until(lambda: helpers(env) == [], 20), helpers(env)
+        assert wait_until(lambda: not runs("toy.py"), 20), helpers(env)
+        assert runs("pulumi-language-python")
+        end_orphans()
+        assert helpers(env) == []
         engine.communicate()
 
 

@@ -16,6 +16,9 @@ LISTING = """\
   102 /project/.venv/bin/python -m oxide_components.plugin 127.0.0.1:40001
   103 vim pulumi-resource-hcloud.md
   104 grep pulumi-resource-hcloud
+  105 /opt/my tools/pulumi-language-python --logtostderr -v=3 127.0.0.1:40001
+  106 python -u /opt/pulumi-language-python-exec --monitor 127.0.0.1:40002 --engine 127.0.0.1:40001 .
+  107 sh -c pgrep pulumi-resource-hcloud && curl 127.0.0.1:8080
 """
 
 
@@ -23,6 +26,8 @@ def test_plugins_are_told_by_name_and_engine() -> None:
     assert plugins(LISTING) == [
         Plugin(101, "pulumi-resource-hcloud", ("127.0.0.1", 40001)),
         Plugin(102, "oxide_components.plugin", ("127.0.0.1", 40001)),
+        Plugin(105, "pulumi-language-python", ("127.0.0.1", 40001)),
+        Plugin(106, "pulumi-language-python-exec", ("127.0.0.1", 40001)),
     ]
 
 
@@ -74,3 +79,18 @@ def test_a_plugin_whose_engine_is_gone_is_ended(
 
     assert end_orphans() == [f"pulumi-resource-hcloud (pid {plugin.pid})"]
     assert plugin.wait(timeout=5) != 0
+
+
+def test_the_children_of_a_plugin_are_ended_with_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as engine:
+        port = engine.getsockname()[1]
+    command = ["sh", "-c", "sleep 60 & echo started; wait"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, process_group=0) as plugin:
+        plugin.stdout.readline()
+        monkeypatch.setattr(orphans, "GRACE", 0.2)
+        monkeypatch.setattr(orphans, "processes", lambda: _listing(plugin, port))
+
+        end_orphans()
+
+        # The output ends only when the child has exited too.
+        assert plugin.communicate(timeout=10) == (b"", None)
