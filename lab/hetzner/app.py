@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 import sys
 import time
 import uuid
@@ -173,6 +174,10 @@ class Api:
             await self._project.file.flush()
         if faults.take("lost_response", method, path):
             raise Dropped
+        for fault in faults.lasting("omitted_field"):
+            if reply.body and re.search(fault.path, path):
+                body = {key: _without(value, fault.field) for key, value in reply.body.items()}
+                reply = Reply(reply.status, body)
         return reply
 
     def _authenticate(self, request: Request) -> str:
@@ -193,6 +198,15 @@ class Api:
             headers["RateLimit-Reset"] = str(int(time.time() + fault.seconds))
         if fault or not taken:
             raise ApiError(429, "rate_limit_exceeded", "Limit of requests per hour reached")
+
+
+def _without(value: Any, field: str) -> Any:
+    """Copy an object, or a list of objects, without a field."""
+    if isinstance(value, list):
+        return [_without(item, field) for item in value]
+    if isinstance(value, dict):
+        return {key: item for key, item in value.items() if key != field}
+    return value
 
 
 def _fields(text: bytes) -> dict[str, Any]:

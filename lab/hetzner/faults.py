@@ -19,6 +19,7 @@ KINDS = {
     "order_vanishes": "an order is accepted, then its action fails and the server disappears",
     "listed_unavailable": "the type is listed as unavailable, although orders succeed",
     "sold_out": "only `stock` servers of the type can exist; then it is listed and refused as such",
+    "omitted_field": "the objects in responses lack `field`, as after its removal from the API",
     "limit": "403 resource_limit_exceeded beyond `servers`, `cores` or `primary_ips`",
 }
 """The kinds handled here. All others belong to machines and go to the machine daemon."""
@@ -58,6 +59,8 @@ class Fault:
     """See KINDS. Default: no limit."""
     primary_ips: int | None = None
     """See KINDS. IPv4 and IPv6 both count. Default: no limit."""
+    field: str = ""
+    """See KINDS."""
     hits: int = 0
     """Number of requests affected so far."""
 

@@ -20,6 +20,7 @@ def view(volume: Record) -> dict[str, Any]:
     """The volume as the API shows it."""
     return {
         **volume,
+        "assignee": {"type": "server", "id": volume["server"]} if volume["server"] else None,
         "location": catalog.LOCATIONS[volume["location"]],
         "linux_device": f"/dev/disk/by-id/scsi-0HC_Volume_{volume['id']}",
     }

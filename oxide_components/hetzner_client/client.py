@@ -6,9 +6,11 @@ from typing import Any, Final
 
 from hcloud import APIException, Client
 from hcloud.actions import ActionException, ActionFailedException
-from requests import RequestException
+from requests import RequestException, Response
 
 from oxide_components.private_names import require
+
+from .responses import MISSING_FIELD, add_servers_of_volumes, require_fields
 
 ERRORS: Final = (APIException, ActionException, RequestException)
 """The exceptions that a Hetzner request, or waiting for its action, can raise."""
@@ -21,14 +23,21 @@ _PERMANENT_CODES: Final = """
     networks_overlap server_already_attached server_already_added server_not_attached_to_network
     target_already_defined load_balancer_already_attached load_balancer_not_attached_to_network
     volume_already_attached firewall_already_applied primary_ip_assigned private_net_only_server
+    server_is_load_balancer_target
 """
-"""The error codes that are not retried. See hcloud/error.go in hetznercloud/hcloud-go."""
+"""
+The error codes that are never retried, whatever their HTTP status. See hcloud/error.go in
+hetznercloud/hcloud-go.
+"""
+
+_TEMPORARY_CODES: Final = ("service_error", "unavailable", "maintenance", "timeout")
+"""
+The error codes that are always retried. Hetzner answers 422 `service_error` to the deletion of a
+volume that it is still detaching.
+"""
 
 _RETRIED_STATUS: Final = frozenset({408, 409, 423, 425, 429})
-"""
-The 4xx HTTP status codes that are retried. They apply to responses without a Hetzner error code,
-such as those from a proxy.
-"""
+"""The 4xx HTTP status codes that are retried."""
 
 ACTION_TIMEOUT: Final = 900
 """Seconds to wait for a Hetzner action, such as creating or starting a server."""
@@ -48,9 +57,13 @@ def is_permanent(error: Exception) -> bool:
     code = getattr(error, "code", None)
     if isinstance(error, ActionFailedException):
         code = (error.action.error or {}).get("code")
-    if isinstance(code, int):
-        return 400 <= code < 500 and code not in _RETRIED_STATUS
-    return code in _PERMANENT_CODES.split()
+    if code in (*_PERMANENT_CODES.split(), MISSING_FIELD):
+        return True
+    if code in _TEMPORARY_CODES:
+        return False
+    # Most operations have error codes of their own, and Hetzner adds new ones.
+    status = code if isinstance(code, int) else getattr(error, "http_status", 0)
+    return 400 <= status < 500 and status not in _RETRIED_STATUS
 
 
 def suggested_fix(error: Exception) -> str:
@@ -120,7 +133,9 @@ def hetzner_client(
         while True:
             left = max(end - time.monotonic(), 0.1)
             try:
-                return ask(method, url, **{"timeout": min(left, 30.0), **options})
+                return _request_once(
+                    client, ask, method, url, **{"timeout": min(left, 30.0), **options}
+                )
             except (APIException, RequestException) as error:
                 if is_permanent(error) or given_up() or time.monotonic() + pause >= end:
                     raise
@@ -129,3 +144,20 @@ def hetzner_client(
 
     base.request = request
     return client
+
+
+def _request_once(
+    client: Client, send: Callable[..., Any], method: str, url: str, **options: Any
+) -> Any:
+    responses: list[Response] = []
+    hooks = {"response": lambda response, **_: responses.append(response)}
+    try:
+        answer = send(method, url, hooks=hooks, **options)
+    except APIException as error:
+        # hcloud drops the status of a response that has an error code.
+        error.http_status = responses[-1].status_code
+        raise
+    if method == "GET":
+        require_fields(answer)
+        add_servers_of_volumes(answer, client)
+    return answer

@@ -84,6 +84,7 @@ def _quick(monkeypatch: pytest.MonkeyPatch) -> None:
         (409, refused("conflict")),
         (503, refused("maintenance")),
         (500, refused("a code of tomorrow")),
+        (422, refused("service_error")),
     ],
 )
 def test_what_may_pass_is_asked_again(answer: tuple[int, Any]) -> None:
@@ -102,6 +103,10 @@ def test_what_may_pass_is_asked_again(answer: tuple[int, Any]) -> None:
         (422, refused("invalid_input")),
         (403, refused("protected")),
         (404, b"no JSON"),
+        (422, refused("server_is_load_balancer_target")),
+        (422, refused("must_be_unassigned")),
+        (404, refused("load_balancer_target_not_found")),
+        (422, refused("a code of tomorrow")),
     ],
 )
 def test_a_definite_refusal_ends_at_once(answer: tuple[int, Any]) -> None:
