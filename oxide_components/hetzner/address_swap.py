@@ -8,8 +8,9 @@ that was released last. Until the swap ends, the IPs have the cluster's labels a
 
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 from hcloud import APIException
 from hcloud.primary_ips import BoundPrimaryIP
@@ -17,6 +18,7 @@ from hcloud.servers import BoundServer
 
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import LABEL_CLUSTER, node_name
+from oxide_components.hetzner_client.client import ERRORS
 
 from .api import explained, unless_gone
 from .deletion_refusals import is_protected
@@ -97,17 +99,53 @@ class AddressSwap:
             delete(new)
 
     def exchange(self, server: BoundServer) -> None:
-        """Assign the new IP to a server that is off, in place of its old one."""
+        """Assign the new IP to a server that is off. If Hetzner refuses, it keeps its old IP."""
         if (new := self.new()) is None:
             raise OxideError(f"the primary IP {self._name}-new no longer exists")
         if new.assignee_id == server.id:
             return
         with explained(f"the IP address of {self.node} cannot be changed"):
-            if old := server.public_net.primary_ipv4:
-                if self.is_own(old):
-                    old.update(name=f"{self._name}-old-{old.id}", labels=new.labels | old.labels)
-                old.unassign().wait_until_finished()
-            new.assign(server.id, "server").wait_until_finished()
+            old = server.public_net.primary_ipv4 or self._unassigned_old()
+            before = {"name": old.name, "labels": old.labels} if old else {}
+            try:
+                if old and old.assignee_id:
+                    self._unassign(old, new.labels)
+                new.assign(server.id, "server").wait_until_finished()
+            except ERRORS as error:
+                # The client repeats a request whose response was lost, and Hetzner refuses that.
+                if self._assignee_id(new) == server.id:
+                    return
+                if old:
+                    self._restore(old, server, before)
+                if getattr(error, "code", None) == "server_is_load_balancer_target":
+                    raise OxideError(
+                        f"the IP address of {self.node} cannot be changed while a load balancer "
+                        "uses it as a target. Remove that target (`hcloud load-balancer "
+                        "remove-target`), or let the load balancer use private IP addresses"
+                    ) from None
+                raise
+
+    def _unassigned_old(self) -> BoundPrimaryIP | None:
+        """Return the IP that an interrupted run has taken from the server."""
+        olds = [one.address for one in self.addresses() if not one.is_new]
+        free = [address for address in olds if not address.assignee_id]
+        return max(free, key=lambda address: address.id, default=None)
+
+    def _unassign(self, old: BoundPrimaryIP, labels: dict[str, str]) -> None:
+        if self.is_own(old):
+            old.update(name=f"{self._name}-old-{old.id}", labels=labels | old.labels)
+        old.unassign().wait_until_finished()
+
+    def _restore(self, old: BoundPrimaryIP, server: BoundServer, before: dict[str, Any]) -> None:
+        # The first refusal is the error to report.
+        with suppress(*ERRORS):
+            if not self._assignee_id(old):
+                old.assign(server.id, "server").wait_until_finished()
+            old.update(**before)
+
+    def _assignee_id(self, address: BoundPrimaryIP) -> int | None:
+        assignee_id: int | None = self.project.client.primary_ips.get_by_id(address.id).assignee_id
+        return assignee_id
 
     def release(self, *, keep: bool) -> list[str]:
         """Delete the old IPs, and return the addresses of those that are left to the user."""

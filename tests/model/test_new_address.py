@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+from hcloud import APIException
 
 from oxide_components.engine import progress
 from oxide_components.kubernetes import drain
@@ -15,7 +16,7 @@ from tests.soak import SOAK
 from .advice import advice_in
 from .harm import ERASES
 from .life import Life
-from .primary_ips import PrimaryIps
+from .primary_ips import PrimaryIp, PrimaryIps
 from .program import PRIMARY_IP, wanted
 from .replacing import Result, oxide_replace
 from .wish import Pool, Wish
@@ -247,3 +248,52 @@ def test_a_refusal_changes_nothing(obstacle: str, reason: str) -> None:
     assert result.code == 1
     assert reason in result.text
     assert (world.touched, _addresses(life)) == ([], before)
+
+
+@pytest.mark.parametrize("node", NODES)
+@pytest.mark.parametrize(
+    ("request_", "code", "reason"),
+    [
+        ("unassign", "server_is_load_balancer_target", "hcloud load-balancer remove-target"),
+        ("assign", "primary_ip_datacenter_mismatch", "cannot be changed: Hetzner"),
+    ],
+)
+def test_a_refused_swap_returns_the_node_to_service(
+    monkeypatch: pytest.MonkeyPatch, node: str, request_: str, code: str, reason: str
+) -> None:
+    wish, name = NODES[node]
+    life = _started(wish)
+    old, before = _address(life, name), _addresses(life)
+    send = getattr(PrimaryIp, request_)
+
+    def refuse(address: PrimaryIp, *arguments: Any) -> Any:
+        if request_ == "assign" and address.ip == old:
+            return send(address, *arguments)
+        raise APIException(code, "refused", None)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(PrimaryIp, request_, refuse)
+        result = _change(life, name)
+
+    assert result.code == 1
+    assert reason in result.text
+    assert life.world.touched[-2:] == [(name, "powered on"), (name, "uncordoned")]
+    assert _address(life, name) == old
+    assert _addresses(life) - {old} == before - {old}
+    assert not [one for one in PrimaryIps(life.world).get_all() if "-old-" in one.name]
+    assert _change(life, name).code == 0
+    _check(life)
+
+
+def test_a_lost_response_to_the_assignment_is_no_refusal(monkeypatch: pytest.MonkeyPatch) -> None:
+    life = _started(ONE)
+    assign = PrimaryIp.assign
+
+    def assign_twice(address: PrimaryIp, *arguments: Any) -> None:
+        assign(address, *arguments)
+        raise APIException("primary_ip_already_assigned", "refused", None)
+
+    monkeypatch.setattr(PrimaryIp, "assign", assign_twice)
+
+    assert _change(life, WORKER).code == 0
+    _check(life)

@@ -1,10 +1,12 @@
 """The action that gives a server the primary IP that was reserved for it. The disk is kept."""
 
+from oxide_components.errors import OxideError
 from oxide_components.hetzner.address_swap import AddressSwap
 from oxide_components.nodes.journal import Do
 from oxide_components.nodes.view import Power
 
-from . import server_type
+from . import server_type, waits
+from .cluster_node import back_on_failure
 from .managed_node import ManagedNode
 
 
@@ -20,5 +22,18 @@ def change(node: ManagedNode) -> None:
         server_type.shut_down(node, node.server())
     node.went_down = True
     node.say(f"changing the IP address of {node.name}")
-    swap_of(node).exchange(node.server())
+    with back_on_failure(node.urn, node.name, lambda: _back_in_service(node), (OxideError,)):
+        swap_of(node).exchange(node.server())
     node.project.power(node.name, on=True)
+
+
+def _back_in_service(node: ManagedNode) -> None:
+    if not node.server().public_net.primary_ipv4:
+        raise OxideError("its server has no IPv4 address, and stays off")
+    server_type.start(node)
+    if node.view.is_down or node.view.is_new:
+        # A blocked address may keep the node from becoming healthy.
+        node.record(Do.START)
+        node.put_back()
+    else:
+        waits.recover(node)

@@ -5,6 +5,9 @@ A rebuilt server keeps its ID, IP addresses and volumes. The Node object keeps i
 and VolumeAttachments. Only the etcd member is removed, because its data is erased.
 """
 
+from contextlib import AbstractContextManager
+
+from hcloud import APIException
 from hcloud.images import BoundImage
 from hcloud.servers import BoundServer
 
@@ -18,11 +21,12 @@ from oxide_components.hetzner.user_data import user_data
 from oxide_components.hetzner_client.client import by_id
 from oxide_components.nodes.journal import Do
 from oxide_components.nodes.servers import Servers
-from oxide_components.nodes.view import REPLACEMENTS
+from oxide_components.nodes.view import REPLACEMENTS, Power
 from oxide_components.talos.config_diff import with_versions_of
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.secret_drift import drift, drift_fix, outdated_reason
 
+from .cluster_node import back_on_failure
 from .etcd_membership import Membership, power_off
 from .managed_node import ManagedNode
 
@@ -40,7 +44,8 @@ def rebuild(node: ManagedNode) -> None:
     stop_if_interrupted(f"rebuilding {node.name}")
     node.say(f"rebuilding the server of {node.name}")
     with explained(f"{node.name} cannot be rebuilt"):
-        action = server.rebuild(image, user_data=packed).action
+        with _started_if_refused(node):
+            action = server.rebuild(image, user_data=packed).action
         # Poll the server first: the hcloud client's own wait cannot be stopped with Ctrl-C.
         _wait_until_idle(node, server)
         action.wait_until_finished(max_retries=int(REBUILD_TIMEOUT))
@@ -62,10 +67,21 @@ def delete_server(node: ManagedNode) -> None:
     server = _take_down(node, Do.DELETE)
     stop_if_interrupted(f"deleting the server of {node.name}")
     node.say(f"deleting the server of {node.name}")
-    remove_server(server)
+    with _started_if_refused(node):
+        remove_server(server)
     # Wait until Hetzner no longer lists the server, so that a refresh sees the deletion.
     servers, server_id = Servers(node.props), node.props.server_id
     comes_true(lambda: servers.fetched(node.name, server_id) is None, _DELETION_TIMEOUT)
+
+
+def _started_if_refused(node: ManagedNode) -> AbstractContextManager[None]:
+    """Start a server that was running, if Hetzner refuses to erase it. Its disk is intact."""
+
+    def start() -> None:
+        if node.view.power == Power.ON:
+            node.project.power(node.name, on=True)
+
+    return back_on_failure(node.urn, node.name, start, (APIException, HetznerError))
 
 
 def _take_down(node: ManagedNode, do: Do) -> BoundServer:

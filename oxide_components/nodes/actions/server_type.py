@@ -19,7 +19,7 @@ from oxide_components.engine.progress import (
     stop_if_interrupted,
 )
 from oxide_components.errors import OxideError
-from oxide_components.hetzner.api import explained
+from oxide_components.hetzner.api import HetznerError, explained
 from oxide_components.nodes.journal import Do
 from oxide_components.nodes.server_type_checks import obstacles
 from oxide_components.talos.volume_changes import encrypted_volumes
@@ -77,13 +77,13 @@ def shut_down(node: ManagedNode, server: BoundServer) -> None:
 
 def change_and_start(node: ManagedNode, server: BoundServer) -> None:
     """Change the type of a server that is off. The disk keeps its size, so a revert is possible."""
-    refused = (APIException, ActionFailedException)
+    refused = (APIException, ActionFailedException, HetznerError)
     node.say(f"{server.server_type.name} -> {node.wanted.server_type}")
-    node.record(Do.CHANGE_TYPE)
     with (
         explained(node.name),
         back_on_failure(node.urn, node.name, lambda: _back_in_service(node), refused),
     ):
+        node.record(Do.CHANGE_TYPE)
         _change(node, server)
     start(node)
 

@@ -1,0 +1,61 @@
+"""A server that was powered off for an action starts again if Hetzner refuses the action."""
+
+from dataclasses import replace
+
+import pytest
+from hcloud import APIException
+
+from oxide_components.kubernetes import drain
+
+from . import cloud
+from .life import Life
+from .program import wanted
+from .replacing import oxide_replace
+from .wish import Pool, Wish
+
+WISH = Wish(control_planes=3, pools={"worker": Pool(count=2)})
+
+
+@pytest.fixture
+def life(monkeypatch):
+    monkeypatch.setattr(drain, "has_controller", lambda _pod: True)
+    life = Life(1)
+    assert life.up(WISH).ok
+    life.world.sleep(100)
+    return life
+
+
+def _refuse(*_arguments, **_options):
+    raise APIException("forbidden", "refused", None)
+
+
+@pytest.mark.parametrize("name", ["demo-worker-1", "demo-cp-2"])
+@pytest.mark.parametrize(("request_", "flags"), [("rebuild", ()), ("delete", ("--new-server",))])
+def test_a_refused_erase(life, monkeypatch, name, request_, flags):
+    goals = wanted(WISH.settings())
+    with monkeypatch.context() as patch:
+        patch.setattr(cloud._BoundServer, request_, _refuse)
+        result = oxide_replace(life.engine, goals, name, *flags, typed="yes\n")
+
+    assert result.code == 1
+    assert "refused" in result.text
+    assert life.world.server_named(name).on
+    again = oxide_replace(life.engine, goals, name, *flags, typed="yes\n")
+    assert again.code == 0, again.text
+    assert life.up(WISH).ok
+    assert life.world.violations == []
+
+
+def test_a_refused_journal_entry_before_a_type_change(life, monkeypatch):
+    larger = replace(WISH, pools={"worker": Pool(count=2, type=1)})
+    update = cloud._BoundServer.update
+
+    def refuse_if_off(server, **options):
+        return _refuse() if server.status == "off" else update(server, **options)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(cloud._BoundServer, "update", refuse_if_off)
+        assert not life.up(larger).ok
+
+    assert all(server.on for server in life.world.servers.values())
+    assert life.up(larger).ok
