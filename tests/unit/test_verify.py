@@ -182,6 +182,7 @@ def test_time_mtu_and_volumes_of_the_nodes(demo: VerifiedCluster) -> None:
     results = demo.verify(*checks)
 
     assert "demo-cp-1: its clock is not synchronized" in results["time"]
+    assert "TCP to port 4460 (NTS) and UDP to port 123" in results["time"]
     assert "demo-cp-2: its partition STATE is not encrypted" in results["encryption"]
     assert "demo-worker-1: its private link eth1 has the MTU 1500, not 1450" in results["mtu"]
     assert "demo-worker-2: its user volume data is waiting" in results["user-volumes"]

@@ -38,7 +38,7 @@ class Machine:
             # Talos reports a clock that it does not synchronize as in sync.
             if not status.get("syncDisabled"):
                 step = (
-                    "allow outgoing UDP to port 123, and look at "
+                    "allow outgoing TCP to port 4460 (NTS) and UDP to port 123, and look at "
                     f"`talosctl -n {self._node.internal_address} get timeservers`"
                 )
                 problem = "its clock is not synchronized with a time server"
