@@ -1,8 +1,12 @@
 """Fixtures for all tests of the product."""
 
+from collections.abc import Iterator
+from datetime import date
+
 import pytest
 
 from oxide_components import own_command
+from oxide_components.facts import versions
 from tests.by_text import new_run
 
 
@@ -16,3 +20,11 @@ def _own_run() -> None:
 def _plain_command(monkeypatch: pytest.MonkeyPatch) -> None:
     """In this process, messages say `oxide` regardless of the working directory."""
     monkeypatch.setattr(own_command, "command", lambda: "oxide")
+
+
+@pytest.fixture(autouse=True, scope="session")
+def _fixed_date() -> Iterator[None]:
+    """In this process, no warning about an end of support appears merely because time passes."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(versions, "today", lambda: date(2026, 12, 30))
+        yield

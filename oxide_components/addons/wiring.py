@@ -1,7 +1,6 @@
 """Declares a cluster's add-ons in dependency order."""
 
 from collections.abc import Mapping, Sequence
-from datetime import UTC, datetime
 from typing import Any
 
 import pulumi
@@ -9,6 +8,7 @@ import pulumi
 from oxide_components.engine.dependencies import waits_for
 from oxide_components.engine.properties import as_resolved
 from oxide_components.engine.scope import Scope
+from oxide_components.facts import versions
 from oxide_components.facts.naming import ENCRYPTION_SECRET, PASSPHRASE_KEY
 from oxide_components.hetzner_client.account import Account
 from oxide_components.kubernetes.addon_guard import CLOUD_CONTROLLER, CSI, ENCRYPTION
@@ -125,7 +125,7 @@ class Addons:
     def _storage(
         self, driver: CsiAddon, credentials: Credentials, after: list[pulumi.Input[pulumi.Resource]]
     ) -> pulumi.Resource:
-        if end := volumes_deadline(driver.version, datetime.now(UTC).date()):
+        if end := volumes_deadline(driver.version, versions.today()):
             pulumi.log.warn(end)
         scope, opts = self._scope, self._in_cluster
         if driver.encrypted_storage_class:

@@ -12,6 +12,7 @@ from functools import partial
 from typing import Any, Final
 
 from oxide_components.errors import listed
+from oxide_components.facts import versions
 from oxide_components.facts.certificates import (
     NOTICE,
     authority_expiry,
@@ -77,7 +78,7 @@ def findings(survey: Survey, selected: str | None = None) -> list[Finding]:
         *_conditions(survey),
         *stock_findings(survey),
         *leftover_findings(survey.verify_leftovers),
-        *support_findings(cluster, datetime.now(UTC).date()),
+        *support_findings(cluster, versions.today()),
     ]
     if all(one.severity == Severity.WARNING for one in found):
         found += _unchecked(survey)

@@ -1,9 +1,9 @@
 """The default versions of Talos, Kubernetes, Cilium and the add-ons, and compatibility tables."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
-from datetime import date
+from datetime import UTC, date, datetime, timedelta
 from typing import Final, Self
 
 DEFAULT_TALOS_VERSION: Final = "v1.14.9"
@@ -16,11 +16,11 @@ The default version of the Helm chart hcloud-cloud-controller-manager. Source: t
 kubermatic/kubeone, and public installation scripts that name this chart, December 2026.
 """
 
-HCLOUD_CSI_CHART_VERSION: Final = "2.24.1"
+HCLOUD_CSI_CHART_VERSION: Final = "2.24.3"
 """
-The default version of the Helm chart hcloud-csi. Source: the changelog of kubermatic/kubeone, and
-public installation scripts that name this chart, December 2026. Oxide's values are checked against
-the chart in hetznercloud/csi-driver of August 2026, which is 2.22.1.
+The default version of the Helm chart hcloud-csi, which has the version of its driver. Source: the
+list of images in kubermatic/kubeone, December 2026. Oxide's values are checked against the
+chart in hetznercloud/csi-driver of August 2026, which is 2.22.1.
 """
 
 METRICS_SERVER_CHART_VERSION: Final = "3.13.1"
@@ -161,6 +161,7 @@ KUBERNETES_ENDS: Final[dict[Minor, date]] = {
     Minor(1, 35): date(2027, 2, 28),
     Minor(1, 36): date(2027, 6, 28),
     Minor(1, 37): date(2027, 10, 28),
+    Minor(1, 38): date(2028, 2, 28),
 }
 """
 The end-of-life date of each Kubernetes minor version, 14 months after its release.
@@ -178,15 +179,20 @@ Source: Talos' support matrix, and the release of v1.14.0.
 TALOS_PLANNED_END: Final = Minor(1, 14), date(2026, 12, 27)
 """The newest known Talos version, and the support matrix's tentative date for its successor."""
 
+_TALOS_CADENCE: Final = timedelta(days=120)
+"""The usual time between two minor versions of Talos."""
+
 KUBERNETES_RELEASES: Final = {
-    Minor(1, 33): "1.33.10",
+    Minor(1, 31): "1.31.14",
+    Minor(1, 32): "1.32.13",
+    Minor(1, 33): "1.33.13",
     Minor(1, 34): "1.34.10",
     Minor(1, 35): "1.35.12",
     Minor(1, 36): "1.36.8",
     Minor(1, 37): "1.37.4",
 }
 
-CILIUM_RELEASES: Final = {Minor(1, 19): "1.19.11", Minor(1, 20): "1.20.5"}
+CILIUM_RELEASES: Final = {Minor(1, 18): "1.18.17", Minor(1, 19): "1.19.11", Minor(1, 20): "1.20.5"}
 
 TALOS_RELEASES: Final = {Minor(1, 13): "1.13.14", Minor(1, 14): "1.14.9"}
 """
@@ -254,10 +260,41 @@ def contract_of(talos_version: str) -> str:
     return f"v{min(version_of(talos_version, 'v').series, PROVIDER_CONTRACT)}"
 
 
+def today() -> date:
+    """Return the date with which the ends of support are compared."""
+    return datetime.now(UTC).date()
+
+
+def with_successor(table: Mapping[Minor, tuple[Minor, ...]]) -> dict[Minor, tuple[Minor, ...]]:
+    """
+    Add the next minor version to a table of supported Kubernetes versions. It is assumed to drop
+    the oldest Kubernetes version of its predecessor, and to add only one.
+    """
+    newest = max(table)
+    return {**table, newest.successor: tuple(minor.successor for minor in table[newest])}
+
+
+def expected_end_of(talos: Minor) -> date:
+    """Estimate the end of support of the newest known Talos version, or of a later one."""
+    newest, planned = TALOS_PLANNED_END
+    return planned + (talos.minor - newest.minor) * _TALOS_CADENCE
+
+
 def etcd_of(talos_version: str) -> Minor | None:
-    """Return the etcd minor version of a Talos version, or None if it is unknown."""
+    """
+    Return the etcd minor version of a Talos version, or None if that is invalid or too old.
+
+    Each Talos after the newest known one is assumed to have the next etcd. Assuming the same etcd
+    could start a downgrade of etcd that no node needs.
+    """
     version = parse_talos(talos_version)
-    return None if version is None else TALOS_ETCD.get(version.series)
+    if version is None:
+        return None
+    newest = max(TALOS_ETCD)
+    if version.series <= newest:
+        return TALOS_ETCD.get(version.series)
+    etcd = TALOS_ETCD[newest]
+    return replace(etcd, minor=etcd.minor + max(version.minor - newest.minor, 1))
 
 
 def gateway_api_of(cilium: str) -> str:

@@ -145,7 +145,7 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
         elif olds is None or olds.versions != news.versions:
             # Check compatibility only for a new cluster or when a version changes, so that an
             # existing cluster can always keep its versions.
-            reasons += skew_refusals(news, untested=news.untested_versions)
+            reasons += skew_refusals(news)
             if olds and (step := cilium_step_problem(olds.cilium_version, news.cilium_version)):
                 reasons.append(f"oxide:cilium.version: {step}")
             # Check that a suitable talosctl is available before any billed server is created.

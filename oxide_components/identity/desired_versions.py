@@ -1,8 +1,9 @@
 """Checks the desired Talos, Kubernetes and Cilium versions of a cluster."""
 
 from collections.abc import Iterator
-from datetime import UTC, date, datetime
 
+from oxide_components.errors import Problem
+from oxide_components.facts import versions
 from oxide_components.facts.versions import parse, parse_contract, parse_talos
 from oxide_components.settings.checks.upgrade_steps import deadline
 from oxide_components.settings.checks.version_skew import UNTESTED, skew_problems
@@ -20,23 +21,24 @@ def too_old_refusal(news: IdentityProps) -> str | None:
     )
 
 
-def skew_refusals(news: IdentityProps, *, untested: bool) -> list[str]:
-    talos, kubernetes = parse_talos(news.talos_version), parse(news.kubernetes_version)
-    problems = skew_problems(talos, kubernetes, parse(news.cilium_version), untested=untested)
-    return [problem.text() for problem in problems]
+def skew_refusals(news: IdentityProps) -> list[str]:
+    return [problem.text() for problem in _skew_problems(news, untested=news.untested_versions)]
 
 
 def version_warnings(news: IdentityProps) -> Iterator[str]:
     """Yield the warnings about untested versions and the end of support."""
     talos, cilium, kubernetes = news.versions
     if news.untested_versions:
-        yield from (
-            f"{text} ({UNTESTED} allows it)" for text in skew_refusals(news, untested=False)
-        )
-    if end := deadline(kubernetes, cilium, talos, today(), untested=news.untested_versions):
+        # Omit the fixes: most are downgrades, which a running cluster cannot make.
+        for problem in _skew_problems(news, untested=False):
+            text = f"oxide:{problem.setting}: {problem.value} {problem.reason}"
+            yield f"{text} ({UNTESTED} allows it)"
+    if end := deadline(
+        kubernetes, cilium, talos, versions.today(), untested=news.untested_versions
+    ):
         yield end
 
 
-def today() -> date:
-    """Return the date with which end-of-support dates are compared."""
-    return datetime.now(UTC).date()
+def _skew_problems(news: IdentityProps, *, untested: bool) -> list[Problem]:
+    talos, kubernetes = parse_talos(news.talos_version), parse(news.kubernetes_version)
+    return skew_problems(talos, kubernetes, parse(news.cilium_version), untested=untested)

@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
+from oxide_components.facts import versions
 from oxide_components.facts.versions import DEFAULT_KUBERNETES_VERSION, DEFAULT_TALOS_VERSION
 from oxide_components.identity import cluster_identity as identity
-from oxide_components.identity import desired_versions
 from oxide_components.identity import refusals as identity_refusals
 from oxide_components.identity.cluster_identity import ClusterIdentityLifeCycle
 from oxide_components.talos.talosctl import client_problem
@@ -183,7 +183,7 @@ def test_each_preview_warns_of_an_end_and_of_what_was_never_tested(
 ) -> None:
     said: list[str] = []
     monkeypatch.setattr(identity, "log_warning", lambda _urn, text: said.append(text))
-    monkeypatch.setattr(desired_versions, "today", lambda: date(2027, 1, 15))
+    monkeypatch.setattr(versions, "today", lambda: date(2027, 1, 15))
     recorded = _recorded()
     provider.diff("demo", recorded, provider.check(recorded, dict(BORN)).inputs)
     assert [text[:54] for text in said] == [

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from oxide_components.errors import OxideError
-from oxide_components.facts.versions import Minor
+from oxide_components.facts.versions import DEFAULT_TALOS_VERSION, Minor
 from oxide_components.hetzner import api as hetzner_api
 from oxide_components.nodes import loop
 from oxide_components.nodes.actions import talos_upgrade
@@ -309,6 +309,19 @@ def test_control_planes_go_back_over_a_minor_of_etcd_and_forward_again(newer: Li
         newer.cluster.clock.sleep(5)
         etcd.follow()
         assert (etcd.cluster, etcd.target) == (minor, None)
+
+
+def test_an_upgrade_to_an_unknown_talos_cancels_a_leftover_downgrade_of_etcd(newer: Living) -> None:
+    newer.cluster.client = "v1.15.0"
+    newest = {**NEWER, "talos_version": DEFAULT_TALOS_VERSION}
+    for name in CONTROL_PLANES:
+        _go(newer, name, NEWER, newest)
+    newer.cluster.etcd.target = Minor(3, 6)
+
+    _go(newer, "demo-cp-1", newest, {**NEWER, "talos_version": "v1.15.0"})
+
+    assert newer.cluster.etcd.target is None
+    assert newer.cluster.versions["demo-cp-1"] == "v1.15.0"
 
 
 def test_the_snapshot_on_a_way_back_is_one_that_the_older_etcd_can_read(

@@ -23,7 +23,9 @@ def test_the_printed_commands_close_their_gaps(new_stack: Callable[..., Stack]) 
     said = stack.assert_healthy()
     print(stack.oxide("status", "--timeout=20").stdout, said)
     assert HEALTHY in said
-    commands = re.findall(r"`(pulumi config set [^`]+)`", said)
+    # From some date on, a warning also suggests an upgrade.
+    checklist = "\n".join(line for line in said.splitlines() if "untestedVersions" not in line)
+    commands = re.findall(r"`(pulumi config set [^`]+)`", checklist)
 
     pins = [one for one in commands if "ersion" in one]
     assert typed(stack.lab, stack.project, "\n".join(pins)).returncode == 0

@@ -870,14 +870,14 @@ BAD = [
         "kubernetesVersion",
         "1.30.0",
         "Talos v1.13.9, which supports Kubernetes 1.31 to 1.36",
-        "use Kubernetes 1.31 to 1.36",
+        "use Kubernetes 1.31 to 1.33",
     ),
     Bad(
         {"talosVersion": "v1.14.0", "kubernetesVersion": "1.31.0", "cilium.version": "1.18.1"},
         "kubernetesVersion",
         "1.31.0",
         "Talos v1.14.0, which supports Kubernetes 1.32 to 1.37",
-        "use Kubernetes 1.32 to 1.37, or set talosVersion to a release of 1.13",
+        "use Kubernetes 1.32 to 1.33, or set talosVersion to a release of 1.13",
     ),
     Bad(
         {"kubernetesVersion": "1.36.0", "cilium.version": "1.19.6"},
@@ -898,7 +898,7 @@ BAD = [
         "cilium.version",
         "1.19.6",
         "1.32 to 1.35",
-        "set cilium.version to a release of 1.18",
+        "set cilium.version to 1.18.17",
     ),
     Bad(
         {"cilium.version": "1.15.0"},
@@ -980,7 +980,7 @@ BAD = [
         "addons.csi.version",
         "2",
         "is not a full version",
-        "write one like 2.24.1",
+        "write one like 2.24.3",
     ),
     Bad(
         {"addons": {"csi": {"chart": " "}}}, "addons.csi.chart", '" "', "is empty", "remove the key"

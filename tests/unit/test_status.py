@@ -11,8 +11,8 @@ import pytest
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
-from oxide_components.commands.findings_support import support_findings
 from oxide_components.commands.survey_workloads import backups_of
+from oxide_components.facts import versions
 from oxide_components.facts.firewall_rules import FOR_CURRENT
 from oxide_components.facts.naming import NODE_GROUP_LABEL
 from oxide_components.facts.versions import TALOS_ENDS, TALOS_PLANNED_END, TALOS_RELEASES
@@ -38,8 +38,7 @@ def demo(
 
 def _set_date(monkeypatch: pytest.MonkeyPatch, today: date) -> None:
     """Set the date with which the ends of support are compared."""
-    name = "oxide_components.commands.findings.support_findings"
-    monkeypatch.setattr(name, lambda cluster, _: support_findings(cluster, today))
+    monkeypatch.setattr(versions, "today", lambda: today)
 
 
 def _row(text: str, name: str) -> str:
@@ -244,14 +243,16 @@ def test_expired_credentials_are_the_only_finding(demo: SurveyedCluster) -> None
     ("talos", "kubernetes", "fix"),
     [
         ("v1.13.9", "1.36.8", "`pulumi config set talosVersion v1.14.9` and `pulumi up`"),
-        ("v1.13.0", "1.36.8", "`pulumi config set talosVersion v1.13.14` and `pulumi up`"),
-        ("v1.13.14", "1.31.9", "Upgrade Kubernetes first"),
+        ("v1.13.0", "1.36.8", "`pulumi config set talosVersion v1.13.14`, then `pulumi"),
+        ("v1.13.14", "1.31.9", "kubernetesVersion 1.32.13`, then"),
     ],
 )
 def test_an_unsupported_talos_gets_a_warning_and_a_possible_upgrade(
     demo: SurveyedCluster, talos: str, kubernetes: str, fix: str
 ) -> None:
     demo.identity |= {"talos_version": talos, "kubernetes_version": kubernetes}
+    if kubernetes == "1.31.9":
+        demo.identity["cilium_version"] = "1.18.17"
     for name in NAMES:
         demo.machine(name)["version"] = talos
         demo.node(name)["status"]["nodeInfo"]["kubeletVersion"] = f"v{kubernetes}"
@@ -273,7 +274,10 @@ def test_the_newest_talos_gets_a_warning_when_its_successor_is_overdue(
     assert "warning" not in text
 
     _set_date(monkeypatch, date(2027, 3, 27))
-    assert "1.15, which was planned for Dec 2026 -> Update Oxide" in demo.findings()["support"]
+    warning = demo.findings()["support"]
+    assert "1.15, which was expected in Dec 2026 -> " in warning
+    assert "untestedVersions' true`, then " in warning
+    assert "`pulumi config set talosVersion v1.15.0`" in warning
 
 
 def test_every_known_talos_version_has_an_end_of_support() -> None:

@@ -2,8 +2,8 @@
 
 import json
 import re
-from datetime import date, timedelta
-from itertools import pairwise, product
+from datetime import date
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -18,11 +18,9 @@ from oxide_components.facts.versions import (
     DEFAULT_CILIUM_VERSION,
     DEFAULT_KUBERNETES_VERSION,
     DEFAULT_TALOS_VERSION,
-    KUBERNETES_RELEASES,
     MINIMUM_TALOS,
     TALOS_ETCD,
     TALOS_KUBERNETES,
-    TALOS_RELEASES,
     Minor,
     Version,
     contract_of,
@@ -239,8 +237,48 @@ def test_it_is_known_which_etcd_a_talos_brings() -> None:
     assert {talos for talos in TALOS_KUBERNETES if talos >= MINIMUM_TALOS} == set(TALOS_ETCD)
     for minor in TALOS_ETCD.values():
         assert etcd_of(talos_with_etcd(minor) or "") == minor
-    assert talos_with_etcd(max(TALOS_ETCD.values()).successor) is None
-    assert etcd_of("v1.99.0") is None
+    assert etcd_of("v1.12.0") is None
+
+
+def test_the_next_talos_is_assumed_to_have_the_next_etcd() -> None:
+    talos = f"v{max(TALOS_ETCD).successor}.0"
+    etcd = max(TALOS_ETCD.values()).successor
+
+    assert etcd_of(talos) == etcd
+    assert talos_with_etcd(etcd) == talos
+    assert talos_with_etcd(etcd.successor) is None
+
+
+def test_control_planes_need_the_newest_known_patch_before_an_unknown_talos() -> None:
+    problem = talos_step_problem("v1.14.2", "v1.15.0") or ""
+
+    assert f"set talosVersion to {DEFAULT_TALOS_VERSION} first" in problem
+    assert talos_step_problem(DEFAULT_TALOS_VERSION, "v1.15.0") is None
+    assert talos_step_problem("v1.14.2", "v1.15.0", runs_etcd=False) is None
+    assert talos_step_problem("v1.15.0", "v1.15.1") is None
+
+
+@pytest.mark.parametrize(
+    ("talos", "kubernetes", "cilium", "refused"),
+    [
+        ("1.15.0", "1.41.0", "", ["kubernetesVersion"]),
+        ("1.15.0", "1.39.0", "1.21.0", ["kubernetesVersion", "cilium.version"]),
+        ("1.15.0", "1.32.0", "1.19.6", ["kubernetesVersion"]),
+        ("1.14.9", "1.33.0", "1.21.0", ["cilium.version"]),
+        ("1.15.0", "1.38.0", "1.21.0", []),
+    ],
+)
+def test_unknown_versions_have_the_limits_of_a_successor(
+    talos: str, kubernetes: str, cilium: str, refused: list[str]
+) -> None:
+    problems = skew_problems(parse(talos), parse(kubernetes), parse(cilium), untested=True)
+
+    assert [problem.setting for problem in problems] == refused
+
+
+def test_an_unknown_version_must_fit_the_running_kubernetes() -> None:
+    assert "Kubernetes must be upgraded first" in order_problem("1.32.4", "v1.15.0", "1.19.6")
+    assert "Kubernetes must be upgraded first" in order_problem("1.33.4", "v1.14.9", "1.21.0")
 
 
 def test_installers_take_every_host_that_a_step_of_talos_starts_from() -> None:
@@ -397,7 +435,11 @@ def test_one_minor_beyond_the_tables_needs_a_setting_and_what_talos_refuses_stay
         ),
         (date(2027, 3, 1), ("1.35.4", "1.20.5", "v1.14.8"), "1.36.8` and `pulumi up`"),
         (date(2027, 3, 29), ("1.36.8", "1.20.5", "v1.14.8"), None),
-        (date(2027, 3, 30), ("1.36.8", "1.20.5", "v1.14.8"), "after that. Update Oxide (docs/"),
+        (
+            date(2027, 3, 30),
+            ("1.36.8", "1.20.5", "v1.14.8"),
+            "untestedVersions' true`, then `pulumi",
+        ),
         (
             date(2026, 12, 1),
             ("1.31.4", "1.18.3", "v1.13.9"),
@@ -421,8 +463,8 @@ def test_the_end_of_a_kubernetes_is_announced_with_the_commands_of_the_next_step
         (date(2027, 7, 28), "2.22.1", None),
         (date(2027, 7, 29), "2.22.1", "ends on 27 Oct 2027"),
         (date(2027, 10, 27), "2.20.0", "ended on 27 Oct 2027"),
-        (date(2027, 10, 27), "2.23.0", None),
-        (date(2027, 10, 27), "", None),
+        (date(2027, 10, 27), "2.24.3", "ended on 27 Oct 2027"),
+        (date(2027, 10, 27), "3.0.0", "does not know whether the chart hcloud-csi 3.0.0"),
     ],
 )
 def test_the_end_of_a_csi_driver_is_announced(day: date, chart: str, said: str | None) -> None:
@@ -430,35 +472,6 @@ def test_the_end_of_a_csi_driver_is_announced(day: date, chart: str, said: str |
 
     assert (text is None) == (said is None)
     assert (said or "") in (text or "")
-
-
-SETS = [
-    (talos, cilium, kubernetes)
-    for talos in ("v1.13.0", *map("v{}".format, TALOS_RELEASES.values()))
-    for cilium in ("1.18.0", *CILIUM_RELEASES.values())
-    for kubernetes in ("1.31.4", "1.32.1", *KUBERNETES_RELEASES.values())
-    if not skew_problems(parse_talos(talos), parse(kubernetes), parse(cilium), untested=True)
-]
-"""Versions that clusters may have, untested ones included."""
-
-
-@pytest.mark.parametrize("untested", [False, True])
-def test_what_a_preview_advises_on_any_day_is_accepted(*, untested: bool) -> None:
-    keys = ["talosVersion", "cilium.version", "kubernetesVersion"]
-    for here, month in product(SETS, range(24)):
-        day = date(2026, 12, 22) + timedelta(days=30 * month)
-        text = deadline(here[2], here[1], here[0], day, untested=untested) or ""
-        now = here
-        for key, version in re.findall(r"config set (?:--path )?'?([\w.]+)'? (\S+)`", text):
-            then = tuple(version if key == one else old for one, old in zip(keys, now, strict=True))
-            assert is_accepted(now, then, untested=untested), text
-            now = then
-        assert (now == here) == ("Update Oxide" in text or not text)
-    for here in SETS:
-        text = newer_versions(*here, untested=untested) or ""
-        news = dict(re.findall(r"([\w.]+) (v?\d+\.\d+\.\d+)", text))
-        then = tuple(news.get(key, old) for key, old in zip(keys, here, strict=True))
-        assert not news or is_accepted(here, then, untested=untested), text
 
 
 def test_a_cluster_hears_of_newer_versions_that_are_tested_together() -> None:

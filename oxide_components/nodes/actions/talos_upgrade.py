@@ -12,7 +12,7 @@ from typing import Final
 
 from oxide_components.backups import etcd_snapshot
 from oxide_components.engine.progress import stop_if_interrupted, wait_until
-from oxide_components.errors import OxideError, set_command
+from oxide_components.errors import OxideError
 from oxide_components.facts.image_factory import installer_image
 from oxide_components.facts.versions import etcd_of
 from oxide_components.formats.newer_documents import unreadable_parts
@@ -20,8 +20,8 @@ from oxide_components.nodes.journal import Do, boot_tag
 from oxide_components.nodes.steps import needs_system
 from oxide_components.nodes.waiting import GATE_TIMEOUT, wait_for
 from oxide_components.settings.checks.upgrade_steps import (
+    etcd_fix,
     talos_step_problem,
-    talos_with_etcd,
     talosctl_problem,
 )
 from oxide_components.talos import etcd
@@ -162,9 +162,7 @@ def _refuse_old_etcd(node: ManagedNode) -> None:
     brings = etcd_of(version)
     if needed is None or brings is None or brings >= needed:
         return
-    fix = "Install a newer version of Oxide and set a newer talosVersion"
-    if newer := talos_with_etcd(needed):
-        fix = f"Run {set_command('talosVersion', newer)}"
+    fix = etcd_fix(needed)
     raise OxideError(
         f"etcd on {node.name} cannot start: its data needs etcd {needed}, and Talos {running} "
         f"has an older version of etcd. {fix}, then run `pulumi up`. Once etcd is running "

@@ -69,7 +69,7 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
         # Validate the upgrade path here, because `diff` gets the version that the cluster has
         # reached. `check` gets only the version that the last run requested, and that upgrade may
         # have been paused or have failed.
-        if is_known(after):
+        if is_known(after) and before != after:
             if problem := kubernetes_step_problem(before, after):
                 raise OxideError(f"kubernetesVersion: {problem}")
             # Talos and Cilium are upgraded first, so their new versions must support the Kubernetes

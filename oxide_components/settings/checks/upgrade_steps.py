@@ -1,6 +1,7 @@
 """Validates upgrade paths of Talos, Kubernetes and Cilium, and suggests the next upgrade."""
 
 import re
+from collections.abc import Sequence
 from datetime import date, timedelta
 from itertools import product
 from typing import Final
@@ -9,7 +10,7 @@ from oxide_components.errors import set_command
 from oxide_components.facts import versions
 from oxide_components.facts.versions import TALOS_RELEASES, Minor, Version, parse, version_of
 
-from .version_skew import skew_problems
+from .version_skew import UNTESTED, skew_problems
 
 TALOSCTL_PAGE: Final = "https://www.talos.dev/latest/talos-guides/install/talosctl/"
 
@@ -33,6 +34,17 @@ _RELEASES: Final = (
     list(versions.CILIUM_RELEASES.values()),
     list(versions.KUBERNETES_RELEASES.values()),
 )
+_UNTESTED_RELEASES: Final = (
+    [*_RELEASES[0], f"v{max(TALOS_RELEASES).successor}.0"],
+    [*_RELEASES[1], f"{max(versions.CILIUM_RELEASES).successor}.0"],
+    [*_RELEASES[2], f"{max(versions.KUBERNETES_RELEASES).successor}.0"],
+)
+"""The known releases, and the first release of each next minor version."""
+
+_RELEASE_PAGES: Final = {
+    "talosVersion": "https://github.com/siderolabs/talos/releases",
+    "kubernetesVersion": "https://kubernetes.io/releases/",
+}
 _DEFAULTS: Final = (
     versions.DEFAULT_TALOS_VERSION,
     versions.DEFAULT_CILIUM_VERSION,
@@ -43,14 +55,10 @@ DEADLINE_NOTICE: Final = timedelta(days=90)
 """The period before a version's end of life during which Oxide warns about it."""
 
 _VOLUMES_CHANGE: Final = date(2027, 10, 27)
-"""The date on which Hetzner's API renames the field `server` of a volume to `assignee`."""
-
-_CSI_BEFORE_CHANGE: Final = Version(2, 22, 1)
 """
-The newest hcloud-csi chart that is known to use the field `server` of a volume, which Hetzner's API
-renames to `assignee`.
+The date on which Hetzner's API renames the field `server` of a volume to `assignee`.
 
-Source: go.mod of hetznercloud/csi-driver, whose hcloud-go version has no `assignee` for volumes.
+Source: https://docs.hetzner.cloud/changelog#2026-10-27-volumes-allow-generic-resource-targets
 """
 
 MINIMUM_TALOSCTL: Final = Minor(1, 14)
@@ -87,14 +95,26 @@ def kubernetes_step_problem(current: str, wanted: str) -> str | None:
 
 
 def talos_with_etcd(minor: Minor) -> str | None:
-    """
-    Find the oldest Talos minor version that ships etcd `minor` or newer, and return its newest
-    release.
+    """Return the oldest suggested Talos release with etcd `minor` or newer, if there is one."""
+    for release in _UNTESTED_RELEASES[0]:
+        etcd = versions.etcd_of(release)
+        if etcd and etcd >= minor:
+            return release
+    return None
 
-    Return None if no known Talos version ships such an etcd version.
-    """
-    found = [talos for talos, etcd in versions.TALOS_ETCD.items() if etcd >= minor]
-    return f"v{TALOS_RELEASES[min(found)]}" if found else None
+
+def etcd_fix(minor: Minor) -> str:
+    """Say how to get a Talos version that can read the data of etcd `minor`."""
+    release = talos_with_etcd(minor)
+    if release is None:
+        return (
+            "Update Oxide (docs/upgrades.md) and set talosVersion to the version that the node ran "
+            "before, or restore a snapshot (docs/backups.md)"
+        )
+    command = set_command("talosVersion", release)
+    if release in _RELEASES[0]:
+        return f"Run {command}"
+    return f"Run {set_command(UNTESTED, 'true')} and {command}"
 
 
 def talos_step_problem(current: str, wanted: str, *, runs_etcd: bool = True) -> str | None:
@@ -108,12 +128,18 @@ def talos_step_problem(current: str, wanted: str, *, runs_etcd: bool = True) -> 
     """
     here, there = version_of(current, "v"), version_of(wanted, "v")
     if here.major == there.major and abs(here.minor - there.minor) <= 1:
-        etcd = versions.TALOS_ETCD.get(there.series)
+        etcd = versions.etcd_of(wanted)
         oldest = _READY_FOR_ETCD.get(etcd) if etcd else None
+        verb = "is"
+        newest = max(TALOS_RELEASES)
+        if there.series == newest.successor:
+            # What the next etcd requires is unknown, so require the newest known patch release.
+            oldest = version_of(TALOS_RELEASES[newest])
+            verb = "may be"
         if not runs_etcd or oldest is None or here.numbers >= oldest.numbers:
             return None
         return (
-            f"Talos {current} cannot go directly to {wanted}: its etcd is too old to upgrade to "
+            f"Talos {current} cannot go directly to {wanted}: its etcd {verb} too old to upgrade to "
             f"etcd {etcd}; set talosVersion to v{TALOS_RELEASES[oldest.series]} first, then to "
             f"{wanted}, and run `pulumi up` after each"
         )
@@ -154,15 +180,17 @@ def order_problem(running: str, talos: str, cilium: str) -> str | None:
         ("Cilium", "cilium.version", cilium, "", versions.CILIUM_KUBERNETES),
     ):
         # Skip the check if the version is empty, which means that it is unknown.
-        takes = table.get(version_of(version, prefix).series) if version else None
+        series = version_of(version, prefix).series if version else None
+        takes = versions.with_successor(table).get(series) if series else None
         if takes is None or here.series in takes:
             continue
         # Accept Kubernetes one minor version newer than Cilium is tested with. An earlier run may
         # have upgraded the cluster to it with rollout.untestedVersions.
         if name == "Cilium" and here.series == takes[-1].successor:
             continue
+        verb = "supports" if series in table else "is assumed to support"
         reason = (
-            f"{name} {version} supports Kubernetes {versions.span_text(takes)}, but the cluster "
+            f"{name} {version} {verb} Kubernetes {versions.span_text(takes)}, but the cluster "
             f"runs {running}"
         )
         if here.series > takes[-1]:
@@ -215,25 +243,57 @@ def is_accepted(before: _Versions, after: _Versions, *, untested: bool = False) 
     )
 
 
-def _steps_to_next_kubernetes(here: _Versions, *, untested: bool) -> list[tuple[str, str]]:
+def _steps_to_next_minor(here: _Versions, setting: str, *, untested: bool) -> list[tuple[str, str]]:
     """
-    Return the shortest list of setting changes that reaches a newer Kubernetes minor version.
+    Return the shortest list of setting changes that reaches the next minor version of `setting`.
 
     Each change needs its own `pulumi up`. The list is empty if no upgrade path is known.
     """
+    goal = VERSION_SETTINGS.index(setting)
     seen = {here}
-    ways: list[tuple[_Versions, list[tuple[str, str]]]] = [(here, [])]
-    for now, steps in ways:
-        if version_of(now[2]).series > version_of(here[2]).series:
+    paths: list[tuple[_Versions, list[tuple[str, str]]]] = [(here, [])]
+    for now, steps in paths:
+        if _numbers(now[goal])[:2] > _numbers(here[goal])[:2]:
             return steps
-        for index, releases in enumerate(_RELEASES):
+        for index, releases in enumerate(_UNTESTED_RELEASES if untested else _RELEASES):
             for release in releases:
                 then = (*now[:index], release, *now[index + 1 :])
                 is_new = then not in seen and _numbers(release) > _numbers(now[index])
                 if is_new and is_accepted(now, then, untested=untested):
                     seen.add(then)
-                    ways.append((then, [*steps, (VERSION_SETTINGS[index], release)]))
+                    paths.append((then, [*steps, (VERSION_SETTINGS[index], release)]))
     return []
+
+
+def upgrade_advice(here: _Versions, setting: str, *, untested: bool) -> str:
+    """Say how this release of Oxide reaches the next minor version of Talos or Kubernetes."""
+    if steps := _steps_to_next_minor(here, setting, untested=False):
+        return f"Run {_commands(steps)}"
+    if steps := _steps_to_next_minor(here, setting, untested=True):
+        allow = "" if untested else f"{set_command(UNTESTED, 'true')}, then "
+        text = (
+            "This release of Oxide is not tested with the next version. Update Oxide "
+            f"(docs/upgrades.md), or run {allow}{_commands(steps)}"
+        )
+        if any(release.endswith(".0") for _, release in steps):
+            text += ". Instead of a version that ends in .0, prefer its newest patch release"
+        return text
+    series = version_of(here[VERSION_SETTINGS.index(setting)].removeprefix("v")).series
+    return (
+        f"Set {setting} to the newest patch release of {series} ({_RELEASE_PAGES[setting]}), and "
+        f"run `pulumi up`. For {series.successor}, update Oxide first (docs/upgrades.md)"
+    )
+
+
+def _commands(steps: Sequence[tuple[str, str]]) -> str:
+    commands = ", then ".join(set_command(*step) for step in steps)
+    text = f"{commands} and `pulumi up`"
+    if len(steps) > 1:
+        text = f"{commands}, and `pulumi up` after each"
+    talos = dict(steps).get("talosVersion")
+    if talos and version_of(talos, "v").series > MINIMUM_TALOSCTL:
+        text += f". Install talosctl {talosctl_for(talos)} first"
+    return text
 
 
 def deadline(
@@ -258,31 +318,22 @@ def deadline(
         said = (
             f"{verb} its end of life on {end.day} {end:%b %Y} and gets no security fixes after that"
         )
-    steps = _steps_to_next_kubernetes((talos, cilium, kubernetes), untested=untested)
-    fix = "Update Oxide (docs/project.md): this release knows no newer compatible versions"
-    if steps:
-        commands = ", then ".join(set_command(*step) for step in steps)
-        last = ", and `pulumi up` after each" if len(steps) > 1 else " and `pulumi up`"
-        fix = f"Run {commands}{last}"
+    fix = upgrade_advice((talos, cilium, kubernetes), "kubernetesVersion", untested=untested)
     return f"Kubernetes {here} {said}. {fix}"
 
 
 def volumes_deadline(csi_chart: str, today: date) -> str | None:
-    """
-    Return a warning if a Hetzner API change is about to break this CSI chart version.
-
-    Return None if the change is far away or the chart is not affected.
-    """
-    chart, is_near = parse(csi_chart), today >= _VOLUMES_CHANGE - DEADLINE_NOTICE
-    if not is_near or not chart or chart.numbers > _CSI_BEFORE_CHANGE.numbers:
+    """Warn of a change of Hetzner's API that no version of the CSI chart is known to support."""
+    if today < _VOLUMES_CHANGE - DEADLINE_NOTICE:
         return None
     verb = "ended" if today >= _VOLUMES_CHANGE else "ends"
     return (
-        f"The chart hcloud-csi {csi_chart} attaches volumes through a Hetzner API whose support "
-        f"{verb} on {_VOLUMES_CHANGE.day} {_VOLUMES_CHANGE:%b %Y}. After that date, pods with "
-        "volumes cannot start on another node. Install a newer release of Oxide, or change "
-        "addons.csi.version to a release whose notes mention the change "
-        "(https://github.com/hetznercloud/csi-driver/releases)"
+        f"Hetzner's support for the field `server` of volumes {verb} on {_VOLUMES_CHANGE.day} "
+        f"{_VOLUMES_CHANGE:%b %Y}, and this release of Oxide does not know whether the chart "
+        f"hcloud-csi {csi_chart} needs it. If it does, pods with volumes cannot start on another "
+        "node after that date. Set addons.csi.version to the newest release "
+        "(https://github.com/hetznercloud/csi-driver/releases), and run `pulumi up`. This warning "
+        "remains until you update Oxide"
     )
 
 

@@ -1,11 +1,19 @@
 """Validates that the versions of Talos, Kubernetes and Cilium are compatible."""
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
 from oxide_components.errors import Problem
 from oxide_components.facts import versions
-from oxide_components.facts.versions import CILIUM_KUBERNETES, TALOS_KUBERNETES, Minor, Version
+from oxide_components.facts.versions import (
+    CILIUM_KUBERNETES,
+    TALOS_KUBERNETES,
+    Minor,
+    Version,
+    span_text,
+    with_successor,
+)
 
 if TYPE_CHECKING:
     from oxide_components.settings.schema.settings import Settings
@@ -16,12 +24,8 @@ The key of the setting that allows Talos, Kubernetes and Cilium versions one min
 than those tested with this release of Oxide.
 """
 
-_OR_UNTESTED: Final = f", or set {UNTESTED} to true"
-_UPDATE: Final = "update Oxide, or "
-"""
-The first words of the advice in an error about a version that is newer than this release of Oxide
-knows.
-"""
+_Table = Mapping[Minor, tuple[Minor, ...]]
+"""The allowed Kubernetes versions, by minor version of Talos or Cilium."""
 
 
 def version_problems(settings: "Settings") -> Iterator[Problem]:
@@ -31,12 +35,15 @@ def version_problems(settings: "Settings") -> Iterator[Problem]:
     Versions that are not set are skipped. The `ClusterIdentity` resource fills them in later, and
     then checks all three versions again.
     """
-    yield from skew_problems(
-        versions.parse_talos(settings.talos_version),
-        versions.parse(settings.kubernetes_version),
-        versions.parse(settings.cilium.version),
-        untested=settings.rollout.untested_versions,
-    )
+    untested = settings.rollout.untested_versions
+    cilium = versions.parse(settings.cilium.version)
+    if untested and cilium and cilium.series == max(CILIUM_KUBERNETES).successor:
+        # Its limits are only assumed. `ClusterIdentity` applies them if a version changes, so that
+        # a running cluster can keep its versions.
+        cilium = None
+    talos = versions.parse_talos(settings.talos_version)
+    kubernetes = versions.parse(settings.kubernetes_version)
+    yield from skew_problems(talos, kubernetes, cilium, untested=untested)
 
 
 def skew_problems(
@@ -52,83 +59,108 @@ def skew_problems(
     `untested` allows versions one minor version newer than those tested with this release of Oxide.
     Combinations that Talos itself rejects are still errors.
     """
-    return [
-        *_talos_problems(talos, kubernetes, untested=untested),
-        *_cilium_problems(talos, kubernetes, cilium, untested=untested),
-    ]
+    skew = _Skew(talos, kubernetes, cilium, untested)
+    return [*skew.talos_problems(), *skew.cilium_problems()]
 
 
-def _talos_problems(
-    talos: Version | None, kubernetes: Version | None, *, untested: bool
-) -> Iterator[Problem]:
-    if talos is None:
-        return
-    oldest = versions.MINIMUM_TALOS
-    known = {minor: takes for minor, takes in TALOS_KUBERNETES.items() if minor >= oldest}
-    if talos.series < oldest:
-        reason = f"is older than Talos {oldest}, the first that Oxide can upgrade safely"
-        yield Problem("talosVersion", f"v{talos}", reason, f"use a release of {_listed(known)}")
-    elif talos.series not in known:
-        yield from _unknown("talosVersion", f"v{talos}", talos.series, known, untested=untested)
-    elif kubernetes and kubernetes.series not in known[talos.series]:
-        takes = versions.span_text(known[talos.series])
-        reason = f"does not run on Talos v{talos}, which supports Kubernetes {takes}"
-        fix = f"use Kubernetes {takes}"
-        if kubernetes.series > max(minor for taken in known.values() for minor in taken):
-            fix = _UPDATE + fix
-        if fitting := [one for one, taken in known.items() if kubernetes.series in taken]:
-            fix += f", or set talosVersion to a release of {_listed(fitting)}"
-        yield Problem("kubernetesVersion", str(kubernetes), reason, fix)
+@dataclass(frozen=True)
+class _Skew:
+    talos: Version | None
+    kubernetes: Version | None
+    cilium: Version | None
+    untested: bool
 
+    @property
+    def _talos_table(self) -> _Table:
+        table = with_successor(TALOS_KUBERNETES) if self.untested else TALOS_KUBERNETES
+        return {minor: table[minor] for minor in table if minor >= versions.MINIMUM_TALOS}
 
-def _cilium_problems(
-    talos: Version | None, kubernetes: Version | None, cilium: Version | None, *, untested: bool
-) -> Iterator[Problem]:
-    if cilium is None:
-        return
-    key, takes = "cilium.version", CILIUM_KUBERNETES.get(cilium.series)
-    if takes is None:
-        yield from _unknown(key, str(cilium), cilium.series, CILIUM_KUBERNETES, untested=untested)
-    elif kubernetes and kubernetes.series not in takes:
-        is_next = kubernetes.series == takes[-1].successor
-        if not (untested and is_next):
+    @property
+    def _cilium_table(self) -> _Table:
+        if not self.untested:
+            return CILIUM_KUBERNETES
+        table = with_successor(CILIUM_KUBERNETES)
+        return {minor: (*tested, tested[-1].successor) for minor, tested in table.items()}
+
+    def talos_problems(self) -> Iterator[Problem]:
+        talos, table = self.talos, self._talos_table
+        if talos is None:
+            return
+        if talos.series < min(table):
+            reason = f"is older than Talos {min(table)}, the first that Oxide can upgrade safely"
+            fix = f"use a release of {_listed(self._fitting(table) or table)}"
+            yield Problem("talosVersion", f"v{talos}", reason, fix)
+        elif talos.series not in table:
+            yield self._unknown("talosVersion", f"v{talos}", talos.series, table)
+        elif self.kubernetes and self.kubernetes.series not in table[talos.series]:
+            verb = "supports" if talos.series in TALOS_KUBERNETES else "is assumed to support"
+            supported = span_text(table[talos.series])
+            reason = f"does not run on Talos v{talos}, which {verb} Kubernetes {supported}"
+            fix = self._kubernetes_fix(table[talos.series])
+            if fitting := self._fitting(table):
+                fix += f", or set talosVersion to a release of {_listed(fitting)}"
+            else:
+                fix = self._with_update(fix)
+            yield Problem("kubernetesVersion", str(self.kubernetes), reason, fix)
+
+    def cilium_problems(self) -> Iterator[Problem]:
+        cilium, table = self.cilium, self._cilium_table
+        if cilium is None:
+            return
+        if cilium.series not in table:
+            yield self._unknown("cilium.version", str(cilium), cilium.series, table)
+        elif self.kubernetes and self.kubernetes.series not in table[cilium.series]:
+            tested = with_successor(CILIUM_KUBERNETES)[cilium.series]
+            verb = "is tested" if cilium.series in CILIUM_KUBERNETES else "is assumed to work"
             reason = (
-                f"is tested with Kubernetes {versions.span_text(takes)} and not with "
-                f"{kubernetes.series}"
+                f"{verb} with Kubernetes {span_text(tested)} and not with {self.kubernetes.series}"
             )
-            fix = _cilium_fix(talos, kubernetes.series, cilium.series) + _OR_UNTESTED * is_next
-            yield Problem(key, str(cilium), reason, fix)
+            fix = self._or_untested(self._cilium_fix(cilium.series))
+            yield Problem("cilium.version", str(cilium), reason, fix)
 
-
-def _unknown(
-    key: str, value: str, series: Minor, known: Collection[Minor], *, untested: bool
-) -> Iterator[Problem]:
-    """
-    Yield an error for the minor version `series`, which is not among the `known` ones.
-
-    If `untested` is true, the minor version right after the newest known one is allowed.
-    """
-    is_next = series == max(known).successor
-    if not (untested and is_next):
+    def _unknown(self, key: str, value: str, series: Minor, table: _Table) -> Problem:
         reason = "is a minor version that this release of Oxide does not know"
-        fix = _UPDATE * (series > max(known)) + f"use one of {_listed(known)}"
-        yield Problem(key, value, reason, fix + _OR_UNTESTED * is_next)
+        fix = f"use one of {_listed(self._fitting(table) or table)}"
+        if series > max(table):
+            fix = f"update Oxide, or {fix}"
+        return Problem(key, value, reason, self._or_untested(fix))
+
+    def _cilium_fix(self, cilium: Minor) -> str:
+        fitting = self._fitting(self._cilium_table)
+        if not fitting:
+            return self._with_update(self._kubernetes_fix(self._cilium_table[cilium]))
+        # Name the nearest version, because a running cluster cannot skip one.
+        nearest = min(fitting, key=lambda minor: abs(minor.minor - cilium.minor))
+        release = versions.CILIUM_RELEASES.get(nearest, f"a release of {nearest}")
+        return f"set cilium.version to {release}"
+
+    def _kubernetes_fix(self, minors: Iterable[Minor]) -> str:
+        """Name those of the Kubernetes versions that both Talos and Cilium allow."""
+        allowed = set(minors)
+        for version, table in ((self.talos, self._talos_table), (self.cilium, self._cilium_table)):
+            if version and version.series in table:
+                allowed = allowed.intersection(table[version.series]) or allowed
+        return f"use Kubernetes {span_text(sorted(allowed))}"
+
+    def _fitting(self, table: _Table) -> list[Minor]:
+        """Return the table's versions that allow the Kubernetes version."""
+        kubernetes = self.kubernetes and self.kubernetes.series
+        return [minor for minor, allowed in table.items() if kubernetes in allowed]
+
+    def _with_update(self, fix: str) -> str:
+        newest = CILIUM_KUBERNETES[max(CILIUM_KUBERNETES)][-1]
+        if self.kubernetes and self.kubernetes.series > newest:
+            return f"update Oxide, or {fix}"
+        return fix
+
+    def _or_untested(self, fix: str) -> str:
+        if self.untested:
+            return fix
+        relaxed = replace(self, untested=True)
+        if any(relaxed.talos_problems()) or any(relaxed.cilium_problems()):
+            return fix
+        return f"{fix}, or set {UNTESTED} to true"
 
 
 def _listed(minors: Iterable[Minor]) -> str:
     return ", ".join(map(str, minors))
-
-
-def _cilium_fix(talos: Version | None, kubernetes: Minor, cilium: Minor) -> str:
-    fitting = [minor for minor, takes in CILIUM_KUBERNETES.items() if kubernetes in takes]
-    if not fitting:
-        tested = {minor for takes in CILIUM_KUBERNETES.values() for minor in takes}
-        # Suggest only Kubernetes versions that Talos supports too.
-        both = sorted(tested & {*TALOS_KUBERNETES.get(talos.series, tested)} if talos else tested)
-        return _UPDATE * (kubernetes > max(tested)) + f"use Kubernetes {versions.span_text(both)}"
-    if cilium.successor in fitting:
-        # A running cluster cannot skip a minor version.
-        return f"set cilium.version to {versions.CILIUM_RELEASES[cilium.successor]}"
-    if versions.version_of(versions.DEFAULT_CILIUM_VERSION).series in fitting:
-        return f"set cilium.version to {versions.DEFAULT_CILIUM_VERSION}"
-    return f"set cilium.version to a release of {_listed(fitting)}"
