@@ -87,7 +87,13 @@ PRINTED_BY_OTHERS = {
 }
 FOREIGN = {text for texts in PRINTED_BY_OTHERS.values() for text in texts}
 
-NOT_CONTACTED = {"www.talos.dev", "docs.astral.sh", "fsn1.your-objectstorage.com"}
+NOT_CONTACTED = {
+    "docs.hetzner.cloud",
+    "kubernetes.io",
+    "www.talos.dev",
+    "docs.astral.sh",
+    "fsn1.your-objectstorage.com",
+}
 """Hosts that messages only show, as a link or an example."""
 
 
