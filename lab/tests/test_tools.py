@@ -106,7 +106,7 @@ def test_every_tool_is_pinned_with_its_checksums() -> None:
             assert own or executable.version.startswith("v")
 
 
-@pytest.mark.parametrize("module", ["real", "real/coredns", "plugins/kubernetes", "plugins/talos"])
+@pytest.mark.parametrize("module", ["real", "real/coredns", "tools/older-pulumi", "plugins/talos"])
 def test_other_modules_reuse_the_compiled_packages_of_the_other_tools(module: str) -> None:
     # A different version of one of these makes Go recompile everything that imports it, a fifth of
     # the installation.

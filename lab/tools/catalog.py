@@ -22,8 +22,7 @@ _REPLACED = _LAB / "replaced"
 _PLUGINS = _LAB / "plugins"
 _TALOS_PLUGIN = _PLUGINS / "talos"
 """A Go module of its own, because it has an older Talos library than the rest of the lab."""
-_KUBERNETES_PLUGIN = _PLUGINS / "kubernetes"
-"""A Go module of its own, because it has an older Pulumi library."""
+_OLDER_PULUMI = _LAB / "tools" / "older-pulumi"
 _ETCD = _LAB / "tools" / "etcd"
 _NEWER = _LAB / "tools" / "newer-kubernetes"
 
@@ -154,11 +153,12 @@ def makers_tools() -> list[Tool]:
         ),
         Tool(
             name="pulumi-language-yaml",
+            module=_OLDER_PULUMI,
             executables=[
                 Executable(
                     package="github.com/pulumi/pulumi-yaml/cmd/pulumi-language-yaml",
                     file=paths.BIN / "pulumi-language-yaml",
-                    version=pinned("github.com/pulumi/pulumi-yaml"),
+                    version=pinned("github.com/pulumi/pulumi-yaml", _OLDER_PULUMI),
                     release=releases.pulumi(pulumi),
                 )
             ],
@@ -221,9 +221,9 @@ def kubernetes_plugin() -> Tool:
     """Returns the provider plugin for Kubernetes."""
     return Tool(
         name="kubernetes-plugin",
-        module=_KUBERNETES_PLUGIN,
+        module=_OLDER_PULUMI,
         executables=_plugins(".", "kubernetes"),
-        sources=(_KUBERNETES_PLUGIN, _REPLACED),
+        sources=(_OLDER_PULUMI, _REPLACED),
     )
 
 

@@ -220,7 +220,7 @@ def test_the_host_names_the_plugins_of_the_installed_sdks() -> None:
             required = runtime.GetRequiredPackages(request).packages
         host.terminate()
 
-    assert {(one.name, one.version) for one in required} >= {
+    assert {(one.name, one.version.removeprefix("v")) for one in required} >= {
         ("hcloud", version("pulumi-hcloud")),
         ("talos", version("pulumiverse-talos")),
         ("kubernetes", version("pulumi-kubernetes")),

@@ -1,6 +1,6 @@
-// This version of the provider does not compile with the Pulumi of the lab's CLI, so it is a module of its own. All other
-// modules have the lab's versions, so that they are compiled once.
-module oxide.lab/plugins/kubernetes
+// The Kubernetes provider and the YAML host do not compile with the library of the lab's Pulumi, so they have an older one.
+// All other modules have the lab's versions, so that they are compiled once.
+module oxide/lab/tools/older-pulumi
 
 go 1.26.6
 
@@ -19,8 +19,11 @@ replace (
 
 require github.com/pulumi/pulumi-kubernetes/provider/v4 v4.0.0-20260115033456-f47bc2d6f199
 
+tool github.com/pulumi/pulumi-yaml/cmd/pulumi-language-yaml
+
 require (
 	cel.dev/expr v0.25.3 // indirect
+	cloud.google.com/go/logging v1.19.0 // indirect
 	dario.cat/mergo v1.0.2 // indirect
 	github.com/AdaLogics/go-fuzz-headers v0.0.0-20240806141605-e8a1dd7889d6 // indirect
 	github.com/Azure/go-ansiterm v0.0.0-20250102033503-faa5f7b0171c // indirect
@@ -276,3 +279,24 @@ require (
 replace github.com/pulumi/pulumi-kubernetes/sdk/v4 => ../../replaced/kubernetes-sdk
 
 replace sigs.k8s.io/structured-merge-diff/v4 => ../../replaced/structured-merge-diff
+
+require (
+	cloud.google.com/go/auth v0.22.0 // indirect
+	github.com/aws/aws-sdk-go-v2 v1.43.4 // indirect
+	github.com/aws/aws-sdk-go-v2/config v1.32.35 // indirect
+	github.com/aws/aws-sdk-go-v2/service/kms v1.55.4 // indirect
+	github.com/aws/aws-sdk-go-v2/service/s3 v1.106.0 // indirect
+	github.com/aws/smithy-go v1.27.7 // indirect
+	github.com/deckarep/golang-set/v2 v2.9.0 // indirect
+	github.com/go-jose/go-jose/v4 v4.1.8 // indirect
+	github.com/google/shlex v0.0.0-20191202100458-e7afc7fbc510 // indirect
+	github.com/iancoleman/strcase v0.3.0 // indirect
+	github.com/planetscale/vtprotobuf v0.6.1-0.20260702190614-8ae5a48058df // indirect
+	github.com/pulumi/inflector v0.2.1 // indirect
+	github.com/pulumi/pulumi-yaml v1.36.0 // indirect
+	github.com/spf13/afero v1.15.0 // indirect
+	go.mongodb.org/mongo-driver v1.17.10 // indirect
+	gocloud.dev v0.46.1-0.20260810195832-b5401c07b5f1 // indirect
+	google.golang.org/api v0.290.0 // indirect
+	google.golang.org/genproto v0.0.0-20260724162435-b2f20204f0df // indirect
+)
