@@ -17,6 +17,7 @@ SOAK_TESTS := tests/model tests/unit $(sort $(wildcard tests/lab/soak_*.py lab/t
   $(shell grep -l -e tests.soak -e small_cluster tests/lab/test_*.py)
 # The flags of the installation, so that checks find its compiled packages.
 GO := GOFLAGS="-mod=readonly -trimpath -buildvcs=false -gcflags=all=-dwarf=false" CGO_ENABLED=0 GOWORK=off go
+LOWEST ?= .lab/lowest
 UPGRADE ?= --upgrade
 # For every system and every supported Python, and without the address of the package index.
 LOCK := $(PYTHON) -m uv pip compile pyproject.toml --quiet --universal --python-version 3.11 \
@@ -29,7 +30,7 @@ export GOGC ?= 400
 export GOMEMLIMIT ?= 1GiB
 
 .DEFAULT_GOAL := help
-.PHONY: help install install-all install-emulated venv lock up down env recover status check smoke soak lint test test-all test-rest test-real test-lab test-go bench acceptance
+.PHONY: help install install-all install-emulated venv lock up down env recover status check smoke soak lint test test-all test-rest test-real test-lab test-lowest test-go bench acceptance
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -83,6 +84,12 @@ soak: install-all ## Run the long pre-release tests: more random sequences, kill
 test-lab: install-all ## Run only the lab tests, with real nodes if this machine supports them
 	@$(PYTEST) $(REAL) tests/lab
 	@$(PYTEST) $(EMULATED) tests/lab lab/tests
+
+test-lowest: venv ## Run the quick tests with the lowest allowed version of each direct dependency
+	@$(PYTHON) -m uv venv --quiet --clear --python $(PYTHON) $(LOWEST)
+	@$(PYTHON) -m uv pip install --quiet --python $(LOWEST) --compile-bytecode \
+	  --resolution lowest-direct --requirements pyproject.toml --extra dev
+	@$(LOWEST)/bin/python -m pytest -n 2 --dist loadfile $(QUICK_TESTS)
 
 test-go: install ## Vet and test the lab's Go code
 	@cd lab && $(GO) vet ./... && $(GO) test ./...

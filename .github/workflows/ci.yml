@@ -33,6 +33,18 @@ jobs:
           python-version: ${{ matrix.python }}
       - run: make check
 
+  test-lowest:
+    runs-on: ubuntu-latest
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - run: make test-lowest
+
   test-all:
     runs-on: ubuntu-latest
     timeout-minutes: 90

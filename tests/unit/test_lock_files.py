@@ -1,6 +1,9 @@
 """requirements.txt and requirements-dev.txt lock what pyproject.toml asks for."""
 
+import ast
+import sys
 import tomllib
+from importlib.metadata import packages_distributions
 from pathlib import Path
 
 import pytest
@@ -39,3 +42,35 @@ def test_every_dependency_is_locked_within_its_range(file: str, ranges: list[str
 
 def test_the_tests_run_with_the_versions_that_users_get() -> None:
     assert _locked("requirements.txt").items() <= _locked("requirements-dev.txt").items()
+
+
+def _imported_packages(file: Path) -> set[str]:
+    modules = set()
+    for node in ast.walk(ast.parse(file.read_text())):
+        if isinstance(node, ast.Import):
+            modules.update(alias.name for alias in node.names)
+        elif isinstance(node, ast.ImportFrom) and not node.level:
+            modules.add(node.module)
+    return {module.partition(".")[0] for module in modules}
+
+
+def test_every_imported_package_is_declared() -> None:
+    declared = {canonicalize_name(Requirement(text).name) for text in PROJECT["dependencies"]}
+    distributions = packages_distributions()
+    files = (ROOT / "oxide_components").rglob("*.py")
+    imported = set().union(*map(_imported_packages, files))
+    third_party = imported - sys.stdlib_module_names - {"oxide_components"}
+
+    undeclared = {
+        package
+        for package in third_party
+        if declared.isdisjoint(map(canonicalize_name, distributions.get(package, ())))
+    }
+
+    assert "pulumi" in third_party
+    assert undeclared == set()
+
+
+def test_every_dependency_has_a_lower_bound() -> None:
+    for text in (*PROJECT["dependencies"], *PROJECT["optional-dependencies"]["dev"]):
+        assert ">=" in {bound.operator for bound in Requirement(text).specifier}, text
