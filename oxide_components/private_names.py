@@ -1,6 +1,8 @@
 """Verifies that other Python packages still have the private APIs on which Oxide relies."""
 
-from pulumi import RunError
+from typing import Any
+
+from pulumi import Output, Resource, RunError
 
 from .errors import OxideError
 
@@ -30,3 +32,10 @@ def require(package: str, owner: object, *names: str) -> None:
     for name in names:
         if not hasattr(owner, name):
             raise UnsupportedVersionError(package, name)
+
+
+def replace_output(resource: Resource, name: str, output: Output[Any]) -> None:
+    """Replace an output of a resource. The SDK's properties have no setters."""
+    vars(resource)[name] = output
+    if getattr(resource, name) is not output:
+        raise UnsupportedVersionError("pulumi", f"the storage of a resource's `{name}`")

@@ -1,5 +1,6 @@
 """Helpers for components: child options, functions on Outputs, and errors without tracebacks."""
 
+import re
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, ParamSpec, TypeVar
@@ -8,8 +9,12 @@ import pulumi
 
 from oxide_components.errors import OxideError
 from oxide_components.formats.secret_patches import talos_reason
+from oxide_components.private_names import replace_output
 
 _LONGEST = 400
+
+_NO_PROVIDER = re.compile(r"failed: Invoke: |rpc error: code = (Unavailable|Canceled)")
+"""Matches the engine's errors about a provider that did not start, or that has exited."""
 
 _P = ParamSpec("_P")
 _R = TypeVar("_R")
@@ -88,7 +93,8 @@ def unknown_if_skipped(resource: pulumi.CustomResource, *outputs: str) -> None:
     if pulumi.runtime.is_dry_run():
         return
     for name in outputs:
-        vars(resource)[name] = resource.id.apply(partial(_first, getattr(resource, name)))
+        output = resource.id.apply(partial(_first, getattr(resource, name)))
+        replace_output(resource, name, output)
 
 
 def none_if_skipped(value: Any) -> Any:
@@ -143,7 +149,7 @@ def with_run_error(function: Callable[_P, _R]) -> Callable[_P, _R]:
 
 
 def with_explanation(
-    output: "pulumi.Output[_R]", what: str, fix: str, patches: Sequence[str] = ()
+    output: "pulumi.Output[_R]", token: str, what: str, fix: str, patches: Sequence[str] = ()
 ) -> "pulumi.Output[_R]":
     """
     Wrap the Output of a provider function (an invoke) to give its failure a readable message.
@@ -151,9 +157,16 @@ def with_explanation(
     The message has the form `<what>: <provider's error>; <fix>`. `patches` are Talos config patches
     whose values are redacted from the provider's error. The patches are parsed only if the call
     fails.
+
+    `token` is the function's type token. Errors that do not name it, such as those of the inputs,
+    are raised unchanged.
     """
 
     def fail(error: Exception) -> _R:
+        if token not in str(error):
+            raise error
+        if _NO_PROVIDER.search(str(error)):
+            raise pulumi.RunError(str(error)) from None
         reason = talos_reason(str(error), patches)
         if len(reason) > _LONGEST:
             reason = f"{reason[:_LONGEST]}..."

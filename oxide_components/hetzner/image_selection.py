@@ -33,7 +33,8 @@ def given_images(image: str, parent: pulumi.Resource) -> pulumi.Input[Images]:
         opts=pulumi.InvokeOutputOptions(parent=parent),
     )
     fix = "check hcloud:token and the connection"
-    found = with_explanation(asked, "Hetzner's images cannot be listed", fix)
+    token = "hcloud:index/getImages:getImages"
+    found = with_explanation(asked, token, "Hetzner's images cannot be listed", fix)
     # The newest image comes first, so reverse the list to let it win.
     return found.images.apply(
         lambda images: {image.architecture: str(image.id) for image in reversed(images)}

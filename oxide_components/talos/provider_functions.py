@@ -27,6 +27,8 @@ from oxide_components.formats.secret_patches import talos_reason
 from .keyring import rotation_patches, without_rotation
 from .secret_patch_gate import check_of, secret_patch_error
 
+_GET_CONFIGURATION = "talos:machine/getConfiguration:getConfiguration"
+
 MachineSecrets = Mapping[str, Any]
 """The Talos machine secrets, in the format in which the `TalosSecrets` component outputs them."""
 
@@ -82,7 +84,7 @@ def machine_configuration(
         examples=False,
         opts=pulumi.InvokeOutputOptions(parent=parent),
     )
-    result = with_explanation(generated, what, fix, known)
+    result = with_explanation(generated, _GET_CONFIGURATION, what, fix, known)
     config = result.apply(lambda one: with_documents(one.machine_configuration, newer))
     return pulumi.Output.secret(config)
 

@@ -46,18 +46,43 @@ def test_whatever_may_be_a_value_is_left_out(text: str, shown: str) -> None:
     assert without_values(text) == shown
 
 
-def test_a_config_that_cannot_be_generated_is_told_without_its_values() -> None:
+TOKEN = "talos:machine/getConfiguration:getConfiguration"
+
+
+def _explained(error: Exception) -> Exception:
     async def refused() -> str:
-        raise RuntimeError(UNKNOWN)
+        raise error
 
-    async def shown() -> str:
+    async def shown() -> Exception:
         failed: pulumi.Output[str] = pulumi.Output.from_input(refused())
-        with pytest.raises(pulumi.RunError) as caught:
-            await with_explanation(failed, "Talos refuses it", "correct it").future()
-        return str(caught.value)
+        explained = with_explanation(failed, TOKEN, "Talos refuses it", "correct it")
+        (result,) = await asyncio.gather(explained.future(), return_exceptions=True)
+        return result
 
-    text = asyncio.run(shown())
+    return asyncio.run(shown())
 
-    assert text.startswith("Talos refuses it: 1 error occurred: * unknown keys found: machine.")
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        Exception("No callback server registered."),
+        KeyError("in the user's apply"),
+        pulumi.RunError("WorkerPool late is declared after the CiliumRelease"),
+        Exception("invoke of vault:index/getSecret:getSecret failed: permission denied"),
+        Exception(f"invoke of {TOKEN} failed: Invoke: no resource plugin 'talos' found"),
+        Exception(f"invocation of {TOKEN} returned an error: rpc error: code = Unavailable"),
+    ],
+)
+def test_talos_is_not_blamed_for_other_errors(error: Exception) -> None:
+    assert str(_explained(error)) == str(error)
+
+
+def test_a_config_that_cannot_be_generated_is_told_without_its_values() -> None:
+    error = _explained(Exception(f"invoke of {TOKEN} failed: {UNKNOWN}"))
+    text = str(error)
+
+    assert isinstance(error, pulumi.RunError)
+    assert text.startswith("Talos refuses it: ")
+    assert "1 error occurred: * unknown keys found: machine." in text
     assert text.endswith("; correct it")
     assert "planted" not in text
