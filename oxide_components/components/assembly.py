@@ -17,7 +17,7 @@ import pulumi_kubernetes as kubernetes
 from oxide_components.addons.wiring import Addons
 from oxide_components.engine.component import none_if_skipped
 from oxide_components.engine.dependencies import waits_for, without_dependencies
-from oxide_components.engine.program_end import exit_on_interrupt, owns_process
+from oxide_components.engine.own_process import exit_on_interrupt
 from oxide_components.engine.progress import fact_text
 from oxide_components.engine.properties import as_resolved
 from oxide_components.engine.scope import Scope
@@ -74,8 +74,7 @@ def declare_identity(
         for warning in validated.warnings:
             pulumi.log.warn(warning, scope.parent)
 
-    if owns_process():
-        exit_on_interrupt()
+    exit_on_interrupt()
     config.once_validated(warn)
     cost = config.monthly_cost and config.monthly_cost.summary
     for text in filter(None, (config.cost, fact_text(prices=config.prices, cost=cost))):

@@ -28,6 +28,7 @@ from .assembly import Assembly
 from .composition import compose
 from .control_plane import ControlPlane
 from .forms import is_standalone
+from .provider_modules import load_provider_modules
 from .spec_types import CiliumReleaseSettings
 
 _POLICIES = "ciliumclusterwidenetworkpolicies.cilium.io"
@@ -94,6 +95,7 @@ class CiliumRelease(pulumi.ComponentResource):
         args: CiliumReleaseSpec,
         opts: pulumi.ResourceOptions | None = None,
     ) -> None:
+        load_provider_modules()
         # `Cluster` passes its `Assembly`.
         given: Any = args
         if isinstance(given, Assembly) or not _is_standalone(f"CiliumRelease {name}", given):

@@ -17,6 +17,7 @@ import pulumi
 from oxide_components.engine.argument_keys import unknown_arguments
 from oxide_components.engine.component import with_run_error
 from oxide_components.engine.program_end import has_ended, running_program
+from oxide_components.engine.program_end_check import require_program_end
 from oxide_components.errors import ConfigError, Problem
 from oxide_components.facts.naming import DEFAULT_WORKER_POOL
 from oxide_components.hetzner.api import SERVER
@@ -87,6 +88,7 @@ def compose(cilium_name: str, cilium_spec: Mapping[str, Any]) -> Assembly:
     The components are found through `control_plane` in `cilium_spec`, the arguments of the
     `CiliumRelease`. Raises one RunError that lists the problems of all components.
     """
+    require_program_end()
     title = f"CiliumRelease {cilium_name}"
     plane = open_control_plane(title, cilium_spec)
     specs, account = _Specs(plane, title, cilium_spec), account_of(plane.options)

@@ -20,8 +20,11 @@ import pulumi
 
 from oxide_components.engine.component import child_options, title_of
 from oxide_components.engine.program_end import at_program_end
+from oxide_components.engine.program_end_check import require_program_end
 from oxide_components.hetzner.ownership import labelled
 from oxide_components.identity.cluster_identity import ClusterIdentity
+
+from .provider_modules import load_provider_modules
 
 
 class Part(pulumi.ComponentResource):
@@ -34,6 +37,7 @@ class Part(pulumi.ComponentResource):
         opts: pulumi.ResourceOptions | None,
         spec: Mapping[str, Any] | None = None,
     ) -> None:
+        load_provider_modules()
         # The attribute is private, because `pulumi.export` of a component shows its public
         # attributes, and the arguments can contain credentials.
         self._spec: Mapping[str, Any] | None = _copied(spec)
@@ -109,6 +113,8 @@ class Part(pulumi.ComponentResource):
         would delete the children that earlier runs created.
         """
         if self.identity is None:
+            # An unsupported SDK leaves a composed cluster incomplete. Report that cause instead.
+            require_program_end()
             raise pulumi.RunError(
                 f"{self.title} is not part of a complete cluster, so its resources cannot be "
                 "declared. Pass the Network, Firewall, Image and TalosSecrets to a ControlPlane. "

@@ -10,13 +10,12 @@ therefore still updated first, then the workers, and then the Kubernetes version
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
-from weakref import WeakKeyDictionary
 
 import pulumi
-from pulumi.runtime import get_root_resource
 
 from oxide_components.engine.component import child_options
 from oxide_components.engine.dependencies import waits_for
+from oxide_components.engine.program_data import program_data
 from oxide_components.engine.program_end import at_program_end
 from oxide_components.engine.properties import as_resolved, load
 from oxide_components.engine.resource import in_this_stack
@@ -54,18 +53,11 @@ class _Updates:
     pools: list[pulumi.Resource] = field(default_factory=list)
 
 
-_updates: WeakKeyDictionary[pulumi.Resource, dict[str, _Updates]] = WeakKeyDictionary()
-"""
-The final resources of the standalone components' rolling updates, by root stack resource and then
-by cluster name.
-"""
-
-
 def _updates_of(cluster_name: pulumi.Input[str]) -> _Updates:
-    stack = get_root_resource()
-    if stack is None or not isinstance(cluster_name, str):
+    if not isinstance(cluster_name, str):
         return _Updates()
-    return _updates.setdefault(stack, {}).setdefault(cluster_name, _Updates())
+    updates: _Updates = program_data("updates").setdefault(cluster_name, _Updates())
+    return updates
 
 
 def ends_of_pools(cluster_name: str) -> pulumi.Output[Sequence[pulumi.Resource]]:

@@ -1,47 +1,16 @@
-"""
-Runs code after a Pulumi program has declared all its resources, and handles the interruption of the
-program.
-"""
+"""Runs code after a Pulumi program has declared all its resources."""
 
 import asyncio
-import os
-import signal
-import threading
 import time
 import traceback
 from collections.abc import Callable, Iterator
+from itertools import dropwhile
 from types import FrameType
-from typing import Any, Final, TypeVar
+from typing import Any, TypeVar
 
 import pulumi
 
 _T = TypeVar("_T")
-
-SHOWN: Final = 32
-"""The exit code that tells Pulumi's Python host that the error has already been shown."""
-
-
-def exit_on_interrupt() -> None:
-    """
-    Install a SIGINT handler that exits without a traceback. Pulumi sends SIGINT to the program
-    whenever a resource fails.
-    """
-    signal.signal(signal.SIGINT, lambda *_: os._exit(SHOWN))
-
-
-def owns_process() -> bool:
-    """
-    Return whether Oxide may install its own SIGINT handler.
-
-    That is the case if Pulumi started this process to run the program, the caller is in the main
-    thread, and no other handler is installed.
-    """
-    *_, (outermost, _) = traceback.walk_stack(None)
-    return (
-        outermost.f_code.co_filename.endswith("pulumi-language-python-exec")
-        and threading.current_thread() is threading.main_thread()
-        and signal.getsignal(signal.SIGINT) is signal.default_int_handler
-    )
 
 
 def at_program_end(
@@ -76,6 +45,8 @@ def has_ended(*, stuck_after: float, timeout: float) -> pulumi.Output[bool]:
 
     The result is false if one call has blocked the program for `stuck_after` seconds, because that
     call may be waiting for this very output. It is also false after `timeout` seconds.
+
+    Call `program_end_check.require_program_end` first.
     """
     program, end = running_program(), time.monotonic() + timeout
 
@@ -106,14 +77,20 @@ def running_program() -> Any:
 def _place_of(program: Any) -> list[object] | None:
     """Return a value that changes when the program makes progress, or None once it has ended."""
     if getattr(program, "cr_running", False):
-        # A blocking call runs the event loop, so the call is on this task's stack.
-        stack = traceback.walk_stack(None)
-        return [frame for frame, _ in stack if frame.f_code.co_name == "_sync_await"]
+        # A blocking call runs the event loop, so the call is on the stack, outside of the loop.
+        stack = (frame for frame, _ in traceback.walk_stack(None))
+        callers = dropwhile(lambda frame: not _is_event_loop(frame), stack)
+        return [frame for frame in callers if not _is_event_loop(frame)]
     frames = list(_awaiting(program))
-    # The SDK runs an asynchronous program in this coroutine.
-    if any(frame.f_code.co_qualname == "run_in_stack.<locals>.run" for frame in frames):
+    # The SDK awaits an asynchronous program in an inner function of `run_in_stack`.
+    inner_functions = pulumi.runtime.run_in_stack.__code__.co_consts
+    if any(frame.f_code in inner_functions for frame in frames):
         return [(frame, frame.f_lasti) for frame in frames]
     return None
+
+
+def _is_event_loop(frame: FrameType) -> bool:
+    return frame.f_globals.get("__package__") == "asyncio"
 
 
 def _error_of(program: Any) -> BaseException | None:

@@ -3,15 +3,13 @@
 import asyncio
 from collections.abc import Mapping
 from typing import Any
-from weakref import WeakKeyDictionary
 
 import pulumi
-from pulumi.runtime.settings import get_monitor
+
+from .program_data import program_data
 
 State = Mapping[str, Mapping[str, Any]]
 """The `type` and `outputs` of each resource, by URN. The outputs include decrypted secrets."""
-
-_states: WeakKeyDictionary[Any, asyncio.Future[State]] = WeakKeyDictionary()
 
 
 async def recorded_state() -> State:
@@ -20,9 +18,11 @@ async def recorded_state() -> State:
 
     Call this only if a problem is likely: an update then adds the built-in provider to the state.
     """
-    if (run := get_monitor()) not in _states:
-        _states[run] = asyncio.ensure_future(_read())
-    return await _states[run]
+    cache = program_data("recorded_state")
+    if not cache:
+        cache["state"] = asyncio.ensure_future(_read())
+    state: State = await cache["state"]
+    return state
 
 
 async def _read() -> State:

@@ -6,15 +6,16 @@ from contextlib import suppress
 from typing import Any, ClassVar, Generic
 
 import pulumi
-from pulumi.resource import DependencyResource
 from pulumi.runtime import settings as runtime
 
 from oxide_components.errors import Form
 from oxide_components.hetzner_client.account import Account, account_of, hcloud_provider
+from oxide_components.private_names import replace_output, require
 
 from .dependencies import without_dependencies
 from .life_cycle import LifeCycle, P
 from .own_plugin import warn_of_missing_plugin
+from .own_process import owns_process
 from .properties import inputs_of
 
 PACKAGE = "oxide"
@@ -152,6 +153,8 @@ def start_plugin(name: str, *, protected: bool) -> None:
     Otherwise the plugin starts only after the program has declared all resources, which delays the
     run.
     """
+    if not owns_process():
+        return
     _started[name] = Provider(name, None, account_of(None), protected=protected)
     # `_sync_await` is private to the SDK and may disappear. It is only used as an optimization, so
     # continue without it.
@@ -186,7 +189,9 @@ def with_own_provider(
     parent = opts.parent if opts else None
     if parent and parent.get_provider(f"{PACKAGE}:index:Node") and not hcloud_provider(opts):
         return opts
-    _wait_in_turn()
+    require("pulumi", pulumi.Output, "future", "is_known", "is_secret", "resources")
+    if owns_process():
+        _wait_in_turn()
     own = _started.pop(name, None) or Provider(
         name, parent, account or account_of(opts), protected=protected, form=form
     )
@@ -199,8 +204,8 @@ def _wait_in_turn() -> None:
     Speed up the end of the program by adding a dummy entry to the Pulumi SDK's pending requests.
 
     If a request is pending when the SDK starts to wait, the SDK awaits the requests one by one.
-    Otherwise it rescans all Outputs after each response. The rescans take a fifth of the program's
-    run time with five nodes, and most of it with a hundred nodes.
+    Otherwise it rescans all Outputs after each response. The rescans take half of the program's CPU
+    time with 20 nodes, and most of it with a hundred nodes.
     """
     with suppress(AttributeError):
         runtime._get_rpc_manager().rpcs.append(asyncio.ensure_future(asyncio.sleep(0)))
@@ -213,8 +218,11 @@ def in_this_stack(urn: pulumi.Input[str]) -> pulumi.Resource:
     If the resource is in another stack, the reference gets an empty URN and has no effect.
     """
     here = f"urn:pulumi:{pulumi.get_stack()}::{pulumi.get_project()}::"
-    found = DependencyResource("")
-    found.__dict__["urn"] = pulumi.Output.from_input(urn).apply(
+    own_urn = pulumi.Output.from_input(urn).apply(
         lambda text: text if text.startswith(here) else ""
     )
-    return found
+    # No public class refers to a resource by its URN.
+    require("pulumi", pulumi.resource, "DependencyResource")
+    reference = pulumi.resource.DependencyResource("")
+    replace_output(reference, "urn", own_urn)
+    return reference

@@ -2,23 +2,20 @@
 
 import asyncio
 from typing import Any
-from weakref import WeakKeyDictionary
 
 import pulumi
-from pulumi.runtime.settings import get_monitor
 
 from oxide_components.engine.component import title_of
+from oxide_components.engine.program_data import program_data
 from oxide_components.engine.recorded_state import alias_advice, recorded_state
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import node_name
 from oxide_components.hetzner_client.account import Account, account_of
 from oxide_components.mocked import is_offline
+from oxide_components.private_names import replace_output
 
 from . import api
 from .api import KINDS, SERVER, Kind
-
-_listings: WeakKeyDictionary[Any, dict[object, asyncio.Future[Any]]] = WeakKeyDictionary()
-"""The results of `existing`, by run, and then by hcloud provider and kind."""
 
 
 def refuse_if_moved(
@@ -53,7 +50,7 @@ def refuse_if_moved(
     if pulumi.runtime.is_dry_run():
         # Make the ID wait for the check. A component for other languages ignores unused outputs.
         checked: pulumi.Output[None] = pulumi.Output.from_input(check())
-        vars(child)["id"] = checked.apply(lambda _: id_)
+        replace_output(child, "id", checked.apply(lambda _: id_))
 
 
 async def existing(component: pulumi.Resource, kind: Kind) -> list[Any] | None:
@@ -65,7 +62,8 @@ async def existing(component: pulumi.Resource, kind: Kind) -> list[Any] | None:
         account = account_of(pulumi.ResourceOptions(parent=component)).with_environment()
         return await asyncio.to_thread(_listed, account, kind) if account.is_known else None
 
-    listings, key = _listings.setdefault(get_monitor(), {}), (component.get_provider(SERVER), kind)
+    listings = program_data("listings")
+    key = component.get_provider(SERVER), kind
     if key not in listings:
         listings[key] = asyncio.ensure_future(listed())
     found: list[Any] | None = await listings[key]

@@ -1,18 +1,14 @@
-"""
-Runs Oxide as a Pulumi program that is configured by the settings of its stack.
+"""Runs Oxide as a Pulumi program that is configured by the settings of its stack."""
 
-Invalid settings are reported together in one error, and Ctrl-C exits without a traceback.
-"""
-
-import atexit
-import gc
-import sys
 from typing import TYPE_CHECKING
 
 import pulumi
 
-from oxide_components.engine.debug_messages import drop_hidden_debug_messages
-from oxide_components.engine.program_end import SHOWN, exit_on_interrupt
+from oxide_components.engine.own_process import (
+    collect_garbage_rarely,
+    exit_on_interrupt,
+    fail_program,
+)
 from oxide_components.engine.resource import start_plugin
 from oxide_components.errors import ConfigError
 from oxide_components.hetzner_client.account import account_of
@@ -28,18 +24,15 @@ def load_config(opts: pulumi.ResourceOptions | None = None) -> ClusterConfig:
 
     If the cluster has its own hcloud provider, pass the cluster's `opts`.
 
-    If settings are invalid, this function reports all problems and exits the program. Calling it
-    also makes Ctrl-C exit the program without a traceback.
+    If settings are invalid, this function reports all problems and ends the program. In an inline
+    Automation API program or a unit test, it raises `pulumi.RunError` with the problems.
     """
     exit_on_interrupt()
-    # Skip the garbage collection at exit. In a run without changes, it takes a tenth of the time.
-    atexit.register(gc.freeze)
-    drop_hidden_debug_messages()
+    collect_garbage_rarely()
     try:
         return ClusterConfig.load(pulumi.Config(), account_of(opts))
     except ConfigError as error:
-        pulumi.log.error(str(error))
-        sys.exit(SHOWN)
+        fail_program(str(error))
 
 
 def cluster_of_stack(name: str) -> "Cluster":

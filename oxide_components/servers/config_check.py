@@ -8,7 +8,7 @@ import pulumi
 
 from oxide_components.engine.component import apply_all
 from oxide_components.engine.life_cycle import LifeCycle
-from oxide_components.engine.program_end import exit_on_interrupt, owns_process
+from oxide_components.engine.own_process import exit_on_interrupt
 from oxide_components.engine.properties import as_resolved, dump, is_known, load, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
@@ -78,9 +78,8 @@ def after_config_check(
     patches: Sequence[GivenPatches],
 ) -> pulumi.ResourceOptions:
     """Declare a `ConfigCheck`, and return `opts` with a dependency on it, for the servers."""
-    if owns_process():
-        # Pulumi interrupts the program if the check fails.
-        exit_on_interrupt()
+    # Pulumi interrupts the program if the check fails.
+    exit_on_interrupt()
     facts = {key: one for key, one in cluster.items() if key in ClusterFacts.__annotations__}
     argument = "cluster" if node.pool == CONTROL_PLANE_POOL else "join"
 

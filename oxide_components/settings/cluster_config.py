@@ -31,7 +31,7 @@ from .cost import MonthlyCost, announcement, monthly_cost, worker_prices
 from .groups import server_names
 from .parsing.misplaced_keys import Misplaced, misplaced_keys
 from .parsing.reader import Reader
-from .parsing.stack_file import StackFile
+from .parsing.stack_file import StackFile, project_in_working_directory
 from .schema.charts import OFFICIAL
 from .schema.declaration import SECRET, from_program, outputs_in
 from .schema.invalid_values import INVALID, Resolved, known
@@ -137,7 +137,8 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         keys, secret_keys = _runtime_keys(source.name)
         keys |= SETTINGS_BY_KEY.keys()
         values = {key: value for key in sorted(keys) if (value := source.get(key)) is not None}
-        file = StackFile.read(Path(get_root_directory() or ""), get_stack(), source.name)
+        root = get_root_directory() or project_in_working_directory(get_project())
+        file = StackFile.read(Path(root), get_stack(), source.name) if root else StackFile()
         misplaced = misplaced_keys(source.name, get_stack(), *_runtime_config(), file)
         return cls.parse(
             values,

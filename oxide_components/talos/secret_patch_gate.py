@@ -7,32 +7,29 @@ run therefore also decodes the secret patches with talosctl, if it is installed.
 """
 
 from collections.abc import Sequence
-from weakref import WeakKeyDictionary
 
 import pulumi
 
 from oxide_components.engine.dependencies import without_dependencies
+from oxide_components.engine.program_data import program_data
 from oxide_components.facts.versions import PROVIDER_CONTRACT
 from oxide_components.formats.newer_documents import split_patches
 from oxide_components.formats.secret_patches import PatchWithSecrets
 from oxide_components.mocked import is_offline
 
 from .config_validation import decoding_error
-from .talosctl import client_problem
-
-_checks: WeakKeyDictionary[pulumi.Resource, pulumi.Output[str]] = WeakKeyDictionary()
-_errors: dict[tuple[str, ...], str | None] = {}
+from .talosctl import current_client_problem
 
 
 def generate_after(component: pulumi.Resource, check: pulumi.Resource) -> None:
     """Generate the machine configs of a component only after Pulumi has checked a resource."""
     # The URN is known in the first preview, so the configs are too.
-    _checks[component] = without_dependencies(check.urn)
+    program_data("config_checks")[component] = without_dependencies(check.urn)
 
 
 def check_of(component: pulumi.Resource) -> pulumi.Output[str] | None:
     """Return the output that the machine configs of a component have to wait for, if any."""
-    return _checks.get(component)
+    return program_data("config_checks").get(component)
 
 
 def secret_patch_error(
@@ -48,10 +45,17 @@ def secret_patch_error(
         for index, patch in enumerate(patches)
         if isinstance(patch, PatchWithSecrets) or (are_secret and index > 0)
     ]
-    if not secret or is_offline() or client_problem(f"v{PROVIDER_CONTRACT}.0"):
+    if not secret or is_offline():
         return None
+    errors: dict[tuple[str, ...], str | None] = program_data("secret_patch_errors")
     # Oxide's own patch differs from node to node, but one node of a pool is enough.
-    key = machine_type, *secret
-    if key not in _errors:
-        _errors[key] = decoding_error(machine_type, contract, split_patches(patches)[0])
-    return _errors[key]
+    key = machine_type, contract, *secret
+    if key not in errors:
+        errors[key] = _decoding_error(machine_type, contract, patches)
+    return errors[key]
+
+
+def _decoding_error(machine_type: str, contract: str, patches: Sequence[str]) -> str | None:
+    if current_client_problem(f"v{PROVIDER_CONTRACT}.0"):
+        return None
+    return decoding_error(machine_type, contract, split_patches(patches)[0])

@@ -17,6 +17,7 @@ from oxide_components.engine.progress import is_interrupted
 from oxide_components.engine.watchdog import when_engine_is_gone
 from oxide_components.errors import OxideError, without_values
 from oxide_components.facts.nodes import Endpoint
+from oxide_components.grpc_forks import has_fork_handlers
 from oxide_components.settings.checks.upgrade_steps import TALOSCTL_PAGE, talosctl_problem
 
 _running: set[subprocess.Popen[str]] = set()
@@ -163,6 +164,11 @@ def end_running() -> None:
 
 @functools.cache
 def client_problem(talos_version: str) -> str | None:
+    """Cache `current_client_problem`. Not for programs, whose process can outlive a run."""
+    return current_client_problem(talos_version)
+
+
+def current_client_problem(talos_version: str) -> str | None:
     """
     Return an error message if talosctl is not installed, or if its version is incompatible with
     `talos_version`. Otherwise return None.
@@ -182,12 +188,16 @@ def _run(
 
     Raises NoAnswerError on timeout, and OxideError if the user interrupted the run.
     """
+    inherited = descriptors(command)
+    # A program's process has gRPC's fork handlers. Without `close_fds`, Python avoids `fork()`.
+    avoids_fork = has_fork_handlers() and not inherited
     with subprocess.Popen(
         command,
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
-        pass_fds=descriptors(command),
+        pass_fds=inherited,
+        close_fds=not avoids_fork,
         text=True,
         errors="replace",
     ) as process:

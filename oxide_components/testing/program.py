@@ -3,12 +3,10 @@
 import asyncio
 import os
 import runpy
-import signal
 import sys
-import threading
 from collections.abc import Callable, Coroutine, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, chdir, contextmanager
+from contextlib import chdir, contextmanager, nullcontext
 from functools import partial
 from logging import ERROR, WARNING, Handler, Logger, LogRecord
 from pathlib import Path
@@ -62,12 +60,7 @@ def run(
             if end.code:
                 log.errors = log.errors or [f"the program has exited with {end.code}"]
 
-    with ExitStack() as cleanup:
-        if folder:
-            cleanup.enter_context(_inside(folder))
-        if threading.current_thread() is threading.main_thread():
-            # `load_config` installs a handler that would end the test runner without a report.
-            cleanup.callback(signal.signal, signal.SIGINT, signal.getsignal(signal.SIGINT))
+    with _inside(folder) if folder else nullcontext():
         _in_own_loop(hosted())
     if log.errors:
         raise pulumi.RunError("\n".join(log.errors))

@@ -183,7 +183,9 @@ def test_everything_waits_for_the_identity_so_that_its_refusal_comes_first() -> 
         assert "cluster-identity" in found[0].dependencies, name
 
 
-def test_a_bad_configuration_ends_the_program_before_any_resource() -> None:
+def test_a_bad_configuration_ends_the_program_before_any_resource(monkeypatch) -> None:
+    monkeypatch.setattr("oxide_components.engine.own_process.owns_process", lambda: True)
+    monkeypatch.setattr("oxide_components.programs.program.collect_garbage_rarely", lambda: None)
     recorder = prepare()
     _configure({"controlPlanes": "2", "podCidr": "10.0.0.0/16", "wrokers": "3"})
 
@@ -402,11 +404,12 @@ def test_a_cluster_waits_for_what_its_options_name() -> None:
     assert "nat" in record(build).named("one-identity").dependencies
 
 
-def test_the_sdk_finds_a_request_to_wait_for_at_the_end_of_a_program() -> None:
+def test_the_sdk_finds_a_request_to_wait_for_at_the_end_of_a_program(monkeypatch) -> None:
     """
     Without one, it scans all outputs after each response, which dominates the run time with a
     hundred nodes.
     """
+    monkeypatch.setattr("oxide_components.engine.resource.owns_process", lambda: True)
     found = []
 
     def program() -> None:

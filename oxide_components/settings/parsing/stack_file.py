@@ -88,6 +88,17 @@ class StackFile:
                 self._walk(path, go_yaml.compose_all(node.value)[0], in_text=True)
 
 
+def project_in_working_directory(project: str) -> Path | None:
+    """
+    Return the working directory if it holds the project with this name.
+
+    Pulumi passes no directory to an inline Automation API program, which can run anywhere.
+    """
+    directory = Path()
+    _, content = _load(directory, "Pulumi")
+    return directory if value_at(content, "name") == project else None
+
+
 def _load(directory: Path, stem: str) -> tuple[Path, Any]:
     for file in (directory / f"{stem}.{suffix}" for suffix in _SUFFIXES):
         with suppress(OSError, go_yaml.YAMLError):

@@ -1,0 +1,51 @@
+"""
+Settings of the whole process, for a program that Pulumi's Python host has started.
+
+An inline Automation API program or a unit test runs in its caller's process, which stays unchanged.
+"""
+
+import atexit
+import gc
+import os
+import signal
+import sys
+import traceback
+from typing import Final, NoReturn
+
+import pulumi
+
+_SHOWN: Final = 32
+"""The exit code that tells Pulumi's Python host that the error has already been shown."""
+
+
+def owns_process() -> bool:
+    """Return whether Pulumi started this process for the program, and this is its main thread."""
+    *_, (outermost, _) = traceback.walk_stack(None)
+    return outermost.f_code.co_filename.endswith("pulumi-language-python-exec")
+
+
+def exit_on_interrupt() -> None:
+    """
+    Make SIGINT exit without a traceback, unless the program has its own handler.
+
+    Pulumi sends SIGINT to the program whenever a resource fails.
+    """
+    if owns_process() and signal.getsignal(signal.SIGINT) is signal.default_int_handler:
+        signal.signal(signal.SIGINT, lambda *_: os._exit(_SHOWN))
+
+
+def collect_garbage_rarely() -> None:
+    """Skip most garbage collections, which take a tenth of a short run and free little memory."""
+    if owns_process():
+        gc.set_threshold(200_000)
+        # Pulumi waits for the process to exit, so skip the last collection too.
+        atexit.register(gc.freeze)
+
+
+def fail_program(message: str) -> NoReturn:
+    """End the program with an error message and without a traceback."""
+    if not owns_process():
+        raise pulumi.RunError(message) from None
+    # After a RunError, the host would add a second error about the exit code.
+    pulumi.log.error(message)
+    sys.exit(_SHOWN)
