@@ -4,9 +4,13 @@ The Pulumi provider plugin `oxide`, which implements Oxide's custom resources.
 The Pulumi engine starts this plugin in every run.
 """
 
-# ruff: noqa: E402  the imports have to follow the setting of the garbage collector
+# ruff: noqa: E402  the imports have to follow the settings of the process
 
 import gc
+
+from .grpc_forks import disable_fork_handlers
+
+disable_fork_handlers()
 
 # Collect garbage less often. The plugin spends most of its time importing modules, and with the
 # default threshold, garbage collection takes a tenth of that time.

@@ -1,5 +1,11 @@
 """Entry point of the command `oxide`."""
 
+# ruff: noqa: E402  the imports have to follow the setting of gRPC
+
+from oxide_components.grpc_forks import disable_fork_handlers
+
+disable_fork_handlers()
+
 import argparse
 import sys
 from collections.abc import Sequence
