@@ -40,9 +40,11 @@ class ProviderGuard:
         self._gate = gate
         self.watch()
 
-    def _guarded(self, args: pulumi.ResourceTransformationArgs) -> None:
+    def _guarded(
+        self, args: pulumi.ResourceTransformationArgs
+    ) -> pulumi.ResourceTransformationResult | None:
         if args.type_ != "pulumi:providers:kubernetes":
-            return
+            return None
         given: Any = args.props if isinstance(args.props, Mapping) else vars(args.props)
         kubeconfig = given.get("kubeconfig")
         if isinstance(kubeconfig, pulumi.Output) and given.get("cluster_identifier") is None:
@@ -50,6 +52,7 @@ class ProviderGuard:
                 self._check(args.name, kubeconfig)
             )
             given["kubeconfig"] = checked.apply(lambda _: kubeconfig)
+        return pulumi.ResourceTransformationResult(args.props, args.opts)
 
     async def _check(self, name: str, kubeconfig: pulumi.Output[str]) -> None:
         sources = await kubeconfig.resources()

@@ -66,15 +66,21 @@ def _any_output(resource: pulumi.Resource) -> pulumi.Output[Any]:
     """
     Return an output that becomes unknown if the resource fails.
 
-    That is true of every output except the URN and the ID. If the resource has only these two
-    outputs, return the URN.
+    That is true of every output except the URN and the ID. If a component has no outputs, return
+    its URN.
     """
     others = (
         one
         for name, one in vars(resource).items()
         if isinstance(one, pulumi.Output) and name not in ("urn", "id")
     )
-    return next(others, resource.urn)
+    output = next(others, None)
+    if output is not None:
+        return output
+    # Each input of a custom resource is also an output.
+    if isinstance(resource, pulumi.CustomResource):
+        raise UnsupportedVersionError("pulumi", "the storage of a resource's outputs")
+    return resource.urn
 
 
 @dataclass(frozen=True)

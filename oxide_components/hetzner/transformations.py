@@ -33,7 +33,11 @@ _RESTORED: Final = {
 
 
 def run_last(resource: pulumi.Resource, transformation: pulumi.ResourceTransformation) -> None:
-    """From within one of a resource's transformations, add another that runs after all of them."""
+    """
+    From within one of a resource's transformations, add another that runs after all of them.
+
+    `retention` checks that the SDK does run it.
+    """
     # A resource's own transformations run before those of its parents and of the stack, and the SDK
     # has no public way to read the final inputs and options.
     require("pulumi", resource, "_transformations")

@@ -10,10 +10,12 @@ import pytest
 from pulumi.provider.server import ProviderServicer
 
 from oxide_components import plugin
-from oxide_components.engine.dependencies import without_dependencies
+from oxide_components.engine.component import unknown_if_skipped
+from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.servicer import Servicer
 from oxide_components.errors import OxideError
 from oxide_components.hetzner_client.client import hetzner_client
+from tests.components.recording import record
 
 
 @pytest.mark.parametrize("name", ["_client", "_retry_max_retries"])
@@ -50,3 +52,26 @@ def test_a_provider_server_without_its_internals_is_named(
     asyncio.run(servicer.Construct(None, context))
 
     assert f"has changed or removed {name}," in context.abort.call_args.args[1]
+
+
+class _MovedOutputs(pulumi.CustomResource):
+    """A resource of an SDK that keeps outputs elsewhere than in `__dict__`."""
+
+    def __init__(self) -> None:
+        super().__init__("test:index:Moved", "moved", {"size": 1})
+        self._outputs = {"size": vars(self).pop("size")}
+
+    @property
+    def size(self) -> Any:
+        return self._outputs["size"]
+
+
+@pytest.mark.parametrize(
+    "use", [lambda moved: unknown_if_skipped(moved, "size"), lambda moved: waits_for([moved])]
+)
+def test_outputs_that_are_stored_elsewhere_are_named(use: Any) -> None:
+    def program() -> None:
+        with pytest.raises(pulumi.RunError, match=r"^pulumi 3\S+ has .* storage of a resource"):
+            use(_MovedOutputs())
+
+    record(program)
