@@ -190,8 +190,7 @@ def with_own_provider(
     if parent and parent.get_provider(f"{PACKAGE}:index:Node") and not hcloud_provider(opts):
         return opts
     require("pulumi", pulumi.Output, "future", "is_known", "is_secret", "resources")
-    if owns_process():
-        _wait_in_turn()
+    _wait_in_turn()
     own = _started.pop(name, None) or Provider(
         name, parent, account or account_of(opts), protected=protected, form=form
     )
@@ -206,6 +205,10 @@ def _wait_in_turn() -> None:
     If a request is pending when the SDK starts to wait, the SDK awaits the requests one by one.
     Otherwise it rescans all Outputs after each response. The rescans take half of the program's CPU
     time with 20 nodes, and most of it with a hundred nodes.
+
+    The list belongs to the run, not to the process. Programs in other processes need the entry too:
+    without it, a program that fails can stop the SDK's server for hooks while that is starting,
+    which crashes gRPC.
     """
     with suppress(AttributeError):
         runtime._get_rpc_manager().rpcs.append(asyncio.ensure_future(asyncio.sleep(0)))

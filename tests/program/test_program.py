@@ -404,12 +404,11 @@ def test_a_cluster_waits_for_what_its_options_name() -> None:
     assert "nat" in record(build).named("one-identity").dependencies
 
 
-def test_the_sdk_finds_a_request_to_wait_for_at_the_end_of_a_program(monkeypatch) -> None:
+def test_the_sdk_finds_a_request_to_wait_for_at_the_end_of_a_program() -> None:
     """
     Without one, it scans all outputs after each response, which dominates the run time with a
     hundred nodes.
     """
-    monkeypatch.setattr("oxide_components.engine.resource.owns_process", lambda: True)
     found = []
 
     def program() -> None:
