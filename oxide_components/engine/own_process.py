@@ -14,7 +14,7 @@ from typing import Final, NoReturn
 
 import pulumi
 
-_SHOWN: Final = 32
+SHOWN: Final = 32
 """The exit code that tells Pulumi's Python host that the error has already been shown."""
 
 
@@ -31,7 +31,7 @@ def exit_on_interrupt() -> None:
     Pulumi sends SIGINT to the program whenever a resource fails.
     """
     if owns_process() and signal.getsignal(signal.SIGINT) is signal.default_int_handler:
-        signal.signal(signal.SIGINT, lambda *_: os._exit(_SHOWN))
+        signal.signal(signal.SIGINT, lambda *_: os._exit(SHOWN))
 
 
 def collect_garbage_rarely() -> None:
@@ -48,4 +48,4 @@ def fail_program(message: str) -> NoReturn:
         raise pulumi.RunError(message) from None
     # After a RunError, the host would add a second error about the exit code.
     pulumi.log.error(message)
-    sys.exit(_SHOWN)
+    sys.exit(SHOWN)

@@ -4,6 +4,7 @@ from typing import TYPE_CHECKING
 
 import pulumi
 
+from oxide_components.engine.host_errors import report_host_errors
 from oxide_components.engine.own_process import (
     collect_garbage_rarely,
     exit_on_interrupt,
@@ -27,6 +28,7 @@ def load_config(opts: pulumi.ResourceOptions | None = None) -> ClusterConfig:
     If settings are invalid, this function reports all problems and ends the program. In an inline
     Automation API program or a unit test, it raises `pulumi.RunError` with the problems.
     """
+    report_host_errors()
     exit_on_interrupt()
     collect_garbage_rarely()
     try:

@@ -27,7 +27,10 @@ PROGRAM = """
 import os, signal, sys
 signal.signal(signal.SIGINT, lambda *_: os._exit(32))
 import pulumi
+import oxide_components.components
 config = pulumi.Config()
+if config.get("raises"):
+    raise eval(config.get("raises"))
 if config.get("wrong"):
     pulumi.log.error("size: 'x' is not a number")
     sys.exit(32)
@@ -172,6 +175,28 @@ def test_an_error_that_the_program_has_shown_stands_alone(pulumi: Pulumi, stack:
     assert diagnostics.count("error:") == 1
     assert "error: size: 'x' is not a number" in diagnostics
     assert "Traceback" not in result.stdout + result.stderr
+
+
+@pytest.mark.parametrize(
+    ("raised", "text", "tracebacks"),
+    [
+        ("pulumi.RunError('too big')", "error: too big\n", 0),
+        ("KeyError('typo')", "KeyError: 'typo'\n", 1),
+    ],
+    ids=["RunError", "bug"],
+)
+def test_an_exception_of_the_program_is_shown_as_it_is(
+    pulumi: Pulumi, stack: str, raised: str, text: str, tracebacks: int
+) -> None:
+    pulumi("config", "set", "raises", raised)
+
+    result = up(pulumi)
+
+    diagnostics = result.stdout.partition("Diagnostics:")[2]
+    assert result.returncode != 0
+    assert text in diagnostics
+    assert diagnostics.count("Traceback") == tracebacks
+    assert "AttributeError" not in diagnostics
 
 
 def test_an_interrupted_run_ends_without_traceback(
