@@ -14,7 +14,7 @@ from oxide_components.private_names import replace_output, require
 
 from .dependencies import without_dependencies
 from .life_cycle import LifeCycle, P
-from .own_plugin import warn_of_missing_plugin
+from .own_plugin import explain_missing_plugin, warn_of_missing_plugin
 from .own_process import owns_process
 from .properties import inputs_of
 
@@ -125,6 +125,7 @@ class Provider(pulumi.ProviderResource):
         # declared in another language.
         options = pulumi.ResourceOptions(parent=parent, protect=False)
         super().__init__(PACKAGE, f"{name}-{PACKAGE}", properties, options)
+        explain_missing_plugin(self)
 
 
 def configured_account(values: Mapping[str, Any]) -> Account:

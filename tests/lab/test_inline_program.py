@@ -3,9 +3,18 @@
 import json
 import subprocess
 import sys
+import sysconfig
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
+
+PREVIEW = """
+import json, sys
+stack = select(sys.argv[1])
+settings = {"adminCidrs": "127.0.0.0/8", "cilium": json.dumps({"chart": sys.argv[2]})}
+stack.set_all_config({key: automation.ConfigValue(value) for key, value in settings.items()})
+assert stack.preview().change_summary["create"]
+"""
 
 
 def test_one_process_runs_a_clusters_whole_life(new_stack, tmp_path):
@@ -30,3 +39,24 @@ def test_one_process_runs_a_clusters_whole_life(new_stack, tmp_path):
     assert results["destroy"] == {"delete": created}
     assert results["is process unchanged"]
     assert stack.cloud_objects() == {}
+
+
+def test_without_a_project_the_error_and_the_manual_say_how_to_find_the_plugin(lab, tmp_path):
+    manual = (ROOT / "docs" / "project.md").read_text().partition("## Automation API")[2]
+    recipe = manual.split("```")[1].removeprefix("python")
+    path = [one for one in lab.env()["PATH"].split(":") if not one.startswith(sys.prefix)]
+
+    def preview(program, name):
+        return subprocess.run(
+            [sys.executable, "-c", program + PREVIEW, name, ROOT / "lab" / "charts" / "cilium"],
+            cwd=tmp_path,
+            env={**lab.env(), "PATH": ":".join(path)},
+            capture_output=True,
+            text=True,
+        )
+
+    failed = preview(recipe.replace('env_vars={"PATH": path}', ""), "lost")
+    found = preview(recipe, "found")
+
+    assert f"add {sysconfig.get_path('scripts')} to PATH" in failed.stderr
+    assert found.returncode == 0, found.stderr
