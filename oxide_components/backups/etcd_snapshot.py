@@ -117,4 +117,4 @@ def take(talosctl: Talosctl, control_planes: Sequence[Endpoint], file: Path) -> 
         if not (problem := snapshot_problem(str(file))):
             return ""
         reasons.append(f"the snapshot from {node.name} {problem}")
-    return "; ".join(reasons)
+    return "; ".join(reasons) or "no control plane is available"

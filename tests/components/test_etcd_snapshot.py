@@ -86,6 +86,11 @@ def test_a_snapshot_is_a_file_that_only_its_owner_can_read(said: list[str]) -> N
     assert said == [f"etcd snapshot: {file}"]
 
 
+def test_without_a_control_plane_there_is_no_snapshot() -> None:
+    with pytest.raises(OxideError, match="snapshot failed: no control plane is available"):
+        _take_once(FakeTalosctl(), etcd_snapshot_directory="kept", control_planes=[])
+
+
 def test_a_run_takes_one(said: list[str]) -> None:
     talosctl = FakeTalosctl()
     for _ in range(3):

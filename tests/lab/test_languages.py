@@ -227,8 +227,7 @@ def test_the_typescript_example_compiles_and_plans_its_nodes(
         (sdks / "package.json").write_text(package)
         command = ["npm", "install", "--ignore-scripts", "--no-package-lock"]
         installed = subprocess.run(command, cwd=sdks, capture_output=True, text=True, check=False)
-        if installed.returncode != 0:
-            pytest.skip(f"npm cannot install TypeScript: {installed.stderr}")
+        assert installed.returncode == 0, installed.stderr
         stamps.record("sdks-npm", package)
     stack = Stack(lab, clone / "examples" / "typescript", "typescript")
     first = "  clusterName:"

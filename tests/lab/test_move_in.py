@@ -184,8 +184,7 @@ def by_former_oxide(lab: Lab, directory: Path) -> OldCluster:
     """A cluster created by the program of that commit."""
     command = ["git", "archive", BEFORE_RELEASES, "Pulumi.yaml", "__main__.py", "oxide_components"]
     archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=False)
-    if archive.returncode != 0:
-        pytest.skip("the checkout has no history")
+    assert archive.returncode == 0, f"in a shallow clone, run `git fetch --unshallow`: {archive}"
     project = directory / "project"
     with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as files:
         files.extractall(project, filter="data")
