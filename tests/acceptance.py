@@ -116,12 +116,7 @@ class _Cluster:
         fit = [row for row in table.splitlines() if all(text in row for text in wanted)]
         if len(fit) != nodes:
             raise RuntimeError(f"{len(fit)} nodes show {', '.join(wanted)}, not {nodes}:\n{table}")
-        comes_true(self._has_current_pod_counts, 120, interval=5)
         self.run("bin/oxide", "diagnose")
-
-    def _has_current_pod_counts(self) -> bool:
-        """They are outdated until a restarted controller manager has got its lease."""
-        return " pods ready" not in self.run("sh", "-c", "bin/oxide diagnose || true")
 
     def verify(self) -> dict[str, Any]:
         """Return the report of `oxide verify --billed`, also if checks have failed."""

@@ -24,6 +24,7 @@ def diagnose(pulumi: PulumiCli, *, as_json: bool) -> int:
     """
     backend = state_backend(pulumi)
     survey = Survey(recorded_cluster(pulumi, partial=True), THOROUGH_TIMEOUT)
+    survey.await_starting_pods()
     found = with_blocked_addresses(survey, findings(survey, pulumi.cluster))
     if as_json:
         print(json.dumps([asdict(one) for one in found], indent=2))

@@ -35,6 +35,7 @@ def status(pulumi: PulumiCli, *, as_json: bool, timeout: float | None) -> int:
     backend = state_backend(pulumi)
     cluster = recorded_cluster(pulumi, partial=True)
     survey = Survey(cluster, timeout or brief_timeout(len(cluster.nodes)))
+    survey.await_starting_pods()
     found = findings(survey, pulumi.cluster)
     gaps = production_gaps(cluster, backend.result(), pulumi.cluster)
     data = {**_data(survey, found), "production_gaps": [asdict(one) for one in gaps]}

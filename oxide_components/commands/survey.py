@@ -1,8 +1,10 @@
 """Collect a cluster's current state, for `oxide status`, `diagnose` and `plan --refresh`."""
 
+import sys
 import time
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor, as_completed, wait
+from contextlib import suppress
 from dataclasses import replace
 from enum import StrEnum
 from threading import Thread
@@ -30,7 +32,14 @@ from .deadlines import TimedApi, TimedTalosctl
 from .recorded_cluster import RecordedCluster, RecordedNode
 from .survey_hetzner import Servers, prices_of, servers_of
 from .survey_nodes import NodeReport, NodeSurvey, check_health
-from .survey_workloads import Backups, Component, backups_of, components_of, uncertified_nodes
+from .survey_workloads import (
+    Backups,
+    Component,
+    backups_of,
+    components_of,
+    is_settling,
+    uncertified_nodes,
+)
 from .verify import leftovers
 
 _T = TypeVar("_T")
@@ -40,6 +49,12 @@ THOROUGH_TIMEOUT: Final = 10.0
 
 _AFTER_ANSWER: Final = 10.0
 """Extra seconds allowed for further requests to an API that has already responded."""
+
+STARTING_TIMEOUT: Final = 90.0
+"""Seconds that `oxide status` and `diagnose` wait for pods that are starting."""
+
+_POLL_INTERVAL: Final = 2.0
+_BUDGETS: Final = "/apis/policy/v1/poddisruptionbudgets"
 
 
 class Topic(StrEnum):
@@ -112,6 +127,33 @@ class Survey:
     @property
     def is_bootstrapped(self) -> bool:
         return bool(self.cluster.outputs["kubeconfig"] or self.cluster.inputs("Bootstrap"))
+
+    def await_starting_pods(self) -> None:
+        """Query the workloads again while pods are starting. `pulumi up` waits only for nodes."""
+        if not (self._lacks_pods() and all(one.is_ready for one in self.nodes if one.recorded)):
+            return
+        serving = [server for server, error in self.api_errors.items() if not error]
+        kubeconfig = self.cluster.outputs["kubeconfig"]
+        api = TimedApi(kubeconfig, STARTING_TIMEOUT + _AFTER_ANSWER, serving)
+        deadline = time.monotonic() + STARTING_TIMEOUT
+        # After an error, the last answers stand, and they report the missing pods.
+        with suppress(OxideError):
+            if not is_settling(api):
+                return
+            if sys.stderr.isatty():
+                text = f"Waiting up to {STARTING_TIMEOUT:.0f} s for pods that are starting."
+                print(text, file=sys.stderr)
+            while self._lacks_pods() and time.monotonic() < deadline and is_settling(api):
+                time.sleep(_POLL_INTERVAL)
+                self.components = [*components_of(self.cluster, api)]
+                self.budgets = api.items(_BUDGETS)
+
+    def _lacks_pods(self) -> bool:
+        if any(one.ready < one.desired for one in self.components or ()):
+            return True
+        statuses = [budget.get("status") or {} for budget in self.budgets or ()]
+        blocking = [status for status in statuses if not status.get("disruptionsAllowed")]
+        return any(one.get("currentHealthy", 0) < one.get("expectedPods", 0) for one in blocking)
 
     def _look(self) -> None:
         talosconfig, control_planes = (
@@ -209,8 +251,7 @@ class Survey:
         return None if nodes is None else (api, nodes)
 
     def _ask_workloads(self, api: KubernetesApi) -> None:
-        budgets = "/apis/policy/v1/poddisruptionbudgets"
-        self.budgets = self._try(Topic.BUDGETS, lambda: api.items(budgets))
+        self.budgets = self._try(Topic.BUDGETS, lambda: api.items(_BUDGETS))
         self.backups = self._try(Topic.BACKUPS, lambda: backups_of(api))
         self.components = self._try(Topic.COMPONENTS, lambda: [*components_of(self.cluster, api)])
         left = self._try(Topic.COMPONENTS, lambda: leftovers.in_kubernetes(api))

@@ -8,6 +8,7 @@ from typing import Any, Final
 from oxide_components.facts.naming import ETCD_BACKUP
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.kubernetes.helm_history import NAMESPACE
+from oxide_components.kubernetes.objects import ready_condition
 from oxide_components.kubernetes.release_objects import WORKLOADS, ready_pods, release_objects
 
 from .recorded_cluster import RecordedCluster
@@ -15,6 +16,9 @@ from .recorded_cluster import RecordedCluster
 RELEASE: Final = "Helm release"
 
 _APPROVAL_TIME: Final = timedelta(minutes=1)
+
+_SETTLING_TIME: Final = timedelta(minutes=1)
+"""A restarted controller manager or scheduler alone waits 15 seconds or more for its lease."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -62,33 +66,62 @@ def components_of(cluster: RecordedCluster, api: KubernetesApi) -> Iterator[Comp
             yield Component(kind=RELEASE, name=release)
         for one in objects or ():
             if one.kind in WORKLOADS or one.live is None:
-                yield _component(one.manifest, one.live, release)
+                yield _component(api, one.manifest, one.live, release)
     for given in cluster.inputs("kubernetes:apps/v1:Deployment"):
         path = "/apis/apps/v1/namespaces/{namespace}/deployments/{name}"
         live = api.call("GET", path.format_map(given["metadata"]))
-        yield _component({**given, "kind": "Deployment"}, live, "")
+        yield _component(api, {**given, "kind": "Deployment"}, live, "")
     for given in cluster.inputs("kubernetes:batch/v1:CronJob"):
         path = "/apis/batch/v1/namespaces/{namespace}/cronjobs/{name}"
         if api.call("GET", path.format_map(given["metadata"])) is None:
-            yield _component({**given, "kind": "CronJob"}, None, "")
+            yield _component(api, {**given, "kind": "CronJob"}, None, "")
 
 
 def _component(
-    wanted: Mapping[str, Any], live: Mapping[str, Any] | None, release: str
+    api: KubernetesApi, wanted: Mapping[str, Any], live: Mapping[str, Any] | None, release: str
 ) -> Component:
+    namespace = wanted["metadata"].get("namespace") or NAMESPACE
     ready, desired = ready_pods(live) if live else (0, 0)
+    if live and ready < desired:
+        # The workload's status is outdated while no controller manager holds the lease.
+        ready = max(ready, _count_ready_pods(api, namespace, live))
     pod = ((live or {}).get("spec", {}).get("template") or {}).get("spec") or {}
     image = next((one.get("image", "") for one in pod.get("containers", ())), "")
     return Component(
         kind=wanted["kind"],
         name=wanted["metadata"]["name"],
-        namespace=wanted["metadata"].get("namespace") or NAMESPACE,
+        namespace=namespace,
         release=release,
         exists=live is not None,
         ready=ready,
         desired=desired,
         version=image.partition("@")[0].rpartition("/")[2].partition(":")[2],
     )
+
+
+def _count_ready_pods(api: KubernetesApi, namespace: str, workload: Mapping[str, Any]) -> int:
+    """Return 0 unless the workload selects its pods by plain labels."""
+    selector = workload["spec"].get("selector") or {}
+    if selector.keys() != {"matchLabels"}:
+        return 0
+    pods = [
+        pod
+        for pod in api.items(f"/api/v1/namespaces/{namespace}/pods")
+        if selector["matchLabels"].items() <= (pod["metadata"].get("labels") or {}).items()
+        and not pod["metadata"].get("deletionTimestamp")
+        and ready_condition(pod).get("status") == "True"
+    ]
+    return len(pods)
+
+
+def is_settling(api: KubernetesApi) -> bool:
+    """Return whether a system pod has just been created, started or stopped, as in an update."""
+    times = [
+        ready_condition(pod).get("lastTransitionTime") or pod["metadata"].get("creationTimestamp")
+        for pod in api.items(f"/api/v1/namespaces/{NAMESPACE}/pods")
+    ]
+    recently = datetime.now(UTC) - _SETTLING_TIME
+    return any(datetime.fromisoformat(time) > recently for time in times if time)
 
 
 def uncertified_nodes(api: KubernetesApi) -> list[str]:

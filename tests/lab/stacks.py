@@ -7,7 +7,7 @@ import subprocess
 import sys
 import time
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import IO, Any
 
@@ -265,7 +265,7 @@ class Stack:
 
     def assert_healthy(self, *arguments: str) -> str:
         """Assert that `oxide diagnose` finds no problem, and return its output."""
-        done = with_current_pod_counts(lambda: self.diagnose(*arguments))
+        done = self.diagnose(*arguments)
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout
 
@@ -361,21 +361,6 @@ class Stack:
         )
         assert done.returncode == 0, f"{tool} {' '.join(arguments)}: {done.stderr}"
         return done.stdout
-
-
-def with_current_pod_counts(
-    report: Callable[[], subprocess.CompletedProcess[str]],
-) -> subprocess.CompletedProcess[str]:
-    """
-    Repeat `oxide status` or `oxide diagnose` for up to a minute while it reports unready pods.
-
-    A restarted controller manager waits 15 seconds or more for its lease, and `pulumi up` can end
-    sooner. Until then, the counts are outdated and evicted pods are not replaced.
-    """
-    deadline = time.monotonic() + 60
-    while " pods ready" in (done := report()).stdout and time.monotonic() < deadline:
-        time.sleep(1)
-    return done
 
 
 def _text(value: object) -> str:

@@ -17,16 +17,7 @@ from tests.soak import SOAK
 from . import node_events
 from .examples import example_stack, virtualenv_with
 from .packages import ROOT, wheel_of_checkout
-from .stacks import (
-    HEALTHY,
-    SERVER,
-    TRACEBACK,
-    Run,
-    Stack,
-    ready_rows,
-    typed,
-    with_current_pod_counts,
-)
+from .stacks import HEALTHY, SERVER, TRACEBACK, Run, Stack, ready_rows, typed
 from .versions_seen import running, touched
 
 CONTROL_PLANES = [f"composed-cp-{index}" for index in range(1, 4 if SOAK else 2)]
@@ -129,7 +120,7 @@ def test_a_new_talos_kubernetes_server_type_and_patch_reach_every_node(stack: St
 
 def test_access_status_and_plan_work(stack: Stack) -> None:
     shown = typed(stack.lab, stack.project, 'eval "$(.venv/bin/oxide access)"\nkubectl get nodes')
-    status = with_current_pod_counts(lambda: stack.oxide("status"))
+    status = stack.oxide("status")
     plan = stack.oxide("plan", "--detailed-exitcode")
 
     assert ready_rows(shown.stdout) == len(NODES), shown.stdout
@@ -149,7 +140,7 @@ def test_access_status_and_plan_work(stack: Stack) -> None:
     ids=["config", "diagnose", "secrets"],
 )
 def test_the_other_commands_work(stack: Stack, command: tuple[str, ...], expected: str) -> None:
-    done = with_current_pod_counts(lambda: stack.oxide(*command))
+    done = stack.oxide(*command)
     # Keep the secrets out of a failure's report.
     is_shown = expected in done.stdout
 

@@ -75,6 +75,7 @@ def test_recover_finishes_an_upgrade_that_was_killed_during_a_reboot(day: Stack)
     run = day.recover()
 
     assert run.code == 0, run.text
+    day.assert_healthy()
     assert TRACEBACK not in run.text
     assert rebooted(day, start) == CONTROL_PLANES
     assert recorded(day) == running(day) == dict.fromkeys(NODES, NEW)
@@ -86,6 +87,7 @@ def test_three_control_planes_scale_down_to_one_and_keep_the_data(day: Stack) ->
     day.set("controlPlanes", "1")
     day.up()
 
+    day.assert_healthy()
     after = assert_whole(day, control_planes=1, workers=len(WORKERS))
     assert after.items() <= before.items()
     day.kubectl("rollout", "status", f"deployment/{NAME}", "--timeout=60s")

@@ -8,7 +8,6 @@ import base64
 import gzip
 import json
 import re
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -24,7 +23,7 @@ from oxide_components.kubernetes.objects import CORDONED
 from tests import recipes, vault
 
 from .documented_commands import NOT_RUN, documented, position
-from .stacks import NODE, SERVER, TRACEBACK, Stack, ready_rows, typed, with_current_pod_counts
+from .stacks import NODE, SERVER, TRACEBACK, Stack, ready_rows, typed
 
 ROOT = Path(__file__).parents[2]
 NODES = ["prod-cp-1", "prod-cp-2", "prod-cp-3", "prod-worker-1", "prod-worker-2"]
@@ -240,7 +239,7 @@ def test_documented_commands_work_as_they_stand_there(life: Stack) -> None:
     failures = []
     for command in sorted(places, key=position):
         script = command.replace("<your address>", "127.0.0.1")
-        done = with_current_pod_counts(partial(typed, life.lab, life.project, script))
+        done = typed(life.lab, life.project, script)
         if done.returncode or re.search(f"{TRACEBACK}|Flag .* deprecated", done.stdout):
             failures.append(
                 f"{places[command]}: {command}: {done.returncode}\n{done.stdout[-600:]}"

@@ -19,7 +19,7 @@ from . import node_events
 from .examples import install, virtualenv_with
 from .packages import ROOT, wheel_of_checkout
 from .released_state import untouched_nodes
-from .stacks import Stack, ready_rows, typed, with_current_pod_counts
+from .stacks import Stack, ready_rows, typed
 from .versions_seen import running
 
 NODES = ["parts-cp-1", "parts-worker-1"]
@@ -104,7 +104,7 @@ def test_the_control_plane_follows_its_arguments(stack: Stack) -> None:
 def test_the_commands_need_no_stack_outputs(stack: Stack) -> None:
     script = 'eval "$(.venv/bin/oxide access)"\nkubectl get nodes\n.venv/bin/oxide status'
     script += "\n.venv/bin/oxide plan --detailed-exitcode"
-    shown = with_current_pod_counts(lambda: typed(stack.lab, stack.project, script))
+    shown = typed(stack.lab, stack.project, script)
 
     assert shown.returncode == 0, shown.stdout
     assert ready_rows(shown.stdout) >= len(NODES)
