@@ -16,6 +16,7 @@ from hcloud.servers import BoundServer
 from oxide_components.addons.expected_node import ExpectedNode
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.progress import (
+    comes_true,
     log_facts,
     log_info,
     log_progress,
@@ -31,7 +32,7 @@ from oxide_components.hetzner.api import LOOKUP_TIMEOUT, explained, unless_gone
 from oxide_components.hetzner.custom_labels import Labels, needs_relabelling, relabel
 from oxide_components.hetzner.deletion_refusals import protection_refusal
 from oxide_components.hetzner.project import REMOVAL_TIMEOUT, Project, autoscaled, remove_server
-from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.drain import pods_to_move
 from oxide_components.kubernetes.places import (
     Change,
@@ -42,7 +43,9 @@ from oxide_components.kubernetes.places import (
     refuse_left_behind,
     wait_for_removal,
 )
+from oxide_components.nodes import journal
 from oxide_components.nodes.actions.cluster_node import ClusterNode, back_on_failure
+from oxide_components.nodes.actions.waits import DOWN_AFTER
 from oxide_components.nodes.conditions import (
     OF_REMOVED_POOL,
     UnmetConditionError,
@@ -143,11 +146,12 @@ class AutoscaledNode(ClusterNode):
     def replace(self, talosctl: Talosctl) -> None:
         """Drain the node, wait until its pods run elsewhere, and delete it."""
         api, pool = self.api, self._pool
-        if not ((node := api.node(self.name)) and node.is_cordoned_by_oxide):
+        # A node that stays out of service waits for nothing: the others may be waiting for it.
+        if self.is_in_service() or self._recovers():
             wait_for_conditions(api, pool, self.name)
+            await_others(talosctl, api, pool, ROLE_WORKER, self.name, pool.pool)
         # In a full pool, the autoscaler can create a replacement only after the deletion.
         has_room = len(pool.servers()) < pool.most
-        await_others(talosctl, api, pool, ROLE_WORKER, self.name, pool.pool)
         owners = owners_of(pods_to_move(api, self.name))
         waited = len(waiting_pods(api, owners))
         is_full = (
@@ -168,6 +172,27 @@ class AutoscaledNode(ClusterNode):
         self.remove()
         if not has_room:
             wait_for_places(api, owners, self.urn, pool.node_timeout, waited)
+
+    def is_in_service(self) -> bool:
+        node = self.api.node(self.name)
+        return node is not None and node.is_ready and not node.is_cordoned_by_oxide
+
+    def _recovers(self) -> bool:
+        if (node := self.api.node(self.name)) and node.is_cordoned_by_oxide:
+            return False
+        return comes_true(self.is_in_service, DOWN_AFTER, silence=(ApiUnavailableError,))
+
+    def cordon(self) -> None:
+        self.record(journal.Entry(action=journal.Do.CORDON))
+        super().cordon()
+
+    def record(self, entry: journal.Entry | None) -> None:
+        """Write the journal, which makes the next run update the pool if this one is killed."""
+        if journal.entry_of(self._server) != entry:
+            # The autoscaler can delete a server at any time.
+            with explained(self.name), unless_gone():
+                self._server.reload()
+                self._server = journal.write(self._server, entry)
 
     def wait_before_removal(self) -> None:
         """Wait for the `rollout.waitFor` conditions of a pool that is being removed."""
@@ -194,6 +219,7 @@ class AutoscaledNode(ClusterNode):
         """Uncordon the node, and allow the autoscaler to scale it down again."""
         self._keep(None)
         super().put_back()
+        self.record(None)
 
     def _keep(self, value: str | None) -> None:
         """Set or remove `scale-down-disabled`, which keeps a drained node until its pods run."""
@@ -216,9 +242,10 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
             known = replace(news, control_planes=olds.control_planes)
             servers = known.servers(LOOKUP_TIMEOUT)
         except OxideError as error:
-            text = f"cannot list the pool's outdated nodes: {error}. `pulumi up` will try again"
-            log_warning(news.urn, text)
-            servers = []
+            fate = "The update tries again, and any that it finds are drained and deleted"
+            log_warning(news.urn, f"cannot list the pool's outdated nodes: {error}. {fate}")
+            log_facts(news.urn, outdated=[])
+            return True
         found = list(filter(news.is_outdated, servers))
         if not news.held:
             _refuse_protected(found)
@@ -232,6 +259,7 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
         log_facts(news.urn, outdated=[server.name for server in found])
         return (
             (bool(found) and not news.held)
+            or any(journal.entry_of(one) for one in servers)
             or bool(olds.homeless)
             or relabels
             or _recorded(olds) != _recorded(news)
@@ -309,6 +337,7 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
                     # Deleting a pool never sets that annotation, so if it is present, a user has
                     # set it.
                     ClusterNode.put_back(node)
+                    node.record(None)
 
             with back_on_failure(props.urn, f"pool {props.pool}", undo):
                 autoscaler_groups.dismiss(api, before, list(props.groups), props.urn)
@@ -392,7 +421,11 @@ def _replace_all(
     if reason := unschedulable_reason(api, names, props.pool, props.expected):
         raise OxideError(reason)
     with props.locked() as talosctl:
-        for server in outdated:
-            AutoscaledNode(api, props, server).replace(talosctl)
+        remaining = [AutoscaledNode(api, props, server) for server in outdated]
+        while remaining:
+            # The nodes in service would wait for the others, so those are replaced first.
+            node = min(remaining, key=AutoscaledNode.is_in_service)
+            node.replace(talosctl)
+            remaining.remove(node)
     if not props.servers():
         autoscaler_groups.restart(api)

@@ -8,11 +8,12 @@ from typing import Final
 from hcloud.servers import BoundServer
 
 from oxide_components.errors import OxideError
-from oxide_components.facts.naming import ROLE_CONTROL_PLANE
+from oxide_components.facts.naming import NODE_GROUP_LABEL, ROLE_CONTROL_PLANE
 from oxide_components.facts.nodes import Endpoint
 from oxide_components.hetzner.api import LOOKUP_TIMEOUT
 from oxide_components.hetzner.project import Project
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.kubernetes.objects import KubeNode
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl
 
@@ -67,11 +68,24 @@ def hint(
     )
     if cause := next(filter(None, map(health.cause, machines)), ""):
         return cause
-    down = [x.name for x in blockers if x.node and not (x.is_control_plane or x.is_ready)]
-    return (
-        "`oxide diagnose` shows the cause. To update the other nodes first, add "
-        f"{', '.join(down)} to rollout.skipNodes"
-    ) * bool(down)
+    down = [x.node for x in blockers if x.node and not (x.is_control_plane or x.is_ready)]
+    return _for_not_ready(down) if down else ""
+
+
+def _for_not_ready(workers: Sequence[KubeNode]) -> str:
+    autoscaled = [one for one in workers if NODE_GROUP_LABEL in one.labels]
+    sentences = ["`oxide diagnose` shows the cause"]
+    if names := ", ".join(one.name for one in workers if one not in autoscaled):
+        sentences.append(f"To update the other nodes first, add {names} to rollout.skipNodes")
+    if autoscaled:
+        # rollout.skipNodes accepts no autoscaled node.
+        servers = (one.provider_id.removeprefix("hcloud://") or one.name for one in autoscaled)
+        command = " && ".join(f"hcloud server delete {server}" for server in servers)
+        sentences.append(
+            f"If a setting broke {', '.join(one.name for one in autoscaled)}, revert it. "
+            f"Otherwise delete the autoscaled servers, with the data on their disks: `{command}`"
+        )
+    return ". ".join(sentences)
 
 
 def advice(
@@ -192,5 +206,11 @@ class _Survey:
             for one in servers
             if one.protection.get("rebuild")
         ]
-        flags = ["--erase-local-volumes"] if self.ready is None else []
-        return " && ".join([*unprotect, " ".join(["oxide replace", *names, *flags])])
+        command = " ".join(["oxide replace", *names])
+        if self.ready is not None:
+            return " && ".join([*unprotect, command])
+        # Without the Kubernetes API, only a server that is off shows that a worker is down.
+        control_planes = {one.name for one in self.cluster.control_planes}
+        workers = (self.running[name] for name in names if name not in control_planes)
+        power_off = [f"hcloud server poweroff {one.id}" for one in workers]
+        return " && ".join([*unprotect, *power_off, f"{command} --erase-local-volumes"])

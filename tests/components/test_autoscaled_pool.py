@@ -23,6 +23,7 @@ from oxide_components.talos import cluster_access
 from tests.by_text import ByText
 
 from .living import Living
+from .test_gate import _not_ready
 
 GROUP = node_group("demo", "worker")
 
@@ -33,7 +34,16 @@ def server(name: str, address: str, config: str = "", network: int = 7) -> Any:
     made["cluster"] = "demo"
     link = SimpleNamespace(network=SimpleNamespace(id=network), ip=address)
     id_ = int(name.rsplit("-", 1)[1])
-    return SimpleNamespace(id=id_, name=name, labels=made, private_net=[link], protection={})
+    found = SimpleNamespace(id=id_, name=name, labels=made, private_net=[link], protection={})
+
+    def update(*, labels: dict[str, str]) -> Any:
+        found.labels = labels
+        return found
+
+    found.update = update
+    found.reload = lambda: None
+    found.status = "running"
+    return found
 
 
 def autoscaler(most: int, groups: Iterable[str]) -> dict[str, Any]:
@@ -174,6 +184,73 @@ def test_a_node_that_a_cut_off_run_has_cordoned_comes_back_where_it_is_wanted_ag
     assert pool.cluster.cordoned() == []
 
 
+def _label_as_autoscaled(pool: Pool) -> None:
+    for one in pool.servers:
+        node = pool.cluster.nodes[one.name]
+        labels = {NODE_GROUP_LABEL: GROUP, naming.POOL_NODE_LABEL: "worker"}
+        node["metadata"].setdefault("labels", {}).update(labels)
+        node["spec"]["providerID"] = f"hcloud://{one.id}"
+
+
+def _removed(pool: Pool) -> list[str]:
+    return [one.split()[1] for one in pool.cluster.done if one.startswith("remove ")]
+
+
+@pytest.mark.parametrize(
+    ("not_ready", "cordoned", "order"),
+    [((1, 2), (), (1, 2)), ((2,), (), (2, 1)), ((), (2,), (2, 1))],
+    ids=["both NotReady", "the second NotReady", "the second cordoned by a killed run"],
+)
+def test_outdated_nodes_that_are_out_of_service_are_replaced_first(
+    pool: Pool, not_ready: tuple[int, ...], cordoned: tuple[int, ...], order: tuple[int, ...]
+) -> None:
+    _label_as_autoscaled(pool)
+    for index in not_ready:
+        _not_ready(pool.living, f"demo-worker-{index}")
+    for index in cordoned:
+        pool.cluster.set_unschedulable(f"demo-worker-{index}", True)
+    props = pool.props()
+
+    ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
+
+    assert _removed(pool) == [f"demo-worker-{index}" for index in order]
+
+
+def test_the_advice_for_a_new_node_that_is_not_ready_suits_an_autoscaled_node(pool: Pool) -> None:
+    _label_as_autoscaled(pool)
+    _not_ready(pool.living, "demo-worker-3")
+    props = pool.props()
+
+    with pytest.raises(OxideError, match="`hcloud server delete 3`") as caught:
+        ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
+    assert "skipNodes" not in str(caught.value)
+
+    # The cloud controller deletes the Node object of a deleted server.
+    del pool.servers[2], pool.cluster.nodes["demo-worker-3"]
+    ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
+    assert _removed(pool) == ["demo-worker-1", "demo-worker-2"]
+
+
+def test_the_revert_of_a_killed_replacement_uncordons_the_node(
+    pool: Pool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def killed(*_args: Any, **_options: Any) -> None:
+        raise SystemExit
+
+    del pool.servers[2]
+    life_cycle, old = ByText(AutoscaledPoolLifeCycle()), pool.props(config="old")
+    monkeypatch.setattr(autoscaled_pool.AutoscaledNode, "empty", killed)
+    with pytest.raises(SystemExit):
+        life_cycle.update("demo", old, pool.props())
+    assert pool.cluster.cordoned() == ["demo-worker-1"]
+
+    assert life_cycle.diff("demo", old, old).changes
+    life_cycle.update("demo", old, old)
+
+    assert pool.cluster.cordoned() == []
+    assert not life_cycle.diff("demo", old, old).changes
+
+
 def test_a_pause_keeps_old_nodes(pool: Pool) -> None:
     props = pool.props(held="rollout.pause")
 
@@ -211,12 +288,14 @@ def test_a_protected_node_is_refused_before_it_is_drained(pool: Pool) -> None:
     assert not life_cycle.diff("demo", props, pool.props(held="rollout.pause")).changes
 
 
-def test_a_silent_hetzner_fails_no_preview(pool: Pool) -> None:
+def test_a_silent_hetzner_fails_no_preview_but_the_update(pool: Pool) -> None:
     pool.is_silent = True
     props = pool.props()
 
-    assert not ByText(AutoscaledPoolLifeCycle()).diff("demo", props, props).changes
+    assert ByText(AutoscaledPoolLifeCycle()).diff("demo", props, props).changes
     assert "Hetzner: timed out" in pool.living.said[0]
+    with pytest.raises(OxideError, match="Hetzner: timed out"):
+        ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
 
 
 def test_a_server_with_the_same_labels_in_another_network_is_somebody_elses(pool: Pool) -> None:
