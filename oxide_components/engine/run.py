@@ -13,6 +13,8 @@ from oxide_components.hetzner_client.account import Account
 class Attempts:
     """A run's actions on one node. `nodes.view.NodeView` describes the fields."""
 
+    server_id: str = ""
+    """The server on which the actions were tried."""
     tried: list[str] = field(default_factory=list)
     error: str = ""
     asks_for_reboot: bool = False
@@ -45,12 +47,12 @@ class ClusterRun:
     older_records: dict[str, tuple[str, bool]] = field(default_factory=dict, repr=False)
     """From Oxide 0.3 or older, by node: the last config (compressed), and if it is unfinished."""
     servers: dict[str, Any] | None = field(default=None, repr=False)
-    """The cache of `nodes.servers`, by server ID."""
+    """The cache of `nodes.servers`, by server ID. None until Hetzner has listed them."""
     _attempts: dict[str, Attempts] = field(default_factory=dict)
     new_servers: set[str] = field(default_factory=set)
     """The names of the nodes that had no server when `Roster` ran."""
-    foreseen: dict[str, bool] = field(default_factory=dict)
-    """The nodes that the preview has checked for repairs, and whether each was down."""
+    foreseen: dict[str, Any] = field(default_factory=dict)
+    """The `NodeView` of each node that the preview has checked for repairs. None if unreachable."""
     server_ids: set[str] = field(default_factory=set)
     """The IDs of all servers in the Hetzner project. Empty until `Bootstrap` has listed them."""
     with_server: set[str] = field(default_factory=set)
@@ -73,6 +75,8 @@ class ClusterRun:
     """Whether this preview has already warned of unmet `rollout.waitFor` conditions."""
     is_api_silent: bool = False
     """Whether the Kubernetes API was unreachable, so that this preview does not query it again."""
+    is_hetzner_silent: bool = False
+    """Whether Hetzner did not list the servers, so that this preview does not query it again."""
     is_talos_silent: bool = False
     """Whether the Talos API was unreachable, so that this preview does not query it again."""
 

@@ -85,9 +85,14 @@ def gone_reason(name: str, server_id: str) -> str:
 
 def _removal(leaving: Sequence[NodeView]) -> Iterator[Action]:
     """Cordon all nodes first, so that no pod moves to another one that leaves."""
-    plan = [(Do.CORDON, one) for one in leaving]
-    plan += [(do, one) for one in leaving for do in (Do.DRAIN, Do.REMOVE)]
-    yield from [Action(do, one.name) for do, one in plan if do not in one.tried][:1]
+    remaining = [one for one in leaving if Do.REMOVE not in one.tried]
+    for node in remaining:
+        # Somebody may have uncordoned the node, or it may have registered since.
+        if Do.CORDON not in node.tried or (node.node and not node.node.is_cordoned):
+            yield Action(Do.CORDON, node.name)
+            return
+    for node in remaining[:1]:
+        yield Action(Do.REMOVE if Do.DRAIN in node.since(Do.CORDON) else Do.DRAIN, node.name)
 
 
 def _replacement(node: NodeView) -> Do | None:
@@ -145,7 +150,10 @@ def _repair_of_down(cluster: ClusterView, node: NodeView, wanted: WantedNode) ->
         return None
     if node.power == Power.OFF and not _is_missed(cluster, node):
         return None
-    if steps(node, wanted) or node.was_restarted or node.was_configured_in_this_boot:
+    todo = steps(node, wanted)
+    # Only the node's own turn knows whether the preview has announced a restart for its settings.
+    is_unannounced = node.was_healthy and node.power == Power.ON and restarts(todo)
+    if (todo or node.was_restarted or node.was_configured_in_this_boot) and not is_unannounced:
         return _change(cluster, node, wanted)
     others_wait = any(one.is_voting and one.looks_down for one in cluster.control_planes)
     is_needed = node.goal == Goal.UNBLOCK or (node.is_control_plane and others_wait)
@@ -229,7 +237,7 @@ def _change(cluster: ClusterView, node: NodeView, wanted: WantedNode) -> Need:
         return todo[0] if is_fresh else f"{node.name} does not answer: its server is off"
     if node.config is None:
         return _change_of_silent(cluster, node, todo)
-    return _change_of_running(cluster, node, wanted, todo)
+    return _alarm_reason(node, wanted) or _change_of_running(cluster, node, wanted, todo)
 
 
 def _change_of_running(
@@ -271,7 +279,26 @@ def _may_have_leftovers_in_etcd(node: NodeView) -> bool:
 def _reads_config_at_boot(node: NodeView) -> bool:
     """Return whether a node that was down before it got its config is still down."""
     has_config = Do.APPLY in node.since(*RESTARTS) and node.was_configured_in_this_boot
-    return has_config and node.is_down and Do.AWAIT in node.tried and not node.is_new
+    is_still_down = node.is_down and Do.AWAIT in node.tried and not node.is_new
+    return has_config and is_still_down and _may_be_broken_by_config(node)
+
+
+def _may_be_broken_by_config(node: NodeView) -> bool:
+    """A reboot is a guess. It needs a reason that the preview has seen and announced too."""
+    if node.foreseen is None or node.foreseen.has_unfinished_change:
+        return True
+    has_reported = node.node is not None and node.node.boot_id == node.boot_id
+    has_started = has_reported and node.serves_api is not False and node.is_voting is not False
+    return node.foreseen.looks_down and not has_started
+
+
+def _alarm_reason(node: NodeView, wanted: WantedNode) -> str | None:
+    """No restart clears an alarm. Only a change of etcd's settings, such as its quota, can help."""
+    if not (node.member and node.has_etcd_alarm) or node.was_restarted:
+        return None
+    if any(key.startswith("cluster.etcd") for key in config_changes(node, wanted)):
+        return None
+    return f"{node.name} cannot be updated: {node.member.unhealthy_reason}"
 
 
 def _has_rolled_back(node: NodeView, wanted: WantedNode) -> bool:
@@ -316,6 +343,9 @@ def _first_untried(node: NodeView, todo: Sequence[Do]) -> Do | None:
     elif node.node and not node.node.is_cordoned:
         # Somebody has uncordoned the node, or it has registered since.
         done -= {Do.CORDON, Do.DRAIN, Do.EVICT}
+    if node.is_down and not node.is_ready:
+        # Its pods cannot terminate. If it recovers before its restart, it is drained after all.
+        done.add(Do.DRAIN)
     return next((one for one in todo if one not in done), None)
 
 

@@ -111,7 +111,7 @@ def _removal_refusal(cluster: ClusterView, node: NodeView) -> Refusal | None:
     # Before Cilium is installed, no node is Ready.
     if any(one.is_ready for one in cluster.control_planes if one not in staying):
         reason = reason or next(filter(None, map(_not_serving_reason, staying)), "")
-    if reason:
+    if reason := reason or _cordoned_reason([one for one in staying if not one.is_skipped]):
         return Refusal("the remaining control planes", reason)
     return _quorum_refusal(cluster, node, _others(cluster, node), leaves=True)
 
@@ -120,12 +120,24 @@ def _control_plane_refusal(cluster: ClusterView, node: NodeView, *, stops: bool)
     others = _others(cluster, node)
     relied_on = [one for one in others if not one.is_skipped]
     reason = next(filter(None, map(_not_serving_reason, relied_on)), "")
-    if reason := reason or ((why := _etcd_reason(relied_on)) and f"etcd: {why}"):
+    reason = reason or ((why := _etcd_reason(relied_on)) and f"etcd: {why}")
+    # Wait even if this node is cordoned too: the other run may have passed its gate already.
+    if reason := reason or _cordoned_reason(relied_on):
         what = f"the other control planes before {node.name}" if node.name else "the control planes"
         return Refusal(what, reason, [one.name for one in relied_on])
     # The unfinished change of a skipped control plane may have broken it, and may break this one.
     is_at_risk = bool(node.name) and any(one.is_skipped and one.journal for one in others)
     return _quorum_refusal(cluster, node, relied_on) if others and (stops or is_at_risk) else None
+
+
+def _cordoned_reason(control_planes: Sequence[NodeView]) -> str:
+    """A run on another machine may be about to stop a control plane that Oxide has cordoned."""
+    if not (names := [one.name for one in control_planes if one.is_cordoned_by_oxide]):
+        return ""
+    return (
+        f"Oxide has taken {', '.join(names)} out of service; if no other update or replacement is "
+        f"in progress, run `kubectl uncordon {' '.join(names)}`"
+    )
 
 
 def _vote_refusal(cluster: ClusterView, node: NodeView) -> Refusal | None:
@@ -196,6 +208,9 @@ def _worker_refusal(cluster: ClusterView, node: NodeView, *, stops: bool) -> Ref
     # A drain also waits for the workers that this run creates, because pods can move to them.
     peers = [one for one in peers if not one.is_skipped and (one.node or (stops and one.wanted))]
     out = [one for one in peers if one.is_cordoned_by_oxide or not one.is_ready]
+    if node.is_cordoned_by_oxide:
+        # Workers that Oxide has taken out of service must not wait for each other.
+        out = [one for one in out if not one.is_cordoned_by_oxide]
     if len(out) < most:
         return None
     names = [one.name for one in out]

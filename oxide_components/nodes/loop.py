@@ -93,6 +93,11 @@ class Loop:
         attempts = self._run.attempts(turn.name)
         if attempts.is_busy and turn.name not in self._claimed:
             return
+        if attempts.server_id not in ("", turn.props.server_id):
+            # Pulumi has replaced the server since its repair.
+            attempts.tried.clear()
+            attempts.asks_for_reboot = False
+        attempts.server_id = turn.props.server_id
         while attempts.error and attempts.tried and attempts.tried[-1] not in RESTARTS:
             attempts.tried.pop()
         if not attempts.tried:

@@ -18,8 +18,9 @@ from .actions.managed_node import ManagedNode
 from .actions.public_address import swap_of
 from .loop import Loop
 from .observer import Turn
-from .replacement import Target
+from .replacement import Target, refuse_running_worker
 from .view import Goal, NodeView
+from .waiting import is_api_down
 
 PROBE_TIMEOUT = 120.0
 """Seconds for a node that has just booted to get an answer from the registry."""
@@ -49,6 +50,8 @@ class NewAddress:
             )
         if any(one.is_new and (not old or old.id == one.address.id) for one in begun):
             return f"This finishes the change of the IP address of {name}."
+        if not self._node.endpoint and is_api_down(self._node.api, name):
+            refuse_running_worker(self._node)
         text = f"This drains {name}, if it is running, and restarts it with a new IP address."
         if not old:
             return text

@@ -20,7 +20,7 @@ from .health import Health
 from .inputs import ChangeInputs, NodeInputs
 from .journal import Do
 from .servers import Servers
-from .view import REPAIRS, ClusterView, Goal, NodeView, Power
+from .view import REPAIRS, RESTARTS, ClusterView, Goal, NodeView, Power
 
 _CACHED_FOR = 60.0
 """Seconds for which the answers of a node's Talos API are reused if no action changes the node."""
@@ -109,6 +109,7 @@ class Observer:
             view.node(turn.name),
             goal=turn.goal,
             recorded=turn.recorded,
+            foreseen=self._run.foreseen.get(turn.name),
             is_new=turn.is_new,
             agreed_volumes=turn.agreed_volumes,
             server_id=turn.props.server_id,
@@ -136,7 +137,7 @@ class Observer:
         if turn.goal in (Goal.UPDATE, Goal.NEW_ADDRESS) or (is_repair and is_suspect):
             node = self._with_talos(node, turn)
         if "Talos" not in node.silent and (node.is_new or not node.looks_down):
-            attempts.tried[:] = [one for one in attempts.tried if one != Do.AWAIT]
+            attempts.tried[:] = _after_recovery(node)
         return replace(node, tried=tuple(attempts.tried))
 
     def _with_server(self, node: NodeView) -> NodeView:
@@ -227,6 +228,16 @@ class Observer:
         view = _with(view, node)
         needs_quorum = gate.erases(node, do) and node.goal != Goal.REMOVE
         return self._with_etcd(view) if node.is_control_plane or needs_quorum else view
+
+
+def _after_recovery(node: NodeView) -> list[str]:
+    """Return the actions that still count. A node that was down was prepared with fewer checks."""
+    if Do.AWAIT not in node.tried:
+        return [*node.tried]
+    recent = node.since(*RESTARTS)
+    earlier = node.tried[: len(node.tried) - len(recent)]
+    kept = [*earlier, *(one for one in recent if one != Do.PREPARE)]
+    return [one for one in kept if one != Do.AWAIT]
 
 
 def _with(view: ClusterView, node: NodeView) -> ClusterView:

@@ -50,6 +50,17 @@ class Loss:
     maybe_local: Sequence[str] = ()
 
 
+def refuse_running_worker(node: ManagedNode) -> None:
+    """Call this if the Kubernetes API is down: the gate then holds a worker unless it is off."""
+    if node.endpoint or (server := node.server()).status == "off":
+        return
+    raise UntouchedError(
+        f"The Kubernetes API does not answer, so {node.name} cannot be drained, and Oxide cannot "
+        "tell whether it is down. Nothing was changed. To stop it without a drain, run "
+        f"`hcloud server poweroff {server.id}`, and then repeat this command"
+    )
+
+
 class Replacement:
     """Reinstalls Talos on a node's server, or deletes the server so that it can be recreated."""
 
@@ -82,6 +93,7 @@ class Replacement:
                 found = placement(node.api, [self.name])
                 volumes = {"/".join(claim) for claim in found.erased}
                 return Loss(volumes=volumes, maybe_local=found.maybe_local)
+        refuse_running_worker(node)
         return Loss()
 
     def hangs(self) -> bool:

@@ -1,9 +1,9 @@
 """A run's cache of the Hetzner servers. Hetzner allows a project only 3,600 requests an hour."""
 
-from contextlib import suppress
-
 from hcloud.servers import BoundServer
 
+from oxide_components.engine.progress import log_warning
+from oxide_components.engine.refused_destroy import engine_command
 from oxide_components.errors import OxideError
 from oxide_components.hetzner import ownership
 from oxide_components.hetzner.api import LOOKUP_TIMEOUT, REQUEST_TIMEOUT, explained
@@ -13,6 +13,17 @@ from oxide_components.talos.cluster_access import ClusterAccess
 
 from . import journal
 
+_UNKNOWN_JOURNAL = "Oxide cannot check the Hetzner servers for unfinished changes"
+_IF_UNFINISHED = (
+    "The update checks again, and may restart any node that has one. If an earlier run has wiped a "
+    "node that you still want, its server will be rebuilt"
+)
+
+
+def may_replace_servers() -> bool:
+    """Return whether Pulumi runs with `--replace`, which it does not tell a provider."""
+    return any(word.startswith(("--replace", "--target-replace")) for word in engine_command())
+
 
 class Servers:
     def __init__(self, cluster: ClusterAccess) -> None:
@@ -21,22 +32,33 @@ class Servers:
 
     def listed(self, timeout: float = REQUEST_TIMEOUT) -> dict[str, BoundServer]:
         """List the servers again, and return the cluster's by node name."""
-        found = Project.of(self._cluster.run, self._name, timeout).all("server")
-        self._run.servers = {str(one.id): one for one in found}
+        self._list(timeout)
         return self.by_node()
 
     def by_node(self) -> dict[str, BoundServer]:
         return ownership.by_node(self.by_id().values(), {self._name: self._run.uid}, {})
 
     def by_id(self) -> dict[str, BoundServer]:
-        """Return the cached servers. There are none if Hetzner did not answer the first request."""
+        """Return the cached servers, or list them. Raise if Hetzner does not answer."""
         with self._run.lookup:
             if self._run.servers is None:
-                self._run.servers = {}
-                with suppress(OxideError):
-                    found = Project.of(self._cluster.run, self._name, LOOKUP_TIMEOUT).all("server")
-                    self._run.servers = {str(one.id): one for one in found}
-        return dict(self._run.servers)
+                self._list(REQUEST_TIMEOUT)
+            return dict(self._run.servers or {})
+
+    def are_known(self) -> bool:
+        """List the servers for a preview, which only warns, once, if Hetzner does not answer."""
+        with self._run.lookup:
+            if self._run.servers is None and not self._run.is_hetzner_silent:
+                try:
+                    self._list(LOOKUP_TIMEOUT)
+                except OxideError as error:
+                    self._run.is_hetzner_silent = True
+                    log_warning(self._cluster.urn, f"{_UNKNOWN_JOURNAL}: {error}. {_IF_UNFINISHED}")
+            return self._run.servers is not None
+
+    def _list(self, timeout: float) -> None:
+        found = Project.of(self._cluster.run, self._name, timeout).all("server")
+        self._run.servers = {str(one.id): one for one in found}
 
     def fetched(self, node: str, server_id: str) -> BoundServer | None:
         """Fetch one server again. Return None if it does not exist."""

@@ -61,6 +61,8 @@ class NodeView:
     """None if the node has no turn."""
     recorded: "NodeView | None" = None
     """The node as the preview saw it. None if the preview allowed for any change."""
+    foreseen: "NodeView | None" = None
+    """The node's health when this run repeated the preview's check. None if it was not visible."""
     is_new: bool = False
     """Whether its disk was just written, so that no pods run on it yet."""
     agreed_volumes: Set[str] | None = frozenset()
@@ -97,7 +99,7 @@ class NodeView:
 
     # This run
     tried: Sequence[str] = ()
-    """The actions that were begun. `Do.AWAIT` stays only until the node is seen up."""
+    """The actions that were begun. The observer drops those that expire when a node recovers."""
     error: str = ""
     asks_for_reboot: bool = False
     """Whether Talos has refused to apply the config without a reboot."""
@@ -118,6 +120,16 @@ class NodeView:
     @property
     def is_cordoned_by_oxide(self) -> bool:
         return bool(self.node and self.node.is_cordoned_by_oxide)
+
+    @property
+    def has_unfinished_change(self) -> bool:
+        return bool(self.journal or (self.node and (self.node.change or self.node.needs_restoring)))
+
+    @property
+    def was_healthy(self) -> bool:
+        """Whether the preview saw no reason to announce a repair."""
+        before = self.foreseen
+        return before is not None and not (before.looks_down or before.has_unfinished_change)
 
     @property
     def is_voting(self) -> bool | None:

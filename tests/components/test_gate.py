@@ -404,6 +404,20 @@ def test_a_control_plane_whose_etcd_talos_has_given_up_restarts_unless_pods_run_
     assert cluster.done[:1] == [f"reboot {name}"] * restarts
 
 
+def test_the_reboot_for_an_etcd_that_talos_has_given_up_waits_for_the_gate(living: Living) -> None:
+    cluster, name = living.cluster, "demo-cp-3"
+    cluster.given_up[f"etcd {name}"] = NO_IMAGE
+    cluster.api_unready.add("192.0.2.3")
+    cluster.set_unschedulable(name, True)
+    cluster.sick.add("demo-cp-2")
+    cluster.done.clear()
+
+    with pytest.raises(OxideError, match="demo-cp-3 after 300 s"):
+        _finish(living, name, 300, "boot-1")
+
+    assert cluster.done == []
+
+
 def test_a_dead_etcd_costs_no_long_silence(living: Living) -> None:
     living.cluster.etcd.cluster = Minor(3, 9)
 

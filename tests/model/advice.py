@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
+from .flaws import BAD, talos_version
 from .promises import is_ill
 from .things import Server
 
@@ -80,7 +81,8 @@ def _run(life: "Life", words: list[str], message: str) -> str | None:
         case ["pulumi", "refresh"]:
             return None if life.refresh().ok else str(life.engine.last.failures)
         case ["pulumi", "config", "set", "talosVersion", version]:
-            life.wish = replace(life.wish, talos=int(version.removeprefix("v1.13.")) - 7)
+            number = [talos_version(one) for one in range(BAD + 1)].index(version)
+            life.wish = replace(life.wish, talos=number)
         case ["pulumi", "config", "set", "kubernetesVersion", version]:
             _, minor, patch = map(int, version.split("."))
             life.wish = replace(life.wish, kubernetes_minor=minor, kubernetes=patch - 2)
@@ -103,8 +105,6 @@ def _run(life: "Life", words: list[str], message: str) -> str | None:
             for name in (one for one in arguments if not one.startswith("--")):
                 if (node := world.nodes.get(name)) is None:
                     return f"no such node: {name}"
-                if node.pods and "--force" not in arguments:
-                    return "cannot delete Pods that declare no controller"
                 life.cordoned_by_hand |= set() if node.cordoned else {name}
                 node.cordoned, node.pods = True, {}
         case ["kubectl", "-n", "default", "delete", "pvc", claim]:
@@ -113,9 +113,6 @@ def _run(life: "Life", words: list[str], message: str) -> str | None:
             for server in world.servers.values():
                 if world.hangs(server):
                     world.boot(server)
-        case ["hcloud", "server", "reset", name] if name in life.replaced_servers:
-            # The warning came first: Pulumi does not tell a program what `--replace` names.
-            pass
         case ["hcloud", "server", verb, name, *rest]:
             server = _server(life, name)
             return _on_server(life, server, [verb, *rest]) if server else "no such server"

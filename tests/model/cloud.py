@@ -249,6 +249,12 @@ class _Servers:
         self._world = world
 
     def get_all(self, *, label_selector: str | None = None) -> "list[_BoundServer]":
+        if label_selector is None and self._world.listing_refusals > 0:
+            self._world.listing_refusals -= 1
+            raise APIException("rate_limit_exceeded", "limit reached", None)
+        return self._matching(label_selector)
+
+    def _matching(self, label_selector: str | None = None) -> "list[_BoundServer]":
         return [
             _BoundServer(self._world, server)
             for server in (*self._world.servers.values(), *self._world.trials.values())
@@ -257,7 +263,7 @@ class _Servers:
 
     def get_by_id(self, id_: int) -> "_BoundServer":
         self._world.call()
-        return _only([one for one in self.get_all() if one.id == id_])
+        return _only([one for one in self._matching() if one.id == id_])
 
     def create(self, name: str, kind: Any, _image: Any, **options: Any) -> SimpleNamespace:
         world = self._world

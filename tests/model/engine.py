@@ -85,6 +85,7 @@ class Engine:
         """
         run = self.last = Run()
         self._goals, first = goals, len(self.world.touched)
+        self.world.has_replace_option = bool(replace)
         with self.in_place():
             try:
                 new_run().has_program = True

@@ -15,6 +15,7 @@ from .things import Node, moment
 from .world import MARK, STATIC_PODS, World
 
 _DRAIN_SECONDS = 15
+_OWNER = {"kind": "ReplicaSet", "name": "web", "uid": "web", "controller": True}
 
 
 class FakeKubernetesApi(KubernetesApi):
@@ -152,6 +153,8 @@ class FakeKubernetesApi(KubernetesApi):
                 "metadata": {
                     "name": pod,
                     "namespace": "default",
+                    "uid": pod,
+                    "ownerReferences": [_OWNER],
                     **({"deletionTimestamp": str(gone)} if gone else {}),
                 }
             }

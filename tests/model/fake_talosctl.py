@@ -12,7 +12,7 @@ from tests.components.recording import KUBECONFIG
 from tests.etcd_files import etcd_snapshot
 
 from .machine_config_text import kubelet_version, needs_1_14, needs_reboot, with_kubernetes
-from .things import Server
+from .things import FIRST_TALOS, Server
 from .world import MARK, STATIC_PODS, World
 
 FORBIDDEN = (
@@ -44,7 +44,7 @@ class FakeTalosctl:
 
     def client_version(self) -> str:
         """Version of the command itself."""
-        return "v1.14.8"
+        return FIRST_TALOS
 
     def offline(self, *args: str) -> str:
         """Generate or validate a config. The model's settings have no invalid patches."""

@@ -19,6 +19,7 @@ from oxide_components.formats import go_yaml
 from oxide_components.hetzner import api as hetzner_api
 from oxide_components.hetzner import image_builder
 from oxide_components.kubernetes.api import KubernetesApi
+from oxide_components.nodes.servers import may_replace_servers
 from oxide_components.talos import config_diff
 from oxide_components.talos.admin_kubeconfig import admin_kubeconfig
 from oxide_components.talos.talosctl import Talosctl, client_problem
@@ -64,6 +65,7 @@ def in_place(world: World) -> Iterator[None]:
         id(image_builder.talos_snapshot): functools.partial(_snapshot, world),
         id(image_builder.is_gone): lambda _account, image, *_: image not in world.images,
         id(image_builder.remove_snapshots): lambda *_, **_options: None,
+        id(may_replace_servers): lambda: world.has_replace_option,
         id(recover.end_orphans): list,
         id(recover.remove_leftovers): lambda *_, **_options: None,
         # The model's machine configs have no CA.

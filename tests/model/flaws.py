@@ -5,7 +5,7 @@ from typing import Final, Literal
 
 from oxide_components.facts.image_factory import schematic_id, schematic_of
 
-from .things import Server
+from .things import FIRST_TALOS, Server
 
 BAD: Final = 3
 """The number that stands for a setting's bad value in a `Wish`. Lower ones never break a node."""
@@ -35,8 +35,9 @@ _BAD_TEXTS: Final = {setting: patch.split("'")[1] % BAD for setting, patch in PA
 
 
 def talos_version(number: int) -> str:
-    """The Talos version that a number stands for."""
-    return f"v1.13.{7 + number}"
+    """The Talos version that a number stands for: the default, or a later patch release."""
+    minor, _, patch = FIRST_TALOS.rpartition(".")
+    return f"{minor}.{int(patch) + number}"
 
 
 def extensions(number: int) -> list[str]:

@@ -1,6 +1,7 @@
 """One cluster's life in the model, with the invariants that must hold after each step."""
 
 import dataclasses
+import re
 from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Any
@@ -37,6 +38,7 @@ class Trouble:
     worker_dies_at: int | None = None
     no_stock: int = 0
     cloud_refusals: int = 0
+    listing_refusals: int = 0
     api_refusals: int = 0
     talos_refusals: int = 0
     apply_refusals: int = 0
@@ -56,9 +58,9 @@ class Life:
         self.good: Wish | None = None
         """The last settings without a bad value for which `up` has succeeded."""
         self.checked_advice: set[str] = set()
-        self.replaced_servers: set[str] = set()
-        """The IDs of the servers that the last `up` deleted because of `--replace`."""
         self.killed = False
+        self.skips_recovery = False
+        """Whether the user goes on after a kill, unless Pulumi warns of pending operations."""
         self._was_downgraded = False
         self.cordoned_by_hand: set[str] = set()
         self.runs = 0
@@ -68,9 +70,8 @@ class Life:
         self._consent = Consent()
 
     def up(self, wish: Wish, trouble: Trouble = NONE, replace: Collection[str] = ()) -> Run:
-        """Run `up` with these values and check the invariants. Run `recover` first after a kill."""
-        while self.killed:
-            self.recover()
+        """Run `up` with these values and check the invariants."""
+        self._recover_if_killed()
         before = self.wish
         jump = sorted(
             name for name in self._recorded_nodes() - set(wish.nodes()) if pool_of(name) == "cp"
@@ -86,13 +87,11 @@ class Life:
         self._was_downgraded |= wish.kubernetes < before.kubernetes
         self._bring_on(trouble)
         self.world.warnings.clear()
-        named = {one.id for one in self.world.servers.values() if one.name in replace}
         try:
             run = self._run(wish, trouble, replace)
         finally:
             progress._interrupted.clear()
         self._end_trouble()
-        self.replaced_servers = named - self.world.servers.keys()
         self.cordoned_by_hand &= set(self.world.nodes)
         self.runs += 1
         self._check(run, wish, concerned, started, confirmed=replace)
@@ -115,6 +114,10 @@ class Life:
         if run.ok:
             self._note_success()
         return run
+
+    def _recover_if_killed(self) -> None:
+        while self.killed and (self.engine.state.pending or not self.skips_recovery):
+            self.recover()
 
     def _is_whole(self) -> bool:
         """Whether no node is broken, and nothing that the state records is missing."""
@@ -142,8 +145,7 @@ class Life:
 
     def refresh(self) -> Run:
         """`pulumi refresh`, which changes no node."""
-        while self.killed:
-            self.recover()
+        self._recover_if_killed()
         started = len(self.world.touched)
         self.world.warnings.clear()
         run = self.engine.refresh()
@@ -172,8 +174,7 @@ class Life:
 
     def replace_node(self, *arguments: str) -> Result:
         """`oxide replace`, answered with yes."""
-        while self.killed:
-            self.recover()
+        self._recover_if_killed()
         names = {one for one in arguments if not one.startswith("--")}
         concerned, started = self._concerned(self.wish) | names, len(self.world.touched)
         result = oxide_replace(self.engine, self._goals(self.wish), *arguments, typed="yes\n")
@@ -199,6 +200,15 @@ class Life:
         for server in self.world.servers.values():
             if self.is_wanted(server) and server.name not in self.wish.skip and server.config:
                 self._check_settings(server)
+                self._check_finished(server)
+
+    def _check_finished(self, server: Server) -> None:
+        node = self.world.nodes.get(server.name)
+        if node and server.name not in self.cordoned_by_hand:
+            assert not node.cordoned, f"the run succeeded, and {server.name} is still cordoned"
+        next_boot = (server.installed, server.installed_schematic, server.staged or server.config)
+        running = (server.talos, server.schematic, server.config)
+        assert next_boot == running, f"the run succeeded, and a reboot would change {server.name}"
 
     def good_settings(self, *, whole: bool) -> Wish:
         """The settings without their bad values, or the `whole` last ones that were good."""
@@ -215,9 +225,10 @@ class Life:
             self.check_repeated()
 
     def check_repeated(self) -> None:
-        """A second `up` does nothing, but check the nodes whose repair the first one gave up."""
+        """A second `up` does nothing, except for the known limit in docs/tested.md."""
         started = len(self.world.touched)
-        has_given_up = any("was not repaired" in one for one in self.world.warnings)
+        warnings = self.world.warnings
+        has_given_up = any(re.match(r"\S+-cp-\d+ was not repaired", one) for one in warnings)
         run = self.engine.up(self._goals(self.wish))
         if run.ok and has_given_up and {kind for _, kind, _ in run.ops} == {ROSTER}:
             run = self.engine.up(self._goals(self.wish))
@@ -429,6 +440,7 @@ class Life:
         for fault in (
             "no_stock",
             "cloud_refusals",
+            "listing_refusals",
             "api_refusals",
             "talos_refusals",
             "apply_refusals",
@@ -460,3 +472,15 @@ def interrupt_at(life: Life, monkeypatch: pytest.MonkeyPatch, name: str, step: s
         touch(*given)
 
     monkeypatch.setattr(world, "touch", interrupting)
+
+
+def kill_at(life: Life, monkeypatch: pytest.MonkeyPatch, name: str, step: str) -> None:
+    """Kill the run right after a node has got this step for the first time."""
+    world, touch = life.world, life.world.touch
+
+    def killing(*given: Any) -> None:
+        if given == (name, step) and given not in world.touched:
+            world.calls_until_kill = 0
+        touch(*given)
+
+    monkeypatch.setattr(world, "touch", killing)

@@ -78,10 +78,12 @@ class Story:
 
     seed: int
     steps: tuple[Step, ...]
+    skips_recovery: bool = False
 
     def live(self) -> Life:
         """Take the steps and settle. Raises AssertionError where an invariant does not hold."""
         life = Life(self.seed)
+        life.skips_recovery = self.skips_recovery
         if self.seed % FATES:
             # Skip this advice: every run warns that Kubernetes' support ends, and following it is a
             # whole upgrade.
@@ -104,7 +106,7 @@ class Story:
         """The simplest story found that fails with the same kind of message."""
         kind = (self.failure() or "")[:20]
         for steps in _simpler(self.steps):
-            if (other := Story(self.seed, steps)).failure_starts_with(kind):
+            if (other := replace(self, steps=steps)).failure_starts_with(kind):
                 return other.shrunk()
         return self
 
@@ -126,7 +128,24 @@ def _simpler(steps: tuple[Step, ...]) -> Iterator[tuple[Step, ...]]:
 
 
 def story(number: int) -> Story:
-    """The life with this number. Every second one has lockouts and local volumes."""
+    """The life with this number. In every second one, the user does not recover after a kill."""
+    found, luck = _hazardous_story(number), random.Random(f"haste {number}")  # noqa: S311
+    if luck.random() < 0.5:
+        return found
+    steps = [found.steps[0]]
+    for step in found.steps[1:]:
+        if step.is_change and luck.random() < 0.4:
+            # The change is a mistake: the user kills the run and reverts it.
+            steps.append(replace(step, trouble=Trouble(kill_at=luck.randrange(150))))
+            trouble = Trouble(listing_refusals=luck.choice((0, 0, 0, 3, 99)))
+            steps.append(Step(what="revert", trouble=trouble, pause=step.pause))
+        else:
+            steps.append(step)
+    return Story(number, tuple(steps), skips_recovery=True)
+
+
+def _hazardous_story(number: int) -> Story:
+    """Every second life has lockouts and local volumes."""
     found, luck = _plain_story(number), random.Random(f"hazards {number}")  # noqa: S311
     if luck.random() < 0.5:
         return found

@@ -879,4 +879,27 @@ REGRESSIONS = (
             ),
         ),
     ),
+    Story(
+        seed=7028,
+        steps=(
+            Step(
+                what="control_planes",
+                value=3,
+                also=(Step(what="count", value=1, pool="a"), Step(what="extensions")),
+                trouble=Trouble(api_refusals=36),
+                pause=5.0,
+            ),
+            Step(
+                what="pool_udev",
+                value=3,
+                pool="a",
+                flaw=Flaw(setting="pool_udev", part="boot", node="demo-a-1"),
+                also=(Step(what="pool_sysctl", value=1, pool="a"),),
+                trouble=Trouble(cloud_refusals=1),
+                pause=300.0,
+            ),
+            Step(what="revert", trouble=Trouble(interrupt_after=12), pause=300.0),
+            Step(what="replace a broken node", value=7),
+        ),
+    ),
 )

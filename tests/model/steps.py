@@ -32,13 +32,18 @@ class Step:
     def __repr__(self) -> str:
         return _short(self)
 
+    @property
+    def is_change(self) -> bool:
+        """Whether the step changes settings, and is no event."""
+        return self.what not in _EVENTS
+
     def on(self, life: Life) -> None:
         """Take the step."""
         life.world.sleep(self.pause)
-        if self.what in _EVENTS:
-            _EVENTS[self.what](life, self)
-        else:
+        if self.is_change:
             self._change(life)
+        else:
+            _EVENTS[self.what](life, self)
         way_back.check_advice(life)
 
     def _change(self, life: Life) -> None:

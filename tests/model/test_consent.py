@@ -55,7 +55,7 @@ def test_a_replacement_says_which_settings_it_uses() -> None:
 
     said = life.replace_node("demo-worker-1").text
 
-    assert "Talos v1.13.7 and the machine config of the last `pulumi up`" in said
+    assert f"Talos {life.wish.talos_version} and the machine config of the last `pulumi up`" in said
 
 
 def test_a_node_that_hangs_after_a_killed_run_is_replaced(monkeypatch: pytest.MonkeyPatch) -> None:

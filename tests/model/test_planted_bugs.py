@@ -1,25 +1,31 @@
 """The model can fail: each bug planted here is found by the intended invariant."""
 
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from oxide_components.commands.recovery import recover
+from oxide_components.errors import OxideError
 from oxide_components.hetzner import deletion_refusals as deletions
 from oxide_components.hetzner import server
 from oxide_components.kubernetes import places
 from oxide_components.nodes import decision, gate
 from oxide_components.nodes import steps as node_steps
-from oxide_components.nodes.actions import etcd_membership, machine_config, removal, waits
+from oxide_components.nodes.actions import etcd_membership, executor, machine_config, removal, waits
 from oxide_components.nodes.actions.cluster_node import ClusterNode
+from oxide_components.nodes.actions.managed_node import ManagedNode
+from oxide_components.nodes.journal import Do
 from oxide_components.nodes.preview.announcement import Effect
 from oxide_components.nodes.resources import node, order, roster
+from oxide_components.nodes.servers import Servers
 
 from . import program, world
 from .cloud import Cloud
-from .life import Life, Trouble
+from .life import Life, Trouble, kill_at
 from .steps import Step
+from .wish import Pool, Wish
 
 Plant = Callable[[pytest.MonkeyPatch], Any]
 
@@ -49,6 +55,7 @@ def _step(what: str, value: int = 0, pool: str = "", **trouble: int) -> Step:
 _SCALE_DOWN = (_step("control_planes", 1),)
 _FEWER_WORKERS = (_step("count", 1, "worker"),)
 _REBOOT = (_step("udev", 1),)
+_LAST = "demo-worker-2"
 _BOTH_APIS = ("Talos", "Kubernetes")
 
 
@@ -73,6 +80,23 @@ def _forget_a_new_server(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Cloud, "_new_server", create_and_kill)
     patch.setattr(recover, "existing_ids", lambda *_: {})
     patch.setattr(recover, "_find_lost", _nothing)
+
+
+def _leave_the_last_node_cordoned(patch: pytest.MonkeyPatch) -> None:
+    put_back = ClusterNode.put_back
+    patch.setattr(ClusterNode, "put_back", lambda one: one.name == _LAST or put_back(one))
+
+
+def _read_a_failed_listing_as_empty(patch: pytest.MonkeyPatch) -> None:
+    list_servers = Servers._list
+
+    def or_empty(servers: Servers, timeout: float) -> None:
+        try:
+            list_servers(servers, timeout)
+        except OxideError:
+            servers._run.servers = {}
+
+    patch.setattr(Servers, "_list", or_empty)
 
 
 BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
@@ -142,10 +166,20 @@ BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
         (_step("api_argument", 1),),
         "nothing served the API",
     ),
+    "nodes restart without a drain": (
+        lambda patch: patch.setitem(executor._ACTIONS, Do.DRAIN, _nothing),
+        _REBOOT,
+        "stopped without a drain",
+    ),
+    "the last node stays cordoned": (
+        _leave_the_last_node_cordoned,
+        _REBOOT,
+        "demo-worker-2 is still cordoned",
+    ),
     "nodes stay cordoned": (
         lambda patch: patch.setattr(ClusterNode, "put_back", _nothing),
         _REBOOT,
-        "cordoned|not in service",
+        "cordoned|not in service|out of service",
     ),
     "nodes that people have cordoned are opened": (
         lambda patch: patch.setattr(
@@ -207,3 +241,46 @@ def test_the_same_life_passes_without_a_bug(
     steps: tuple[Step, ...], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     _live(_nothing, monkeypatch, steps)
+
+
+_GOOD = Wish(control_planes=1, pools={"worker": Pool(count=1)})
+
+Mistake = Callable[[Life], object]
+
+BUGS_AFTER_A_KILL: dict[str, tuple[Plant, Mistake, Trouble]] = {
+    "a removal cordons without a journal entry": (
+        lambda patch: patch.setattr(removal.RemovedNode, "cordon", ClusterNode.cordon),
+        lambda life: life.up(replace(_GOOD, pools={"worker": Pool(count=0)})),
+        Trouble(),
+    ),
+    "other changes cordon without a journal entry": (
+        lambda patch: patch.setitem(executor._ACTIONS, Do.CORDON, ManagedNode.cordon),
+        lambda life: life.replace_node("demo-worker-1"),
+        Trouble(),
+    ),
+    "a failed listing is read as empty": (
+        _read_a_failed_listing_as_empty,
+        lambda life: life.replace_node("demo-worker-1"),
+        Trouble(listing_refusals=99),
+    ),
+}
+
+
+def _revert_after_a_kill(patch: pytest.MonkeyPatch, mistake: Mistake, trouble: Trouble) -> None:
+    life = Life(seed=1)
+    life.skips_recovery = True
+    assert life.up(_GOOD).ok
+    kill_at(life, patch, "demo-worker-1", "cordoned")
+    mistake(life)
+    assert life.world.nodes["demo-worker-1"].cordoned
+    life.up(_GOOD, trouble)
+
+
+@pytest.mark.parametrize("bug", BUGS_AFTER_A_KILL)
+def test_a_planted_bug_is_found_after_a_kill(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    plant, mistake, trouble = BUGS_AFTER_A_KILL[bug]
+    _revert_after_a_kill(monkeypatch, mistake, trouble)
+    plant(monkeypatch)
+
+    with pytest.raises(AssertionError, match="demo-worker-1 is still cordoned"):
+        _revert_after_a_kill(monkeypatch, mistake, trouble)

@@ -11,6 +11,7 @@ from oxide_components.kubernetes import drain
 from tests.soak import SOAK
 
 from .fake_kubernetes import FakeKubernetesApi
+from .flaws import talos_version
 from .life import Life
 from .program import wanted
 from .replacing import Result, oxide_replace
@@ -115,7 +116,7 @@ def test_a_node_gets_the_versions_that_the_cluster_has_reached() -> None:
     assert _replace(life, WORKER, "--yes").code == 0
 
     node = life.world.nodes[WORKER]
-    assert (node.talos, node.kubelet) == ("v1.13.8", "v1.35.3")
+    assert (node.talos, node.kubelet) == (talos_version(1), "v1.35.3")
     _check(life, WORKER)
 
 

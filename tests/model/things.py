@@ -4,11 +4,12 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 
 from oxide_components.facts.image_factory import schematic_id, schematic_of
+from oxide_components.facts.versions import DEFAULT_TALOS_VERSION
 
 BEGIN = datetime(2026, 1, 1, tzinfo=UTC)
 """When the model's clock starts."""
 
-FIRST_TALOS = "v1.13.7"
+FIRST_TALOS = DEFAULT_TALOS_VERSION
 FIRST_SCHEMATIC = schematic_id(schematic_of([]))
 """The schematic of the user's own snapshot, `talos.image`."""
 

@@ -59,16 +59,20 @@ class World:
         self.said: list[str] = []
         """All messages of the life cycles, except progress."""
         self.interrupted: list[tuple[str, str]] = []
-        """The actions that stopped a healthy node that was not cordoned."""
+        """The actions that stopped a healthy node that was not cordoned, or still had pods."""
         self.violations: list[str] = []
         self.touched: list[tuple[str, str]] = []
         self.calls_until_kill: int | None = None
+        self.has_replace_option = False
+        """Whether the last `pulumi up` was started with `--replace`."""
         self.calls = 0
         self.no_stock = 0
         self.stock = Stock()
         self.trials: dict[str, Server] = {}
         """Servers that were ordered through the API client. They never boot."""
         self.cloud_refusals = 0
+        self.listing_refusals = 0
+        """How many of the next requests for the list of all servers Hetzner rejects."""
         self.api_refusals = 0
         self.talos_refusals = 0
         self.apply_refusals = 0
@@ -250,7 +254,9 @@ class World:
     def _is_in_service(self, server: Server) -> bool:
         node = self.nodes.get(server.name)
         works = self.serves(server) if server.is_control_plane else self.api_serves()
-        return bool(works and self.runs_kubelet(server) and node and not node.cordoned)
+        return bool(
+            works and self.runs_kubelet(server) and node and (node.pods or not node.cordoned)
+        )
 
     def touch(self, name: str, what: str) -> None:
         """Record an action on a node."""

@@ -6,7 +6,7 @@ from oxide_components.facts.nodes import WantedNode
 from oxide_components.kubernetes.objects import CORDONED, KubeNode
 from oxide_components.nodes.journal import Do, Entry, boot_tag
 from oxide_components.nodes.view import ClusterView, NodeView, Power
-from oxide_components.talos.etcd import Member, MemberStatus
+from oxide_components.talos.etcd import Alarm, Member, MemberStatus
 
 CONFIG = "version: v1alpha1\nmachine:\n  kubelet: {image: 'kubelet:v1.35.4'}\n"
 THIS_BOOT = boot_tag("boot-1")
@@ -43,6 +43,7 @@ DOWN = NOT_READY | tried("AWAIT")
 SILENT = {"config": None, "talos_version": None, "silent": {"Talos": "timeout"}}
 NO_API = {"is_registered": None, "node": None}
 NO_VOTE = {"member": MemberStatus(not_voting_reason="timeout")}
+ALARM = {"member": MemberStatus(leader="1", alarms=[Alarm("NOSPACE", 1)])}
 DEAD = SILENT | DOWN | NO_VOTE | {"serves_api": False}
 LOCKED_OUT = DEAD | NO_API
 OFF = SILENT | NOT_READY | {"power": Power.OFF, "member": None}

@@ -9,10 +9,12 @@ from oxide_components.nodes.journal import Do
 from oxide_components.nodes.view import Goal, Power
 
 from .node_views import (
+    ALARM,
     CONFIG,
     CORDON,
     DEAD,
     DOWN,
+    ETCD,
     LABEL,
     LOCKED_OUT,
     NO_API,
@@ -38,6 +40,7 @@ update, repair, unblock, remove, rebuild, delete, readdress = (
 OUT = "PREPARE CORDON DRAIN"
 INSTALLED = journal(Do.INSTALL, installed_in=THIS_BOOT)
 REBOOTED = tried(f"{OUT} INSTALL REBOOT") | INSTALLED | CORDON | {"boot_id": "boot-2"}
+DOWN_AND_CORDONED = kube_node("Unknown", cordoned=True)
 BEGUN = journal(Do.REMOVE)
 INSTALLER = {"config": f"{CONFIG}  install: {{image: new}}\n"}
 
@@ -159,13 +162,38 @@ TABLE = {
         ),
         "AWAIT cp2",
     ),
+    "a node that the preview saw down is restarted": (
+        cluster(repair("w1", UDEV, **DOWN, foreseen=node("w1", **NOT_READY))),
+        "PREPARE w1",
+    ),
+    "a node that the preview saw healthy is not": (
+        cluster(repair("w1", UDEV, **DOWN, foreseen=node("w1"))),
+        "",
+    ),
+    "a node that is down needs no drain": (
+        cluster(repair("w1", UDEV, **DOWN_AND_CORDONED, **tried("AWAIT PREPARE CORDON"))),
+        "REBOOT w1",
+    ),
+    "a full etcd": (cluster(update("cp1", LABEL, **ALARM)), "STOP cp1 cp1 cannot be updated"),
+    "a new quota for a full etcd": (cluster(update("cp1", ETCD, **ALARM)), "AWAIT cp1"),
     # Removals
+    "uncordoned by hand during its removal": (
+        cluster(remove("w3", **tried("CORDON DRAIN"))),
+        "CORDON w3",
+    ),
+    "cordoned again, so drained again": (
+        cluster(remove("w3", **tried("CORDON DRAIN CORDON"), **CORDON)),
+        "DRAIN w3",
+    ),
     "all are cordoned before a drain": (
-        cluster(remove("w3", **tried("CORDON")), remove("w2")),
+        cluster(remove("w3", **tried("CORDON"), **CORDON), remove("w2")),
         "CORDON w2",
     ),
     "one leaves after the other": (
-        cluster(remove("w3", **tried("CORDON DRAIN")), remove("w2", **tried("CORDON"))),
+        cluster(
+            remove("w3", **tried("CORDON DRAIN"), **CORDON),
+            remove("w2", **tried("CORDON"), **CORDON),
+        ),
         "REMOVE w3",
     ),
     "removed": (cluster(remove("w3", **tried("CORDON DRAIN REMOVE"))), ""),

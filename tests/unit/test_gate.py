@@ -7,9 +7,10 @@ import pytest
 from oxide_components.nodes.gate import ERASES, refusal
 from oxide_components.nodes.journal import Do
 from oxide_components.nodes.view import Goal, NodeView
-from oxide_components.talos.etcd import Alarm, MemberStatus
+from oxide_components.talos.etcd import MemberStatus
 
 from .node_views import (
+    ALARM,
     CORDON,
     DEAD,
     DOWN,
@@ -33,7 +34,6 @@ CP1, W1 = node("cp1"), node("w1")
 STOPS = (Do.PREPARE, Do.CORDON, Do.INSTALL, Do.REBOOT, Do.CHANGE_TYPE, Do.CHANGE_ADDRESS)
 ANY = (Do.APPLY, *STOPS)
 APPLY, REMOVE, REPLACE = (Do.APPLY,), (Do.REMOVE,), (Do.REBUILD, Do.DELETE)
-ALARM = {"member": MemberStatus(leader="1", alarms=[Alarm("NOSPACE", 1)])}
 WAITS_FOR_PEERS = {"member": MemberStatus(not_voting_reason="has no leader", leader="0")}
 
 # The actions are those of the view's first node.
@@ -64,6 +64,14 @@ ALLOWED = {
         (Do.CHANGE_TYPE,),
     ),
     "two workers of maxUnavailable 2": (cluster(W1, node("w2", **CORDON), max_unavailable=2), ANY),
+    "a worker that is out of service already": (
+        cluster(node("w1", **CORDON), node("w2", **CORDON), node("w3", **DOWN), max_unavailable=2),
+        ANY,
+    ),
+    "beside a control plane that a user has cordoned": (
+        cluster(CP1, node("cp3", **kube_node(cordoned=True, by_oxide=False))),
+        ANY,
+    ),
     "beside another pool's worker": (cluster(W1, node("x1", **NOT_READY)), ANY),
     "beside a skipped worker": (cluster(W1, skipped("w2", **NOT_READY)), ANY),
     "beside a user's cordon": (
@@ -141,6 +149,21 @@ REFUSED = {
         ),
         APPLY,
         "etcd: cp3",
+    ),
+    "another run has cordoned a peer": (
+        cluster(replaced("cp1"), node("cp3", **CORDON)),
+        (*ANY, *REPLACE),
+        "`kubectl uncordon cp3`",
+    ),
+    "two runs have cordoned at once": (
+        cluster(node("cp1", **CORDON), node("cp3", **CORDON)),
+        ANY,
+        "`kubectl uncordon cp3`",
+    ),
+    "another run has cordoned a remaining control plane": (
+        cluster(leaving("cp3"), node("cp1", **CORDON)),
+        REMOVE,
+        "`kubectl uncordon cp1`",
     ),
     "a peer does not serve": (cluster(CP1, node("cp3", serves_api=False)), ANY, "API of cp3"),
     "a peer does not vote": (cluster(CP1, node("cp3", **NO_VOTE)), ANY, "etcd: cp3: timeout"),

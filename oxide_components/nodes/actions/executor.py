@@ -101,9 +101,8 @@ def _cordon(node: ManagedNode) -> None:
 
 
 def _drain(node: ManagedNode) -> None:
-    if node.view.is_ready or not node.view.is_down:
-        change = Change(staying=node.run.staying)
-        node.drain(placement(node.api, [node.name], change, comes_back=True), comes_back=True)
+    change = Change(staying=node.run.staying)
+    node.drain(placement(node.api, [node.name], change, comes_back=True), comes_back=True)
 
 
 def _reboot(node: ManagedNode) -> None:

@@ -1,5 +1,7 @@
 """The actions that remove a node from its cluster. Each can be repeated."""
 
+from dataclasses import replace
+
 from oxide_components.engine.progress import (
     comes_true,
     log_progress,
@@ -43,6 +45,14 @@ class RemovedNode(ClusterNode):
         """Empty for a worker, until it is read from the Node object."""
         self._has_left = self._is_alive = self._is_drained = False
 
+    def cordon(self) -> None:
+        """Record the cordon first, so that a later run undoes it if the node is wanted again."""
+        server = Servers(self._props).listed().get(self.name)
+        # Keep an existing entry: it may record that an earlier run has wiped the node.
+        if server and journal.entry_of(server) is None:
+            journal.write(server, journal.Entry(action=journal.Do.CORDON))
+        super().cordon()
+
     def empty(self) -> None:
         """Find out whether the node lives, and drain it if it may run pods."""
         with back_on_failure(self.urn, self.name, self.put_back):
@@ -66,7 +76,8 @@ class RemovedNode(ClusterNode):
     def remove(self) -> None:
         """Remove the node from etcd, wipe its disk, power it off and delete its Node object."""
         if server := Servers(self._props).listed().get(self.name):
-            journal.write(server, journal.Entry(action=journal.Do.REMOVE))
+            entry = journal.entry_of(server) or journal.Entry()
+            journal.write(server, replace(entry, action=journal.Do.REMOVE))
         if self._has_left:
             log_progress(self.urn, f"{self.name} is already removed")
         else:

@@ -2,6 +2,7 @@
 
 import math
 import time
+from collections.abc import Callable
 from contextlib import suppress
 
 from oxide_components.engine.progress import log_warning
@@ -39,15 +40,17 @@ class Revival:
         server, which the cloud controller then deletes.
         """
 
-    def start_services(self) -> bool:
+    def start_services(self, may_reboot: Callable[[], bool]) -> bool:
         """Restart the kubelet or etcd if Talos has given up. Return whether the node rebooted."""
         with suppress(TalosError):
             self._should_be_registered |= revive_kubelet(self._machine, self._urn).is_running
             if self._endpoint and (service := self._machine.service("etcd")).is_given_up:
                 if etcd.has_data(self._talosctl, self._endpoint) and self._has_pods():
                     return False
+                if not may_reboot():
+                    return False
                 log_warning(self._urn, f"rebooting {self._name} to restart etcd: {service.event}")
-                # Only a reboot restarts etcd. The member is already down, so quorum is unaffected.
+                # Only a reboot restarts etcd.
                 self._machine.reboot()
                 return True
         return False

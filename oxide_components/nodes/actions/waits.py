@@ -2,14 +2,16 @@
 
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 
 from oxide_components.engine.progress import comes_true
 from oxide_components.errors import OxideError
 from oxide_components.kubernetes.api import ApiUnavailableError
-from oxide_components.nodes import older_releases
+from oxide_components.nodes import gate, older_releases
 from oxide_components.nodes.conditions import wait_for_conditions
 from oxide_components.nodes.journal import Do
+from oxide_components.nodes.observer import Observer, Turn
 from oxide_components.nodes.view import NodeView, Power
 from oxide_components.nodes.waiting import wait_for
 from oxide_components.talos.blocked_address import blocked_reason
@@ -110,7 +112,7 @@ def for_conditions(node: ManagedNode) -> None:
 def revive(node: ManagedNode) -> None:
     """Start failed services, and make a working kubelet register again if its Node is missing."""
     view, revival = node.view, _revival(node)
-    revival.start_services()
+    revival.start_services(partial(_may_reboot, node))
     if view.is_registered is not False:
         return
     with suppress(TalosError, ApiUnavailableError):
@@ -160,7 +162,7 @@ def _down_reason(node: ManagedNode, revival: Revival) -> str | None:
 
 def _wait(node: ManagedNode, revival: Revival, reason: Callable[[], str | None]) -> None:
     def start_services() -> None:
-        if revival.start_services():
+        if revival.start_services(partial(_may_reboot, node)):
             # The node is rebooting, and its new boot ID is not known yet.
             node.boot_id = ""
 
@@ -173,6 +175,17 @@ def _wait(node: ManagedNode, revival: Revival, reason: Callable[[], str | None])
         return blocked or node.health.cause(node.machine)
 
     wait_for(node.name, node.urn, node.props.node_timeout, reason, start_services, cause)
+
+
+def _may_reboot(node: ManagedNode) -> bool:
+    """Ask the gate about a control plane whose etcd Talos has given up."""
+    if node.view.was_healthy and not node.went_down:
+        # The preview has announced no repair.
+        return False
+    observer = Observer(node.talosctl, node.api, node.props)
+    cluster = observer.look([Turn(props=node.props, goal=None)], [(node.name, Do.REBOOT)])
+    awaited = replace(cluster.node(node.name), tried=[Do.AWAIT], config=node.machine.config())
+    return gate.refusal(cluster, awaited, Do.REBOOT) is None
 
 
 def _revival(node: ManagedNode, *, is_new: bool = False) -> Revival:

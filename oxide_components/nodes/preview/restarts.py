@@ -23,7 +23,9 @@ def foresee_repairs(cluster: ChangeInputs, names: Collection[str]) -> None:
     run = cluster.run.cluster(cluster.cluster_name)
     if not (names := sorted({*names} - run.foreseen.keys() - {*cluster.skip_nodes})):
         return
-    run.foreseen.update(dict.fromkeys(names, False))
+    run.foreseen.update(dict.fromkeys(names))
+    if not Servers(cluster).are_known():
+        return
     if (found := _nodes_and_failing_apis(cluster)) is None:
         log_info(
             cluster.urn,
@@ -37,11 +39,11 @@ def foresee_repairs(cluster: ChangeInputs, names: Collection[str]) -> None:
         node = NodeView(name=name, is_control_plane=False, serves_api=name not in failing)
         node = node.with_node(nodes.get(name))
         node = node.with_server(servers[name]) if name in servers else node
-        run.foreseen[name] = node.looks_down
+        run.foreseen[name] = node
         if node.looks_down:
             text = "is down, so it is updated first and may be restarted without a drain"
             log_warning(cluster.urn, f"{name} {text}")
-        elif node.journal or (node.node and (node.node.change or node.node.needs_restoring)):
+        elif node.has_unfinished_change:
             log_info(cluster.urn, f"{name} has an unfinished change, so {MAY_RESTART}")
 
 

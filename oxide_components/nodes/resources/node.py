@@ -10,7 +10,6 @@ from oxide_components.engine.compression import pack, unpack
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.progress import log_info, log_warning
 from oxide_components.engine.properties import as_resolved, dump, is_known
-from oxide_components.engine.refused_destroy import engine_command
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.hetzner import api as hetzner_api
@@ -31,7 +30,7 @@ from oxide_components.nodes.inputs import ChangeInputs, WantedSystem, node_input
 from oxide_components.nodes.preview import changes as planned
 from oxide_components.nodes.preview.announcement import MAY_RESTART, Effect, announce
 from oxide_components.nodes.preview.restarts import foresee_repairs, foresee_restart
-from oxide_components.nodes.servers import Servers
+from oxide_components.nodes.servers import Servers, may_replace_servers
 from oxide_components.nodes.steps import config_changes, needs_type, steps
 from oxide_components.nodes.view import NodeView
 from oxide_components.servers.node_info import NodeInfo
@@ -198,7 +197,8 @@ def _foresee(props: NodeProps, effect: Effect) -> None:
     run = props.run.cluster(props.cluster_name)
     # While this node waits for the others, the update repairs them.
     foresee_repairs(props, {props.node_name, *(run.with_server & run.wanted.copy().keys())})
-    if effect.takes_out and not run.foreseen.get(props.node_name):
+    foreseen = run.foreseen.get(props.node_name)
+    if effect.takes_out and not (foreseen and foreseen.looks_down):
         foresee_restart(props)
 
 
@@ -247,8 +247,7 @@ def _warn_if_unrecorded(props: NodeProps) -> None:
     if is_known(props.server_id) or not all(map(is_known, (props.cluster_name, props.node_name))):
         return
     has_server = props.node_name in props.run.cluster(props.cluster_name).with_server
-    replaces = ("--replace", "--target-replace")
-    if has_server and not any(word.startswith(replaces) for word in engine_command()):
+    if has_server and not may_replace_servers():
         log_warning(
             props.urn,
             f"{props.node_name} has a server that is not in the state, so creating one will fail. "
@@ -276,7 +275,11 @@ def _with_older_record(olds: NodeProps) -> NodeProps:
 
 def _with_journal(olds: NodeProps) -> NodeProps:
     """An entry shows that a repair, `oxide replace` or a killed run may have changed the node."""
-    has_entry = olds.run.has_program and journal.entry_of(Servers(olds).by_id().get(olds.server_id))
+    servers = Servers(olds)
+    # While the servers are unknown, `Roster` is updated, and fails unless it can list them.
+    if not (olds.run.has_program and servers.are_known()):
+        return olds
+    has_entry = journal.entry_of(servers.by_id().get(olds.server_id))
     return replace(olds, pending=True) if has_entry else olds
 
 

@@ -25,6 +25,7 @@ from oxide_components.nodes.journal import Do
 from oxide_components.nodes.leaving import leaving_order, remove_nodes
 from oxide_components.nodes.preview.removals import foresee
 from oxide_components.nodes.reaching import answering, working_api
+from oxide_components.nodes.servers import Servers
 
 from . import roster_repairs
 from .roster_props import RosterProps, new_nodes
@@ -122,6 +123,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             # Check again: after a failed run, `check` gets that run's inputs as `olds`, not the
             # existing nodes.
             raise OxideError(refusal)
+        _require_servers(news)
         # A node whose server is gone can still have a primary IP.
         left = {node.name for node in olds.leaving or ()}
         olds = _with_restarted(_without_finished(olds, news), news, REQUEST_TIMEOUT)
@@ -176,6 +178,14 @@ def nodes_to_remove(
     return [node for node in removed if node not in superseded], [*earlier, *superseded]
 
 
+def _require_servers(props: RosterProps) -> None:
+    """Without the list of servers, the `Node` resources would not see their journal entries."""
+    try:
+        Servers(props).by_id()
+    except OxideError as error:
+        raise UntouchedError(f"{error}. Nothing was touched; run Pulumi again") from None
+
+
 def _repaired(props: RosterProps, recorded: Sequence[Endpoint]) -> RosterProps:
     is_done = roster_repairs.repair_first(props, props.names, recorded)
     return props if is_done else replace(props, wanted="not reached")
@@ -219,7 +229,8 @@ def _announce(olds: RosterProps, news: RosterProps) -> None:
     for node in leaving_order(now):
         from_etcd = "removed from etcd, " if node.role == ROLE_CONTROL_PLANE else ""
         log_info(news.urn, f"{node.name} will be removed: drained, {from_etcd}{_STEPS}")
-    begun = roster_repairs.unfinished(olds, news.names) if news.run.has_program else {}
+    has_journal = news.run.has_program and Servers(olds).are_known()
+    begun = roster_repairs.unfinished(olds, news.names) if has_journal else {}
     for name in sorted({*_readmitted(olds, news), *(x for x in begun if begun[x] == Do.REMOVE)}):
         log_info(
             news.urn,
@@ -255,6 +266,8 @@ def _readmitted(olds: RosterProps, news: RosterProps) -> list[str]:
 def _needs_repairs(olds: RosterProps, news: RosterProps) -> bool:
     if olds.wanted != news.wanted:
         return True
+    if not news.run.has_program:
+        return False
     # `unfinished` ignores a list that is unknown in a preview.
-    cluster = replace(olds, skip_nodes=news.skip_nodes)
-    return news.run.has_program and bool(roster_repairs.unfinished(cluster, news.names))
+    cluster = replace(olds, skip_nodes=news.skip_nodes, urn=news.urn)
+    return not Servers(cluster).are_known() or bool(roster_repairs.unfinished(cluster, news.names))

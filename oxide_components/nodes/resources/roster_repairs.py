@@ -21,7 +21,7 @@ from oxide_components.nodes.inputs import ChangeInputs
 from oxide_components.nodes.loop import repair
 from oxide_components.nodes.preview.restarts import foresee_repairs
 from oxide_components.nodes.reaching import fetched_kubeconfig, issued_kubeconfig
-from oxide_components.nodes.servers import Servers
+from oxide_components.nodes.servers import Servers, may_replace_servers
 from oxide_components.talos import etcd
 from oxide_components.talos.talosctl import Talosctl
 
@@ -52,6 +52,8 @@ def unfinished(cluster: ChangeInputs, names: Collection[str]) -> dict[str, journ
 
 
 def foresee(recorded: ChangeInputs, news: ChangeInputs, names: Collection[str]) -> None:
+    if not Servers(recorded).are_known():
+        return
     servers = Servers(recorded).by_node()
     with suppress(OxideError):
         if names := [name for name in names if name in servers]:
@@ -111,9 +113,10 @@ def _repair(talosctl: Talosctl, cluster: ChangeInputs, names: Collection[str]) -
     cluster = replace(cluster, kubeconfig=kubeconfig)
     view = repair(talosctl, cluster, sorted(names))
     left = [one for one in view.nodes if one.goal and (one.looks_down or one.is_registered is None)]
-    # Give the advice now: the run may fail because of these nodes before it reaches them.
+    # Give the advice now: the run may fail because of these nodes before it reaches them. With
+    # `--replace`, it could name a server that this run deletes.
     api = KubernetesApi(kubeconfig, LOOK_UP_TIMEOUT)
-    if left and (fix := unreachable.advice(talosctl, api, cluster)):
+    if left and not may_replace_servers() and (fix := unreachable.advice(talosctl, api, cluster)):
         log_warning(cluster.urn, fix)
     # A journal entry already causes another try, and may be closed later in this run.
     missed = (one for one in left if one.error or "Talos" in one.silent)
