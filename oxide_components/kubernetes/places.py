@@ -116,6 +116,8 @@ class Placement:
     The PVCs whose data would be lost, because it is on the local disk of a node to be removed. Maps
     each PVC to the name of that node.
     """
+    unregistered: Collection[str] = ()
+    """Names of the nodes that have no Node object, which `kubectl drain` rejects."""
     maybe_local: Sequence[str] = ()
     """
     Names of the other PVCs of CSI drivers that are not Hetzner's. Replicated storage such as
@@ -191,11 +193,13 @@ class Placement:
         nodes = sorted({*self.erased.values()})
         names = [f"{namespace}/{name}" for namespace, name in self.erased]
         commands = [f"`kubectl -n {space} delete pvc {name}`" for space, name in self.erased]
+        discard = listed(commands)
+        if registered := [node for node in nodes if node not in self.unregistered]:
+            discard = f"{self._drain_command(registered)}, then {discard}"
         return (
             f"The data of PVC {listed(names)} would be erased: it is on the local disk of "
             f"{listed(nodes)}, regardless of the reclaim policy. To keep the data, keep the node "
-            f"or copy the data elsewhere. To discard it, run {self._drain_command(nodes)}, then "
-            f"{listed(commands)}"
+            f"or copy the data elsewhere. To discard it, run {discard}"
         )
 
     def let_wait(self, pods: Sequence[Verdict]) -> str:
@@ -301,6 +305,7 @@ def placement(
         verdicts=verdicts,
         lone_pods=lone_pods,
         erased=erased,
+        unregistered=gone.keys() - nodes.keys(),
         maybe_local=[
             "/".join(claim)
             for claim in sorted(volumes.keys() - erased.keys())

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from .advice import advice_in
 from .life import Life, Trouble
 from .program import wanted
 from .state import Run
@@ -119,3 +120,16 @@ def test_control_planes_are_not_removed_while_the_one_that_stays_is_unhealthy(
 
     assert "demo-cp-1 not ready" in run.failures["cluster-cp-roster"]
     assert {name for name, _ in world.touched} <= {first.name}
+
+
+def test_the_advice_for_a_local_volume_works_without_a_node_object() -> None:
+    life = _started(Wish(control_planes=1))
+    life.world.local_volumes.add("demo-worker-2")
+    del life.world.nodes["demo-worker-2"]
+    fewer = replace(ONE_WORKER, control_planes=1)
+
+    for advice in advice_in(life.up(fewer).failures.values()):
+        advice.follow(life)
+
+    assert life.world.local_volumes == set()
+    assert life.up(fewer).ok
