@@ -91,8 +91,7 @@ def test_a_newer_oxide_touches_no_node_of_a_running_cluster(
     assert pool.planned()["create", SERVER] == 2
     with untouched_nodes(cluster):
         changes = cluster.up().changes
-    # Labels, resources and state properties may be added. The deleted resource is `Repairs`.
-    assert changes.pop("deleted") == 1
+    # Labels, resources and state properties may be added.
     assert changes.keys() <= {"updated", "created"}
 
     assert cluster.up().changes == {}

@@ -129,7 +129,9 @@ def test_the_advice_for_a_provider_with_a_wrong_token_works(
 
     _set_token(stack, tokens["green"])
     (command,) = re.findall(r"`pulumi (up --target .*?)`", refused.text)
+    stack.set("settings", {**SETTINGS, "controlPlanes": 3, "workers": 1})
     stack.ok(*shlex.split(command), "--yes")
+    stack.set("settings", SETTINGS)
     run = stack.recover()
 
     assert run.code == 0, run.text
