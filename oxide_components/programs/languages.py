@@ -15,6 +15,7 @@ from pulumi.provider import ConstructResult
 from oxide_components.components.cluster import Cluster
 from oxide_components.components.spec_types import WorkerPoolSettings
 from oxide_components.components.worker_pool import WorkerPool, WorkerPoolSpec
+from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.engine.servicer import ComponentInputs
 from oxide_components.facts import naming
 from oxide_components.hetzner_client.account import account_of
@@ -69,10 +70,13 @@ def construct(
         dry_run.send(secrets=[plain_args[key] for key in given.secret_keys - {"join"}])
     if type_token == naming.TYPE_WORKER_POOL:
         args = {re.sub("([A-Z])", r"_\1", key).lower(): one for key, one in plain_args.items()}
-        # Derive the value from the `join` output. The pool then depends on the cluster, and is
-        # deleted before it.
         join = pulumi.Output.from_input(given["join"]).apply(lambda _: given.plain["join"])
-        args["join"] = pulumi.Output.secret(join)
+        # The engine skips provider functions whose arguments depend on a component of a YAML
+        # program. So only the pool's resources depend on the cluster, and are deleted before it.
+        args["join"] = pulumi.Output.secret(without_dependencies(join))
+        cluster_of_join: pulumi.Output[Any] = join.apply(lambda _: None)
+        after_cluster = pulumi.ResourceOptions(depends_on=[cluster_of_join])
+        opts = pulumi.ResourceOptions.merge(opts, after_cluster)
         pool = WorkerPool(name, cast(WorkerPoolSpec, args), opts)
         return ConstructResult(pool.urn, {"serverIds": pool.server_ids})
     cluster = Cluster(

@@ -8,8 +8,18 @@ import yaml
 from oxide_components.errors import OxideError
 from oxide_components.formats import go_yaml
 from oxide_components.kubernetes.objects import CORDONED
+from oxide_components.nodes.resources.node_config import NodeConfigLifeCycle
+from tests.by_text import ByText
 
 from .living import LABELS, NEEDS_REBOOT, SECRETS, Living, Owner, config, config_of, update
+
+
+def test_a_node_whose_config_the_engine_has_dropped_gets_no_server() -> None:
+    props = {"cluster_name": "demo", "node_name": "demo-a-1", "role": "worker", "pool": "a"}
+
+    with pytest.raises(OxideError, match="has not generated the machine config of demo-a-1"):
+        ByText(NodeConfigLifeCycle()).create(props)
+
 
 # The preview
 

@@ -14,6 +14,7 @@ from oxide_components.engine.compression import pack, unpack
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import Properties, Secret, as_resolved, is_known, record
 from oxide_components.engine.resource import Resource
+from oxide_components.errors import OxideError
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.facts.nodes import WantedNode
 from oxide_components.nodes.config_change import ineffective_settings
@@ -92,6 +93,13 @@ class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
         return False
 
     def create(self, props: NodeConfigProps) -> NodeConfigProps:
+        # The engine drops an input that is still unknown. The server would get no user data.
+        if not props.machine_configuration:
+            raise OxideError(
+                f"Pulumi has not generated the machine config of {props.node_name}, so its server "
+                "is not created. An argument of the node depends on a resource that this run has "
+                "not created; run `pulumi up` without --target or --exclude"
+            )
         return replace(props, machine_configuration="")
 
     def update(self, olds: NodeConfigProps, _news: NodeConfigProps) -> NodeConfigProps:
