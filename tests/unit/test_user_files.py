@@ -187,6 +187,8 @@ def _with(path: str, value: object) -> str:
         (SECRETS_FILE + "cluster: {id: hush}\n", "the key cluster is there twice"),
         (SECRETS_FILE.replace("  id", "\u00a0\u00a0id"), "line 2 has a Unicode space"),
     ],
+    # The files hold keys that differ from process to process.
+    ids=lambda text: text[:24],
 )
 def test_what_holds_no_machine_secrets_is_refused_with_the_cause(
     file: Path, text: str, reason: str
