@@ -88,7 +88,7 @@ test-lab: install-all ## Run only the lab tests, with real nodes if this machine
 test-lowest: venv ## Run the quick tests with the lowest allowed version of each direct dependency
 	@$(PYTHON) -m uv venv --quiet --clear --python $(PYTHON) $(LOWEST)
 	@$(PYTHON) -m uv pip install --quiet --python $(LOWEST) --compile-bytecode \
-	  --resolution lowest-direct --requirements pyproject.toml --extra dev
+	  --resolution lowest-direct --requirements pyproject.toml --extra dev --editable .
 	@$(LOWEST)/bin/python -m pytest -n 2 --dist loadfile $(QUICK_TESTS)
 
 test-go: install ## Vet and test the lab's Go code
