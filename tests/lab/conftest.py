@@ -35,6 +35,8 @@ def shared_lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
 def lab(shared_lab: Lab) -> Iterator[Lab]:
     """The lab with an empty Hetzner project. The files that used it before vary from run to run."""
     yield shared_lab
+    # A language host outlives a killed engine by minutes.
+    shared_lab.kill_orphans()
     api.clear_faults(shared_lab)
     cloud = Client(token=shared_lab.token, api_endpoint=shared_lab.endpoint, poll_interval=0.1)
     eventually("the Hetzner project is empty", lambda: emptied(cloud))

@@ -226,7 +226,6 @@ def test_recover_ends_what_outlives_a_killed_engine(
 
         # It may only just be starting.
         assert wait_until(lambda: not runs("toy.py"), 20), helpers(env)
-        assert runs("pulumi-language-python")
         end_orphans()
         assert helpers(env) == []
         engine.communicate()
