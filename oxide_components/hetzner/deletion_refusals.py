@@ -90,7 +90,8 @@ def deletion_refusal(
         labels = server.labels
         return naming.NODE_GROUP_LABEL in labels and labels.get(naming.LABEL_POOL) in pools
 
-    servers = project.servers(nodes)
+    all_servers = project.all("server")
+    servers = project.own_among(all_servers, nodes)
     going = {one.id: one for one in servers if is_of_nodes(one) or is_of_pools(one)}
     staying = {one.id for one in servers} - going.keys()
     others = project.own("load balancer") if load_balancer else []
@@ -102,29 +103,26 @@ def deletion_refusal(
             others.append((kind, group))
     if refusal := protection_refusal(going.values(), others):
         return refusal
-    if used := used_by_others(project, others, going):
+    if used := used_by_others(others, [one for one in all_servers if one.id not in going]):
         head = f"{', '.join(sorted(nodes))} cannot be removed yet. Nothing was changed:"
         return "\n  ".join([head, *used])
     return None
 
 
-def used_by_others(
-    project: Project, things: Sequence[HetznerObject], going: Collection[int]
-) -> list[str]:
+def used_by_others(things: Sequence[HetznerObject], staying: Iterable[Any]) -> list[str]:
     """
-    Check whether any of `things`, which are about to be deleted, is used by a server that remains.
+    Return an error message with a fix for each use of `things` by one of the `staying` servers.
 
-    Return one error message, including a fix, for each such use. `going` holds the IDs of the
-    servers that are also being deleted, whose uses are ignored.
+    Take `staying` from the listing that decided which servers go. A later listing can contain a
+    server that the cluster autoscaler has just created, which would count as somebody else's.
     """
+    names = {server.id: str(server.name) for server in staying}
     uses = [
         (kind, one, user, through)
         for kind, one in things
         if kind in _FREE
         for user, through in _users(kind, one).items()
-        if user not in going
     ]
-    names = {one.id: str(one.name) for one in project.all("server")} if uses else {}
     return [
         f"{kind} {one.name}: still in use by {names[user]}, which is not being deleted; "
         + _FREE[kind].format(

@@ -6,7 +6,7 @@ not prove that the resources were deleted, because the API token may belong to a
 """
 
 import time
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from typing import Any, Final, Self
 
@@ -112,13 +112,14 @@ class Project:
         return marked
 
     def servers(self, nodes: Collection[str] = ()) -> list[BoundServer]:
-        """
-        List the cluster's servers. A server without cluster labels is included too if its name is
-        in `nodes`.
-        """
-        found = self.all("server")
+        return self.own_among(self.all("server"), nodes)
+
+    def own_among(
+        self, servers: Iterable[BoundServer], nodes: Collection[str]
+    ) -> list[BoundServer]:
+        """Return the cluster's servers, and those without cluster labels that `nodes` names."""
         return [
-            one for one in found if self.owns(one) or (one.name in nodes and is_unlabelled(one))
+            one for one in servers if self.owns(one) or (one.name in nodes and is_unlabelled(one))
         ]
 
     def with_server(self, nodes: Collection[str]) -> set[str]:

@@ -134,7 +134,8 @@ def obstacles(project: Project, props: DestroyGuardProps) -> list[str]:
     if props.delete_volumes:
         # Protected volumes are kept, so they block nothing.
         things += [("volume", one) for one in project.volumes(network_id) if not is_protected(one)]
-    return found + used_by_others(project, things, {one.id for one in (*inside, *nodes)})
+    going = {one.id for one in (*inside, *nodes)}
+    return found + used_by_others(things, [one for one in servers if one.id not in going])
 
 
 def _is_unseen(project: Project, props: DestroyGuardProps) -> bool:

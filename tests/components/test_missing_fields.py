@@ -39,7 +39,7 @@ def test_an_attached_volume_is_seen_as_attached(root, project, fields):
     _omit(root, "^/volumes", *fields)
     attached, detached = project.all("volume")
 
-    (refusal,) = used_by_others(project, [("volume", attached), ("volume", detached)], going=())
+    (refusal,) = used_by_others([("volume", attached), ("volume", detached)], project.all("server"))
 
     assert refusal.startswith("volume attached: still in use by shop")
     assert project.client.volumes.get_by_id(attached.id).server.name == "shop"

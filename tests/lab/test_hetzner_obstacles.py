@@ -112,6 +112,29 @@ def test_others_in_the_network_and_on_what_goes_are_named(cluster: Cluster) -> N
     assert "placement group demo-cp-1: still in use by shop" in found
 
 
+@pytest.mark.parametrize("is_destroy", [True, False])
+def test_a_server_that_is_autoscaled_during_the_check_is_no_obstacle(
+    cluster, monkeypatch, is_destroy
+):
+    cloud = cluster.cloud
+    list_servers = cloud.servers.get_all
+
+    def list_then_scale_up(**options):
+        servers = list_servers(**options)
+        monkeypatch.undo()
+        labels = {**OWN, "pool": "burst", "hcloud/node-group": "demo-burst-1a2b"}
+        shared = {"firewalls": [cluster.firewall], "placement_group": cluster.group}
+        new_server(cloud, "demo-burst-1a2b-5", labels=labels, **shared)
+        return servers
+
+    monkeypatch.setattr(cloud.servers, "get_all", list_then_scale_up)
+
+    if is_destroy:
+        assert cluster.obstacles() == ""
+    else:
+        assert deletion_refusal(Project("demo", cloud), ["demo-cp-1"], pools=["burst"]) is None
+
+
 def test_a_node_does_not_leave_without_its_address(cluster: Cluster) -> None:
     def refusal(*names: str, **others: Any) -> str | None:
         return deletion_refusal(Project("demo", cluster.cloud), names, **others)
