@@ -10,6 +10,7 @@ import shlex
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
+from functools import cache
 from ipaddress import IPv4Network, ip_address
 
 from hcloud.load_balancers import BoundLoadBalancer
@@ -38,6 +39,7 @@ from oxide_components.hetzner.deletion_refusals import is_protected
 from oxide_components.hetzner.project import REMOVAL_TIMEOUT, Project, autoscaled, remove_server
 from oxide_components.hetzner_client.client import ERRORS
 
+from .stack_objects import read_stack_objects
 from .verify_objects import is_test_balancer, is_test_volume
 
 SAVE_PASSPHRASE = (
@@ -339,12 +341,8 @@ class CloudCleanupLifeCycle(LifeCycle[CloudCleanupProps]):
         """Delete the autoscaled servers, then the load balancers, routes and volumes."""
         project = Project.of(props.run, props.cluster_name, REMOVAL_TIMEOUT)
         _remove_autoscaled(project, props)
-
-        def servers() -> list[HetznerObject]:
-            return [("server", one) for one in project.all("server") if props.has(one)]
-
         try:
-            foreign = [] if comes_true(lambda: not servers(), GONE_TIMEOUT, 2) else servers()
+            foreign = _remaining_servers(project, props)
             leftovers = Leftovers(project, props)
         except HetznerError as error:
             raise OxideError(
@@ -382,6 +380,23 @@ def _may_keep_volumes(olds: CloudCleanupProps | None, news: CloudCleanupProps) -
             project = Project.for_preview(news.run, olds.cluster_name)
             return any(map(is_protected, project.volumes(int(olds.network_id))))
     return not news.delete_volumes
+
+
+def _remaining_servers(project: Project, props: ClusterNetwork) -> list[HetznerObject]:
+    """Wait until the cluster's subnets are empty, and return the servers that do not leave."""
+    stack = cache(lambda: read_stack_objects(props.urn))
+
+    def servers() -> list[HetznerObject]:
+        inside = [server for server in project.all("server") if props.has(server)]
+        # Pulumi can delete the program's other servers later, for example a bastion host whose
+        # IP address is in a firewall rule.
+        return [
+            ("server", server)
+            for server in inside
+            if project.owns(server) or not stack().will_leave("server", server)
+        ]
+
+    return [] if comes_true(lambda: not servers(), GONE_TIMEOUT, 2) else servers()
 
 
 def _remove_autoscaled(project: Project, props: ClusterNetwork) -> None:

@@ -25,6 +25,7 @@ from oxide_components.hetzner.ownership import belongs
 from oxide_components.hetzner.project import Project
 
 from .cloud_cleanup import ClusterNetwork, is_update
+from .stack_objects import StackObjects, read_stack_objects
 
 _LABELLED: Final[tuple[Kind, ...]] = ("load balancer", "primary IP", "firewall", "placement group")
 """
@@ -75,8 +76,17 @@ class DestroyGuardProps(ClusterNetwork):
 
 
 def obstacles(project: Project, props: DestroyGuardProps) -> list[str]:
+    """Return error messages for the Hetzner objects that make a destroy impossible or unsafe."""
+    if not _obstacles(project, props, StackObjects()):
+        return []
+    # List the objects again after reading the state: the destroy deletes the program's other
+    # servers in the meantime, and removes them from the state.
+    return _obstacles(project, props, read_stack_objects(props.urn))
+
+
+def _obstacles(project: Project, props: DestroyGuardProps, stack: StackObjects) -> list[str]:
     """
-    Return error messages for the Hetzner objects that make a destroy impossible or unsafe.
+    Return the obstacles, apart from the objects that the `stack` itself removes.
 
     There are three kinds. The first is objects with delete protection. The second is servers and
     load balancers that are attached to the cluster's network, but that this stack does not manage.
@@ -114,7 +124,7 @@ def obstacles(project: Project, props: DestroyGuardProps) -> list[str]:
         # Ignore load balancers of Services: `CloudCleanup` deletes them before the subnets.
         if is_inside(one) and not project.owns(one) and not props.is_of_service(one, others)
     ]
-    found = props.in_the_way(foreign)
+    found = props.in_the_way([thing for thing in foreign if not stack.will_leave(*thing)])
     # Include servers in no network: they are being created, or their creation failed.
     nodes += [one for one in servers if not one.private_net and props.is_own(one, is_marked=True)]
     things: list[HetznerObject] = [("server", one) for one in nodes]
@@ -135,7 +145,8 @@ def obstacles(project: Project, props: DestroyGuardProps) -> list[str]:
         # Protected volumes are kept, so they block nothing.
         things += [("volume", one) for one in project.volumes(network_id) if not is_protected(one)]
     going = {one.id for one in (*inside, *nodes)}
-    return found + used_by_others(things, [one for one in servers if one.id not in going])
+    staying = [one for one in servers if not (one.id in going or stack.will_leave("server", one))]
+    return found + used_by_others(things, staying)
 
 
 def _is_unseen(project: Project, props: DestroyGuardProps) -> bool:

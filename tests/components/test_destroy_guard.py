@@ -1,6 +1,7 @@
 """The checks that a destroy runs before it deletes anything."""
 
 import itertools
+import json
 from types import SimpleNamespace
 from typing import Any
 
@@ -10,7 +11,7 @@ from requests import ConnectTimeout
 
 from oxide_components.errors import OxideError
 from oxide_components.hetzner import api as hetzner_api
-from oxide_components.teardown import destroy_guard
+from oxide_components.teardown import destroy_guard, stack_objects
 from oxide_components.teardown.destroy_guard import DestroyGuardLifeCycle
 from tests.by_text import ByText
 
@@ -287,3 +288,64 @@ def test_a_server_that_the_autoscaler_is_just_making_goes_with_its_firewall(
     firewall = thing("demo-worker", applied_to=[target])
 
     assert refusal(monkeypatch, new, firewalls=[firewall]) == ""
+
+
+@pytest.fixture
+def state(monkeypatch, tmp_path):
+    """Writes the state that `pulumi stack export --stack org/prod` prints."""
+    pulumi = tmp_path / "pulumi"
+    pulumi.write_text(
+        '#!/bin/sh\ncase "$*" in "stack export"*org/prod) cat "$0.json";; *) exit 1;; esac\n'
+    )
+    pulumi.chmod(0o755)
+
+    def write(*resources, options=("--stack", "org/prod"), guard="urn"):
+        monkeypatch.setattr(
+            stack_objects, "engine_command", lambda: [str(pulumi), "destroy", *options, "--yes"]
+        )
+        entries = [{"urn": guard, "type": "oxide:index:DestroyGuard"}]
+        entries += [{"urn": f"urn-{n}", **resource} for n, resource in enumerate(resources)]
+        (tmp_path / "pulumi.json").write_text(json.dumps({"deployment": {"resources": entries}}))
+
+    return write
+
+
+def declared(one, **options):
+    return {"type": "hcloud:index/server:Server", "id": str(one.id), **options}
+
+
+@pytest.mark.parametrize(
+    "options", [("--stack", "org/prod"), ("-s", "org/prod"), ("--stack=org/prod",), ("-sorg/prod",)]
+)
+def test_what_the_same_destroy_removes_is_no_obstacle(monkeypatch, state, options):
+    node, bastion, database = server("demo-cp-1", **NODE), server("bastion"), server("database")
+    outside = thing("outside", labels={}, private_net=[])
+    front = thing("front", labels={}, private_net=inside("10.0.1.9"))
+    applied = [SimpleNamespace(server=outside, applied_to_resources=None)]
+    state(
+        declared(bastion),
+        declared(outside),
+        {"type": "hcloud:index/serverNetwork:ServerNetwork", "outputs": {"serverId": database.id}},
+        {"type": "hcloud:index/loadBalancer:LoadBalancer", "id": str(front.id)},
+        options=options,
+    )
+    servers = (node, bastion, database, outside)
+    others = {"load_balancers": [front], "firewalls": [thing("demo-worker", applied_to=applied)]}
+
+    assert refusal(monkeypatch, *servers, **others) == ""
+
+    said = refusal(monkeypatch, *servers, server("stranger"), **others)
+    assert "server stranger does not belong" in said
+    assert "bastion" not in said
+
+
+@pytest.mark.parametrize("reason", ["external", "retainOnDelete", "protected", "stack", "error"])
+def test_a_declared_server_that_may_stay_is_an_obstacle(monkeypatch, state, reason):
+    bastion = server("bastion", protected=reason == "protected")
+    state(
+        declared(bastion, **{reason: True}),
+        guard="another stack's" if reason == "stack" else "urn",
+        options=("--stack", "unknown" if reason == "error" else "org/prod"),
+    )
+
+    assert "server bastion does not" in refusal(monkeypatch, server("demo-cp-1", **NODE), bastion)

@@ -29,6 +29,16 @@ import pulumi
 parent = pulumi.ComponentResource("own:index:Platform", "platform")
 moved = lambda name: pulumi.ResourceOptions(parent=parent, aliases={}.get(name))
 """
+OWN_SERVERS = """\
+import pulumi_hcloud as hcloud
+bastion, database = (
+    hcloud.Server(
+        name, name=name, server_type="cx23", image="debian-13", location="nbg1",
+        networks=[{"subnet_id": network.worker_subnet_id}],
+    )
+    for name in ("bastion", "database")
+)
+"""
 
 
 @pytest.fixture(scope="module")
@@ -222,7 +232,15 @@ def test_the_aliases_that_the_preview_names_move_the_components(stack: Stack) ->
     assert TRACEBACK not in stack.log
 
 
-def test_destroy_leaves_nothing(stack: Stack) -> None:
+def test_destroy_leaves_nothing_also_of_the_programs_own_servers(stack: Stack) -> None:
+    program = stack.project / "__main__.py"
+    text = program.read_text().replace("firewall = ", f"{OWN_SERVERS}firewall = ")
+    # The firewall depends on the bastion, so Pulumi deletes it after the cluster.
+    admins = 'config.get_object("adminCidrs")'
+    program.write_text(text.replace(admins, f"[*{admins}, bastion.ipv4_address]"))
+    stack.up()
+    assert stack.cloud.servers.get_by_name("bastion").private_net
+
     stack.destroy()
 
     assert stack.cloud_objects() == {}
