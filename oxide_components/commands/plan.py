@@ -1,8 +1,7 @@
 """`oxide plan`: summarize the next `pulumi up` as text, Markdown or JSON."""
 
 import json
-from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from functools import cache
 from itertools import groupby
@@ -17,9 +16,7 @@ from oxide_components.hetzner.image_resource import TalosImage
 from oxide_components.hetzner.server_types import ServerTypes
 from oxide_components.identity.cluster_identity import ClusterIdentity
 from oxide_components.identity.props import IdentityProps
-from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
-from oxide_components.kubernetes.drain import pods_to_move
-from oxide_components.kubernetes.places import placement
+from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT
 from oxide_components.nodes.preview.announcement import Effect
 from oxide_components.nodes.resources.node import Node
 from oxide_components.nodes.resources.node_config import NodeConfig
@@ -32,6 +29,7 @@ from oxide_components.settings.cost import Span
 from .markdown import code_block, inline, table
 from .node_steps import READERS, NodeStep, node_steps
 from .other_changes import other_changes, with_creations_counted
+from .plan_drains import drain_obstacles
 from .preview import Preview, Step, next_run
 from .recorded_cluster import recorded_clusters
 from .stack import PulumiCli, PulumiError, apis_of, exported, for_stack
@@ -295,39 +293,7 @@ def _obstacles(pulumi: PulumiCli, steps: Sequence[NodeStep]) -> Iterator[str]:
     for name, api in apis_of(state, LOOK_UP_TIMEOUT):
         # Cache list requests, which are the same for every node.
         api.items = cache(api.items)  # type: ignore[method-assign]
-        drained = [one for one in steps if one.cluster == name and one.effect.takes_out]
-        rebooted = [one.node for one in drained if one.effect == Effect.REBOOTED]
         try:
-            yield from _blocked_drains(api, drained)
-            yield from _disrupted_pods(api, rebooted)
+            yield from drain_obstacles(api, [step for step in steps if step.cluster == name])
         except OxideError as error:
             yield f"PDBs and pods were not checked, because {name} does not answer: {error}"
-
-
-def _blocked_drains(api: KubernetesApi, drained: Sequence[NodeStep]) -> Iterator[str]:
-    """Yield a message for each PDB that currently blocks the drain of some of these nodes."""
-    budgets = api.items("/apis/policy/v1/poddisruptionbudgets") if drained else ()
-    used_up = [one for one in budgets if not one.get("status", {}).get("disruptionsAllowed")]
-    strict = {one["metadata"]["namespace"] for one in used_up}
-    blocked = defaultdict[str, dict[str, None]](dict)
-    for step in drained if strict else ():
-        unless = " (unless they tolerate the new taint)" if step.effect == Effect.DRAINED else ""
-        for pod in pods_to_move(api, step.node, comes_back=step.effect == Effect.REBOOTED):
-            namespace, name = pod["metadata"]["namespace"], pod["metadata"]["name"]
-            if namespace in strict and (why := api.evict(namespace, name, is_trial=True)):
-                blocked[f"{namespace}{unless}: {why}"][step.node] = None
-    for why, waiting in blocked.items():
-        yield f"The drain of {listed([*waiting])} will wait for pods in namespace {why}"
-
-
-def _disrupted_pods(api: KubernetesApi, nodes: Iterable[str]) -> Iterator[str]:
-    """
-    Yield warnings about the pods on `nodes` that a reboot disrupts: pods that stay down during the
-    reboot because no other node can run them, and pods that are lost because they have no
-    controller.
-    """
-    found = [placement(api, {node}, comes_back=True) for node in nodes]
-    if pods := [str(pod) for one in found for pod in one.verdicts if pod.stays or pod.needs]:
-        yield f"Down while their node restarts, because no other node can run them: {listed(pods)}"
-    if lone := [pod for one in found for pod in one.lone_pods]:
-        yield f"Lost when their node restarts, because they have no controller: {listed(lone)}"

@@ -98,7 +98,7 @@ def drain(
 
     def remaining() -> str | None:
         nonlocal moving, volumes
-        pods = [pod for pod in pods_to_move(api, node, comes_back=comes_back) if not stays(pod)]
+        pods = pods_to_move(api, node, comes_back=comes_back, stays=stays)
         pods = _still_there(api, node, pods, due)
         if moving is None:
             volumes, moving = api.volumes_of(pods), set(map(_uid, pods))
@@ -155,17 +155,17 @@ def pods_on(api: KubernetesApi, node: str) -> list[dict[str, Any]]:
 
 
 def pods_to_move(
-    api: KubernetesApi, node: str, *, comes_back: bool = False
+    api: KubernetesApi,
+    node: str,
+    *,
+    comes_back: bool = False,
+    stays: Callable[[Pod], bool] = lambda _pod: False,
 ) -> list[dict[str, Any]]:
-    """
-    Return the pods that a drain of the node evicts.
-
-    If the node only restarts (`comes_back`), pods without a controller are not evicted.
-    """
+    """Return the pods that `drain` evicts if it gets the same arguments."""
     return [
         pod
         for pod in pods_on(api, node)
-        if is_evictable(pod) and (has_controller(pod) or not comes_back)
+        if is_evictable(pod) and (has_controller(pod) or not comes_back) and not stays(pod)
     ]
 
 

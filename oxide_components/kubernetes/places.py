@@ -147,6 +147,9 @@ class Placement:
         """
         return [one.pod for one in self.verdicts if one.stays]
 
+    def stays(self, pod: Pod) -> bool:
+        return pod_name(pod) in self.staying
+
     def not_now_reason(self) -> str | None:
         """
         Return an error message if some pods fit only on nodes that are currently unavailable,

@@ -9,10 +9,9 @@ from oxide_components.errors import listed
 from oxide_components.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 from oxide_components.hetzner.project import Project
 from oxide_components.kubernetes.api import KubernetesApi
-from oxide_components.kubernetes.drain import drain, pod_name
+from oxide_components.kubernetes.drain import drain
 from oxide_components.kubernetes.objects import BY_OXIDE, KubeNode
 from oxide_components.kubernetes.places import Placement
-from oxide_components.kubernetes.scheduling import Pod
 from oxide_components.settings.schema.wait_conditions import WaitCondition
 from oxide_components.talos.cluster_access import ClusterAccess
 
@@ -82,13 +81,10 @@ class ClusterNode:
             log_warning(
                 urn, f"{alone} will be lost in the restart: no controller recreates these pods"
             )
-
-        def stays(pod: Pod) -> bool:
-            return pod_name(pod) in staying
-
         # If the drain fails, the remaining pods still serve traffic, so restore the targets.
         with back_on_failure(urn, name, self._include_in_services):
-            drain(api, name, self.cluster.drain_timeout, urn, comes_back=comes_back, stays=stays)
+            timeout = self.cluster.drain_timeout
+            drain(api, name, timeout, urn, comes_back=comes_back, stays=found.stays)
         return not staying
 
     def put_back(self) -> None:
