@@ -3,6 +3,7 @@
 import json
 import shlex
 from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
 from urllib.parse import urlsplit
 
 from oxide_components.errors import listed
@@ -15,6 +16,7 @@ from oxide_components.talos.volume_changes import encrypted_volumes
 
 from .finding import Finding, Severity
 from .findings_hetzner import NEEDS_OTHERS, fits_disk, is_replaceable, kind_of
+from .findings_versions import kubernetes_fix, talos_fix
 from .survey import Survey
 from .survey_nodes import NodeReport
 
@@ -142,11 +144,10 @@ def drift_findings(survey: Survey) -> Iterator[Finding]:
     pools = {one["pool"]: one for one in survey.cluster.inputs("AutoscaledPool")}
     for one in survey.nodes:
         held = one.recorded.held if one.recorded else {}
-        if open_ := [text for kind, text in one.drift.items() if kind not in held]:
-            step = "run `pulumi up --refresh`"
-            if "type" in one.drift and "type" not in held:
-                step = _type_fix(survey, one)
-            yield Finding(one.name, f"has {', '.join(open_)}", step)
+        if open_ := {kind: text for kind, text in one.drift.items() if kind not in held}:
+            fixes = (fix(survey, one) for kind, fix in _DRIFT_FIXES.items() if kind in open_)
+            step = next(filter(None, fixes), "run `pulumi up --refresh`")
+            yield Finding(one.name, f"has {', '.join(open_.values())}", step)
         if waiting := {text: held[kind] for kind, text in one.drift.items() if kind in held}:
             settings = " and ".join(sorted({*waiting.values()}))
             step = f"to continue, remove {settings} and run `pulumi up`"
@@ -170,6 +171,10 @@ def _type_fix(survey: Survey, report: NodeReport) -> str:
     if is_replaceable(survey, report):
         keep += f", so a change back erases it: `oxide replace {report.name} --new-server`"
     return keep
+
+
+_DRIFT_FIXES: Final = {"Kubernetes": kubernetes_fix, "Talos": talos_fix, "type": _type_fix}
+"""The kinds of drift for which `pulumi up --refresh` may not be enough."""
 
 
 def encryption_findings(survey: Survey) -> Iterator[Finding]:

@@ -44,6 +44,8 @@ class RecordedNode:
     """Whether its last update has failed."""
     has_new_schematic: bool = False
     """Whether the desired schematic is not the one that its last update has recorded."""
+    is_talos_chosen: bool = True
+    """Whether the settings have a `talosVersion`."""
     kubernetes_version: str
     held: Mapping[str, str]
     """The setting that keeps each kind of drift, such as `{"Talos": "rollout.pause"}`."""
@@ -176,6 +178,7 @@ class RecordedCluster:
                 wanted=self._wanted(given),
                 is_pending=bool(done.get("pending")),
                 has_new_schematic=schematic != (done.get("schematic_id") or schematic),
+                is_talos_chosen=given.get("is_chosen", True),
                 kubernetes_version=self.identity.get("kubernetes_version", ""),
                 held={kind: setting for kind, setting in held.items() if setting},
             )

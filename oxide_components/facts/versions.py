@@ -1,7 +1,7 @@
 """The default versions of Talos, Kubernetes, Cilium and the add-ons, and compatibility tables."""
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, date, datetime, timedelta
 from typing import Final, Self
@@ -278,6 +278,12 @@ def expected_end_of(talos: Minor) -> date:
     """Estimate the end of support of the newest known Talos version, or of a later one."""
     newest, planned = TALOS_PLANNED_END
     return planned + (talos.minor - newest.minor) * _TALOS_CADENCE
+
+
+def oldest(tags: Iterable[str]) -> Version | None:
+    """Return the lowest of the tags that are versions, with or without a `v` prefix."""
+    versions = [version for tag in tags if (version := parse(tag.removeprefix("v")))]
+    return min(versions, key=lambda version: version.numbers, default=None)
 
 
 def etcd_of(talos_version: str) -> Minor | None:

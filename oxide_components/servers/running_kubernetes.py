@@ -21,7 +21,7 @@ from oxide_components.engine.properties import dump, is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import LABEL_KUBERNETES, LABEL_ROLE, ROLE_CONTROL_PLANE
-from oxide_components.facts.versions import parse
+from oxide_components.facts.versions import oldest
 from oxide_components.hetzner.api import LOOKUP_TIMEOUT, explained
 from oxide_components.hetzner.project import Project
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT
@@ -137,5 +137,5 @@ def _servers(cluster: ClusterAccess) -> list[BoundServer]:
 
 
 def _oldest(tags: Iterable[str]) -> str | None:
-    versions = [version for tag in tags if (version := parse(tag.removeprefix("v")))]
-    return str(min(versions, key=lambda one: one.numbers)) if versions else None
+    version = oldest(tags)
+    return str(version) if version else None

@@ -9,7 +9,7 @@ from oxide_components.errors import OxideError
 from oxide_components.nodes.resources import kubernetes_version
 from oxide_components.nodes.resources.kubernetes_version import KubernetesVersionLifeCycle
 from oxide_components.talos import cluster_access
-from tests.by_text import ByText
+from tests.by_text import ByText, this_run
 
 from .living import Living
 from .unlike_nodes import unlike
@@ -24,6 +24,7 @@ def test_a_version_that_waits_can_be_taken_back_and_no_other_minor_is_reached(
     runs = living.props("demo-cp-1", version="1.35.4", cilium_version="1.19.6")
     waits = {**runs, "version": "1.36.0", "held": "rollout.pause"}
     provider = ByText(KubernetesVersionLifeCycle())
+    this_run().has_program = True
 
     assert not living.preview(provider, runs, waits)
     assert not provider.check(waits, runs).failures
@@ -183,6 +184,24 @@ def test_a_refresh_finds_a_node_that_has_come_back_with_an_older_version(
     outs = ByText(KubernetesVersionLifeCycle()).read("demo", props).outs
 
     assert outs.get("pending") is pending
+
+
+@pytest.mark.parametrize("is_chosen", [True, False])
+def test_after_an_upgrade_by_hand_the_preview_names_the_setting(living, monkeypatch, is_chosen):
+    nodes = living.cluster.items("/api/v1/nodes")
+    pods = [_pod("kube-apiserver", "demo-cp-1", "v1.36.2")]
+    monkeypatch.setattr(living.cluster, "items", lambda path: pods if "/pods" in path else nodes)
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: living.cluster)
+    props = living.props("demo-cp-1", version="1.35.4", cilium_version="1.19.6")
+    provider = ByText(KubernetesVersionLifeCycle())
+
+    refreshed = provider.read("demo", props).outs
+    assert provider.diff("demo", refreshed, props).changes
+
+    this_run().has_program = True
+    with pytest.raises(OxideError, match=r"`pulumi config set kubernetesVersion 1\.36\.2`"):
+        living.preview(provider, refreshed, {**props, "is_chosen": is_chosen})
+    assert living.preview(provider, refreshed, {**props, "version": "1.36.2"})
 
 
 def test_a_refresh_of_a_silent_cluster_changes_nothing(living: Living) -> None:

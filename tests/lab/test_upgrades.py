@@ -7,6 +7,8 @@ exactly the remaining nodes. The tests build on each other.
 """
 
 import json
+import re
+import shlex
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -361,6 +363,28 @@ def test_talos_goes_back_to_the_minor_before_without_losing_a_member(up: Stack) 
     assert up.ready_nodes() == NODES
     assert up.members() == control_planes
     assert " 3.6." in up.talosctl("-n", "10.0.0.11", "etcd", "status")
+
+
+def test_the_advice_after_upgrades_by_hand_works(new_stack):
+    stack = new_stack("byhand", controlPlanes="1", workers="0", kubernetesVersion=OLD_KUBERNETES)
+    stack.up()
+    (node,) = stack.outputs()["nodes"]
+    endpoint = f"--endpoint=https://{node['publicAddress']}:6443"
+    target = f"--to={DEFAULT_KUBERNETES_VERSION}"
+    stack.talosctl("-n", node["privateAddress"], "upgrade-k8s", target, endpoint)
+
+    advice = stack.oxide("diagnose").stdout
+    stack.ok("refresh", "--yes", "--skip-preview")
+    rejected = stack.run("preview")
+
+    commands = re.findall(r"`pulumi ((?:config set|up) [^`]+)`", " ".join(advice.split()))[:2]
+    assert rejected.code != 0
+    assert f"`pulumi config set kubernetesVersion {DEFAULT_KUBERNETES_VERSION}`" in rejected.text
+    setting, update = map(shlex.split, commands)
+    stack.ok(*setting)
+    stack.ok(*update, "--yes", "--skip-preview")
+    assert stack.oxide("diagnose").returncode == 0
+    assert stack.planned() == {}
 
 
 def _failed(stack: Stack) -> Run:

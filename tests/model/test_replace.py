@@ -212,3 +212,19 @@ def test_an_update_with_a_refresh_also_brings_the_node_back(step: str) -> None:
 
     assert run.ok, run.failures
     _check(life, CONTROL_PLANE)
+
+
+@pytest.mark.parametrize("name", [WORKER, CONTROL_PLANE])
+def test_a_node_that_is_two_minor_versions_away_returns_to_the_settings(name):
+    life = _started()
+    server = life.world.server_named(name)
+    desired = server.talos
+    server.installed = "v1.12.0"
+    life.world.boot(server)
+    life.world.sleep(100)
+    assert life.world.nodes[name].talos == "v1.12.0"
+
+    result = _replace(life, name, "--yes")
+
+    assert result.code == 0, result.text
+    assert life.world.nodes[name].talos == desired

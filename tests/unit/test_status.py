@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
@@ -154,6 +155,33 @@ def test_drift_by_hand_is_a_problem_and_a_paused_upgrade_is_not(demo: SurveyedCl
     assert found[WORKER_2].startswith(
         "warning: has Talos v1.14.6 instead of v1.14.8, because of rollout.pause"
     )
+
+
+def test_kubernetes_that_was_upgraded_by_hand_needs_the_setting(demo):
+    for name in (CP_1, CP_2, CP_3):
+        demo.node(name)["status"]["nodeInfo"]["kubeletVersion"] = "v1.37.1"
+        config = yaml.safe_load(demo.machine(name)["config"])
+        config["cluster"]["apiServer"] = {"image": "registry.k8s.io/kube-apiserver:v1.37.1"}
+        demo.machine(name)["config"] = yaml.safe_dump(config)
+
+    assert "`pulumi config set kubernetesVersion 1.37.1`, then" in demo.findings()[CP_1]
+
+
+@pytest.mark.parametrize(
+    ("running", "is_chosen", "way_back"),
+    [
+        ("v1.14.9", True, "-> run `pulumi up --refresh`"),
+        ("v1.14.9", False, "set talosVersion to v1.14.8 instead"),
+        ("v1.16.0", True, f"replace {WORKER_1}`, which erases the disk"),
+    ],
+)
+def test_talos_that_was_changed_by_hand_gets_advice_that_the_preview_accepts(
+    demo, running, is_chosen, way_back
+):
+    demo.machine(WORKER_1)["version"] = running
+    demo.resource("Node", WORKER_1)["inputs"]["is_chosen"] = is_chosen
+
+    assert way_back in demo.findings()[WORKER_1]
 
 
 def test_a_deleted_daemon_set_and_a_killed_run(demo: SurveyedCluster) -> None:

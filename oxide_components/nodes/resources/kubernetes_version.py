@@ -12,7 +12,7 @@ from oxide_components.engine.properties import is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import NODE_GROUP_LABEL, ROLE_CONTROL_PLANE
-from oxide_components.facts.versions import parse
+from oxide_components.facts.versions import Version, oldest, version_of
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.kubernetes.kubeconfig import server_url
 from oxide_components.kubernetes.objects import KubeNode
@@ -49,7 +49,7 @@ class KubernetesVersionProps(ChangeInputs):
     left_out: Sequence[str] | None = None
     """Names of the nodes in `rollout.skipNodes` that still run an older kubelet."""
     has_failed: bool | None = None
-    """Whether talosctl failed to update the manifests, after all components had the new version."""
+    """Whether the manifests may be outdated although all components have the new version."""
 
 
 class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
@@ -60,22 +60,9 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
     def diff(self, olds: KubernetesVersionProps, news: KubernetesVersionProps) -> bool:
         """Report a pending upgrade in the preview. Raise if the upgrade path is not supported."""
         before, after = olds.version, news.version
-        if before != after and not news.is_chosen:
-            raise OxideError(
-                f"kubernetesVersion is not set, but an upgrade from {before} to {after} is "
-                f"unfinished. To stay on {before}, run `pulumi config set "
-                f"kubernetesVersion {before}`. To continue the upgrade, set it to {after}"
-            )
-        # Validate the upgrade path here, because `diff` gets the version that the cluster has
-        # reached. `check` gets only the version that the last run requested, and that upgrade may
-        # have been paused or have failed.
-        if is_known(after) and before != after:
-            if problem := kubernetes_step_problem(before, after):
-                raise OxideError(f"kubernetesVersion: {problem}")
-            # Talos and Cilium are upgraded first, so their new versions must support the Kubernetes
-            # version that is still running.
-            if problem := order_problem(before, news.talos_version, news.cilium_version):
-                raise OxideError(problem)
+        # A refresh calls `diff` too, and must not fail on the version that it has just read.
+        if news.run.has_program and is_known(after) and before != after:
+            _check_step(before, news)
         is_unskipped = not set(olds.left_out or ()) <= set(news.skip_nodes)
         if before == after and not olds.pending and not is_unskipped:
             return False
@@ -129,7 +116,13 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
         # A refresh must succeed even if the cluster is down.
         with suppress(Exception):
             api = KubernetesApi(props.kubeconfig, timeout=5)
-            behind = _not_at_version(api, props, api.list_nodes())
+            nodes = api.list_nodes()
+            running = _oldest_component(api, nodes)
+            if running and running.series > version_of(props.version).series:
+                # There is no way back, so let previews compare with the running version. Whoever
+                # upgraded the components may not have updated the manifests.
+                return replace(props, version=str(running), pending=True, has_failed=True)
+            behind = _not_at_version(api, props, nodes)
             if not set(behind) <= {*props.skip_nodes, *(props.left_out or ())}:
                 return replace(props, pending=True)
         return props
@@ -141,6 +134,27 @@ class KubernetesVersion(Resource[KubernetesVersionProps], life_cycle=KubernetesV
 
 class _ManifestsError(OxideError):
     """talosctl failed with all components upgraded, so presumably at the manifests."""
+
+
+def _check_step(before: str, news: KubernetesVersionProps) -> None:
+    """
+    Validate the upgrade path from the version that the cluster has reached.
+
+    Only `diff` knows that version. `check` gets the one that the last run requested.
+    """
+    after = news.version
+    if problem := kubernetes_step_problem(before, after):
+        raise OxideError(f"kubernetesVersion: {problem}")
+    if not news.is_chosen:
+        raise OxideError(
+            f"kubernetesVersion is not set, but an upgrade from {before} to {after} is "
+            f"unfinished. To stay on {before}, run `pulumi config set "
+            f"kubernetesVersion {before}`. To continue the upgrade, set it to {after}"
+        )
+    # Talos and Cilium are upgraded first, so their new versions must support the Kubernetes
+    # version that is still running.
+    if problem := order_problem(before, news.talos_version, news.cilium_version):
+        raise OxideError(problem)
 
 
 def _unregistered(props: KubernetesVersionProps) -> list[str]:
@@ -170,10 +184,8 @@ def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
     # Check that the oldest running control plane component can move to the desired version. A user
     # can revert an unfinished upgrade only while some component still has the old version. talosctl
     # checks this too, but its error suggests no fix.
-    tags = set().union(*_control_plane(api, nodes).values())
-    versions = [found for tag in tags if (found := parse(tag[1:]))]
-    oldest = min(versions, key=lambda one: one.numbers, default=None)
-    if oldest and (problem := kubernetes_step_problem(str(oldest), version)):
+    running = _oldest_component(api, nodes)
+    if running and (problem := kubernetes_step_problem(str(running), version)):
         raise OxideError(f"kubernetesVersion: {problem}")
     if dead := [node.name for node in nodes if not node.is_ready and node.name in skipped]:
         raise OxideError(
@@ -264,6 +276,10 @@ def _not_at_version(
     # Include skipped nodes that have not joined: they may join later with an old version.
     absent = sorted(set(props.skip_nodes) - {node.name for node in nodes})
     return [*pods, *kubelets, *absent]
+
+
+def _oldest_component(api: KubernetesApi, nodes: Sequence[KubeNode]) -> Version | None:
+    return oldest(tag for tags in _control_plane(api, nodes).values() for tag in tags)
 
 
 def _control_plane(api: KubernetesApi, nodes: Sequence[KubeNode]) -> dict[str, set[str]]:

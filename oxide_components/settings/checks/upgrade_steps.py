@@ -85,7 +85,8 @@ def kubernetes_step_problem(current: str, wanted: str) -> str | None:
     if there.series < here.series:
         return (
             f"Kubernetes {current} cannot be downgraded to {wanted}, an older minor version; stay "
-            f"at {here.series}, or restore a snapshot into a new cluster"
+            f"at {here.series} with {set_command('kubernetesVersion', current)}, or restore a "
+            "snapshot into a new cluster"
         )
     return (
         f"Kubernetes {current} cannot go directly to {wanted}, only one minor version at a time; "
