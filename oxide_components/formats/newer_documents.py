@@ -109,7 +109,7 @@ def with_documents(config: str, documents: Sequence[str]) -> str:
     texts = {_classified(text)[0] or index: text for index, text in enumerate(others)}
     for text in documents:
         identity = _identity(patch := go_yaml.load(text))
-        if _is_deletion(patch):
+        if is_deletion(patch):
             texts.pop(identity, None)
         elif identity in texts or _PATCH in text:
             before = go_yaml.load(texts.get(identity, "{}"))
@@ -126,7 +126,7 @@ def _merged(old: Any, patch: Any, replaced: Sequence[str] = (), path: str = "") 
     if isinstance(patch, Mapping):
         result = dict(old) if isinstance(old, Mapping) and path not in replaced else {}
         for key, value in patch.items():
-            if _is_deletion(value):
+            if is_deletion(value):
                 result.pop(key, None)
             elif key not in result or value not in (None, ""):
                 result[key] = _merged(result.get(key), value, replaced, f"{path}.{key}".lstrip("."))
@@ -134,21 +134,21 @@ def _merged(old: Any, patch: Any, replaced: Sequence[str] = (), path: str = "") 
     if not isinstance(patch, list):
         return patch
     entries = list(old) if isinstance(old, list) and path not in replaced else []
-    for deletion in filter(_is_deletion, patch):
+    for deletion in filter(is_deletion, patch):
         # For a `$patch: delete` entry, Talos deletes the first list entry that has the same value
         # for the deletion's first key.
         key, value = next((one for one in deletion.items() if one[0] != _PATCH), (None, None))
         matches = [one for one in entries if isinstance(one, Mapping) and one.get(key) == value]
         if matches:
             entries.remove(matches[0])
-    return entries + [entry for entry in patch if not _is_deletion(entry)]
+    return entries + [entry for entry in patch if not is_deletion(entry)]
 
 
 def _identity(document: Mapping[str, Any]) -> _Identity:
     return str(document["kind"]), str(document.get("name", ""))
 
 
-def _is_deletion(value: object) -> bool:
+def is_deletion(value: object) -> bool:
     return isinstance(value, Mapping) and value.get(_PATCH) == "delete"
 
 

@@ -171,6 +171,28 @@ def deletes(document: Document, path: str) -> bool:
     return any(document.at(".".join(parts[: end + 1])) == _DELETE for end in range(len(parts)))
 
 
+def by_object(config: Sequence[Document]) -> dict[tuple[str, str], list[Document]]:
+    """Group the documents that Talos merges, by kind and name. Deleted ones are left out."""
+    found: dict[tuple[str, str], list[Document]] = {}
+    for document in (one for one in config if one.kind is not None):
+        key = str(document.kind), str(document.at("name") or "")
+        if document.content.get("$patch") == "delete":
+            found.pop(key, None)
+        else:
+            found.setdefault(key, []).append(document)
+    return found
+
+
+def last_value(documents: Sequence[Document], path: str) -> tuple[Document | None, Any]:
+    """Return the last document that sets or deletes a path, and the value that results."""
+    for document in reversed(documents):
+        if deletes(document, path):
+            return document, None
+        if (value := document.at(path)) is not None:
+            return document, value
+    return None, None
+
+
 def _duplicates(main: Sequence[Document], path: str) -> Iterator[Problem]:
     keys, effect = _UNIQUE[path]
     seen: set[str] = set()

@@ -8,7 +8,7 @@ from oxide_components.errors import WARNING, Problem
 from oxide_components.facts.versions import DEFAULT_TALOS_VERSION, Version
 from oxide_components.formats.paths import value_at
 
-from .combined_patches import ADMISSION, HETZNER_VOLUME, Document, deletes
+from .combined_patches import ADMISSION, HETZNER_VOLUME, Document, by_object, deletes, last_value
 
 _ADDED_VOLUMES: Final = ("UserVolumeConfig", "RawVolumeConfig", "SwapVolumeConfig")
 _DISK: Final = "provisioning.diskSelector.match"
@@ -31,7 +31,7 @@ def patch_warnings(
     config: Sequence[Document], talos: Version | None, *, is_worker: bool
 ) -> Iterator[Problem]:
     """Yield the warnings for the documents of all patches of a node, in order."""
-    objects = _by_object(config)
+    objects = by_object(config)
     for documents in objects.values():
         yield from _volume_warnings(documents, objects.get(("VolumeConfig", "EPHEMERAL"), []))
     yield from _isolation_warning(objects.get(("SecurityProfileConfig", ""), []), talos)
@@ -41,35 +41,13 @@ def patch_warnings(
         yield from _dns_warnings(main, objects.get(("KubeCoreDNSConfig", ""), []))
 
 
-def _by_object(config: Sequence[Document]) -> dict[tuple[str, str], list[Document]]:
-    """Group the documents that Talos merges, by kind and name. Deleted ones are left out."""
-    found: dict[tuple[str, str], list[Document]] = {}
-    for document in (one for one in config if one.kind is not None):
-        key = str(document.kind), str(document.at("name") or "")
-        if document.content.get("$patch") == "delete":
-            found.pop(key, None)
-        else:
-            found.setdefault(key, []).append(document)
-    return found
-
-
-def _last(documents: Sequence[Document], path: str) -> tuple[Document | None, Any]:
-    """Return the last document that sets or deletes a path, and the value that results."""
-    for document in reversed(documents):
-        if deletes(document, path):
-            return document, None
-        if (value := document.at(path)) is not None:
-            return document, value
-    return None, None
-
-
 def _volume_warnings(
     volume: Sequence[Document], ephemeral: Sequence[Document]
 ) -> Iterator[Problem]:
     kind = str(volume[0].kind)
     if kind not in _SELECTORS:
         return
-    document, selector = _last(volume, _SELECTORS[kind])
+    document, selector = last_value(volume, _SELECTORS[kind])
     if not (document and selector):
         return
     path = f"{kind}.{_SELECTORS[kind]}"
@@ -87,7 +65,7 @@ def _volume_warnings(
             "apply, or use a Hetzner volume (docs/storage.md)"
         )
         yield document.problem(path, selector, reason, fix, WARNING)
-    if _last(ephemeral, "encryption")[1] and not _last(volume, "encryption")[1]:
+    if last_value(ephemeral, "encryption")[1] and not last_value(volume, "encryption")[1]:
         reason = "is not encrypted: the encryption of the system disk does not cover other volumes"
         fix = "add `encryption: {provider: luks2, keys: [{slot: 0, nodeID: {}}]}` to a new volume"
         if HETZNER_VOLUME in str(selector):
@@ -97,15 +75,15 @@ def _volume_warnings(
 
 
 def _fills_system_disk(ephemeral: Sequence[Document]) -> bool:
-    _, disk = _last(ephemeral, _DISK)
+    _, disk = last_value(ephemeral, _DISK)
     is_elsewhere = disk and not _SYSTEM_DISK.search(_NEGATION.sub("", str(disk)))
-    return not (is_elsewhere or _last(ephemeral, "provisioning.maxSize")[1])
+    return not (is_elsewhere or last_value(ephemeral, "provisioning.maxSize")[1])
 
 
 def _isolation_warning(profile: Sequence[Document], talos: Version | None) -> Iterator[Problem]:
     fixed = _ISOLATION_FIXED
     is_affected = talos and talos.series == fixed.series and talos.numbers < fixed.numbers
-    if is_affected and _last(profile, "workloadIsolation")[1] is True:
+    if is_affected and last_value(profile, "workloadIsolation")[1] is True:
         reason = (
             "restarts containerd for minutes at each boot with workload isolation, and the node "
             "is NotReady meanwhile"
@@ -126,7 +104,7 @@ def _pod_security_warnings(main: Sequence[Document]) -> Iterator[Problem]:
         "pod-security.kubernetes.io/enforce=privileged"
     )
     path = "cluster.apiServer.extraArgs.disable-admission-plugins"
-    document, plugins = _last(main, path)
+    document, plugins = last_value(main, path)
     if document and re.search(r"\bPodSecurity\b", str(plugins)):
         yield document.problem(path, plugins, reason, fix, WARNING)
     # Without its configuration, the plugin enforces the level `privileged`.
@@ -142,7 +120,7 @@ def _enforced_levels(main: Sequence[Document]) -> Iterator[tuple[Document, Any]]
             yield document, None
         for plugin in document.entries(ADMISSION):
             if value_at(plugin, "name") == "PodSecurity":
-                is_set, level = _last(
+                is_set, level = last_value(
                     [Document(document.patch, plugin)], "configuration.defaults.enforce"
                 )
                 if is_set or "$patch" in plugin:
@@ -153,7 +131,7 @@ def _dns_warnings(main: Sequence[Document], own: Sequence[Document]) -> Iterator
     reason = "disables CoreDNS, and Oxide installs no other DNS server, so pods resolve no names"
     fix = "remove it, unless you install a cluster DNS server yourself"
     for documents, path, off in ((main, "cluster.coreDNS.disabled", True), (own, "enabled", False)):
-        document, value = _last(documents, path)
+        document, value = last_value(documents, path)
         if document and value is off:
             name = f"{document.kind}.{path}" if document.kind else path
             yield document.problem(name, value, reason, fix, WARNING)
