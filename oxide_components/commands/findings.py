@@ -180,7 +180,8 @@ def _certificates(survey: Survey) -> Iterator[Finding]:
             f"the requests of {listed(names)} are pending or denied. Without a certificate, "
             "`kubectl logs`, `kubectl exec` and metrics fail for a node",
             "look at `kubectl get csr` and `kubectl -n kube-system describe pods -l "
-            f"app.kubernetes.io/name={CERTIFICATE_APPROVER}`. If the approver is missing, run `pulumi up "
+            f"app.kubernetes.io/name={CERTIFICATE_APPROVER}`. If the approver is missing, run "
+            "`pulumi config set --path talos.signedKubeletCertificates true` and `pulumi up "
             "--refresh`. Meanwhile, read logs with `talosctl logs -k`",
         )
 

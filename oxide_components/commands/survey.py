@@ -322,7 +322,8 @@ class Survey:
 
 
 def _requests_certificate(node: RecordedNode) -> bool:
-    return bool(node.wanted and "rotate-server-certificates" in node.wanted.config)
+    config = node.wanted.config if node.wanted else ""
+    return "rotate-server-certificates" in config or "serverTLSBootstrap" in config
 
 
 def _if_done(future: Future[Any]) -> Any:

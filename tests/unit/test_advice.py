@@ -133,3 +133,10 @@ def test_kubelets_that_wait_for_a_certificate(demo: SurveyedCluster) -> None:
     demo.resource("Node", WORKER_1)["inputs"]["machine_configuration"] += flag
     (said,) = demo.findings().values()
     assert said.startswith(f"problem: the requests of {WORKER_1} are pending")
+
+    inputs = demo.resource("Node", WORKER_1)["inputs"]
+    inputs["machine_configuration"] = inputs["machine_configuration"].replace(
+        flag, "# serverTLSBootstrap\n"
+    )
+    (said,) = demo.findings().values()
+    assert "talos.signedKubeletCertificates true" in said
