@@ -289,6 +289,13 @@ def without_values(text: str, values: Collection[str] = ()) -> str:
     return f"{line}: {', '.join(sorted(keys))}" if keys else line
 
 
+def on_one_line(text: str) -> str:
+    """Reduce a Talos error about a machine config without secrets to one line."""
+    line = " ".join(without_credentials(_UNKNOWN_KEYS.split(text, maxsplit=1)[0]).split())
+    keys = {".".join(path) for path, _ in unknown_keys(text)}
+    return f"{line}: {', '.join(sorted(keys))}" if keys else line
+
+
 def unknown_keys(text: str) -> list[tuple[tuple[str, ...], Any]]:
     """Return the path and value of each key that a Talos error lists as unknown."""
     _, *quoted = _UNKNOWN_KEYS.split(text.partition("diff:")[0], maxsplit=1)

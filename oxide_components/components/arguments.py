@@ -1,6 +1,6 @@
 """Translates a cluster's settings into the arguments of the resources that make up the cluster."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 
 import pulumi
@@ -10,8 +10,10 @@ from oxide_components.addons.wiring import guarded_addons
 from oxide_components.backups.stored_snapshot import snapshot_file
 from oxide_components.engine.component import computed, with_run_error
 from oxide_components.engine.properties import as_resolved, dump
+from oxide_components.errors import Problem
 from oxide_components.facts import naming
 from oxide_components.facts.firewall_rules import CURRENT
+from oxide_components.facts.versions import DEFAULT_TALOS_VERSION
 from oxide_components.hetzner.image_selection import image_for
 from oxide_components.identity.cluster_identity import ClusterIdentity, ClusterIdentityArgs
 from oxide_components.kubernetes.helm_history import NAMESPACE
@@ -24,9 +26,9 @@ from oxide_components.settings.checks.node_profiles import NodeProfile, Patch, n
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.etcd_snapshots import bucket_of
 from oxide_components.settings.outputs import hetzner_labels, input_of
-from oxide_components.settings.schema.invalid_values import Pending
-from oxide_components.settings.schema.settings import WorkerPoolConfig
-from oxide_components.talos.config_validation import packed_profiles
+from oxide_components.settings.schema.invalid_values import Pending, known
+from oxide_components.settings.schema.settings import Settings, WorkerPoolConfig
+from oxide_components.talos.config_validation import packed_profiles, remaining_problems
 from oxide_components.talos.machine_config import (
     NodeFacts,
     etcd_backup_patch,
@@ -81,6 +83,12 @@ def profiles(config: ClusterConfig) -> pulumi.Input[str]:
     return config.once_validated(lambda late: packed_profiles(_profiles(late)))
 
 
+def talos_problems(settings: Settings, rejected: Collection[str]) -> list[Problem]:
+    """Return talosctl's errors for settings that are invalid only because of `rejected` patches."""
+    version = settings.talos_version or DEFAULT_TALOS_VERSION
+    return remaining_problems(_profiles(settings), version, rejected)
+
+
 def empty_profiles(config: ClusterConfig) -> str:
     """Return packed profiles that have nothing to validate, and only record the pools."""
     pools = [naming.CONTROL_PLANE_POOL, *(pool.name for pool in config.pools if pool.most)]
@@ -90,7 +98,7 @@ def empty_profiles(config: ClusterConfig) -> str:
     )
 
 
-def _profiles(config: ClusterConfig) -> list[NodeProfile]:
+def _profiles(config: Settings) -> list[NodeProfile]:
     """
     Return the config patches and firewall rules of the control planes and of each worker pool, for
     validation.
@@ -115,7 +123,7 @@ def _profiles(config: ClusterConfig) -> list[NodeProfile]:
     return profiles
 
 
-def _backup_patches(config: ClusterConfig) -> list[str]:
+def _backup_patches(config: Settings) -> list[str]:
     return [etcd_backup_patch(NAMESPACE)] if config.backup.schedule else []
 
 
@@ -152,15 +160,23 @@ def facts(base: Foundation) -> ClusterArgs:
 
 def patches_to_preview(config: ClusterConfig) -> set[tuple[str, tuple[str, ...]]]:
     """
-    Return the user's config patches that a preview validates, as pairs of a Talos machine type
+    Return the config patches that a preview validates, as pairs of a Talos machine type
     (`controlplane` or `worker`) and its patches.
 
-    Pools with the same patches share one pair. Nodes without patches have no pair.
+    Oxide's own patches come first, because a patch may delete one of their values. Nodes without
+    patches of the user have no pair.
     """
-    own = {("controlplane", config.patches_of())}
-    own |= {("worker", config.patches_of(pool)) for pool in config.pools}
-    found = {(machine_type, (*config.talos.patches.all, *texts)) for machine_type, texts in own}
-    return {(machine_type, texts) for machine_type, texts in found if texts}
+    own = {
+        profile.pool: [patch.text for patch in profile.patches if not patch.setting]
+        for profile in known(lambda: _profiles(config), list[NodeProfile]())
+    }
+    groups = [("controlplane", naming.CONTROL_PLANE_POOL, config.patches_of())]
+    groups += [("worker", pool.name, config.patches_of(pool)) for pool in config.pools]
+    pairs = set()
+    for machine_type, pool, of_pool in groups:
+        if patches := (*config.talos.patches.all, *of_pool):
+            pairs.add((machine_type, (*own.get(pool, ()), *patches)))
+    return pairs
 
 
 def join(base: Foundation, facts: ClusterArgs) -> JoinArgs:

@@ -4,6 +4,7 @@ resources.
 """
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Any, Final, cast
 
 import pulumi
@@ -19,6 +20,7 @@ from oxide_components.servers.node_info import NodeInfo
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.outputs import hetzner_labels
 
+from .arguments import talos_problems
 from .assembly import Assembly, Parts, declare_identity
 from .cilium_release import CiliumRelease
 from .control_plane import ControlPlane, ControlPlaneSpec
@@ -74,7 +76,7 @@ class Cluster(pulumi.ComponentResource):
         can also be the result of `load_config`.
         """
         account = account_of(opts)
-        check = with_run_error(ClusterConfig.of)
+        check = with_run_error(partial(ClusterConfig.of, talos_check=talos_problems))
         given: Any = args or {}
         config = given if isinstance(given, ClusterConfig) else check(name, given, None, account)
         own = pulumi.ResourceOptions.merge(

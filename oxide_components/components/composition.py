@@ -36,6 +36,7 @@ from oxide_components.settings.outputs import hetzner_labels
 from oxide_components.settings.schema.declaration import from_program, key_of, settings_of
 from oxide_components.settings.schema.settings import WorkerPoolConfig
 
+from .arguments import talos_problems
 from .assembly import Assembly, Parts, declare_identity
 from .control_plane import ControlPlane
 from .firewall import Firewall
@@ -163,7 +164,11 @@ class _Specs:
         """Validate the collected settings and return them. Raises ConfigError with all problems."""
         try:
             config = ClusterConfig.of(
-                pulumi.get_stack(), self._settings, account=account, told=self._translated
+                pulumi.get_stack(),
+                self._settings,
+                account=account,
+                told=self._translated,
+                talos_check=talos_problems,
             )
         except ConfigError as error:
             self._problems += error.problems

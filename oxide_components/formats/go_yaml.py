@@ -204,13 +204,14 @@ def values(*texts: str) -> list[str]:
     Return the scalar values in machine configs or patches, so that the caller can redact them from
     a message.
 
-    Booleans and the fields that identify a document, such as `kind`, are left out.
+    Booleans, `$patch: delete` and the fields that identify a document are left out.
     """
     return [
         node.value
         for text in texts
         for path, node, is_key in scalars(text)
         if not is_key and path not in _IDENTIFYING and node.tag != f"{_TAG}bool"
+        if (path[-1:], node.value) != (("$patch",), "delete")
     ]
 
 

@@ -32,6 +32,9 @@ _PATCH: Final = "$patch"
 
 _Identity = tuple[str, str]
 
+_GENERATED: Final = (("HostnameConfig", ""),)
+"""The documents that the provider generates besides the main document."""
+
 
 def newer_part(document: Mapping[str, Any]) -> str | None:
     """
@@ -74,10 +77,14 @@ def split_patches(patches: Sequence[str]) -> tuple[list[str], list[str]]:
 
     Return two lists: the remaining patches, which the provider can read, and the documents that
     were taken out. Apply the second list to the provider's generated config with `with_documents`.
+
+    Deletions in a document that does not exist are dropped, as Talos 1.14 does, because they crash
+    the provider.
     """
     for_provider: list[str] = []
     newer: list[str] = []
     moved: set[_Identity | None] = set()
+    existing: set[_Identity | None] = set(_GENERATED)
     for patch in patches:
         kept = []
         for text in (texts := _texts(patch)):
@@ -86,13 +93,29 @@ def split_patches(patches: Sequence[str]) -> tuple[list[str], list[str]]:
             if part or identity in moved:
                 moved.add(identity)
                 newer.append(text)
+            elif identity and _PATCH in text:
+                kept += _without_crash(text, existing)
             else:
+                existing.add(identity)
                 kept.append(text)
-        if len(kept) == len(texts):
+        if kept == texts:
             for_provider.append(patch)
         elif not all(map(_is_empty, kept)):
             for_provider.append("".join(text for text in kept if not _is_empty(text)))
     return for_provider, newer
+
+
+def _without_crash(text: str, existing: set[_Identity | None]) -> list[str]:
+    """Return what the provider gets of a document with deletions, and update `existing`."""
+    document = go_yaml.load(text)
+    identity = _identity(document)
+    exists = identity in existing
+    if is_deletion(document):
+        existing.discard(identity)
+        return [text] if exists else []
+    existing.add(identity)
+    remainder = _merged({}, document)
+    return [text if exists or remainder == document else f"---\n{go_yaml.dump(remainder)}"]
 
 
 def with_documents(config: str, documents: Sequence[str]) -> str:

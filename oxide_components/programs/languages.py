@@ -12,6 +12,7 @@ from typing import Any, Final, Literal, cast, get_args, get_origin
 import pulumi
 from pulumi.provider import ConstructResult
 
+from oxide_components.components.arguments import talos_problems
 from oxide_components.components.cluster import Cluster
 from oxide_components.components.spec_types import WorkerPoolSettings
 from oxide_components.components.worker_pool import WorkerPool, WorkerPoolSpec
@@ -80,7 +81,11 @@ def construct(
         pool = WorkerPool(name, cast(WorkerPoolSpec, args), opts)
         return ConstructResult(pool.urn, {"serverIds": pool.server_ids})
     cluster = Cluster(
-        name, ClusterConfig.of(name, plain_args, given.secret_keys, account_of(opts)), opts
+        name,
+        ClusterConfig.of(
+            name, plain_args, given.secret_keys, account_of(opts), talos_check=talos_problems
+        ),
+        opts,
     )
     shown = cluster.outputs
     return ConstructResult(cluster.urn, {name: shown[name] for name in _CLUSTER_OUTPUTS})

@@ -1,5 +1,6 @@
 """Runs Oxide as a Pulumi program that is configured by the settings of its stack."""
 
+from collections.abc import Collection
 from typing import TYPE_CHECKING
 
 import pulumi
@@ -11,9 +12,10 @@ from oxide_components.engine.own_process import (
     fail_program,
 )
 from oxide_components.engine.resource import start_plugin
-from oxide_components.errors import ConfigError
+from oxide_components.errors import ConfigError, Problem
 from oxide_components.hetzner_client.account import account_of
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.schema.settings import Settings
 
 if TYPE_CHECKING:
     from oxide_components.components.cluster import Cluster
@@ -32,9 +34,16 @@ def load_config(opts: pulumi.ResourceOptions | None = None) -> ClusterConfig:
     exit_on_interrupt()
     collect_garbage_rarely()
     try:
-        return ClusterConfig.load(pulumi.Config(), account_of(opts))
+        return ClusterConfig.load(pulumi.Config(), account_of(opts), talos_check=_talos_problems)
     except ConfigError as error:
         fail_program(str(error))
+
+
+def _talos_problems(settings: Settings, rejected: Collection[str]) -> list[Problem]:
+    # The import is slow, and valid settings do not need it before the plugin starts.
+    from oxide_components.components.arguments import talos_problems
+
+    return talos_problems(settings, rejected)
 
 
 def cluster_of_stack(name: str) -> "Cluster":

@@ -48,6 +48,10 @@ else:
 
 _R = TypeVar("_R")
 
+TalosCheck = Callable[[Settings, Collection[str]], Iterable[Problem]]
+"""Returns talosctl's errors for the settings, given the paths of the patches that are rejected."""
+
+_PATCH: Final = re.compile(r"(?:talos\.patches\.\w+|workerPools\[\d+\]\.configPatches)\[\d+\]")
 _TOKEN: Final = "hcloud:token"
 _MAY_BE_SECRET: Final = frozenset(
     key for key, one in SETTINGS_BY_KEY.items() if SECRET in one.notes
@@ -117,7 +121,13 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         return Output.secret(address) if is_secret else address
 
     @classmethod
-    def load(cls, source: "pulumi.Config", account: Account | None = None) -> Self:
+    def load(
+        cls,
+        source: "pulumi.Config",
+        account: Account | None = None,
+        *,
+        talos_check: TalosCheck | None = None,
+    ) -> Self:
         """
         Load and validate the stack config of the running Pulumi program.
 
@@ -152,6 +162,7 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
             stack=get_stack(),
             namespace=source.name,
             hetzner=_hetzner(account),
+            talos_check=talos_check,
         )
 
     @classmethod
@@ -162,6 +173,8 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         secret_keys: Collection[str] | None = None,
         account: Account | None = None,
         told: Callable[[Problem], Problem | None] | None = None,
+        *,
+        talos_check: TalosCheck | None = None,
     ) -> Self:
         """
         Validate settings that a program passes as arguments, with snake_case or camelCase keys.
@@ -200,6 +213,7 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
                 told=told,
                 had_outputs=had_outputs,
                 earlier=earlier,
+                talos_check=None if outputs_in(given) else talos_check,
             )
             hidden = _MAY_BE_SECRET if secret_keys is None else config.secret_keys
             return config.but(secret_keys=hidden, form=form)
@@ -228,6 +242,7 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         told: Callable[[Problem], Problem | None] | None = None,
         had_outputs: Mapping[str, Resolved] | None = None,
         earlier: Catalogue | None = None,
+        talos_check: TalosCheck | None = None,
     ) -> Self:
         """
         Parse and validate raw config values, which are strings or JSON-encoded structures.
@@ -245,6 +260,8 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
                 returns None to drop it. Omit it if the values come from a stack file.
             had_outputs: See `Reader.had_outputs`.
             earlier: The data from Hetzner, if a first pass has queried it.
+            talos_check: Adds talosctl's errors if only patches are invalid. For valid settings, a
+                resource runs talosctl later.
 
         Raises one ConfigError that lists all problems.
         """
@@ -266,9 +283,12 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         reader.add_all([*_ignored(misplaced, lost), *others])
         is_named = settings.given("cluster_name") is not INVALID
         is_new = hetzner is None or (is_named and catalogue and not catalogue.servers)
+        errors, doubts = reader.problems(may_exist=not is_new)
+        if talos_check:
+            errors += _talos_problems(settings, errors, talos_check)
         refused, warnings = (
             tuple(one.text(namespace) for one in (map(told, found) if told else found) if one)
-            for found in reader.problems(may_exist=not is_new)
+            for found in (errors, doubts)
         )
         if refused:
             raise ConfigError(refused)
@@ -286,6 +306,15 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
             monthly_cost=cost,
             prices=worker_prices(settings, catalogue) if catalogue else {},
         )
+
+
+def _talos_problems(
+    settings: Settings, errors: Sequence[Problem], talos_check: TalosCheck
+) -> Iterable[Problem]:
+    patches = [match[0] for error in errors if (match := _PATCH.match(error.setting))]
+    if not patches or len(patches) < len(errors) or is_offline():
+        return ()
+    return known(lambda: talos_check(settings, patches), ())
 
 
 def _admin_cidrs(settings: Settings) -> tuple[str, ...] | None:

@@ -27,18 +27,22 @@ from oxide_components.errors import (
     Level,
     Problem,
     listed,
+    on_one_line,
     without_values,
 )
 from oxide_components.facts.document_kinds import CONFLICTING_KINDS, NEWER_KINDS, PROVIDER_KINDS
-from oxide_components.facts.versions import DEFAULT_KUBERNETES_VERSION
+from oxide_components.facts.naming import NOT_A_LOAD_BALANCER_TARGET
+from oxide_components.facts.versions import DEFAULT_KUBERNETES_VERSION, contract_of
 from oxide_components.formats import go_yaml
+from oxide_components.formats.patch_parts import parts_of
 from oxide_components.formats.secret_patches import fixed_reason, lines_of
 from oxide_components.settings.checks.combined_patches import documents_of
+from oxide_components.settings.checks.machine_config_patches import documents
 from oxide_components.settings.checks.node_profiles import NodeProfile, Patch
 from oxide_components.settings.checks.profile_checks import profile_problems
 from oxide_components.settings.checks.upgrade_steps import TALOSCTL_PAGE, talosctl_for
 
-from .talosctl import Talosctl, TalosError, client_problem
+from .talosctl import Talosctl, TalosError, client_problem, current_client_problem
 from .throwaway_secrets import throwaway_secrets
 
 _FOR_CONTROL_PLANES: Final = "give this patch to control planes only (talos.patches.controlPlanes)"
@@ -66,7 +70,15 @@ start with `|`, in which talosctl quotes the config.
 """
 
 _DECODING: Final = re.compile(r"error (decoding|parsing)|failed to (generate|load)")
-_POSITION: Final = re.compile(r"error parsing config JSON patch: | \(line \d+\)|line \d+: ")
+_POSITION: Final = re.compile(
+    r"error parsing config JSON patch: | \(line \d+\)|line \d+: |(?<=\.\[)\d+(?=\]')"
+)
+_ABSENT: Final = re.compile(r"failed to delete path '(.*?)(\.\[\])?': lookup failed")
+_UNSEEN_BY_OXIDE: Final = re.compile(r"error decoding|lookup failed")
+"""Matches the errors that Oxide's own checks of a patch do not find."""
+
+_MAX_ATTEMPTS: Final = 30
+"""How often a config is generated again, each time without the part that has failed."""
 
 
 @record
@@ -178,6 +190,28 @@ def decoding_error(machine_type: str, contract: str, patches: Sequence[str]) -> 
     return None
 
 
+def remaining_problems(
+    profiles: Sequence[NodeProfile], talos_version: str, rejected: Collection[str]
+) -> list[Problem]:
+    """
+    Return the errors that talosctl finds, after Oxide's own checks have rejected some patches.
+
+    `rejected` has the settings of these patches.
+    """
+    if current_client_problem(talos_version):
+        return []
+    readable = [
+        replace(one, patches=[patch for patch in one.patches if documents(patch.text)])
+        for one in profiles
+    ]
+    props = ValidatedProps(
+        node_profiles=packed_profiles(readable),
+        talos_version=talos_version,
+        contract=contract_of(talos_version),
+    )
+    return _talos_problems(None, props, rejected)
+
+
 def _is_due(olds: ValidatedProps | None, news: ValidatedProps) -> bool:
     if not all(
         one and is_known(one) for one in (news.node_profiles, news.talos_version, news.contract)
@@ -232,11 +266,14 @@ def _own_problems(
     return refused, [one for _, one in found if one not in refused]
 
 
-def _talos_problems(olds: ValidatedProps | None, news: ValidatedProps) -> list[Problem]:
+def _talos_problems(
+    olds: ValidatedProps | None, news: ValidatedProps, reported: Collection[str] = ()
+) -> list[Problem]:
     """
     Validate the changed machine configs with talosctl, and return a `Problem` for each error.
 
-    If several pools have the same error, a single `Problem` names all of them.
+    If several pools have the same error, a single `Problem` names all of them. `reported` has the
+    settings of the patches that Oxide has already rejected.
     """
     validated = _validated(olds, news)
     changed = [
@@ -254,19 +291,22 @@ def _talos_problems(olds: ValidatedProps | None, news: ValidatedProps) -> list[P
             return _unjudged(changed, talosctl, news.talos_version)
         client = talosctl.client_version()
         is_same_minor = _minor(client) == _minor(news.talos_version)
-        pools: dict[tuple[str, str, Level], list[NodeProfile]] = {}
+        pools: dict[tuple[str, str, str, Level], list[NodeProfile]] = {}
         for profile, rejections in rejected:
             tolerated: Collection[str] = ()
             if profile.pool in validated:
-                tolerated = validator.errors(validated[profile.pool])
+                tolerated = [error for error, _ in validator.rejections(validated[profile.pool])]
             elif olds and not olds.node_profiles and not (profile.has_servers and is_same_minor):
                 # An earlier Oxide release may have accepted these patches, so only warn. The
                 # exception is a config that existing nodes would have to run although their own
                 # Talos version rejects it.
-                tolerated = rejections
-            for error, patch in rejections.items():
+                tolerated = [error for error, _ in rejections]
+            for error, patch in rejections:
+                if patch.setting in reported and not _UNSEEN_BY_OXIDE.search(error):
+                    continue
                 level: Level = WARNING if error in tolerated else "refused"
-                key = patch.setting, _shown(error, patch, profile.patches), level
+                reason = _shown(error, patch, profile.patches)
+                key = patch.setting, reason, _fix(patch.setting, error), level
                 pools.setdefault(key, []).append(profile)
     note = (
         f" (checked by talosctl {client}, which is for another Talos version; if the config is "
@@ -277,10 +317,10 @@ def _talos_problems(olds: ValidatedProps | None, news: ValidatedProps) -> list[P
             setting or "talos",
             f"Talos refuses the machine config of {_nodes(profiles)}:",
             reason,
-            _fix(setting, reason) + ("" if is_same_minor else note),
+            fix + ("" if is_same_minor else note),
             level=level,
         )
-        for (setting, reason, level), profiles in pools.items()
+        for (setting, reason, fix, level), profiles in pools.items()
     ]
 
 
@@ -319,13 +359,18 @@ def _validated(olds: ValidatedProps | None, news: ValidatedProps) -> dict[str, N
     return {profile.pool: profile for profile in _profiles(olds)}
 
 
-def _fix(setting: str, reason: str) -> str:
+def _fix(setting: str, error: str) -> str:
     if not setting:
         return (
             "your config patches are not the cause, so check the nodes' labels, annotations and "
             "taints, and the version of talosctl"
         )
-    return _FIXES.get(reason, "correct the patch")
+    if _ABSENT.search(error):
+        fix = "remove the deletion, or give it only to the nodes that have this value"
+        if NOT_A_LOAD_BALANCER_TARGET in error:
+            fix += " (only control planes have this label, and without workers Oxide already deletes it)"
+        return fix
+    return next((fix for text, fix in _FIXES.items() if text in error), "correct the patch")
 
 
 def _nodes(profiles: Sequence[NodeProfile]) -> str:
@@ -337,12 +382,18 @@ def _nodes(profiles: Sequence[NodeProfile]) -> str:
 
 
 def _shown(error: str, patch: Patch, patches: Sequence[Patch]) -> str:
-    """Return a Talos error message with all values from the user's patches removed."""
+    """Return a Talos error message without the values of secret patches."""
     if constant := next((text for text in _FIXES if text in error), None):
         return constant
-    values = go_yaml.values(*(one.text for one in patches if one.setting))
     if not patch.is_secret:
-        return without_values(error, values)[:400]
+        if absent := _ABSENT.search(error):
+            entry = "an entry of " if absent[2] else ""
+            error = f"the patch deletes {entry}{absent[1]}, which does not exist"
+        secrets = [one.text for one in patches if one.is_secret or one.has_secret_values]
+        # An error in decoding or applying a patch quotes no other patch.
+        if not secrets or ((_DECODING.match(error) or absent) and not patch.has_secret_values):
+            return on_one_line(error)[:400]
+        return without_values(error, go_yaml.values(*secrets))[:400]
     words = set(re.findall(r"\w+", " ".join(go_yaml.values(patch.text))))
     if re.fullmatch(r"[A-Za-z .,()]+", error) and words.isdisjoint(re.findall(r"\w+", error)):
         return error
@@ -357,19 +408,37 @@ class _Validator:
         self._talosctl, self._contract = talosctl, contract
         self._secrets = json.dumps(_as_secrets_file(throwaway_secrets()))
 
-    def rejections(self, profile: NodeProfile) -> dict[str, Patch]:
+    def rejections(self, profile: NodeProfile) -> list[tuple[str, Patch]]:
         """
-        Validate the machine config of one pool or of the control planes, and map each error message
-        to the patch that causes it.
+        Validate the machine config of one pool or of the control planes, and return each error
+        message with the patch that causes it.
+
+        talosctl stops at the first patch that it cannot apply. To find the other errors, that patch
+        is replaced by its parts, and a part that fails is left out.
         """
+        originals = {patch.setting: patch for patch in profile.patches}
+        patches = list(profile.patches)
+        rejections = []
+        for _ in range(_MAX_ATTEMPTS):
+            origins = self._origins(replace(profile, patches=patches))
+            rejections += [(error, originals[patches[at].setting]) for error, at in origins.items()]
+            failed = next((at for error, at in origins.items() if _DECODING.match(error)), None)
+            if failed is None or not (patch := patches[failed]).setting:
+                break
+            patches[failed : failed + 1] = [
+                replace(patch, text=one) for one in parts_of(patch.text)
+            ]
+        return rejections
+
+    def _origins(self, profile: NodeProfile) -> dict[str, int]:
+        """Map each error message to the index of the patch that causes it."""
 
         @cache
         def errors_up_to(index: int) -> list[str]:
             return self.errors(replace(profile, patches=profile.patches[: index + 1]))
 
-        def origin(error: str) -> Patch:
-            first = bisect_left(range(last), True, key=lambda index: error in errors_up_to(index))
-            return profile.patches[first]
+        def origin(error: str) -> int:
+            return bisect_left(range(last), True, key=lambda index: error in errors_up_to(index))
 
         last = len(profile.patches) - 1
         return {error: origin(error) for error in errors_up_to(last)}

@@ -113,6 +113,20 @@ def test_what_talos_says_of_a_secret_patch_is_not_shown(
     assert "hush" not in run.text
 
 
+def test_the_first_preview_accepts_the_deletions_that_talos_accepts(stack: Stack) -> None:
+    deletions = [
+        "machine: {nodeLabels: {a: {$patch: delete}}}",
+        "{apiVersion: v1alpha1, kind: UserVolumeConfig, name: absent, $patch: delete}",
+        "{apiVersion: v1alpha1, kind: TimeSyncConfig, enabled: true, ptp: {$patch: delete}}",
+    ]
+    pool = {"name": "db", "count": 1, "labels": {"a": "b"}, "configPatches": deletions}
+    stack.set("workerPools", json.dumps([pool]))
+    run = stack.run("preview")
+    stack.unset("workerPools")
+
+    assert run.code == 0, run.text
+
+
 def test_an_invalid_config_of_a_pool_creates_nothing_without_a_preview(stack: Stack) -> None:
     patch = {"cluster": {"etcd": {"extraArgs": {"listen-metrics-urls": "http://0.0.0.0:2381"}}}}
     stack.set("workerPools", json.dumps([{"name": "db", "count": 1, "configPatches": [patch]}]))
