@@ -64,6 +64,11 @@ _CAUSES: Final = (
         "retype the line",
     ),
     (f"[{_QUOTES}]", "has typographic quotes", "use ASCII quotes"),
+    (
+        r"(?:^|[-:,\[])\s*\{\{|(?<!\$)[\[{][^\"']{0,200}\$\{",
+        "has a placeholder, which Oxide does not fill in",
+        "write the value itself",
+    ),
 )
 """
 The characters that commonly make a patch's YAML invalid. Each entry is a regex, and the reason and

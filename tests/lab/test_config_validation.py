@@ -1,7 +1,10 @@
 """The validation of machine configs in the checks of resources, with the real talosctl."""
 
 import os
+import re
 import shutil
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -9,8 +12,12 @@ import pytest
 
 from lab import paths
 from oxide_components.components import arguments
+from oxide_components.errors import ConfigError
+from oxide_components.facts.naming import NOT_A_LOAD_BALANCER_TARGET
+from oxide_components.formats import go_yaml
 from oxide_components.identity.cluster_identity import ClusterIdentity
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.parsing.stack_file import StackFile
 from oxide_components.talos import config_validation, talosctl
 from tests.components.engine import Engine, FailedError
 from tests.recipes import blocks, settings_of
@@ -31,6 +38,8 @@ API_ACCESS = {"machine": {"features": {"kubernetesTalosAPIAccess": {"enabled": T
 NAME_SERVERS = {"machine": {"network": {"nameservers": ["192.0.2.53"]}}}
 LABEL = {"machine": {"nodeLabels": {"example.com/a": "b"}}}
 SYSCTL = {"machine": {"sysctls": {"vm.swappiness": "10"}}}
+TYPO = {"machine": {"kublet": {}}}
+DELETE = {"$patch": "delete"}
 PRIVATE_WORKERS = {"network.publicNodes": "controlPlanes", "network.natGateway": "10.0.2.2"}
 AUTOSCALED = {
     "workers": 0,
@@ -138,6 +147,8 @@ def test_a_new_cluster_is_rejected_with_the_patch_and_the_fix(
         patches(ETCD, API_ACCESS, place="controlPlanes"),
         patches(ETCD) | {"workers": 0},
         patches(NAME_SERVERS),
+        patches(document("HostnameConfig", auto="off")),
+        patches({"machine": {"kubelet": {"nodeIP": {"validSubnets": ["10.0.1.0/24"]}}}}),
         patches(document("ResolverConfig", nameservers=[{"address": "192.0.2.53"}]))
         | PRIVATE_WORKERS,
         patches({"machine": {"features": {"hostDNS": {"resolveMemberNames": True}}}}),
@@ -172,7 +183,6 @@ def test_only_new_and_changed_configs_are_validated(stack: Stack) -> None:
     assert stack.up(settings | {"talosVersion": "v1.14.8"}).count("validate") == 3
 
 
-@pytest.mark.parametrize("secret_keys", [(), ("talos",)], ids=["plain", "secret"])
 @pytest.mark.parametrize(
     "patch",
     [
@@ -190,13 +200,75 @@ def test_only_new_and_changed_configs_are_validated(stack: Stack) -> None:
         {"machine": {"kubelet": {"disableManifestsDirectory": "hunter"}}},
     ],
 )
-def test_no_value_of_a_patch_is_shown(
-    stack: Stack, patch: Any, secret_keys: tuple[str, ...]
+@pytest.mark.parametrize("mappings", [(), ("talos.patches.all[0]",)], ids=["whole", "values"])
+def test_no_value_of_a_secret_patch_is_shown(
+    stack: Stack, patch: Any, mappings: tuple[str, ...], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    rejection = stack.rejection(patches(patch), secret_keys)
+    file = replace(StackFile(), mappings=frozenset(mappings))
+    monkeypatch.setattr(ClusterConfig, "parse", partial(ClusterConfig.parse, file=file))
+
+    rejection = stack.rejection(patches(patch), ("talos",))
 
     assert "talos.patches.all[0]" in rejection
     assert "hunter" not in rejection
+
+
+def test_a_plain_patch_is_not_masked(stack: Stack) -> None:
+    plain = {"machine": {"kubelet": {"disableManifestsDirectory": "maybe"}}}
+    settings = patches(plain) | {"workerPools": [pool(configPatches=[SYSCTL])]}
+
+    rejection = stack.rejection(settings, ("workerPools",))
+
+    assert "`maybe` into bool" in rejection
+    assert "[secret]" not in rejection
+
+
+def test_the_deletion_of_a_label_that_oxide_deletes_is_explained(stack: Stack) -> None:
+    deletion = {"machine": {"nodeLabels": {NOT_A_LOAD_BALANCER_TARGET: DELETE}}}
+    settings = patches(deletion, place="controlPlanes")
+
+    rejection = stack.rejection(settings | {"workers": 0})
+
+    assert f"deletes machine.nodeLabels.{NOT_A_LOAD_BALANCER_TARGET}, which does not" in rejection
+    assert "remove the deletion" in rejection
+    assert "Oxide already deletes it" in rejection
+    stack.up(settings)
+
+
+def test_all_errors_of_all_patches_are_reported_together(stack: Stack) -> None:
+    deletions = {"nodeLabels": {"a": DELETE, "b": DELETE}, "files": [{"path": "/a", **DELETE}]}
+    two_documents = go_yaml.dump_all([TYPO, document("ResolverConfig", nameserver=["a"])])
+
+    rejection = stack.rejection(patches(two_documents, {"machine": deletions}, ETCD, TYPO))
+
+    errors = [
+        r"all\[0\].*machine.kublet",
+        r"all\[0\].*nameserver",
+        r"all\[1\].*nodeLabels.a, which does not exist",
+        r"all\[1\].*nodeLabels.b, which does not exist",
+        r"all\[1\].*an entry of machine.files, which does not exist",
+        r"all\[2\].*etcd config is only allowed",
+        r"all\[3\].*machine.kublet",
+    ]
+    assert [error for error in errors if not re.search(error, rejection)] == []
+    assert rejection.count("oxide:") == len(errors)
+
+
+@pytest.mark.usefixtures("stack")
+def test_the_errors_of_talosctl_are_reported_with_those_of_oxide() -> None:
+    hostname = {"machine": {"network": {"hostname": "a"}}}
+    both = {"cluster": {"proxy": {"disabled": False}, "ectd": {}}}
+    values = raw(patches(hostname, both, ETCD, "machine: [", "@a.yaml"))
+
+    with pytest.raises(ConfigError) as raised:
+        ClusterConfig.parse(values, talos_check=arguments.talos_problems)
+
+    *own, typo, etcd = sorted(
+        raised.value.problems, key=lambda line: ("Talos refuses" in line, line)
+    )
+    assert len(own) == 4
+    assert "unknown keys found: cluster.ectd" in typo
+    assert "etcd config is only allowed" in etcd
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ from oxide_components.errors import ConfigError
 from oxide_components.settings.cluster_config import ClusterConfig
 
 from .stack_values import raw
-from .test_node_profiles import patches
+from .test_node_profiles import document, patches
 
 SUBNET = "HCLOUD_LOAD_BALANCERS_PRIVATE_SUBNET_IP_RANGE"
 
@@ -35,6 +35,8 @@ def _nested(path: str, value: Any) -> Any:
         ),
         ("all", "cluster.controllerManager.extraArgs.node-cidr-mask-size-ipv4", "25", "24"),
         ("all", "machine.features.kubePrism", {"enabled": True, "port": 7445}, {"port": 7446}),
+        ("all", "machine.kubelet.nodeIP.validSubnets", ["10.0.1.0/24"], ["10.0.0.0/8"]),
+        ("all", "cluster.etcd.advertisedSubnets", ["10.0.0.0/24"], ["10.0.1.0/24"]),
         ("workers", "machine.type", "worker", "controlplane"),
         ("controlPlanes", "machine.type", "controlplane", "worker"),
         ("cilium.values", "k8sServiceHost", "127.0.0.1", "10.0.0.11"),
@@ -53,6 +55,12 @@ def test_oxides_own_value_is_accepted_and_no_other(
     assert parsed(own).warnings == ()
     with pytest.raises(ConfigError, match=".".join(path.split(".")[:2])):
         parsed(other)
+
+
+def test_a_patch_may_disable_automatic_hostnames() -> None:
+    assert ClusterConfig.parse(raw(patches(document("HostnameConfig", auto="off")))).warnings == ()
+    with pytest.raises(ConfigError, match="would rename nodes"):
+        ClusterConfig.parse(raw(patches(document("HostnameConfig", auto="off", hostname="a"))))
 
 
 def test_a_patch_for_all_nodes_cannot_set_the_type() -> None:

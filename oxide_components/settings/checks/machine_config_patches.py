@@ -184,15 +184,16 @@ def user_patch_problems(
             yield Problem(
                 entry, show(patch), "names a file, but Oxide does not read patches from files", fix
             )
-        elif rejected := patch_problems(patch, cluster_name, worker=worker, own=own):
-            for problem in rejected:
-                yield replace(problem, setting=f"{entry} {problem.setting}".rstrip())
-        else:
-            for document in documents(patch):
-                yield from split_keys(entry, document)
-            for problem in ineffective_patch(patch, worker=worker):
-                setting = f"{entry} {problem.setting}".rstrip()
-                yield replace(problem, setting=setting, level=ONLY_NEW)
+            continue
+        problems = patch_problems(patch, cluster_name, worker=worker, own=own)
+        if parsed := documents(patch):
+            problems += [
+                replace(one, level=ONLY_NEW) for one in ineffective_patch(patch, worker=worker)
+            ]
+        for problem in problems:
+            yield replace(problem, setting=f"{entry} {problem.setting}".rstrip())
+        for document in parsed:
+            yield from split_keys(entry, document)
 
 
 def documents(patch: str) -> list[Mapping[str, Any]]:
@@ -247,8 +248,9 @@ def _kind_problems(document: Mapping[str, Any], cluster_name: str) -> Iterator[P
         if not isinstance(document.get(key), str):
             yield Problem(key, show(document.get(key)), "is missing", "set apiVersion and kind")
     if kind == "HostnameConfig":
-        value = show(document.get("hostname", document.get("auto")))
-        yield Problem(kind, value, _RENAMES, "use clusterName and pool names")
+        value = document.get("hostname") or document.get("$patch") or document.get("auto", "off")
+        if value != "off" or document.get("hostname"):
+            yield Problem(kind, show(value), _RENAMES, "remove it; use clusterName and pool names")
     elif kind == "StaticHostConfig" and isinstance(hosts, list) and own_host in hosts:
         reason = "already names the control planes"
         yield Problem(f"{kind} {name}", own_host, reason, "use another host name")
@@ -276,6 +278,8 @@ def _main_document_problems(
 def _repeats(value: Any, own: Any) -> bool:
     if value and isinstance(value, Mapping) and isinstance(own, Mapping):
         return all(key in own and _repeats(one, own[key]) for key, one in value.items())
+    if isinstance(value, list) and isinstance(own, list):
+        return bool(value) and all(entry in own for entry in value)
     return as_text(value) == as_text(own)
 
 

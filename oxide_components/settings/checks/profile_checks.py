@@ -1,15 +1,19 @@
 """Runs the checks that need all patches and firewall rules of a node together."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from oxide_components.errors import WARNING, Problem
 from oxide_components.facts.naming import CONTROL_PLANE_POOL, DEFAULT_WORKER_POOL
 from oxide_components.facts.versions import parse_talos
+from oxide_components.settings.schema.invalid_values import known
 
 from .combined_patches import documents_of, startup_problems
+from .copied_patches import address_warnings, placeholder_warnings
 from .node_profiles import NodeProfile, Patch, node_profiles
 from .node_traffic import hetzner_firewall_problems, ingress_firewall_problems
+from .patch_features import feature_warnings
 from .risky_patches import patch_warnings
 
 if TYPE_CHECKING:
@@ -24,25 +28,49 @@ already contains the defaults, so the checks would report them as duplicates. Ap
 first prevents that.
 """
 
-_OF_SETTINGS: Final = {
-    "disk_encryption": "{kind: VolumeConfig, name: EPHEMERAL, encryption: {provider: luks2}}",
-    "workload_isolation": "{kind: SecurityProfileConfig, workloadIsolation: true}",
+_OF_SETTINGS: Final[dict[str, Callable[["Settings"], object]]] = {
+    "{kind: VolumeConfig, name: STATE, encryption: {provider: luks2}}\n---\n"
+    "{kind: VolumeConfig, name: EPHEMERAL, encryption: {provider: luks2}}": (
+        lambda settings: settings.talos.disk_encryption
+    ),
+    "{kind: SecurityProfileConfig, workloadIsolation: true}": (
+        lambda settings: settings.talos.workload_isolation
+    ),
+    "{kind: FilesystemTrimConfig}": lambda settings: settings.talos.filesystem_trim,
+    "machine: {kubelet: {extraArgs: {rotate-server-certificates: true}}}": (
+        lambda settings: (
+            settings.talos.signed_kubelet_certificates or settings.addons.given("metrics_server")
+        )
+    ),
+    "cluster: {externalCloudProvider: {enabled: true}}": (
+        lambda settings: settings.addons.given("cloud_controller")
+    ),
+    "machine: {features: {kubernetesTalosAPIAccess: {enabled: true}}}": (
+        lambda settings: settings.backup.given("schedule")
+    ),
 }
-"""The parts of Oxide's own patch on which warnings depend, by their setting under `talos`."""
+"""The parts of Oxide's own patch on which warnings depend, each with its condition."""
 
 
 def profile_problems(
-    profile: NodeProfile, talos_version: str, own: Sequence[Patch] = ()
+    profile: NodeProfile,
+    talos_version: str,
+    own: Sequence[Patch] = (),
+    control_plane: Sequence[Patch] = (),
 ) -> Iterator[Problem]:
     """
     Yield the problems of the combined patches and firewall rules of one pool, or of the control
     planes. `talos_version` is empty if it is not set. `own` stands in for Oxide's own patch if the
-    profile lacks it.
+    profile lacks it. `control_plane` has the control planes' patches, if they are known.
     """
     config, version = documents_of(profile.patches), parse_talos(talos_version)
     talos = version.series if version else None
     yield from startup_problems(config, is_worker=profile.is_worker, talos=talos)
-    yield from patch_warnings([*documents_of(own), *config], version, is_worker=profile.is_worker)
+    whole = [*documents_of(own), *config]
+    yield from patch_warnings(whole, version, is_worker=profile.is_worker)
+    yield from feature_warnings(whole, [*documents_of(control_plane), *config])
+    yield from placeholder_warnings(config)
+    yield from address_warnings(whole)
     yield from ingress_firewall_problems(profile, config)
     yield from hetzner_firewall_problems(profile.rules, profile.tunnel_port, config, talos)
 
@@ -56,7 +84,7 @@ def finished_config_problems(config: str, *, is_worker: bool) -> Iterator[Proble
     documents = documents_of([Patch(text=_WITHOUT_DEFAULTS), Patch(text=config)])
     problems = list(startup_problems(documents, is_worker=is_worker, talos=None))
     for document in documents:
-        if len(subnets := document.entries("machine.kubelet.nodeIP.validSubnets")) == 2:
+        if len(subnets := document.entries("machine.kubelet.nodeIP.validSubnets")) >= 2:
             pool = DEFAULT_WORKER_POOL if is_worker else CONTROL_PLANE_POOL
             profile = NodeProfile(pool=pool, control_subnet=subnets[0], worker_subnet=subnets[1])
             problems += ingress_firewall_problems(profile, documents)
@@ -68,7 +96,19 @@ def node_problems(settings: "Settings") -> Iterator[Problem]:
     Yield the problems of the combined patches and firewall rules of the control planes and of each
     pool.
     """
-    talos = settings.talos
-    own = [Patch(text=text) for name, text in _OF_SETTINGS.items() if talos.given(name) is True]
-    for profile in node_profiles(settings):
-        yield from profile_problems(profile, settings.talos_version, own)
+    texts = [
+        text for text, is_set in _OF_SETTINGS.items() if known(partial(is_set, settings), None)
+    ]
+    own = [Patch(text=text) for text in (*texts, known(lambda: _cidrs_patch(settings), ""))]
+    profiles = node_profiles(settings)
+    for profile in profiles:
+        yield from profile_problems(profile, settings.talos_version, own, profiles[0].patches)
+
+
+def _cidrs_patch(settings: "Settings") -> str:
+    """Return a stand-in for Oxide's own patch that has the CIDRs which the nodes can reach."""
+    return (
+        f"cluster: {{network: {{podSubnets: [{settings.pod_cidr}], "
+        f"serviceSubnets: [{settings.service_cidr}]}}}}\n---\n"
+        f"{{kind: LinkConfig, routes: [{{destination: {settings.network.cidr}}}]}}"
+    )

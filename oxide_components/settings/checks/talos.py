@@ -89,10 +89,16 @@ def _own_values(settings: Settings) -> dict[str, Any]:
     """
     Return the values from the settings that a patch may repeat, by machine config path.
 
-    Images are left out because upgrades change them, and so are the lists to which Talos appends.
+    Images are left out because upgrades change them.
     """
     endpoint = f"https://{api_hostname(settings.cluster_name)}:{KUBERNETES_API_PORT}"
+    control, worker = (
+        str(settings.network.control_plane_subnet),
+        str(settings.network.worker_subnet),
+    )
     return {
+        "machine.kubelet.nodeIP": {"validSubnets": [control, worker]},
+        "cluster.etcd.advertisedSubnets": [control],
         "cluster.clusterName": settings.cluster_name,
         "cluster.controlPlane": {"endpoint": endpoint},
         "cluster.network.podSubnets": [str(settings.pod_cidr)],

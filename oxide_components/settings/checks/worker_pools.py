@@ -1,6 +1,6 @@
 """Validates worker pools, both in `workerPools` and as arguments of a `WorkerPool`."""
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import Any
 
@@ -81,7 +81,8 @@ def read_skipped(
 def _joining_problems(pool: WorkerPoolConfig, join: Mapping[str, Any]) -> Iterator[Problem]:
     yield from _pool_problems("", pool, taken=())
     yield from _fallback_problems(pool)
-    yield from user_patch_problems("configPatches", known(lambda: pool.config_patches, ()), "")
+    patches: Sequence[str] = known(lambda: pool.config_patches, ())
+    yield from user_patch_problems("configPatches", patches, "", own={"machine.type": "worker"})
     if join.get("public", True) is True and join.get("firewall_ids") in (None, [], ()):
         reason = "leaves every port of the public servers open to the internet"
         fix = (

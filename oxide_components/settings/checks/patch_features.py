@@ -1,0 +1,163 @@
+"""Warns about patches that change one half of a feature, where a setting manages both halves."""
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+
+from oxide_components.errors import ONLY_NEW, WARNING, Problem
+from oxide_components.facts.document_kinds import SYSTEM_VOLUMES
+from oxide_components.formats.paths import as_text
+
+from .combined_patches import Document, by_object, last_value
+from .conflicting_kinds import is_conflicting, translations
+
+
+@dataclass(frozen=True, kw_only=True)
+class _Feature:
+    """A feature that needs both a value in the machine config and a workload in the cluster."""
+
+    setting: str
+    paths: Sequence[str]
+    """The machine config paths that enable the feature. Oxide sets the first."""
+    without_workload: str = ""
+    """The result of a patch that enables the feature. Empty if that is harmless."""
+    without_value: str
+    """The result of a patch that disables the feature while the setting is enabled."""
+    workload: str = ""
+    """A regex that recognizes the workload in the user's manifests."""
+
+
+_FEATURES: Final = (
+    _Feature(
+        setting="talos.signedKubeletCertificates",
+        paths=(
+            "machine.kubelet.extraArgs.rotate-server-certificates",
+            "machine.kubelet.extraConfig.serverTLSBootstrap",
+        ),
+        without_workload=(
+            "makes kubelets request certificates that nothing approves, so `kubectl logs`, "
+            "`kubectl exec` and metrics fail"
+        ),
+        without_value="leaves kubelets with self-signed certificates, which metrics-server rejects",
+        workload="approver|talos-cloud-controller-manager",
+    ),
+    _Feature(
+        setting="addons.cloudController",
+        paths=(
+            "cluster.externalCloudProvider.enabled",
+            "machine.kubelet.extraArgs.cloud-provider",
+            "cluster.controllerManager.extraArgs.cloud-provider",
+        ),
+        without_workload=(
+            "relies on a cloud controller, but none is installed: new nodes that wait for it "
+            "keep the taint node.cloudprovider.kubernetes.io/uninitialized and run no ordinary pods"
+        ),
+        without_value=(
+            "keeps the cloud controller from initializing new nodes, so load balancers do not "
+            "target them"
+        ),
+        workload="cloud-controller-manager",
+    ),
+    _Feature(
+        setting="backup.schedule",
+        paths=("machine.features.kubernetesTalosAPIAccess.enabled",),
+        without_value="closes the Talos API to pods, so scheduled etcd snapshots fail",
+    ),
+)
+
+_DISCARDS: Final = "encryption.allowDiscards"
+_ENABLED: Final = ("true", "external")
+_MANIFESTS: Final = (
+    "cluster.extraManifests",
+    "cluster.inlineManifests",
+    "cluster.externalCloudProvider.manifests",
+)
+_MANIFEST_KINDS: Final = ("KubeExternalManifestConfig", "KubeInlineManifestConfig")
+
+
+def feature_warnings(
+    config: Sequence[Document], control_plane: Sequence[Document]
+) -> Iterator[Problem]:
+    """
+    Yield the warnings for the documents of all patches of a node, including Oxide's own.
+
+    `control_plane` has the control planes' documents, whose manifests may install a workload.
+    """
+    main = [document for document in config if document.kind is None]
+    own = [document for document in main if not document.patch.setting]
+    manifests = " ".join(map(_manifests, control_plane))
+    for feature in _FEATURES:
+        if last_value(own, feature.paths[0])[1]:
+            yield from _disabled(feature, main)
+        elif feature.without_workload and not re.search(feature.workload, manifests):
+            yield from _enabled(feature, main)
+            # These documents are rejected anyway. An error appears in the same preview as theirs.
+            yield from (replace(one, level=ONLY_NEW) for one in _enabled(feature, _older(config)))
+    yield from _disk_warnings(main, by_object(config))
+
+
+def _manifests(document: Document) -> str:
+    if document.kind in _MANIFEST_KINDS:
+        return str(document.content)
+    return str([document.entries(path) for path in _MANIFESTS])
+
+
+def _older(config: Sequence[Document]) -> list[Document]:
+    """Translate the documents of Talos 1.14 that conflict with the main document."""
+    return [
+        Document(document.patch, part)
+        for document in config
+        if is_conflicting(document.content)
+        for _, part in translations(document.content)
+        if part
+    ]
+
+
+def _enabled(feature: _Feature, main: Sequence[Document]) -> Iterator[Problem]:
+    for path in feature.paths:
+        document, value = last_value(main, path)
+        if document and as_text(value) in _ENABLED:
+            fix = f"remove it and set {feature.setting} to true, which also installs the controller"
+            yield document.problem(path, value, feature.without_workload, fix, WARNING)
+
+
+def _disabled(feature: _Feature, main: Sequence[Document]) -> Iterator[Problem]:
+    path = feature.paths[0]
+    document, value = last_value(main, path)
+    if document and as_text(value) not in _ENABLED:
+        fix = f"remove it, because {feature.setting} manages this value"
+        shown = "delete" if value is None else value
+        yield document.problem(path, shown, feature.without_value, fix, WARNING)
+
+
+def _disk_warnings(
+    main: Sequence[Document], objects: dict[tuple[str, str], list[Document]]
+) -> Iterator[Problem]:
+    encrypted: dict[str, tuple[Document, str]] = {}
+    for name in SYSTEM_VOLUMES:
+        forms = {
+            "encryption": objects.get(("VolumeConfig", name), []),
+            f"machine.systemDiskEncryption.{name.lower()}": main,
+        }
+        for path, documents in forms.items():
+            document, value = last_value(documents, path)
+            if document and value:
+                encrypted[name] = document, path
+    if len(encrypted) == 1:
+        ((name, (document, path)),) = encrypted.items()
+        (other,) = set(SYSTEM_VOLUMES) - {name}
+        reason = f"is encrypted, but {other} is not, and both partitions hold secrets"
+        fix = f"encrypt {other} too, or remove it and set talos.diskEncryption to true"
+        yield document.problem(path, name, reason, fix, WARNING)
+    trim = objects.get(("FilesystemTrimConfig", ""), [])
+    _, discards = last_value(objects.get(("VolumeConfig", "EPHEMERAL"), []), _DISCARDS)
+    if (
+        trim
+        and all(one.patch.setting for one in trim)
+        and "EPHEMERAL" in encrypted
+        and not discards
+    ):
+        reason = f"does not trim EPHEMERAL, which is encrypted without {_DISCARDS}"
+        fix = f"set talos.filesystemTrim to true, or set {_DISCARDS} in your own VolumeConfig"
+        yield trim[-1].problem("kind", "FilesystemTrimConfig", reason, fix, WARNING)
