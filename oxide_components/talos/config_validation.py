@@ -34,6 +34,7 @@ from oxide_components.facts.document_kinds import CONFLICTING_KINDS, NEWER_KINDS
 from oxide_components.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 from oxide_components.facts.versions import DEFAULT_KUBERNETES_VERSION, contract_of
 from oxide_components.formats import go_yaml
+from oxide_components.formats.newer_documents import split_patches
 from oxide_components.formats.patch_parts import parts_of
 from oxide_components.formats.secret_patches import fixed_reason, lines_of
 from oxide_components.settings.checks.combined_patches import documents_of
@@ -451,7 +452,9 @@ class _Validator:
         The messages may quote secrets.
         """
         try:
-            texts = [patch.text for patch in profile.patches]
+            # Like the provider, talosctl 1.13 crashes on the deletion of an absent document.
+            older, newer = split_patches([patch.text for patch in profile.patches])
+            texts = [*older, *newer]
             with self._talosctl.file(self.generated(texts, is_worker=profile.is_worker)) as config:
                 self._talosctl.offline("validate", "--mode=cloud", f"--config={config}")
         except TalosError as error:
