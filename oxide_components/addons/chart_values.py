@@ -3,16 +3,25 @@
 Cilium's values are in the `cilium_values` module.
 """
 
+from collections.abc import Mapping
 from typing import Any
 
 import pulumi
 
 from oxide_components.facts.kubernetes_labels import CONTROL_PLANE
-from oxide_components.facts.naming import ENCRYPTION_SECRET, LABEL_CLUSTER, LABEL_NETWORK
+from oxide_components.facts.naming import LABEL_CLUSTER, LABEL_NETWORK
 from oxide_components.facts.ports import KUBEPRISM_HOST, KUBEPRISM_PORT
+from oxide_components.formats.paths import value_at
+from oxide_components.settings.chart_lists import (
+    TOLERATE_ALL,
+    TOLERATE_NOT_READY,
+    mappings_in,
+    storage_classes,
+)
 from oxide_components.settings.checks.addons import POD_ROUTES
+from oxide_components.settings.cilium_values import merge
 from oxide_components.settings.cluster_config import ClusterConfig
-from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES, VOLUMES, CsiAddon
+from oxide_components.settings.schema.charts import CsiAddon
 
 from .credentials import Credentials
 from .objects import ON_CONTROL_PLANES, variables
@@ -50,10 +59,8 @@ def cloud_controller_values(config: ClusterConfig, credentials: Credentials) -> 
             **{name: {"value": value} for name, value in environment.items()},
         },
         "nodeSelector": {CONTROL_PLANE: ""},
-        "additionalTolerations": [
-            # Nodes are NotReady until Cilium runs, which is installed after this chart.
-            {"key": "node.kubernetes.io/not-ready", "operator": "Exists", "effect": "NoSchedule"}
-        ],
+        # Nodes are NotReady until Cilium runs, which is installed after this chart.
+        "additionalTolerations": [TOLERATE_NOT_READY],
         # No surge: the pod uses a host port, so a new pod cannot start next to the old one.
         "strategy": {
             "type": "RollingUpdate",
@@ -68,14 +75,6 @@ def csi_values(
 ) -> dict[str, Any]:
     """Return the Helm values for the hcloud-csi chart."""
     replicas = min(2, config.control_planes)
-    classes = [_storage_class(VOLUMES, driver)]
-    if driver.encrypted_storage_class:
-        # The driver decrypts the volume in its node-publish step.
-        secret = {
-            "csi.storage.k8s.io/node-publish-secret-name": ENCRYPTION_SECRET,
-            "csi.storage.k8s.io/node-publish-secret-namespace": "kube-system",
-        }
-        classes.append({**_storage_class(ENCRYPTED_VOLUMES, driver), "extraParameters": secret})
     return {
         "controller": {
             **ON_CONTROL_PLANES,
@@ -95,15 +94,20 @@ def csi_values(
             # The node plugin needs the metadata service, which is blocked on the pod network.
             "hostNetwork": True,
             # Run on tainted nodes too, so that PVCs work there.
-            "tolerations": [{"operator": "Exists"}],
+            "tolerations": [TOLERATE_ALL],
         },
-        "storageClasses": classes,
+        "storageClasses": storage_classes(driver),
     }
 
 
-def _storage_class(name: str, driver: CsiAddon) -> dict[str, Any]:
-    is_default = name == driver.default_storage_class
-    return {"name": name, "defaultStorageClass": is_default, "reclaimPolicy": "Delete"}
+def with_endpoint(values: Mapping[str, Any], credentials: Credentials) -> Mapping[str, Any]:
+    """Add a custom Hetzner API endpoint to the `extraEnvVars` in a user's CSI values."""
+    given = value_at(values, "controller.extraEnvVars")
+    if not isinstance(given, list | tuple):
+        return values
+    names = [variable.get("name") for variable in mappings_in(given)]
+    missing = [one for one in variables(credentials.endpoint_variable) if one["name"] not in names]
+    return merge(values, {"controller": {"extraEnvVars": [*given, *missing]}})
 
 
 def metrics_server_values(*, schedulable_workers: int) -> dict[str, Any]:

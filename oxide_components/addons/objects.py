@@ -8,8 +8,9 @@ import pulumi_kubernetes as kubernetes
 
 from oxide_components.facts.kubernetes_labels import CONTROL_PLANE
 from oxide_components.kubernetes.helm_history import NAMESPACE
+from oxide_components.settings.chart_lists import TOLERATE_CONTROL_PLANES
 
-TOLERATIONS: Final = [{"key": CONTROL_PLANE, "operator": "Exists", "effect": "NoSchedule"}]
+TOLERATIONS: Final = [TOLERATE_CONTROL_PLANES]
 """Tolerations that allow a pod to run on control planes."""
 
 ON_CONTROL_PLANES: Final = {"nodeSelector": {CONTROL_PLANE: ""}, "tolerations": TOLERATIONS}

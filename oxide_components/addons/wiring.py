@@ -1,10 +1,12 @@
 """Declares a cluster's add-ons in dependency order."""
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Any
 
 import pulumi
 
+from oxide_components.engine.component import computed
 from oxide_components.engine.dependencies import waits_for
 from oxide_components.engine.properties import as_resolved
 from oxide_components.engine.scope import Scope
@@ -13,6 +15,7 @@ from oxide_components.facts.naming import ENCRYPTION_SECRET, PASSPHRASE_KEY
 from oxide_components.hetzner_client.account import Account
 from oxide_components.kubernetes.addon_guard import CLOUD_CONTROLLER, CSI, ENCRYPTION
 from oxide_components.kubernetes.helm_release import helm_release
+from oxide_components.settings.checks.helm_lists import dropped_entries
 from oxide_components.settings.checks.upgrade_steps import volumes_deadline
 from oxide_components.settings.cilium_values import merge
 from oxide_components.settings.cluster_config import ClusterConfig
@@ -20,7 +23,7 @@ from oxide_components.settings.outputs import input_of
 from oxide_components.settings.schema.charts import Chart, CloudController, CsiAddon
 
 from .certificate_approver import certificate_approver
-from .chart_values import cloud_controller_values, csi_values, metrics_server_values
+from .chart_values import cloud_controller_values, csi_values, metrics_server_values, with_endpoint
 from .cloud_nodes import CloudNodes, CloudNodesProps
 from .credentials import Credentials, hcloud_credentials
 from .etcd_backup import etcd_backup
@@ -145,6 +148,8 @@ class Addons:
     ) -> pulumi.Resource:
         """Declare an add-on's Helm release, with the user's values merged over Oxide's."""
         own: pulumi.Input[Mapping[str, Any]] = input_of(addon, lambda chart: chart.values)
+        if isinstance(addon, CsiAddon):
+            own = computed(with_endpoint, own, self.credentials)
         if "addons" in self._config.secret_keys:
             own = pulumi.Output.secret(own)
         found: pulumi.Resource = helm_release(
@@ -161,5 +166,6 @@ class Addons:
             # Do not wait for the cloud controller: no node is Ready until the CNI is installed.
             skip_await=isinstance(addon, CloudController),
             take_ownership=bool(self._config.backup.restore_from),
+            check=partial(dropped_entries, addon),
         )
         return found

@@ -1,7 +1,7 @@
 """Declare a Helm release with the options and hooks that all add-ons share."""
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from types import MappingProxyType
@@ -12,7 +12,7 @@ import pulumi_kubernetes as kubernetes
 
 from oxide_components.engine.component import with_run_error
 from oxide_components.engine.orphans import end_orphans
-from oxide_components.errors import OxideError, without_credentials
+from oxide_components.errors import WARNING, OxideError, Problem, without_credentials
 from oxide_components.settings.checks.helm_values import weaknesses
 
 from .api import LOOK_UP_TIMEOUT, KubernetesApi
@@ -20,6 +20,8 @@ from .helm_history import NAMESPACE, HelmHistory, KnowsReleases
 
 RELEASE_TIMEOUT = 900
 """Seconds that Helm waits for an add-on's pods, including their image pulls."""
+
+ValuesCheck = Callable[[Mapping[str, Any]], Iterable[Problem]]
 
 
 def helm_release(
@@ -37,6 +39,7 @@ def helm_release(
     skip_await: bool = False,
     shared_secrets: Mapping[str, bool] = MappingProxyType({}),
     take_ownership: bool = False,
+    check: ValuesCheck = lambda _: (),
 ) -> kubernetes.helm.v3.Release:
     """
     Declare a Helm release in kube-system.
@@ -54,6 +57,8 @@ def helm_release(
             stops rendering it.
         take_ownership: Whether Helm adopts objects of the chart that already exist in the cluster.
             Only used when the release is created.
+        check: Yields more problems of the values. Those that are not warnings are rejected, unless
+            the installed release already has them.
     """
 
     def checked(found: Mapping[str, Any]) -> pulumi.Input[Mapping[str, Any]]:
@@ -61,11 +66,11 @@ def helm_release(
         Return the Helm values, or fail if they disable a security feature that the installed
         release has enabled.
         """
-        if kubeconfig is None or not any(weaknesses(name, found)):
+        if kubeconfig is None or not _errors(name, found, check):
             return found
         # Depend on the kubeconfig only if the check needs it. The kubeconfig is unknown in a new
         # cluster's preview, and would make the values unknown too.
-        refuse = with_run_error(partial(_refuse_new_weaknesses, name, found))
+        refuse = with_run_error(partial(_refuse_new_weaknesses, name, found, check=check))
         return pulumi.Output.from_input(kubeconfig).apply(refuse)
 
     def before_upgrade(history: HelmHistory) -> list[str]:
@@ -135,8 +140,13 @@ def _stored(address: pulumi.Input[str]) -> pulumi.Input[str]:
     return address
 
 
+def _errors(release: str, values: Mapping[str, Any], check: ValuesCheck) -> set[Problem]:
+    problems = (*weaknesses(release, values), *check(values))
+    return {problem for problem in problems if problem.level != WARNING}
+
+
 def _refuse_new_weaknesses(
-    release: str, values: Mapping[str, Any], kubeconfig: str
+    release: str, values: Mapping[str, Any], kubeconfig: str, check: ValuesCheck = lambda _: ()
 ) -> Mapping[str, Any]:
     """
     Return `values`, or raise if they disable a security feature that the installed release has
@@ -149,7 +159,7 @@ def _refuse_new_weaknesses(
         # Accept the values: the settings validation has already warned about them, and an
         # unreachable cluster cannot be upgraded anyway.
         return values
-    if new := set(weaknesses(release, values)) - set(weaknesses(release, recorded)):
+    if new := _errors(release, values, check) - _errors(release, recorded, check):
         reasons = [f"{one.setting} {one.reason}; {one.fix}" for one in new]
-        raise OxideError(f"values of {release}: {', '.join(sorted(reasons))}")
+        raise OxideError(f"values of {release}: {'. '.join(sorted(reasons))}")
     return values

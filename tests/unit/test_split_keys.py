@@ -18,6 +18,7 @@ from oxide_components.settings.cluster_config import ClusterConfig
 from .stack_values import raw
 
 POOL = {"workerPools": [{"name": "a", "count": 1}]}
+DEFAULT_CLASS = {"name": "hcloud-volumes", "defaultStorageClass": True}
 PATCH = {"talos.patches.all": [{"machine": {}}]}
 
 
@@ -47,7 +48,7 @@ def put(values: Any, path: str, value: object) -> None:
             "addons.csi.values.storageClasses[0].extraParameters",
             "csi.storage.k8s.io/fstype",
             "xfs",
-            {"addons.csi.values": {"storageClasses": [{}]}},
+            {"addons.csi.values": {"storageClasses": [DEFAULT_CLASS]}},
         ),
         ("talos.patches.all[0].machine.sysctls", "vm.max_map_count", 262144, PATCH),
         ("talos.patches.all[0].machine.nodeLabels", "example.com/disk", "ssd", PATCH),

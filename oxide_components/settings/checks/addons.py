@@ -14,6 +14,7 @@ from oxide_components.settings.schema.declaration import settings_of
 from oxide_components.settings.schema.invalid_values import check
 from oxide_components.settings.schema.settings import Addons, Settings
 
+from .helm_lists import dropped_entries
 from .helm_values import contradictions, user_weaknesses
 from .machine_config_patches import documents
 
@@ -54,6 +55,8 @@ def _value_problems(path: str, chart: Chart, settings: Settings) -> Iterator[Pro
         yield replace(found, level=ONLY_NEW)
     for found in user_weaknesses(type(chart).chart, chart.values, settings):
         yield replace(found, setting=f"{path}.{found.setting}", level=ONLY_NEW)
+    for found in dropped_entries(chart, chart.values):
+        yield replace(found, setting=f"{path}.{found.setting}")
 
 
 @check

@@ -21,6 +21,7 @@ from oxide_components.settings.schema.charts import CiliumModes
 from oxide_components.settings.schema.invalid_values import known
 
 from .cilium_conflicts import agent_options, doubtful_values, encryption_gaps, startup_conflicts
+from .helm_lists import dropped_cilium_entries
 
 if TYPE_CHECKING:
     from oxide_components.settings.schema.settings import Settings
@@ -234,7 +235,8 @@ def cilium_agent_problems(settings: "Settings") -> Iterator[Problem]:
     values = merge(own, cilium.values)
     for problem in startup_conflicts(values):
         yield replace(problem, setting=f"cilium.values.{problem.setting}", level=ONLY_NEW)
-    for problem in (*doubtful_values(values, own), *encryption_gaps(values)):
+    dropped = dropped_cilium_entries(cilium, own)
+    for problem in (*doubtful_values(values, own), *encryption_gaps(values), *dropped):
         yield replace(problem, setting=f"cilium.values.{problem.setting}", level=WARNING)
 
 
