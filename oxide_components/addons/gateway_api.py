@@ -19,7 +19,7 @@ from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, redacted, without_credentials
 from oxide_components.facts.versions import parse
 from oxide_components.formats import go_yaml
-from oxide_components.kubernetes.api import KubernetesApi
+from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.definitions import DEFINITIONS, missing_reason
 
 _VERSION: Final = "gateway.networking.k8s.io/bundle-version"
@@ -27,6 +27,9 @@ _CHANNEL: Final = "gateway.networking.k8s.io/channel"
 _SOURCE: Final = "https://raw.githubusercontent.com/kubernetes-sigs/gateway-api/{}/config/crd/{}/gateway.networking.k8s.io_{}.yaml"
 
 _OFFICIAL: Final = "kubernetes-sigs/gateway-api"
+
+_DENIED: Final = re.compile(r"ValidatingAdmissionPolicy '(\S+)' with binding '(\S+)' denied")
+"""Matches a rejection by an admission policy, such as the one in the Gateway API's bundles."""
 
 _CHECKSUMS: Final[Mapping[str, Mapping[str, str]]] = {
     "v1.3.0": {
@@ -96,7 +99,7 @@ class GatewayApiLifeCycle(LifeCycle[GatewayApiProps]):
 
     def check(self, olds: GatewayApiProps | None, news: GatewayApiProps) -> Iterable[str]:
         """
-        Check in the preview that the CRDs can be downloaded or read.
+        Check in the preview that the CRDs can be loaded, and that the cluster accepts them.
 
         Without this check, a failed download would stop `pulumi up` only after nodes have already
         been changed or removed.
@@ -104,6 +107,8 @@ class GatewayApiLifeCycle(LifeCycle[GatewayApiProps]):
         if not is_known(news.version) or (olds and not self.diff(olds, news)):
             return []
         reason = unavailable_reason(news.version, news.manifest or _OFFICIAL, news.urn)
+        if reason is None and news.kubeconfig and is_known(news.kubeconfig):
+            reason = _denied_reason(news)
         return [reason] if reason else []
 
     def diff(self, olds: GatewayApiProps, news: GatewayApiProps) -> bool:
@@ -227,23 +232,56 @@ def _shown(source: str | None) -> str:
     return re.sub(r"(://[^/]*/)[^?#]+(/[^/]*)", r"\1...\2", text)
 
 
-def _apply_one(api: KubernetesApi, definition: Mapping[str, Any], urn: str | None) -> bool:
-    """
-    Apply one CRD to the cluster, and return whether it was applied.
+class _DeniedError(OxideError):
+    """An admission policy rejects a CRD that Cilium needs."""
 
-    The CRD is skipped if the cluster already has it from a newer Gateway API version. A CRD from
-    the standard channel is also skipped if the cluster has it from the experimental channel.
-    """
+
+def _denied_reason(props: GatewayApiProps) -> str | None:
+    """Apply the CRDs as a dry run. Other errors may be temporary, so the update reports them."""
+    try:
+        api = KubernetesApi(props.kubeconfig, LOOK_UP_TIMEOUT)
+        for definition in definitions(props.version, props.manifest, props.urn):
+            _apply_or_keep(api, definition, "&dryRun=All")
+    except OxideError as error:
+        return str(error) if isinstance(error, _DeniedError) else None
+    return None
+
+
+def _apply_one(api: KubernetesApi, definition: Mapping[str, Any], urn: str | None) -> bool:
+    """Apply one CRD to the cluster, and return whether it was applied."""
+    if reason := _apply_or_keep(api, definition):
+        log_warning(urn, f"CRD {definition['metadata']['name']} was not updated: {reason}")
+    return reason is None
+
+
+def _apply_or_keep(
+    api: KubernetesApi, definition: Mapping[str, Any], query: str = ""
+) -> str | None:
+    """Apply a CRD, or return the reason why the cluster keeps the CRD that it has."""
     name = definition["metadata"]["name"]
-    if found := api.call("GET", f"{DEFINITIONS}/{name}"):
-        present = found["metadata"].get("annotations") or {}
-        wanted = definition["metadata"].get("annotations") or {}
-        if reason := _kept_reason(present, wanted):
-            log_warning(urn, f"CRD {name} was not updated: {reason}")
-            return False
-    path = f"{DEFINITIONS}/{name}?fieldManager=oxide&force=true"
-    api.call("PATCH", path, definition, "application/apply-patch+yaml")
-    return True
+    found = api.call("GET", f"{DEFINITIONS}/{name}")
+    present = (found and found["metadata"].get("annotations")) or {}
+    wanted = definition["metadata"].get("annotations") or {}
+    if reason := _kept_reason(present, wanted):
+        return reason
+    path = f"{DEFINITIONS}/{name}?fieldManager=oxide&force=true{query}"
+    try:
+        api.call("PATCH", path, definition, "application/apply-patch+yaml")
+    except ApiUnavailableError as error:
+        if not (denied := _DENIED.search(str(error))):
+            raise
+        policy, binding = denied.groups()
+        if _VERSION in wanted and present.get(_VERSION) == wanted[_VERSION]:
+            return (
+                f"the cluster already has version {wanted[_VERSION]}, and the admission policy "
+                f"{policy} does not allow the {wanted.get(_CHANNEL)} channel's CRD"
+            )
+        raise _DeniedError(
+            f"oxide:cilium.gatewayApi: the cluster's admission policy {policy} rejects the CRD "
+            f"{name} that Cilium needs. To disable the policy, run `kubectl delete "
+            f"validatingadmissionpolicybinding {binding}`, and then `pulumi up`"
+        ) from None
+    return None
 
 
 def _kept_reason(present: Mapping[str, str], wanted: Mapping[str, str]) -> str:

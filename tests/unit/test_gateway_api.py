@@ -1,6 +1,7 @@
 """The Gateway API CRDs: only pinned files are accepted, and installed CRDs are never downgraded."""
 
 import hashlib
+import json
 from pathlib import Path
 from typing import Any
 
@@ -12,7 +13,9 @@ from oxide_components.addons.gateway_api import GatewayApiLifeCycle, definitions
 from oxide_components.addons.random_secrets import IpsecKeyLifeCycle, key_text
 from oxide_components.errors import OxideError
 from oxide_components.facts.versions import CILIUM_GATEWAY_API, CILIUM_KUBERNETES
+from oxide_components.kubernetes.api import KubernetesApi
 from tests.by_text import ByText
+from tests.certificates import kubeconfig
 
 DEFINITION = "kind: CustomResourceDefinition\nmetadata: {name: gateways.example.com}\n"
 VERSION, CHANNEL = "gateway.networking.k8s.io/bundle-version", "gateway.networking.k8s.io/channel"
@@ -128,6 +131,49 @@ def test_what_is_newer_or_knows_more_stays(
     reason = gateway_api._kept_reason(present, wanted)
     assert bool(reason) == bool(kept)
     assert kept in reason
+
+
+def _with_standard_bundle(
+    version: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> dict[str, Any]:
+    """Fake a cluster whose policy denies the experimental channel, and return the inputs."""
+
+    def crd(version: str, channel: str) -> dict[str, Any]:
+        metadata = {"name": "tlsroutes", "annotations": {VERSION: version, CHANNEL: channel}}
+        return {"kind": "CustomResourceDefinition", "metadata": metadata}
+
+    def answer(_api: object, _server: str, method: str, *_: object) -> tuple[int, bytes]:
+        if method == "GET":
+            return 200, json.dumps(crd(version, "standard")).encode()
+        message = "ValidatingAdmissionPolicy 'safe' with binding 'bound' denied request: no"
+        return 422, json.dumps({"message": message}).encode()
+
+    monkeypatch.setattr(KubernetesApi, "request_to", answer)
+    file = tmp_path / "crds.yaml"
+    file.write_text(json.dumps(crd("v1.6.1", "experimental")))
+    return {"version": "v1.6.1", "manifest": str(file), "kubeconfig": kubeconfig(300)}
+
+
+def test_a_protected_crd_of_the_right_version_is_kept(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    warnings: list[str] = []
+    monkeypatch.setattr(gateway_api, "log_warning", lambda _, text: warnings.append(text))
+    news = _with_standard_bundle("v1.6.1", tmp_path, monkeypatch)
+
+    assert _refusals({}, news) == []
+    ByText(GatewayApiLifeCycle()).create(news)
+
+    (warning,) = warnings
+    assert "already has version v1.6.1" in warning
+
+
+def test_a_protected_crd_of_an_older_version_fails_the_preview(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (reason,) = _refusals({}, _with_standard_bundle("v1.5.0", tmp_path, monkeypatch))
+
+    assert "`kubectl delete validatingadmissionpolicybinding bound`" in reason
 
 
 def test_a_renewed_kubeconfig_applies_nothing_again() -> None:
