@@ -1,24 +1,29 @@
 """
-Recreate Kubernetes objects that belong to the Helm releases of Cilium and the add-ons, but were
-deleted from the cluster.
+Compare the Helm releases of Cilium and the add-ons with the cluster: report conflicts and missing
+CRDs in the preview, and recreate objects that were deleted.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.progress import comes_true, log_info, log_progress, log_warning
-from oxide_components.engine.properties import Properties, Secret, record
+from oxide_components.engine.properties import Properties, Secret, is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, listed
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.kubernetes.definitions import DEFINITIONS
+from oxide_components.kubernetes.helm_history import HelmHistory
 from oxide_components.kubernetes.release_objects import (
     WORKLOADS,
     ReleaseObject,
     ready_pods,
     release_objects,
 )
+
+from .chart_objects import ChartObject, conflicts
+from .needed_crds import NeededCrd
 
 READY_TIMEOUT = 120.0
 """
@@ -39,6 +44,10 @@ class ReleaseDriftProps(Properties):
     kubeconfig: Secret = ""
     missing: Sequence[str] | None = None
     """The objects of the Helm releases that the last refresh did not find in the cluster."""
+    objects: Sequence[ChartObject] | None = None
+    """The objects that the add-ons create. None if Helm takes over existing objects."""
+    crds: Sequence[NeededCrd] | None = None
+    """The CRDs that the user's Helm values need."""
 
     @property
     def id(self) -> str:
@@ -53,6 +62,23 @@ class ReleaseDriftLifeCycle(LifeCycle[ReleaseDriftProps]):
 
     tells_changes = True
     reads_inputs = True
+
+    def check(self, olds: ReleaseDriftProps | None, news: ReleaseDriftProps) -> Iterable[str]:
+        """Query the cluster only about the objects and CRDs that the last run did not need."""
+        crds = _new_crds(olds, news)
+        objects = _new_objects(olds, news)
+        # If a preview changes the control planes, the new kubeconfig is unknown. Use the old one.
+        kubeconfig = news.kubeconfig if is_known(news.kubeconfig) else olds and olds.kubeconfig
+        if not kubeconfig:
+            for crd in crds:
+                log_warning(news.urn, crd.warning(is_new_cluster=True))
+        elif crds or objects:
+            # An unreachable cluster must not block the update that repairs it.
+            with suppress(OxideError):
+                api = KubernetesApi(kubeconfig, LOOK_UP_TIMEOUT)
+                _warn_of_missing(api, crds, news.urn)
+                return _conflicts(api, objects, is_first_check=olds is None)
+        return []
 
     def read(self, props: ReleaseDriftProps) -> ReleaseDriftProps:
         try:
@@ -86,6 +112,41 @@ class ReleaseDrift(Resource[ReleaseDriftProps], life_cycle=ReleaseDriftLifeCycle
     A Pulumi resource that makes `pulumi up --refresh` recreate objects of Helm releases that were
     deleted from the cluster.
     """
+
+
+def _new_crds(olds: ReleaseDriftProps | None, news: ReleaseDriftProps) -> list[NeededCrd]:
+    if not (news.crds and is_known(news.crds)):
+        return []
+    recorded = (olds and olds.crds) or ()
+    return [crd for crd in news.crds if crd not in recorded]
+
+
+def _new_objects(olds: ReleaseDriftProps | None, news: ReleaseDriftProps) -> list[ChartObject]:
+    if not (news.objects and is_known(news.objects)):
+        return []
+    if olds is None:
+        return list(news.objects)
+    if olds.objects is None:
+        return [wanted for wanted in news.objects if wanted.release not in olds.releases]
+    return [wanted for wanted in news.objects if wanted not in olds.objects]
+
+
+def _warn_of_missing(api: KubernetesApi, crds: Sequence[NeededCrd], urn: str | None) -> None:
+    """Only warn, because the same program may install the CRD."""
+    for crd in crds:
+        if api.call("GET", f"{DEFINITIONS}/{crd.name}") is None:
+            log_warning(urn, crd.warning(is_new_cluster=False))
+
+
+def _conflicts(
+    api: KubernetesApi, objects: Sequence[ChartObject], *, is_first_check: bool
+) -> list[str]:
+    errors: list[str] = []
+    for release in dict.fromkeys(wanted.release for wanted in objects):
+        # Never reject an add-on that an earlier release of Oxide has installed.
+        if not (is_first_check and HelmHistory(api, release).revisions()):
+            errors += conflicts(api, release, (one for one in objects if one.release == release))
+    return errors
 
 
 def _missing(api: KubernetesApi, props: ReleaseDriftProps) -> list[ReleaseObject]:

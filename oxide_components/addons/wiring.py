@@ -8,25 +8,35 @@ import pulumi
 
 from oxide_components.engine.component import computed
 from oxide_components.engine.dependencies import waits_for
-from oxide_components.engine.properties import as_resolved
+from oxide_components.engine.properties import as_resolved, dump
 from oxide_components.engine.scope import Scope
 from oxide_components.facts import versions
 from oxide_components.facts.naming import ENCRYPTION_SECRET, PASSPHRASE_KEY
 from oxide_components.hetzner_client.account import Account
 from oxide_components.kubernetes.addon_guard import CLOUD_CONTROLLER, CSI, ENCRYPTION
 from oxide_components.kubernetes.helm_release import helm_release
+from oxide_components.servers.node_info import NodeInfo
+from oxide_components.settings.chart_lists import storage_classes
 from oxide_components.settings.checks.helm_lists import dropped_entries
 from oxide_components.settings.checks.upgrade_steps import volumes_deadline
 from oxide_components.settings.cilium_values import merge
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.outputs import input_of
-from oxide_components.settings.schema.charts import Chart, CloudController, CsiAddon
+from oxide_components.settings.schema.charts import (
+    SETTING_OF_RELEASE,
+    Chart,
+    CloudController,
+    CsiAddon,
+)
+from oxide_components.talos.cluster_access import ClusterAccess
 
 from .certificate_approver import certificate_approver
+from .chart_objects import chart_objects
 from .chart_values import cloud_controller_values, csi_values, metrics_server_values, with_endpoint
 from .cloud_nodes import CloudNodes, CloudNodesProps
 from .credentials import Credentials, hcloud_credentials
 from .etcd_backup import etcd_backup
+from .needed_crds import needed_crds
 from .objects import fixed_secret, id_text, named, options_after
 from .random_secrets import Passphrase, PassphraseProps
 from .release_drift import ReleaseDrift, ReleaseDriftProps
@@ -77,20 +87,30 @@ class Addons:
 
     def release_drift(self, cilium: pulumi.Resource) -> pulumi.Resource:
         """
-        Declare `ReleaseDrift`, which recreates deleted objects of the Helm releases.
+        Declare `ReleaseDrift`, which compares the Helm releases with the cluster.
 
         Node updates wait for it, because no node becomes healthy while Cilium's objects are
         missing.
         """
         addons = self._config.addons
         charts = (self._config.cilium, addons.cloud_controller, addons.csi, addons.metrics_server)
+        enabled = [chart for chart in charts if chart]
+        values = [input_of(chart, lambda own: own.values) for chart in enabled]
+        objects = computed(partial(_objects, enabled), *values)
         props = ReleaseDriftProps(
             cluster_name=self._config.cluster_name,
-            releases=[type(chart).chart for chart in charts if chart],
+            releases=[type(chart).chart for chart in enabled],
             kubeconfig=as_resolved(self._kubeconfig),
+            objects=None if self._config.backup.restore_from else self._stored(objects),
+            crds=self._stored(computed(partial(_crds, enabled), *values)),
         )
         opts = self._scope.options(depends_on=[cilium])
         return ReleaseDrift(self._scope.name("release-drift"), props, opts)
+
+    def _stored(self, value: object) -> Any:
+        """Mark a value that quotes Helm values as secret if they are."""
+        is_secret = not self._config.secret_keys.isdisjoint(("addons", "cilium"))
+        return pulumi.Output.secret(value) if is_secret else value
 
     def before_configs(self, cilium: pulumi.Resource) -> list[pulumi.Resource]:
         """Declare the certificate approver before machine configs make the kubelets need it."""
@@ -100,20 +120,14 @@ class Addons:
         return certificate_approver(self._scope.name("certificate-approver"), opts)
 
     def declare_late(
-        self, nodes: Sequence[pulumi.Input[str]], after: Sequence[pulumi.Resource]
+        self, nodes: Sequence[NodeInfo], access: ClusterAccess, after: Sequence[pulumi.Resource]
     ) -> list[pulumi.Resource]:
         """Declare the add-ons that are installed after all nodes are ready."""
         config, scope = self._config, self._scope
         found: list[pulumi.Resource] = []
         finished = waits_for(after)
         if config.addons.cloud_controller:
-            known = CloudNodesProps(
-                cluster_name=config.cluster_name,
-                nodes=[
-                    as_resolved(name) for name in nodes if name not in config.rollout.skip_nodes
-                ],
-                kubeconfig=as_resolved(self._kubeconfig),
-            )
+            known = self._cloud_nodes(nodes, access)
             opts = scope.options(depends_on=finished)
             found.append(CloudNodes(scope.name("cloud-nodes"), known, opts))
             finished = [*found]
@@ -124,6 +138,21 @@ class Addons:
             values = metrics_server_values(schedulable_workers=config.untainted_workers)
             found.append(self._release("metrics-server", metrics, values, opts))
         return [*found, *etcd_backup(scope.name("etcd-backup"), config, self._kubeconfig, opts)]
+
+    def _cloud_nodes(self, nodes: Sequence[NodeInfo], access: ClusterAccess) -> CloudNodesProps:
+        skipped = self._config.rollout.skip_nodes
+        by_name = {as_resolved(node["name"]): node for node in nodes if node["name"] not in skipped}
+        return CloudNodesProps(
+            cluster_name=self._config.cluster_name,
+            nodes=list(by_name),
+            server_ids={name: node["server"].id for name, node in by_name.items()},
+            addresses={
+                name: as_resolved(node["private_address"]) for name, node in by_name.items()
+            },
+            control_planes=access.control_planes,
+            kubeconfig=as_resolved(self._kubeconfig),
+            talosconfig=access.talosconfig,
+        )
 
     def _storage(
         self, driver: CsiAddon, credentials: Credentials, after: list[pulumi.Input[pulumi.Resource]]
@@ -169,3 +198,18 @@ class Addons:
             check=partial(dropped_entries, addon),
         )
         return found
+
+
+def _objects(charts: Sequence[Chart], *user_values: Mapping[str, Any]) -> Any:
+    objects = []
+    for chart, values in zip(charts, user_values, strict=True):
+        own = {"storageClasses": storage_classes(chart)} if isinstance(chart, CsiAddon) else {}
+        objects += [*chart_objects(type(chart).chart, merge(own, values))]
+    return dump(objects)
+
+
+def _crds(charts: Sequence[Chart], *user_values: Mapping[str, Any]) -> Any:
+    crds = []
+    for chart, values in zip(charts, user_values, strict=True):
+        crds += [*needed_crds(f"{SETTING_OF_RELEASE[type(chart).chart]}.values", values)]
+    return dump(crds)

@@ -32,6 +32,7 @@ from .findings_nodes import (
     drift_findings,
     encryption_findings,
     health_findings,
+    provider_id_findings,
     secret_findings,
     silent_findings,
 )
@@ -40,7 +41,7 @@ from .findings_volumes import volume_findings
 from .recorded_cluster import RecordedCluster
 from .stack import for_stack
 from .survey import Survey, Topic
-from .survey_workloads import RELEASE, Component, releases_of
+from .survey_workloads import RELEASE, Component
 from .verify.leftovers import leftover_findings
 
 _OPERATOR_LABELS: Final = {("cnpg.io/cluster", None), ("application", "spilo")}
@@ -67,6 +68,7 @@ def findings(survey: Survey, selected: str | None = None) -> list[Finding]:
     with_other_secrets = {one.subject for one in secret_findings(survey)}
     found += [one for one in drift_findings(survey) if one.subject not in with_other_secrets]
     found += [
+        *provider_id_findings(survey),
         *volume_findings(survey),
         *_unfinished(cluster),
         *_releases(survey),
@@ -140,7 +142,7 @@ def _unfinished(cluster: RecordedCluster) -> Iterator[Finding]:
 
 
 def _releases(survey: Survey) -> Iterator[Finding]:
-    for name in releases_of(survey.cluster):
+    for name in survey.cluster.enabled_releases:
         if revision := (survey.incomplete_releases or {}).get(name):
             problem = f"its {revision} is pending or has failed, so it may be only partly applied"
             step = "unless an update is running, run `pulumi up --refresh`, which applies it again"
@@ -151,7 +153,10 @@ def _components(survey: Survey) -> Iterator[Finding]:
     can_restore = bool(survey.cluster.inputs("ReleaseDrift"))
     for one in survey.components or ():
         subject = f"{one.kind} {one.name}"
-        if not one.exists:
+        if one.kind == RELEASE and one.name not in survey.cluster.installed_releases:
+            step = "run `pulumi up`, which installs it or reports the cause"
+            yield Finding(subject, "is enabled in the settings, but not installed", step)
+        elif not one.exists:
             owner = f" from the Helm release {one.release}" if one.release else ""
             yield Finding(subject, f"is missing{owner}", _restoring(one, can_restore=can_restore))
         elif one.ready < one.desired:

@@ -11,6 +11,7 @@ from oxide_components.facts.firewall_rules import FOR_CURRENT, OPEN_FIREWALL, co
 from oxide_components.facts.naming import LABEL_CONFIG, LABEL_POOL, is_dns_name
 from oxide_components.facts.ports import TALOS_API_PORT
 from oxide_components.hetzner.api import FIREWALL
+from oxide_components.kubernetes.stale_nodes import is_stale, stale_node_fix
 from oxide_components.talos.secret_drift import drift, drift_fix, secrets_patch
 from oxide_components.talos.volume_changes import encrypted_volumes
 
@@ -126,6 +127,16 @@ def _health(survey: Survey, report: NodeReport) -> Iterator[Finding]:
         resume = "run `pulumi up`, which resumes the change"
         step = resume if seen.node.has_cordon_annotation else f"run `kubectl uncordon {name}`"
         yield Finding(name, "accepts no new pods: it is cordoned", step)
+
+
+def provider_id_findings(survey: Survey) -> Iterator[Finding]:
+    for report in survey.nodes:
+        if report.server and report.is_ready and is_stale(report.observed.node, report.server.id):
+            problem = (
+                f"its Node has the provider ID of an earlier server instead of {report.server.id}, "
+                "so load balancers do not target it"
+            )
+            yield Finding(report.name, problem, stale_node_fix(report.name, report.address))
 
 
 def silent_findings(survey: Survey) -> Iterator[Finding]:

@@ -14,6 +14,8 @@ from oxide_components.facts import naming
 from oxide_components.facts.firewall_rules import FOR_CURRENT
 from oxide_components.facts.nodes import Endpoint, WantedNode
 from oxide_components.hetzner.api import FIREWALL, SERVER
+from oxide_components.kubernetes.addon_guard import CLOUD_CONTROLLER
+from oxide_components.settings.schema.charts import CloudController
 from oxide_components.settings.schema.wait_conditions import WaitCondition
 
 from .accounts import Accounts, stack_account
@@ -133,6 +135,22 @@ class RecordedCluster:
         return self.keyring is not None and not (
             last.get("is_complete") and last.get("stage") == str(self.keyring.stage)
         )
+
+    @property
+    def installed_releases(self) -> set[str]:
+        return {release["name"] for release in self.inputs("kubernetes:helm.sh/v3:Release")}
+
+    @property
+    def enabled_releases(self) -> list[str]:
+        """Includes a release that Helm has rejected, which leaves no resource in the state."""
+        names = self.installed_releases
+        guarded = [addon for gate in self.inputs("ApiGate") for addon in gate.get("addons") or ()]
+        for drift in self.inputs("ReleaseDrift"):
+            names.update(drift.get("releases") or ())
+            # The cloud controller is installed before `ReleaseDrift` records it.
+            if CLOUD_CONTROLLER in guarded:
+                names.add(CloudController.chart)
+        return sorted(names)
 
     def unfinished(self) -> Iterator[tuple[str, str]]:
         """Yield the name and error of each resource whose last change failed."""

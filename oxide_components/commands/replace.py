@@ -2,14 +2,16 @@
 
 import sys
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 
 from oxide_components.engine.progress import on_terminal
 from oxide_components.errors import OxideError, listed
 from oxide_components.hetzner.project import Project
 from oxide_components.hetzner.sold_out import sold_out_reason
+from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.places import maybe_local_warning
+from oxide_components.kubernetes.stale_nodes import delete_node_of
 from oxide_components.nodes.replacement import Loss, Replacement, Target
 
 from . import replace_address
@@ -117,6 +119,8 @@ def _run(
         for target in batch:
             with _replacing(target) as replacement:
                 replacement.erase(new_server=request.new_server, agreed=losses[replacement.name])
+            if request.new_server:
+                _delete_node(target)
         for target in () if request.new_server else batch:
             with _replacing(target) as replacement:
                 name = replacement.name
@@ -131,6 +135,13 @@ def _run(
                 print(f"{name} has booted with Talos reinstalled. {then}.")
     except OxideError as error:
         raise OxideError(f"{error}. To resume, run `{request.command()}`") from None
+
+
+def _delete_node(target: Target) -> None:
+    """Keep the new server from taking over the old Node. Without the API, the update does that."""
+    with suppress(ApiUnavailableError):
+        api = KubernetesApi(target.props.kubeconfig)
+        delete_node_of(api, target.wanted.name, target.props.server_id)
 
 
 def _create_servers(pulumi: PulumiCli, rest: Request) -> None:

@@ -55,12 +55,8 @@ class Backups:
     """The error of the last backup job. Empty if it did not fail."""
 
 
-def releases_of(cluster: RecordedCluster) -> list[str]:
-    return sorted(one["name"] for one in cluster.inputs("kubernetes:helm.sh/v3:Release"))
-
-
 def components_of(cluster: RecordedCluster, api: KubernetesApi) -> Iterator[Component]:
-    for release in releases_of(cluster):
+    for release in cluster.enabled_releases:
         objects = release_objects(api, release)
         if objects is None:
             yield Component(kind=RELEASE, name=release)

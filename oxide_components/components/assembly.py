@@ -126,7 +126,7 @@ class Assembly:
     def finish(self, cilium: pulumi.Resource) -> None:
         """Declare everything that needs Cilium, and set the outputs of the control plane."""
         finished = self._declare_rolling_update(cilium)
-        late = self.addons.declare_late([node["name"] for node in self.nodes], after=finished)
+        late = self.addons.declare_late(self.nodes, self._rollout, after=finished)
         versions = RunningVersions(
             self.scope.name("running-versions"),
             self.identity,

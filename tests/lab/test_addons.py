@@ -6,7 +6,10 @@ add-ons build on each other.
 """
 
 import base64
+import json
+import re
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import yaml
@@ -53,6 +56,12 @@ def addons(make: Callable[..., Stack]) -> Stack:
 def switch_off(stack: Stack, *names: str) -> None:
     for name in names:
         stack.ok("config", "rm", "--path", f'addons["{name}"]')
+
+
+def run_printed_command(stack: Stack, text: str) -> None:
+    (command, *_) = re.findall(r"run `(kubectl [^`]+)`", text)
+    done = typed(stack.lab, stack.project, f'eval "$(bin/oxide access)"\n{command}')
+    assert done.returncode == 0, done.stdout
 
 
 def test_add_ons_work(addons: Stack) -> None:
@@ -119,6 +128,114 @@ def test_nodes_that_registered_without_a_cloud_controller_are_initialised_later(
     assert addons.nodes()["addons-worker-2"]["spec"]["providerID"].startswith("hcloud://")
     assert len(addons.agreed()) == 3
     assert addons.ok("preview").changes == {}
+
+
+def test_a_node_does_not_keep_the_provider_id_of_an_earlier_server(addons: Stack) -> None:
+    name = "addons-worker-2"
+
+    def provider_id() -> str | None:
+        node = addons.nodes().get(name)
+        return node and node["spec"].get("providerID", "")
+
+    def scale_controller(replicas: int) -> None:
+        controller = "deployment/hcloud-cloud-controller-manager"
+        addons.kubectl("-n", "kube-system", "scale", controller, f"--replicas={replicas}")
+
+    # A running controller might delete the Node before the new server takes it over.
+    scale_controller(0)
+    eventually("the controller has stopped", lambda: "hcloud-cloud" not in _system_pods(addons))
+    old_id = provider_id()
+    addons.cloud.servers.get_by_name(name).delete().wait_until_finished()
+    with ThreadPoolExecutor() as threads:
+        update = threads.submit(addons.ok, "up", "--refresh", "--yes", "--skip-preview")
+        eventually("the Node is new", lambda: update.done() or provider_id() == "", 300)
+        scale_controller(1)
+        update.result()
+    new_id = f"hcloud://{addons.cloud.servers.get_by_name(name).id}"
+    assert provider_id() == new_id
+
+    stale = addons.nodes()[name]
+    stale["spec"]["providerID"] = old_id
+    stale["metadata"] = {"name": name, "labels": stale["metadata"]["labels"]}
+    addons.kubectl("delete", "node", name)
+    (file := addons.project / "node.json").write_text(json.dumps(stale))
+    addons.kubectl("create", "-f", str(file))
+    (finding,) = (
+        one for one in json.loads(addons.diagnose("--json").stdout) if "provider" in one["problem"]
+    )
+    run_printed_command(addons, finding["next_step"])
+    eventually("the Node has its server's ID", lambda: provider_id() == new_id)
+    eventually("the node is Ready", lambda: name in addons.ready_nodes())
+
+
+def _system_pods(stack: Stack) -> str:
+    return stack.kubectl("-n", "kube-system", "get", "pods", "-o", "name")
+
+
+def test_conflicts_fail_the_preview_and_its_commands_resolve_them(addons: Stack) -> None:
+    addons.kubectl("-n", "kube-system", "create", "deployment", "metrics-server", "--image=own")
+    switch_on(addons, "metricsServer")
+    first = "addons.csi.values.storageClasses[0]"
+    addons.set_all({f"{first}.name": "hcloud-volumes", f"{first}.reclaimPolicy": "Retain"})
+    addons.set(f"{first}.defaultStorageClass", "true")
+    dropped = addons.run("preview")
+    assert dropped.code != 0
+    (entry, *_) = re.findall(r"add (\{.*\}) to the list", dropped.text)
+    classes = [{"name": "hcloud-volumes", "reclaimPolicy": "Retain", "defaultStorageClass": True}]
+    settings = {**ALL["csi"], "values": {"storageClasses": [*classes, json.loads(entry)]}}
+    file = addons.project / f"Pulumi.{addons.name}.yaml"
+    content = yaml.safe_load(file.read_text())
+    (key,) = (key for key in content["config"] if key.endswith(":addons"))
+    content["config"][key]["csi"] = settings
+    file.write_text(yaml.safe_dump(content))
+
+    refused = addons.run("preview")
+
+    assert refused.code != 0
+    for setting in ("metricsServer", "csi.values.storageClasses"):
+        run_printed_command(addons, refused.text.partition(f"oxide:addons.{setting}: ")[2])
+    addons.up()
+    policies = {
+        one["metadata"]["name"]: one["reclaimPolicy"] for one in objects(addons, "storageclasses")
+    }
+    assert policies == {"hcloud-volumes": "Retain", "hcloud-volumes-encrypted": "Delete"}
+    assert "metrics-server" in addons.helm("list", "--namespace", "kube-system", "--short")
+
+
+def test_a_policy_against_the_gateway_crds_fails_the_preview(addons: Stack) -> None:
+    api_version = "admissionregistration.k8s.io/v1"
+    rule = {
+        "apiGroups": ["apiextensions.k8s.io"],
+        "apiVersions": ["v1"],
+        "operations": ["CREATE", "UPDATE"],
+        "resources": ["customresourcedefinitions"],
+    }
+    specs = {
+        "ValidatingAdmissionPolicy": {
+            "matchConstraints": {"resourceRules": [rule]},
+            "validations": [{"expression": "object.spec.group != 'gateway.networking.k8s.io'"}],
+        },
+        "ValidatingAdmissionPolicyBinding": {"policyName": "safe", "validationActions": ["Deny"]},
+    }
+    for kind, spec in specs.items():
+        metadata = {"name": "safe"}
+        addons.apply({"apiVersion": api_version, "kind": kind, "metadata": metadata, "spec": spec})
+    manifest = gateway_manifest(addons.project)
+
+    def is_denied() -> bool:
+        script = f'eval "$(bin/oxide access)"\nkubectl apply --dry-run=server -f {manifest}'
+        return "denied" in typed(addons.lab, addons.project, script).stdout
+
+    eventually("the policy is in effect", is_denied)
+    addons.set_all({"cilium.gatewayApi": "true", "cilium.gatewayApiManifest": str(manifest)})
+
+    refused = addons.run("preview")
+
+    assert refused.code != 0
+    run_printed_command(addons, refused.text)
+    # The next test installs the CRDs.
+    eventually("the policy has no effect", lambda: not is_denied())
+    addons.ok("config", "rm", "--path", "cilium.gatewayApi")
 
 
 def test_the_first_app_is_made_as_printed(addons: Stack) -> None:

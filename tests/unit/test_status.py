@@ -196,6 +196,30 @@ def test_a_deleted_daemon_set_and_a_killed_run(demo: SurveyedCluster) -> None:
     assert f"is changing {CP_2}, or was killed" in found["last update"]
 
 
+def test_an_enabled_add_on_that_helm_has_rejected_is_a_problem(demo: SurveyedCluster) -> None:
+    demo.resource("ReleaseDrift", "drift")["inputs"]["releases"] = ["cilium", "metrics-server"]
+    demo.resource("ApiGate", "api")["inputs"]["addons"] = ["cloudController"]
+
+    found = demo.findings()
+
+    assert [*found] == [
+        "Helm release hcloud-cloud-controller-manager",
+        "Helm release metrics-server",
+    ]
+    assert all(text.startswith("problem: is enabled in the settings") for text in found.values())
+
+
+def test_a_node_with_the_provider_id_of_another_server_is_a_problem(demo: SurveyedCluster) -> None:
+    server_id = demo.cloud.servers.get_by_name(WORKER_1).id
+    for name in (WORKER_1, WORKER_2):
+        demo.node(name)["spec"]["providerID"] = f"hcloud://{server_id}"
+
+    ((subject, said),) = demo.findings().items()
+
+    assert subject == WORKER_2
+    assert said.startswith("problem: its Node has the provider ID of an earlier server")
+
+
 @pytest.mark.parametrize("status", ["pending-upgrade", "failed"])
 def test_a_release_that_is_not_deployed_is_a_problem(demo: SurveyedCluster, status: str) -> None:
     demo.kubernetes.add_revision("cilium", 2, status)

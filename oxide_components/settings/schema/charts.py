@@ -172,6 +172,13 @@ class CiliumSettings(CiliumModes, Chart):
 OFFICIAL: Final = frozenset({_HCLOUD_CHARTS, MetricsServer.official, CiliumSettings.official})
 """The URLs of the official Helm repositories of Cilium and the add-ons."""
 
+SETTING_OF_RELEASE: Final = {
+    CiliumSettings.chart: "cilium",
+    CloudController.chart: "addons.cloudController",
+    CsiAddon.chart: "addons.csi",
+    MetricsServer.chart: "addons.metricsServer",
+}
+
 
 @dataclass(frozen=True, kw_only=True)
 class Addons(Part):

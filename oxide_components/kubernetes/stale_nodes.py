@@ -1,0 +1,39 @@
+"""
+Deletes a Node whose provider ID is that of a deleted server.
+
+The kubelet of a new server takes over the Node of the same name, and Kubernetes never changes a
+provider ID. The cloud controller deletes such a Node only while it is NotReady.
+"""
+
+from .api import KubernetesApi
+from .objects import KubeNode
+
+_PREFIX = "hcloud://"
+
+
+def is_stale(node: KubeNode | None, server_id: object) -> bool:
+    """Return whether the Node belongs to a different Hetzner server than `server_id`."""
+    provider_id = node.provider_id if node else ""
+    return provider_id.startswith(_PREFIX) and provider_id != f"{_PREFIX}{server_id}"
+
+
+def delete_node_of(api: KubernetesApi, name: str, server_id: str) -> None:
+    """Delete the Node of a deleted server, if the cloud controller has initialized it."""
+    node = api.node(name)
+    if node and node.provider_id == f"{_PREFIX}{server_id}":
+        api.delete_node(name)
+
+
+def delete_with_pods(api: KubernetesApi, name: str) -> None:
+    """Delete the pods too, because the next Node can get a different pod CIDR."""
+    api.delete_node(name)
+    for pod in api.items(f"/api/v1/pods?fieldSelector=spec.nodeName%3D{name}"):
+        api.call("DELETE", "/api/v1/namespaces/{namespace}/pods/{name}".format_map(pod["metadata"]))
+
+
+def stale_node_fix(name: str, address: str) -> str:
+    return (
+        f"run `kubectl delete node {name} && kubectl delete pods -A --wait=false --field-selector "
+        f"spec.nodeName={name} && talosctl -n {address} service kubelet restart`, which registers "
+        "the node again and recreates its pods"
+    )
