@@ -10,10 +10,12 @@ from pathlib import Path
 import pulumi
 import pytest
 
-from oxide_components.errors import ConfigError
+from oxide_components.errors import ONLY_NEW, ConfigError
 from oxide_components.formats import go_yaml
 from oxide_components.settings.catalogue import Hetzner
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.parsing.misplaced_keys import misplaced_keys
+from oxide_components.settings.parsing.stack_file import StackFile
 from tests.unit.test_catalogue_rules import OFFERS
 
 Load = Callable[..., tuple[str, ...]]
@@ -139,6 +141,36 @@ def test_an_existing_cluster_is_refused_only_if_it_would_lose_nodes(
     assert line.startswith(begins)
     lost = "staging-worker-3, staging-worker-4, staging-worker-5 would be deleted"
     assert (lost in line) != line.startswith("warning")
+
+
+@pytest.mark.parametrize(
+    ("keys", "reported"),
+    [
+        ("old:location: hel1", ["old:location"]),
+        (
+            "old:controlPlanes: 1, old:workers: 5, app:workers: 4",
+            ["old:controlPlanes", "old:workers"],
+        ),
+        ("old:talos: {diskEncryption: true}", ["old:talos"]),
+        ("old:adminCidrs: [203.0.113.7]", ["old:adminCidrs"]),
+        ("azure:location: westeurope, eks:clusterName: a, eks:kubernetesVersion: 1.36.8", []),
+        ("gcp:credentials: {type: service_account}, app:network: a, app:api: [a]", []),
+    ],
+)
+def test_any_other_prefix_gets_a_warning_if_its_keys_look_like_settings(
+    said: Load, keys: str, reported: list[str]
+) -> None:
+    lines = said(f"config: {{{keys}}}")
+
+    assert sorted(line.split(": ")[:2] for line in lines) == [["warning", key] for key in reported]
+
+
+def test_a_snippet_of_the_manual_is_rejected_in_a_project_of_another_name() -> None:
+    (found,) = misplaced_keys("shop", "live", {"prod:workers": "5"}, (), StackFile())
+
+    assert found.problem.level == ONLY_NEW
+    assert "prod:workers: 5 is ignored" in found.problem.text()
+    assert "rename it to shop:workers" in found.problem.text()
 
 
 def test_the_file_is_found_where_the_project_keeps_it(said: Load) -> None:

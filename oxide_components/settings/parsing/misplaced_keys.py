@@ -1,15 +1,24 @@
 """Detects settings that are ignored because they have a wrong prefix or are outside `config:`."""
 
 import difflib
+import json
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
-from oxide_components.errors import ONLY_NEW, Problem, show
+from oxide_components.errors import ONLY_NEW, WARNING, Problem, show
+from oxide_components.facts.hetzner_limits import ZONES
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 
 from .reader import Reader
 from .stack_file import StackFile
+
+_PROJECT_OF_THE_MANUAL: Final = "prod"
+
+_COMMON_KEYS: Final = frozenset(
+    {"clusterName", "deletionProtection", "kubernetesVersion", "podCidr", "serviceCidr", "workers"}
+)
+"""Settings whose names and values other programs and providers are likely to have too."""
 
 
 class Misplaced(NamedTuple):
@@ -33,13 +42,16 @@ def misplaced_keys(
     `config` has the values of all namespaces by full key. `secrets` are the keys of secret values.
     """
     names = {stack, str(config.get(f"{project}:clusterName")), "hcloud", *file.stacks}
+    names.add(_PROJECT_OF_THE_MANUAL)
+    suspects = {name.partition(":")[0] for name in config if _is_distinctive(name, config[name])}
     for name, value in config.items():
         prefix, _, key = name.partition(":")
         if prefix == project:
             continue
         is_similar = difflib.get_close_matches(prefix.lower(), [project.lower()], cutoff=0.75)
         group = SETTINGS_BY_KEY.get(prefix)
-        if key in SETTINGS_BY_KEY and (prefix in names or is_similar):
+        is_mistake = prefix in names or is_similar
+        if key in SETTINGS_BY_KEY and (is_mistake or prefix in suspects):
             reason = f"is ignored, because settings begin with the project's name, {project}"
             setting = SETTINGS_BY_KEY[key]
             is_single = setting.kind not in ("array", "object")
@@ -50,7 +62,8 @@ def misplaced_keys(
                 reason,
                 f"rename it to {project}:{key} in {file.name}",
                 (key, str(value)) if is_plain else None,
-                ONLY_NEW,
+                # The program may read any other namespace on purpose.
+                ONLY_NEW if is_mistake else WARNING,
                 remove=name,
                 namespace=prefix,
             )
@@ -61,6 +74,26 @@ def misplaced_keys(
             problem = Problem(key, "a value", reason, fix, level=ONLY_NEW, namespace=prefix)
             yield Misplaced("", None, problem)
     yield from _outside(project, file)
+
+
+def _is_distinctive(name: str, value: Any) -> bool:
+    """Return whether a config key and its value are unlikely to be meant for anything but Oxide."""
+    key = name.partition(":")[2]
+    if key not in SETTINGS_BY_KEY or key in _COMMON_KEYS:
+        return False
+    if key == "location":
+        return str(value).lower() in ZONES
+    if members := SETTINGS_BY_KEY[key].members:
+        return any(member.key in _keys_of(value) for member in members)
+    return True
+
+
+def _keys_of(value: Any) -> Collection[str]:
+    try:
+        mapping = json.loads(value) if isinstance(value, str) else value
+    except (ValueError, RecursionError):
+        return ()
+    return mapping if isinstance(mapping, Mapping) else ()
 
 
 def _outside(project: str, file: StackFile) -> Iterator[Misplaced]:
