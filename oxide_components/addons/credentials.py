@@ -61,8 +61,8 @@ def hcloud_credentials(
         account = account.with_environment()
     if not account.token:
         raise pulumi.RunError(
-            "oxide:addons: the cluster's controllers need a Hetzner API token, but no token is set; "
-            f"set one with {account.token_setting}"
+            f"{pulumi.get_project()}:addons: the cluster's controllers need a Hetzner API token, but "
+            f"no token is set; set one with {account.token_setting}"
         )
     hidden = pulumi.Output.secret(account.token)
     texts = {"token": hidden, "network": id_text(network_id)}

@@ -26,6 +26,9 @@ Matches the text of a failed Talos or HTTP request in the reason that `wait_unti
 waiting. Such failures are normal while a node boots.
 """
 
+_NAMESPACE: Final = re.compile(r"(?<!\S)oxide(?=:(?!index:)[a-z])")
+"""Matches the config namespace of a setting in a message, such as `oxide:podCidr`."""
+
 _BOOT_SECONDS: Final = 180
 """
 Seconds at the start of a wait during which `wait_until` hides request errors from its progress
@@ -69,14 +72,16 @@ def word_for(form: Form) -> None:
     _form[:] = [form]
 
 
-def worded(message: str) -> str:
-    """Return a message with the commands and argument names that work in this project."""
-    if _form[0] == "stack":
-        return spelled(message)
+def worded(message: str, urn: str | None = None, form: Form | None = None) -> str:
+    """Return a message with the commands and setting names that work in the project of `urn`."""
+    form = form or _form[0]
+    if form == "stack":
+        project = urn.split("::")[1] if urn and "::" in urn else "oxide"
+        return _NAMESPACE.sub(lambda _: project, spelled(message))
     # The settings' declarations would slow down the start of the plugin.
     from oxide_components.settings.argument_messages import with_arguments
 
-    return with_arguments(spelled(message), _form[0])
+    return with_arguments(spelled(message), form)
 
 
 @contextlib.contextmanager
@@ -166,7 +171,7 @@ def log_warning(urn: str | None, message: str) -> None:
 
 
 def _log(urn: str | None, message: str, *, ephemeral: bool, severity: Any) -> None:
-    message = worded(message)
+    message = worded(message, urn)
     if _printed and _printed != [message]:
         _printed[:] = [message]
         prefix = "warning: " if severity == engine_pb2.WARNING else ""

@@ -81,7 +81,8 @@ def _in_thread(method: Callable[["Servicer", LifeCycle[Any], Any], Any]) -> Any:
             details = await asyncio.to_thread(_unfinished, life_cycle, request, error)
             await context.abort(grpc.StatusCode.UNKNOWN, _message(error), details)
         except Exception as error:
-            await context.abort(grpc.StatusCode.UNKNOWN, _message(error))
+            urn = getattr(request, "urn", None)
+            await context.abort(grpc.StatusCode.UNKNOWN, _message(error, urn))
 
     return answer
 
@@ -154,7 +155,8 @@ class Servicer(ProviderServicer):
         news = life_cycle.filled(olds, self._loaded(life_cycle, request, request.news))
         if life_cycle.shares_credentials:
             self._credentials.keep(news)
-        failures = [proto.CheckFailure(reason=worded(one)) for one in life_cycle.check(olds, news)]
+        reasons = [worded(one, request.urn) for one in life_cycle.check(olds, news)]
+        failures = [proto.CheckFailure(reason=reason) for reason in reasons]
         return proto.CheckResponse(inputs=_recorded(life_cycle, news), failures=failures)
 
     @_in_thread
@@ -255,9 +257,9 @@ def _credentials_in(inputs: Any) -> Any:
     return struct_pb2.Struct(fields={name: one for name, one in given.items() if one.string_value})
 
 
-def _message(error: Exception) -> str:
+def _message(error: Exception, urn: str | None = None) -> str:
     is_for_people = isinstance(error, OxideError | RunError)
-    return worded(str(error)) if is_for_people else f"{type(error).__name__}: {error}"
+    return worded(str(error), urn) if is_for_people else f"{type(error).__name__}: {error}"
 
 
 def _recorded(life_cycle: LifeCycle[Any], properties: Properties) -> Any:

@@ -34,8 +34,8 @@ class Engine:
         is_open: Whether the last change failed, which forces an update in the next run.
     """
 
-    def __init__(self, kind: type[Resource]) -> None:
-        self._urn = f"urn:pulumi:test::oxide::{kind.type_token}::one"
+    def __init__(self, kind: type[Resource], project: str = "oxide") -> None:
+        self._urn = f"urn:pulumi:test::{project}::{kind.type_token}::one"
         self.inputs: dict[str, Any] | None = None
         self.outputs: dict[str, Any] = {}
         self.is_open = False

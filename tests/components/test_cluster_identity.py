@@ -9,9 +9,11 @@ from oxide_components.facts import versions
 from oxide_components.facts.versions import DEFAULT_KUBERNETES_VERSION, DEFAULT_TALOS_VERSION
 from oxide_components.identity import cluster_identity as identity
 from oxide_components.identity import refusals as identity_refusals
-from oxide_components.identity.cluster_identity import ClusterIdentityLifeCycle
+from oxide_components.identity.cluster_identity import ClusterIdentity, ClusterIdentityLifeCycle
 from oxide_components.talos.talosctl import client_problem
 from tests.by_text import ByText
+
+from .engine import Engine, FailedError
 
 BORN: dict[str, Any] = {
     "cluster_name": "demo",
@@ -133,6 +135,14 @@ def test_a_changed_identity_is_refused_with_setting_values_and_way_out(
     assert f"oxide:{setting}: " in failure.reason
     assert f"cannot become {value}" in failure.reason
     assert "second cluster" in failure.reason
+
+
+def test_a_refusal_names_the_key_with_the_projects_own_prefix() -> None:
+    engine = Engine(ClusterIdentity, project="shop")
+    engine.up(BORN)
+
+    with pytest.raises(FailedError, match=r"  shop:podCidr: 10\.0\.16\.0/20 cannot become"):
+        engine.up({**BORN, "pod_cidr": "10.2.0.0/16"})
 
 
 def test_all_changes_are_refused_in_one_error() -> None:
