@@ -19,6 +19,9 @@ PAGES = tuple(
 )
 """Pages whose commands need external services."""
 
+ADDITION = re.compile(r'\s*# Add under "(\w+:\w+):"')
+"""Matches the first line of a block that adds to a mapping of the stack file."""
+
 _ELSEWHERE = {
     "project.md": ("Installing Helm charts",),
     "talos.md": ("Patching the machine config", "Using a registry mirror"),
@@ -48,8 +51,15 @@ def commands(recipe: str) -> str:
 
 def settings_of(block: str) -> dict[str, str]:
     """Return a stack's settings as Pulumi passes them, or none for other YAML."""
-    stack = next(yaml.safe_load_all(block)).get("config", {})
-    return raw({key.partition(":")[2]: value for key, value in stack.items()})
+    return raw({key.partition(":")[2]: value for key, value in config_of(block).items()})
+
+
+def config_of(block: str) -> dict[str, Any]:
+    """Return the keys that a block adds to a stack file, or none for other YAML."""
+    document = next(yaml.safe_load_all(block))
+    if added := ADDITION.match(block):
+        return {added[1]: document}
+    return dict(document.get("config", {}))
 
 
 def _recipes() -> Iterator[tuple[str, str]]:

@@ -4,10 +4,9 @@ import json
 from typing import Any
 
 import pytest
-import yaml
 
 from lab.instance import Lab
-from tests.recipes import blocks
+from tests.recipes import blocks, config_of
 
 from .real_nodes import make_real_stack, needs_real_nodes, real_lab
 from .stacks import Stack
@@ -22,7 +21,7 @@ NODE, ADDRESS = "real-cp-1", "10.0.0.11"
 
 def _document(recipe: str) -> dict[str, Any]:
     (block,) = (one.values[0] for one in blocks("yaml") if one.id == recipe)
-    (document,) = yaml.safe_load(block)["config"]["prod:talos"]["patches"]["workers"]
+    (document,) = config_of(block)["prod:talos"]["patches"]["workers"]
     return dict(document)
 
 

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 
+from oxide_components.commands.new.first_settings import first_settings
 from oxide_components.errors import ConfigError
 from oxide_components.facts.versions import (
     CILIUM_KUBERNETES,
@@ -27,7 +27,7 @@ from oxide_components.settings.schema.charts import Chart
 from oxide_components.settings.schema.declaration import SECRET, settings_of
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY, Addons, Settings
 from scripts import settings_reference
-from tests.recipes import code
+from tests.recipes import ADDITION, code, config_of
 from tests.recipes import settings_of as settings_of_example
 
 ROOT = Path(__file__).parents[2]
@@ -107,18 +107,32 @@ def test_the_documented_version_tables_are_those_of_the_program() -> None:
         assert f"| {minor} | {kubernetes[0]} to {kubernetes[-1]} |" in TEXT
 
 
-@pytest.mark.parametrize(
-    "block",
-    [
-        pytest.param(block, id=page.name)
-        for page in (ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md")))
-        for block in code(page.read_text(), "yaml")
-        if block.startswith("config:")
-    ],
-)
+SNIPPETS = [
+    pytest.param(block, id=page.name)
+    for page in (ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md")))
+    for block in code(page.read_text(), "yaml")
+    if block.startswith("config:") or ADDITION.match(block)
+]
+
+
+@pytest.mark.parametrize("block", SNIPPETS)
 def test_the_examples_are_valid_in_a_project_of_bin_new(block: str) -> None:
-    assert {key.partition(":")[0] for key in yaml.safe_load(block)["config"]} == {"prod"}
+    assert {key.partition(":")[0] for key in config_of(block)} == {"prod"}
     ClusterConfig.parse(settings_of_example(block))
+
+
+@pytest.mark.parametrize("block", SNIPPETS)
+def test_a_pasted_example_keeps_what_oxide_new_wrote(block: str) -> None:
+    """A top-level key replaces the whole mapping. Only an `ADDITION` keeps the other keys."""
+    for path, written in first_settings({}).items():
+        top, *inner = path.split(".")
+        value = config_of(block).get(f"prod:{top}")
+        is_addition = ADDITION.match(block)
+        if value is None or (is_addition and inner[0] not in value):
+            continue
+        for key in inner:
+            value = value.get(key) if isinstance(value, dict) else None
+        assert str(value).lower() == written, path
 
 
 def test_the_pod_range_for_large_clusters_has_room_for_a_hundred_nodes() -> None:
