@@ -21,7 +21,7 @@ import asyncio
 import json
 import os
 import signal
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any, Final
 
 import grpc
@@ -31,6 +31,7 @@ from pulumi.runtime.proto import provider_pb2_grpc
 from .engine.life_cycle import LifeCycles
 from .engine.oxide_version import VERSION
 from .engine.progress import report_to
+from .engine.properties import Properties
 from .engine.servicer import Servicer
 from .engine.watchdog import watch_engine
 
@@ -85,6 +86,13 @@ def own_life_cycles() -> LifeCycles:
     return LIFE_CYCLES
 
 
+def update_warnings(kind: str, olds: Properties, news: Properties) -> Iterable[str]:
+    """Return the warnings for a change of inputs. The import is deferred like the handlers'."""
+    from .identity import protections
+
+    return protections.update_warnings(kind, vars(olds), vars(news))
+
+
 def main(life_cycles: Callable[[], LifeCycles] = own_life_cycles) -> None:
     """
     Run the plugin's gRPC server until the Pulumi engine exits.
@@ -104,7 +112,7 @@ def main(life_cycles: Callable[[], LifeCycles] = own_life_cycles) -> None:
 
 async def _serve(engine: str, life_cycles: Callable[[], LifeCycles]) -> None:
     server = grpc.aio.server(options=_GRPC_OPTIONS)
-    servicer = Servicer(life_cycles, Components(), engine)
+    servicer = Servicer(life_cycles, Components(), engine, update_warnings)
     provider_pb2_grpc.add_ResourceProviderServicer_to_server(servicer, server)
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()

@@ -25,7 +25,7 @@ from oxide_components.facts.rotation import PAGE as ROTATION_PAGE
 
 from .finding import Finding, Severity
 from .findings_etcd import etcd_findings
-from .findings_hetzner import server_findings, stock_findings
+from .findings_hetzner import firewall_findings, server_findings, stock_findings
 from .findings_nodes import (
     access_findings,
     address_findings,
@@ -77,6 +77,7 @@ def findings(survey: Survey, selected: str | None = None) -> list[Finding]:
     found += [*_certificates(survey), *_budgets(survey), *_backups(survey)]
     found += [
         *encryption_findings(survey),
+        *firewall_findings(survey),
         *_conditions(survey),
         *stock_findings(survey),
         *leftover_findings(survey.verify_leftovers),

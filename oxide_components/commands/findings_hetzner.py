@@ -11,7 +11,8 @@ from typing import Final
 from oxide_components.errors import listed
 from oxide_components.facts.hetzner_limits import alternatives
 from oxide_components.facts.naming import LABEL_POOL, NODE_GROUP_LABEL
-from oxide_components.hetzner.api import SERVER
+from oxide_components.hetzner.api import FIREWALL, SERVER
+from oxide_components.hetzner.manual_changes import added_rules
 from oxide_components.hetzner_client.client import suggested_fix
 from oxide_components.settings.catalogue import Catalogue
 from oxide_components.talos.etcd import Quorum
@@ -57,6 +58,21 @@ def server_findings(survey: Survey) -> Iterator[Finding]:
                 f"{snapshot} is {status}, so new servers cannot be created from it",
                 "run `pulumi up --refresh`. If you set this snapshot in talos.image, create it "
                 "again yourself",
+            )
+
+
+def firewall_findings(survey: Survey) -> Iterator[Finding]:
+    """Yield a warning for each firewall rule that was added at Hetzner."""
+    declared = {one.get("name"): one.get("rules") or () for one in survey.cluster.inputs(FIREWALL)}
+    firewalls = survey.servers.firewalls if survey.servers else ()
+    for firewall in (one for one in firewalls if one.name in declared):
+        for rule in added_rules(firewall, declared[firewall.name]):
+            yield Finding(
+                f"firewall {firewall.name}",
+                f"{rule.description} was added at Hetzner, and the next update of this firewall's "
+                "rules removes it",
+                f"to keep it, {rule.fix}, and run `pulumi up`",
+                Severity.WARNING,
             )
 
 

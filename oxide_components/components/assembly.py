@@ -25,6 +25,7 @@ from oxide_components.facts.naming import CONTROL_PLANE_POOL, server_name
 from oxide_components.hetzner_client.account import Account
 from oxide_components.identity.admin_address import warn_of_new_address
 from oxide_components.identity.cluster_identity import ClusterIdentity
+from oxide_components.identity.permanent_settings import announce_permanent
 from oxide_components.identity.running_versions import RunningVersions
 from oxide_components.nodes.resources.order import (
     deferred_configs,
@@ -46,6 +47,7 @@ from .destroy_steps import cloud_cleanup, destroy_guard
 from .foundation import Foundation, FoundationParts
 from .standalone import ends_of_pools
 from .summary import print_summary, what_next
+from .update_warnings import word_warnings_for
 from .worker_pool import WorkerPool
 
 
@@ -75,6 +77,7 @@ def declare_identity(
             pulumi.log.warn(warning, scope.parent)
 
     exit_on_interrupt()
+    word_warnings_for(config.form)
     config.once_validated(warn)
     cost = config.monthly_cost and config.monthly_cost.summary
     for text in filter(None, (config.cost, fact_text(prices=config.prices, cost=cost))):
@@ -88,6 +91,7 @@ def declare_identity(
     options = scope.options(protect=config.deletion_protection, depends_on=depends_on)
     if outputs:
         options = options.merge(pulumi.ResourceOptions(depends_on=outputs))
+    options = options.merge(announce_permanent(config, scope.parent))
     args: Any = {**arguments.identity(config, profiles), "pools_so_far": pools_so_far}
     return ClusterIdentity(scope.name("identity"), args, options)
 

@@ -30,6 +30,7 @@ from .control_plane import ControlPlane
 from .forms import is_standalone
 from .provider_modules import load_provider_modules
 from .spec_types import CiliumReleaseSettings
+from .update_warnings import with_update_warnings
 
 _POLICIES = "ciliumclusterwidenetworkpolicies.cilium.io"
 
@@ -101,7 +102,7 @@ class CiliumRelease(pulumi.ComponentResource):
         if isinstance(given, Assembly) or not _is_standalone(f"CiliumRelease {name}", given):
             cluster = given if isinstance(given, Assembly) else compose(name, given)
             opts = _options(cluster, opts)
-            super().__init__(naming.TYPE_CILIUM_RELEASE, name, {}, opts)
+            super().__init__(naming.TYPE_CILIUM_RELEASE, name, {}, with_update_warnings(opts))
             # If the Helm release got a new URN, Pulumi would adopt it under the new URN and then
             # uninstall it when it deletes the old one. So in a cluster of separate components, the
             # resource is named after the cluster and has `retain_on_delete`.

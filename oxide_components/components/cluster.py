@@ -28,6 +28,7 @@ from .firewall import Firewall
 from .network import Network
 from .talos_secrets import TalosSecrets
 from .typed_arguments import ClusterDict
+from .update_warnings import with_update_warnings
 from .worker_pool import WorkerPool
 
 _DEFAULTS: Final[ClusterDict] = {}
@@ -85,7 +86,7 @@ class Cluster(pulumi.ComponentResource):
             ),
             labelled(lambda: identity.uid, lambda: hetzner_labels(config)),
         )
-        super().__init__(naming.TYPE_CLUSTER, name, {}, own)
+        super().__init__(naming.TYPE_CLUSTER, name, {}, with_update_warnings(own))
         scope = Scope(self, f"{name}-")
         identity = declare_identity(config, scope, opts.depends_on if opts else None)
         cluster = Assembly(config, account, identity, _parts(config, scope), scope)

@@ -46,6 +46,7 @@ from .operations import Operations
 from .part import Part
 from .pool_aliases import following
 from .talos_secrets import TalosSecrets
+from .update_warnings import with_update_warnings
 from .worker_pool import ONLY_WITH_JOIN, open_control_plane
 
 _LINKS: Final[Mapping[str, type[Part]]] = {
@@ -96,7 +97,7 @@ def compose(cilium_name: str, cilium_spec: Mapping[str, Any]) -> Assembly:
     config = with_run_error(specs.validated)(account)
     _claim_name(config.cluster_name, plane)
     labels = labelled(lambda: identity.uid, lambda: hetzner_labels(config))
-    scope = Operations(plane, labels.merge(following(plane.pools))).scope
+    scope = Operations(plane, with_update_warnings(labels).merge(following(plane.pools))).scope
     identity = declare_identity(config, scope, pools_so_far=_pools_so_far(plane, config))
     links: dict[str, Any] = {key: specs.links.get(key) for key in _LINKS}
     # Skip `config.pools[0]`, the default pool of the setting `workers`. It is empty here, and has

@@ -25,6 +25,7 @@ from oxide_components.hetzner.ownership import labelled
 from oxide_components.identity.cluster_identity import ClusterIdentity
 
 from .provider_modules import load_provider_modules
+from .update_warnings import with_update_warnings
 
 
 class Part(pulumi.ComponentResource):
@@ -46,6 +47,7 @@ class Part(pulumi.ComponentResource):
         self._labels: pulumi.Input[Mapping[str, str]] = {}
         if spec is not None:
             opts = pulumi.ResourceOptions.merge(opts, labelled(self._uid, lambda: self._labels))
+            opts = with_update_warnings(opts)
             # Apply `depends_on` only to the children. A `WorkerPool` that itself waited for its
             # `ControlPlane` would deadlock, because the control plane's `Roster` resource waits for
             # the pool's machine configs.

@@ -32,6 +32,7 @@ from .operations import providers_of
 from .part import Part
 from .spec_types import WorkerPoolSettings
 from .typed_arguments import TaintDict
+from .update_warnings import with_update_warnings
 
 
 class WorkerPoolSpec(WorkerPoolSettings, total=False):
@@ -102,6 +103,7 @@ class WorkerPool(Part):
             opts = with_own_provider(name, opts, form="pool")
         if (uid := plan.join.get("uid")) is not None:
             opts = pulumi.ResourceOptions.merge(opts, labelled(lambda: uid))
+            opts = with_update_warnings(opts)
         super().__init__(naming.TYPE_WORKER_POOL, name, opts)
         self._declare_standalone(plan)
 

@@ -88,6 +88,15 @@ def is_known(value: object) -> bool:
     return not isinstance(value, Unknown) and value != UNKNOWN
 
 
+def is_fully_known(value: object) -> bool:
+    """Return whether a value is resolved, and so is everything inside it."""
+    if isinstance(value, Mapping):
+        return all(map(is_fully_known, value.values()))
+    if isinstance(value, list | tuple):
+        return all(map(is_fully_known, value))
+    return is_known(value)
+
+
 def flattened() -> Any:
     """
     Declare a mapping field whose entries are stored as separate properties named

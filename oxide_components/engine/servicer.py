@@ -3,7 +3,7 @@
 # ruff: noqa: ARG002, N802  names and parameters are the protocol's
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final
 
@@ -20,7 +20,7 @@ from oxide_components.private_names import require
 
 from .life_cycle import LifeCycle, LifeCycles, P, UnfinishedError
 from .oxide_version import RECORDED, downgrade_problem, installed_version
-from .progress import end_progress, interrupt, word_for, worded
+from .progress import end_progress, interrupt, log_warning, word_for, worded
 from .properties import Properties, dump, load
 from .refused_destroy import explain_protection
 from .resource import FOR_RESOURCES, FORM, PROTECTED, configured_account
@@ -101,13 +101,16 @@ class Servicer(ProviderServicer):
         life_cycles: Callable[[], LifeCycles],
         components: Provider,
         engine: str,
+        update_warnings: Callable[[str, Properties, Properties], Iterable[str]] = lambda *_: (),
     ) -> None:
         """
         Set up the service. `life_cycles` returns the handlers, and may be slow on its first call.
-        `engine` is the engine's host and port.
+        `engine` is the engine's host and port. `update_warnings` returns the warnings for a
+        resource's type, old inputs and new inputs.
         """
         super().__init__(components, [engine], engine)
         self._life_cycles = life_cycles
+        self._update_warnings = update_warnings
         self._version = installed_version(components.version or "")
         self._run = Run()
         self._credentials = SharedCredentials()
@@ -157,6 +160,9 @@ class Servicer(ProviderServicer):
             self._credentials.keep(news)
         reasons = [worded(one, request.urn) for one in life_cycle.check(olds, news)]
         failures = [proto.CheckFailure(reason=reason) for reason in reasons]
+        if olds and not failures:
+            for warning in self._update_warnings(_type_of(request.urn), olds, news):
+                log_warning(request.urn, warning)
         return proto.CheckResponse(inputs=_recorded(life_cycle, news), failures=failures)
 
     @_in_thread
@@ -225,7 +231,7 @@ class Servicer(ProviderServicer):
         return given
 
     def _life_cycle(self, request: Any) -> LifeCycle[Any]:
-        kind = getattr(request, "tok", "") or request.urn.split("::")[2].rpartition("$")[2]
+        kind = getattr(request, "tok", "") or _type_of(request.urn)
         if (life_cycle := self._life_cycles().get(kind)) is None:
             raise OxideError(f"{kind} is not a resource type of this version of the plugin")
         return life_cycle
@@ -246,6 +252,10 @@ class Servicer(ProviderServicer):
             values |= rpc.deserialize_properties(one, keep_unknowns=True)
         found: P = load(life_cycle.kind, {**values, "urn": request.urn, "run": self._run})
         return found
+
+
+def _type_of(urn: str) -> str:
+    return urn.split("::")[2].rpartition("$")[2]
 
 
 def _credentials_in(inputs: Any) -> Any:

@@ -54,6 +54,12 @@ The keyword in the setting `adminCidrs` that stands for the public IP address of
 runs Pulumi.
 """
 
+FOR_ADMINISTRATORS: Final = " for administrators"
+"""The end of the description of each rule for the CIDRs in `adminCidrs`."""
+
+FOR_INGRESS: Final = "Ingress on port "
+"""The start of the description of each rule for a port in `firewall.workerPorts`."""
+
 FOR_CURRENT: Final = " for the current address"
 """
 The text that ends a firewall rule's description if the rule was created for the keyword `current`
@@ -122,10 +128,10 @@ def rules_for(
     They open the TCP `ports` to the internet. The user's `extra` rules come last.
     """
     rules = [
-        Rule("in", "tcp", str(port), normalise(admin_cidrs), f"{name} for administrators")
+        Rule("in", "tcp", str(port), normalise(admin_cidrs), f"{name}{FOR_ADMINISTRATORS}")
         for port, name in _APIS[role].items()
     ]
-    rules += (Rule("in", "tcp", str(one), ANYWHERE, f"Ingress on port {one}") for one in set(ports))
+    rules += (Rule("in", "tcp", str(one), ANYWHERE, f"{FOR_INGRESS}{one}") for one in set(ports))
     # Sort the rules: Pulumi would show a different order as a change.
     rules.sort(key=lambda rule: (rule.source_ips == ANYWHERE, int(rule.port)))
     return [*rules, *sorted(extra)]

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 import yaml
-from hcloud.firewalls import FirewallResource
+from hcloud.firewalls import FirewallResource, FirewallRule
 from hcloud.images import Image
 from hcloud.load_balancer_types import LoadBalancerType
 from hcloud.locations import Location
@@ -116,6 +116,27 @@ def test_servers_whose_attachment_failed_are_attached_by_the_next_up(hands: Stac
     assert hands.up().changes == {}
     assert _after_a_refresh(hands).changes == {}
     assert all(node["privateAddress"] for node in hands.outputs()["nodes"])
+
+
+def test_a_preview_names_lost_protections_and_manual_changes(hands: Stack) -> None:
+    firewall = hands.cloud.firewalls.get_by_name("hands-worker")
+    assert firewall is not None
+    settings = hands.project / f"Pulumi.{hands.name}.yaml"
+    saved, rules = settings.read_text(), firewall.rules
+    for action in firewall.set_rules([*rules, FirewallRule("in", "tcp", ["0.0.0.0/0"], "8883")]):
+        action.wait_until_finished()
+    hands.set_all({"firewall.workerPorts[0]": 8080, "deleteVolumes": True})
+    try:
+        preview = hands.ok("preview").text
+    finally:
+        settings.write_text(saved)
+        for action in firewall.set_rules(rules):
+            action.wait_until_finished()
+
+    assert "this update removes the rule for tcp 8883 from 0.0.0.0/0" in preview
+    assert "oxide:firewall.workerPorts: 8080 will be open" in preview
+    assert "oxide:deleteVolumes: true lets `pulumi destroy`" in preview
+    assert "is a new cluster" not in preview
 
 
 def test_a_cluster_without_a_problem_is_healthy(hands: Stack) -> None:

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 import yaml
+from hcloud.firewalls import FirewallRule
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
@@ -254,6 +255,7 @@ def test_the_fix_for_a_closed_firewall_depends_on_its_rules(demo: SurveyedCluste
     demo.close_firewall()
     demo.own_address = "198.51.100.9"
     rule = {"port": "50000", "sourceIps": ["203.0.113.7/32"], "description": f"Talos{FOR_CURRENT}"}
+    rule |= {"direction": "in", "protocol": "tcp"}
     demo.record(FIREWALL, "firewall", rules=[rule])["name"] = "demo-control-plane"
     assert demo.findings()["firewall"].endswith("-> run `pulumi up --target '**Firewall**'`\n")
 
@@ -510,3 +512,23 @@ def test_a_pod_of_backups_that_has_no_owner_is_passed_over() -> None:
     backups = backups_of(cluster)
     assert backups is not None
     assert backups.failure == "no bucket"
+
+
+def test_a_firewall_rule_from_the_console_is_a_warning(demo: SurveyedCluster) -> None:
+    own = {"direction": "in", "protocol": "tcp", "port": "443"}
+    demo.record(FIREWALL, "firewall", rules=[{**own, "sourceIps": ["::/0"]}])["name"] = (
+        "demo-worker"
+    )
+    rules = [FirewallRule(**own, source_ips=["::/0"])]
+    labels = {"cluster": "demo", "role": "worker"}
+    firewall = demo.cloud.firewalls.create("demo-worker", rules, labels).firewall
+    assert demo.findings() == {}
+
+    firewall.set_rules([*rules, FirewallRule("in", "tcp", ["0.0.0.0/0"], "8883")])
+
+    (finding,) = demo.status()["findings"]
+    assert (finding["subject"], finding["severity"]) == ("firewall demo-worker", "warning")
+    assert finding["problem"].startswith(
+        "the rule for tcp 8883 from 0.0.0.0/0 was added at Hetzner"
+    )
+    assert 'sourceCidrs: ["0.0.0.0/0"], role: worker} to firewall.rules' in finding["next_step"]
