@@ -13,6 +13,7 @@ from oxide_components.engine.component import (
     with_run_error,
     without_skipped,
 )
+from oxide_components.engine.options import warn_of_ignored_options
 from oxide_components.errors import refuse
 from oxide_components.facts import naming
 from oxide_components.facts.ports import KUBERNETES_API_PORT
@@ -69,6 +70,7 @@ class ApiLoadBalancer(pulumi.ComponentResource):
     ) -> None:
         with_run_error(refuse)(f"ApiLoadBalancer {name}", key_problems(args, ApiLoadBalancerArgs))
         super().__init__(naming.TYPE_API_LOAD_BALANCER, name, {}, opts)
+        warn_of_ignored_options(self, opts)
         self.load_balancer_name = naming.api_load_balancer_name(args["cluster_name"])
         self.private_address = args["private_address"]
         balancer = hcloud.LoadBalancer(

@@ -15,6 +15,7 @@ from oxide_components.addons.objects import named, options_after
 from oxide_components.addons.random_secrets import IpsecKey, IpsecKeyProps
 from oxide_components.engine.argument_keys import key_problems
 from oxide_components.engine.component import child_options, computed, with_run_error
+from oxide_components.engine.options import warn_of_ignored_options
 from oxide_components.engine.properties import as_resolved
 from oxide_components.errors import refuse
 from oxide_components.facts import naming
@@ -123,6 +124,7 @@ class CiliumRelease(pulumi.ComponentResource):
         *,
         retain: bool | None = None,
     ) -> None:
+        warn_of_ignored_options(self, opts)
         release = helm_release(
             prefix,
             name="cilium",

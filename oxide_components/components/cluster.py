@@ -10,6 +10,7 @@ from typing import Any, Final, cast
 import pulumi
 
 from oxide_components.engine.component import with_run_error
+from oxide_components.engine.options import warn_of_ignored_options
 from oxide_components.engine.resource import with_own_provider
 from oxide_components.engine.scope import Scope
 from oxide_components.facts import naming
@@ -87,6 +88,7 @@ class Cluster(pulumi.ComponentResource):
             labelled(lambda: identity.uid, lambda: hetzner_labels(config)),
         )
         super().__init__(naming.TYPE_CLUSTER, name, {}, with_update_warnings(own))
+        warn_of_ignored_options(self, opts)
         scope = Scope(self, f"{name}-")
         identity = declare_identity(config, scope, opts.depends_on if opts else None)
         cluster = Assembly(config, account, identity, _parts(config, scope), scope)

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, get_origin
 import pulumi
 
 from oxide_components.engine.component import child_options, title_of
+from oxide_components.engine.options import warn_of_ignored_options
 from oxide_components.engine.program_end import at_program_end
 from oxide_components.engine.program_end_check import require_program_end
 from oxide_components.hetzner.ownership import labelled
@@ -53,6 +54,7 @@ class Part(pulumi.ComponentResource):
             # the pool's machine configs.
             opts.depends_on = None
         super().__init__(type_token, name, {}, opts)
+        warn_of_ignored_options(self, opts)
         if spec is not None:
             self._attached = at_program_end(self._require_cluster, or_when=self._is_attached)
 

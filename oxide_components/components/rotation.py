@@ -52,9 +52,10 @@ class Rotation:
             first_generation=as_resolved(first),
             original=as_resolved(original.apply(_authorities_of)),
         )
+        protect = config.deletion_protection or secrets.is_protected
         # Depend on `secrets`, so that Pulumi keeps the original machine secrets in the state for as
         # long as the rotated CAs exist.
-        options = scope.options(depends_on=[identity, secrets], protect=config.deletion_protection)
+        options = scope.options(depends_on=[identity, secrets], protect=protect)
         self._authorities = Authorities(scope.name("authorities"), props, options)
         self._keyring = _keyring_of(self._authorities, props)
         self.machine_secrets = self._rotated(Keyring.machine_secrets, original)

@@ -20,6 +20,13 @@ _P = ParamSpec("_P")
 _R = TypeVar("_R")
 
 
+def options_under(
+    parent: pulumi.Resource, *, protect: bool = False, **options: Any
+) -> pulumi.ResourceOptions:
+    """Return options with this parent. An explicit `protect=False` would override the parent's."""
+    return pulumi.ResourceOptions(parent=parent, protect=protect or None, **options)
+
+
 def child_options(
     parent: pulumi.Resource, opts: pulumi.ResourceOptions | None, **options: Any
 ) -> pulumi.ResourceOptions:
@@ -30,7 +37,7 @@ def child_options(
     Pulumi does not pass it down. So if a dependency of the component fails, as `ClusterIdentity`
     does when an immutable setting was changed, no child is created or updated.
     """
-    own = pulumi.ResourceOptions(parent=parent, **options)
+    own = options_under(parent, **options)
     inherited = pulumi.ResourceOptions(depends_on=opts.depends_on if opts else None)
     return pulumi.ResourceOptions.merge(inherited, own)
 

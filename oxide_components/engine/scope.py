@@ -5,6 +5,8 @@ from typing import Any
 
 import pulumi
 
+from .component import options_under
+
 
 @dataclass(frozen=True)
 class Scope:
@@ -22,4 +24,4 @@ class Scope:
 
     def options(self, **options: Any) -> pulumi.ResourceOptions:
         """Return resource options with this scope's parent."""
-        return pulumi.ResourceOptions(parent=self.parent, **options)
+        return options_under(self.parent, **options)
