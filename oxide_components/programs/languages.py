@@ -19,6 +19,7 @@ from oxide_components.components.worker_pool import WorkerPool, WorkerPoolSpec
 from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.engine.servicer import ComponentInputs
 from oxide_components.facts import naming
+from oxide_components.formats.wire_values import with_integers, with_sorted_keys
 from oxide_components.hetzner_client.account import account_of
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.schema.declaration import (
@@ -64,7 +65,7 @@ def construct(
 
     The resources have the same types and names as in a Python program.
     """
-    plain_args = _whole(given.plain)
+    plain_args = with_sorted_keys(with_integers(given.plain))
     if dry_run.is_requested():
         # Send the secret arguments to `oxide config`, so that it can mask them in its output. The
         # components receive plain values, and so cannot tell which ones are secret.
@@ -191,12 +192,3 @@ def _declared(kind: Any, types: dict[str, Any]) -> str:
         properties = _properties(kind, types)
         types[token] = {"type": "object", "properties": properties, "required": required}
     return token
-
-
-def _whole(value: Any) -> Any:
-    """Convert whole numbers back to integers. Pulumi's protocol sends them as floats."""
-    if isinstance(value, dict):
-        return {key: _whole(entry) for key, entry in value.items()}
-    if isinstance(value, list):
-        return [_whole(entry) for entry in value]
-    return int(value) if isinstance(value, float) and value.is_integer() else value

@@ -14,6 +14,7 @@ from typing import Any, Final, TypeVar, cast
 import pulumi
 
 from oxide_components.errors import OxideError, listed
+from oxide_components.formats.wire_values import with_integers, with_sorted_keys
 
 from .schema.declaration import Unresolved
 from .schema.invalid_values import InvalidSettingError, Part, Pending, Resolved
@@ -45,7 +46,7 @@ def validated_later(
 
     async def second_pass() -> _P:
         await _wait(outputs, found, title)
-        known = {one: await out.future() for one, out in outputs.items() if await out.is_known()}
+        known = {one: await _literal(out) for one, out in outputs.items() if await out.is_known()}
         secret = {one for one, out in outputs.items() if await out.is_secret()}
         empty = {one for one, value in known.items() if value is None}
         paths = {
@@ -96,8 +97,33 @@ def after_outputs(settings: Part) -> list[pulumi.Input[pulumi.Resource]]:
     return [one for pending in _pending(settings) for one in pending.dependencies]
 
 
+def pending_paths(settings: Part) -> list[str]:
+    return [pending.path for pending in _pending(settings)]
+
+
 def _output(argument: Unresolved) -> pulumi.Output[Any]:
-    return pulumi.Output.from_input(argument.source)
+    """
+    Return an argument's Output, which is unknown if the engine has skipped one of its resources.
+
+    Older versions of Pulumi mark only the ID of such a resource as unknown. Its other outputs are
+    None, which the program may have formatted into a string.
+    """
+    output: pulumi.Output[Any] = pulumi.Output.from_input(argument.source)
+
+    async def after_ids() -> pulumi.Output[Any]:
+        # Components have no ID, and neither have the resources of other languages.
+        ids = [vars(one).get("id") for one in await output.resources()]
+        is_created = all([await id_.is_known() for id_ in ids if isinstance(id_, pulumi.Output)])
+        return output if is_created else output.apply(lambda _: pulumi.UNKNOWN)
+
+    return output if pulumi.runtime.is_dry_run() else pulumi.Output.from_input(after_ids())
+
+
+async def _literal(output: pulumi.Output[Any]) -> Any:
+    """Return the value of a known Output, as a program would have written it."""
+    value = with_integers(await output.future())
+    # Only the output of a resource can have passed through the engine.
+    return with_sorted_keys(value) if await output.resources() else value
 
 
 async def _wait(
