@@ -86,9 +86,28 @@ class ApiAccess:
             by_address = self._kubeconfig(direct, serving)
             self.has_checked_address = serving.apply(bool)
         hosts, default_host = _hosts_for_users(args, direct)
-        self.provider_kubeconfig = secret_after([self.gate], by_address)
-        self.kubeconfig = secret_after([self.gate], self._kubeconfig(hosts, default_host))
+        self.provider_kubeconfig = self._after_gate(by_address)
+        self.kubeconfig = self._after_gate(self._kubeconfig(hosts, default_host))
         self.endpoint = default_host.apply(server_url)
+
+    def _after_gate(self, kubeconfig: pulumi.Output[str]) -> pulumi.Output[str]:
+        """
+        Return a kubeconfig that resolves once the API is ready, and fails if the gate was skipped.
+
+        The engine cannot skip a provider that depends on the gate. With `--target`, it rejects the
+        provider. With `--continue-on-error`, Pulumi 3.280 panics and leaves the stack locked.
+        """
+
+        async def checked() -> Any:
+            if not pulumi.runtime.is_dry_run() and not await self.gate.id.is_known():
+                raise pulumi.RunError(
+                    f"the update of the cluster {self._cluster_name} has stopped, because a "
+                    "resource that it needs has failed or was not targeted. Fix the other errors, "
+                    "if any, and run `pulumi up` without --target"
+                )
+            return secret_after([self.gate], kubeconfig)
+
+        return pulumi.Output.secret(checked())
 
     def _kubeconfig(
         self, hosts: Mapping[str, pulumi.Output[str]], current: pulumi.Output[str] | None = None
@@ -161,7 +180,8 @@ def _hosts_for_users(
         hosts = {name: _public_address(balancer, otherwise=private), **direct}
         # A private load balancer is the default only if the control planes are private too.
         default = _public_address(balancer, default if args.get("public", True) else private)
-    return hosts, pulumi.Output.from_input(cluster.get("api_hostname") or default)
+    hostname = none_if_skipped(cluster.get("api_hostname"))
+    return hosts, apply_all(lambda name: name or default, hostname)
 
 
 def _public_address(

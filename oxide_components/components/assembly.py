@@ -32,10 +32,10 @@ from oxide_components.nodes.resources.order import (
     nodes_as_wanted,
 )
 from oxide_components.servers.config_check import ConfigCheck, ConfigCheckProps
-from oxide_components.servers.join import JoinArgs
+from oxide_components.servers.join import JoinArgs, for_export
 from oxide_components.servers.node_info import NodeInfo, node_table
 from oxide_components.settings.cluster_config import ClusterConfig
-from oxide_components.settings.outputs import after_outputs, hetzner_labels
+from oxide_components.settings.outputs import after_outputs, hetzner_labels, pending_paths
 from oxide_components.settings.schema.settings import WorkerPoolConfig
 from oxide_components.talos.patch_preview import preview_patches
 from oxide_components.talos.secret_patch_gate import generate_after
@@ -294,15 +294,16 @@ class Assembly:
         plane.join = arguments.join_of_others(self.base, self._join, self._rollout)
         if self.base.rotation:
             plane.join["machine_secrets"] = self.base.rotation.secrets_after(finished)
+        unknown_settings = self.config.once_validated(pending_paths)
         plane.outputs = {
             "endpoint": plane.endpoint,
-            "adminCidrs": self.base.admin_cidrs,
+            "adminCidrs": none_if_skipped(self.base.admin_cidrs),
             "nodes": none_if_skipped(node_table(self.nodes)),
             "kubeconfig": plane.kubeconfig,
             "talosconfig": plane.talosconfig,
             # Make the whole value secret: YAML programs do not keep nested values secret, and the
             # value is too long to display.
-            "join": pulumi.Output.secret(none_if_skipped(plane.join)),
+            "join": pulumi.Output.secret(for_export(plane.join, unknown_settings)),
             "versions": self.versions,
             # Pulumi sorts the outputs by name, so this one is shown last.
             "whatNext": what_next(plane.kubeconfig),

@@ -9,7 +9,7 @@ from typing import Any
 
 import pulumi
 
-from oxide_components.engine.component import apply_all, none_if_skipped, unknown_if_skipped
+from oxide_components.engine.component import apply_all, none_if_unknown, unknown_if_skipped
 from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import as_resolved
 from oxide_components.engine.scope import Scope
@@ -45,7 +45,8 @@ class Rotation:
         scope: Scope,
     ) -> None:
         self._scope, original = scope, secrets.machine_secrets
-        first = _or_none(identity.first_generation).apply(lambda found: int(found or 1))
+        recorded = without_dependencies(none_if_unknown(identity.first_generation))
+        first = recorded.apply(lambda found: int(found or 1))
         self._props = props = AuthoritiesProps(
             cluster_name=config.cluster_name,
             generation=config.credentials.generation,
@@ -133,7 +134,7 @@ def _keyring_of(authorities: Authorities, props: AuthoritiesProps) -> pulumi.Out
     The value is None if the cluster still has its original CAs and `--target` skips the creation of
     `authorities`.
     """
-    or_none = none_if_skipped(authorities.keyring)
+    or_none = none_if_unknown(authorities.keyring)
     unknown_if_skipped(authorities, "keyring")
     text: pulumi.Output[Any]
     if pulumi.runtime.is_dry_run():
@@ -141,7 +142,7 @@ def _keyring_of(authorities: Authorities, props: AuthoritiesProps) -> pulumi.Out
         # for its checks.
         text = apply_all(
             lambda known, *given: known or first_keyring(props.generation, *given),
-            _or_none(or_none),
+            without_dependencies(or_none),
             props.first_generation,
             props.original,
         )
@@ -153,14 +154,6 @@ def _keyring_of(authorities: Authorities, props: AuthoritiesProps) -> pulumi.Out
             lambda first: or_none if first == 1 else authorities.keyring, props.first_generation
         )
     return pulumi.Output.secret(text.apply(lambda found: Keyring.load(found) if found else None))
-
-
-def _or_none(output: pulumi.Output[Any]) -> pulumi.Output[Any]:
-    """
-    Return an output that is None where `output` is unknown. In a preview, Pulumi also treats an
-    output that the resource has not set as unknown.
-    """
-    return pulumi.Output.from_input(output.future())
 
 
 def _authorities_of(secrets: MachineSecrets) -> str:

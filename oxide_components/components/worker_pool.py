@@ -173,11 +173,12 @@ def _planned(name: str, args: Mapping[str, Any]) -> PlannedPool:
     Validate the arguments of a standalone `WorkerPool`, and return the pool to declare. Raises
     ConfigError with all problems.
     """
-    problems = [one.text(f"WorkerPool {name}") for one in _join_problems(args.get("join"))]
+    title = f"WorkerPool {name}"
+    problems = [one.text(title) for one in _join_problems(args.get("join"))]
     own = {key: value for key, value in args.items() if key not in ONLY_WITH_JOIN}
     # If `join` is invalid, use a placeholder, so that the pool's other arguments are still
     # validated.
-    join: Any = {"public": False} if problems else separate_fields(args["join"])
+    join: Any = {"public": False} if problems else separate_fields(title, args["join"])
     try:
         pool = read_pool(name, own, join)
         skipped = read_skipped(name, args.get("skip_nodes"), pool, join.get("name"))

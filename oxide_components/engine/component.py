@@ -117,8 +117,13 @@ def none_if_skipped(value: Any) -> Any:
         return [none_if_skipped(entry) for entry in value]
     if not isinstance(value, pulumi.Output) or pulumi.runtime.is_dry_run():
         return value
-    is_known: pulumi.Output[Any] = pulumi.Output.from_input(value.is_known())
-    return is_known.apply(lambda known: value if known else None)
+    return none_if_unknown(value)
+
+
+def none_if_unknown(output: pulumi.Output[Any]) -> pulumi.Output[Any]:
+    """A preview also treats an output that its resource has not set as unknown."""
+    is_known: pulumi.Output[Any] = pulumi.Output.from_input(output.is_known())
+    return is_known.apply(lambda known: output if known else None)
 
 
 def without_skipped(

@@ -155,7 +155,16 @@ class Servicer(ProviderServicer):
         self._run.has_program = True
         # A new resource has no old inputs.
         olds = self._loaded(life_cycle, request, request.olds) if request.olds.fields else None
-        news = life_cycle.filled(olds, self._loaded(life_cycle, request, request.news))
+        try:
+            given = self._loaded(life_cycle, request, request.news)
+        except TypeError:
+            # With `--continue-on-error`, older versions of Pulumi check a resource before they skip
+            # it, and omit its unknown inputs.
+            raise OxideError(
+                "an input has no value. If another resource has failed, fix that error and run "
+                "`pulumi up` again"
+            ) from None
+        news = life_cycle.filled(olds, given)
         if life_cycle.shares_credentials:
             self._credentials.keep(news)
         reasons = [worded(one, request.urn) for one in life_cycle.check(olds, news)]

@@ -6,11 +6,15 @@ from typing import Any, Final, NotRequired, cast
 
 import pulumi
 
+from oxide_components.engine.component import computed, none_if_skipped
+from oxide_components.errors import listed
 from oxide_components.hetzner.image_selection import Images
 
 from .cluster_args import ClusterArgs
 
 _CREDENTIALS: Final = frozenset({"machine_secrets", "kubeconfig", "talosconfig", "config_patches"})
+
+_UNKNOWN_SETTINGS: Final = "unknown_settings"
 
 
 class JoinArgs(ClusterArgs):
@@ -73,7 +77,22 @@ class JoinArgs(ClusterArgs):
     """
 
 
-def separate_fields(join: pulumi.Input[JoinArgs]) -> JoinArgs:
+def for_export(join: JoinArgs, unknown_settings: pulumi.Input[Sequence[str]]) -> Any:
+    """
+    Return `join` as a stack output, which the engine updates even in a run with `--target`.
+
+    The result names the settings whose Outputs that run has left unknown. A pool in another stack
+    would otherwise read them as unset, and remove its patches or labels.
+    """
+    known = none_if_skipped(join)
+    if pulumi.runtime.is_dry_run():
+        return known
+    return computed(
+        lambda paths: {**known, _UNKNOWN_SETTINGS: paths} if paths else known, unknown_settings
+    )
+
+
+def separate_fields(title: str, join: pulumi.Input[JoinArgs]) -> JoinArgs:
     """
     Split a single output into one per field, of which only the credentials stay secret.
 
@@ -81,7 +100,18 @@ def separate_fields(join: pulumi.Input[JoinArgs]) -> JoinArgs:
     """
     if isinstance(join, Mapping):
         return join
-    whole: pulumi.Output[Any] = pulumi.Output.from_input(join)
+
+    def complete(values: Any) -> Any:
+        if paths := values.get(_UNKNOWN_SETTINGS):
+            raise pulumi.RunError(
+                f"{title}:join: the Output lacks the cluster's {listed(paths)}, because the "
+                "cluster's last update skipped a resource; run `pulumi up` without --target in "
+                "the cluster's stack"
+            )
+        return values
+
+    given: pulumi.Output[Any] = pulumi.Output.from_input(join)
+    whole: pulumi.Output[Any] = given.apply(complete)
     keys = JoinArgs.__required_keys__ | JoinArgs.__optional_keys__
     fields = {key: whole.apply(methodcaller("get", key)) for key in keys}
     shown = {key: pulumi.Output.unsecret(fields[key]) for key in keys - _CREDENTIALS}

@@ -4,7 +4,8 @@ Lets the settings that are marked `INPUT` be Pulumi Outputs.
 A component's arguments are validated twice. The first pass runs in the constructor. It leaves a
 `Pending` in each setting that has an Output, and skips the checks that need that setting. The
 second pass runs once all Outputs have resolved, and no resource gets any of their values before it
-has succeeded. In a preview, a setting with an unknown Output is still pending after that.
+has succeeded. A setting with an unknown Output is still pending after that. In an update, an Output
+is unknown if its resource has failed, or if `--target` skips its creation.
 """
 
 import asyncio
@@ -72,6 +73,7 @@ def input_of(settings: _P, read: Callable[[_P], _R]) -> "pulumi.Output[_R] | _R"
 
     The result is secret or unknown only if a setting that it reads is. It has no dependencies:
     Pulumi would otherwise delete a server together with a resource that its config came from.
+    Only a result that is unknown in an update has them, so that the engine does not apply it.
     """
     try:
         result = read(settings)
@@ -148,6 +150,9 @@ def _value_of(
     async def validated() -> Any:
         settings = await late.future()
         is_known = all([await one.is_known() for one in own])
+        if not is_known and not pulumi.runtime.is_dry_run():
+            # The result is unknown too, and depends on the missing resources.
+            return pulumi.Output.all(*own)
         is_secret = any([await one.is_secret() for one in own])
         found = settings if is_known else pulumi.UNKNOWN
         return pulumi.Output.secret(found) if is_secret else found

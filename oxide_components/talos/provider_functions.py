@@ -14,6 +14,7 @@ import pulumi
 from pulumiverse_talos import client, machine
 
 from oxide_components.engine.component import (
+    apply_all,
     computed,
     with_explanation,
     with_run_error,
@@ -69,6 +70,9 @@ def machine_configuration(
     are_secret: pulumi.Input[bool] = False
     if isinstance(patches, pulumi.Output):
         are_secret = pulumi.Output.from_input(patches.is_secret())
+    config_patches = computed(
+        for_provider, patches, are_secret, machine_secrets, config_contract, check_of(parent)
+    )
     generated = machine.get_configuration_output(
         cluster_name=cluster_name,
         cluster_endpoint=cluster_endpoint,
@@ -76,9 +80,7 @@ def machine_configuration(
         machine_secrets=computed(_for_functions, machine_secrets),
         talos_version=config_contract,
         kubernetes_version=kubernetes_version,
-        config_patches=computed(
-            for_provider, patches, are_secret, machine_secrets, config_contract, check_of(parent)
-        ),
+        config_patches=config_patches,
         # Omit comments, because Hetzner limits user_data to 32 KiB.
         docs=False,
         examples=False,
@@ -86,7 +88,9 @@ def machine_configuration(
     )
     result = with_explanation(generated, _GET_CONFIGURATION, what, fix, known)
     config = result.apply(lambda one: with_documents(one.machine_configuration, newer))
-    return pulumi.Output.secret(config)
+    # An invoke with an unknown argument loses its dependencies. Without them, the engine would
+    # update a node although it has skipped a resource that a patch needs.
+    return pulumi.Output.secret(apply_all(lambda _: config, config_patches))
 
 
 def talosconfig(

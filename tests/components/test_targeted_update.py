@@ -14,6 +14,7 @@ from oxide_components import Cluster
 from tests.recorded import cluster as with_every_type
 
 from .recording import Recorder, record, resolve
+from .test_composition import _failure
 
 SMALL = {"control_planes": 1, "workers": 1, "admin_cidrs": ["192.0.2.0/24"]}
 _FULL = with_every_type(Path(__file__))
@@ -68,13 +69,17 @@ def test_the_program_ends_if_the_engine_skips_new_resources(
     said, clusters = [], []
     monkeypatch.setattr(pulumi.log, "info", lambda text, *_: said.append(text))
     arguments = {**SMALL, **ADDITIONS.get(addition, {})}
+    if addition not in ADDITIONS:
+        # The engine would reject the Kubernetes providers, which depend on the skipped resources.
+        lines, declared = _failure(lambda: _program(arguments))
+        assert "run `pulumi up` without --target" in lines[0]
+        assert "demo-firewall-worker" in declared
+        return
     after = record(lambda: clusters.append(_program(arguments)))
 
     assert skipped
     assert after.named("demo-firewall-worker")
     assert after.named("demo-destroy-guard")
-    if addition not in ADDITIONS:
-        return
     # The engine updates providers and stack outputs in every run.
     for provider in after.of_type("pulumi:providers:kubernetes"):
         assert set(provider.dependencies).isdisjoint(skipped)

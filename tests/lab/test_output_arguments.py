@@ -31,7 +31,10 @@ import oxide_components as oxide
 config, name = pulumi.Config(), pulumi.get_stack()
 own = hcloud.Network("own", name=f"{{name}}-own", ip_range="10.0.0.0/21")
 bastion = hcloud.Server(
-    config.require("bastion"), server_type="cx23", image="debian-13", location="nbg1"
+    config.require("bastion"),
+    server_type=config.get("type", "cx23"),
+    image="debian-13",
+    location="nbg1",
 )
 # The secret is unknown until its resource exists.
 seed = hcloud.PlacementGroup(config.require("seed"), type="spread")
@@ -136,6 +139,20 @@ def test_a_new_bastion_changes_only_the_firewalls(stack: Stack) -> None:
     assert plan.returncode == 0, plan.stderr
     assert done.changes == {"created": 1, "deleted": 1, "updated": 2}
     assert before != _admins(stack) == {"127.0.0.1/32", f"{stack.outputs()['bastion']}/32"}
+    assert touched(stack, start) == set()
+
+
+def test_a_source_that_is_skipped_or_fails_changes_no_node(stack: Stack) -> None:
+    start, up = node_events.last_order(stack.lab), ("up", "--yes", "--skip-preview")
+    stack.set("seed", "skipped")
+    skipped = stack.run(*up, "--target", "**:Node::*", "--target", "**:NodeConfig::*")
+    stack.set_all({"seed": "first", "bastion": "failing", "type": "no-such-type"})
+    failed = stack.run(*up, "--continue-on-error")
+    stack.set_all({"bastion": "second", "type": "cx23"})
+
+    assert re.search(r"::skipped' which .*not specified in --target", skipped.text)
+    assert "server type no-such-type not found" in failed.text
+    assert not re.search("TypeError|panic", failed.text)
     assert touched(stack, start) == set()
 
 
