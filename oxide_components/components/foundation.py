@@ -15,6 +15,7 @@ from oxide_components.engine.component import (
     unknown_if_skipped,
     with_run_error,
 )
+from oxide_components.engine.options import is_protected
 from oxide_components.engine.properties import as_resolved
 from oxide_components.engine.scope import Scope
 from oxide_components.facts.firewall_rules import normalise
@@ -207,10 +208,12 @@ class Foundation:
         )
         is_restored = bool(self.config.backup.restore_from)
         hooks = unless_running(self.secrets, self.config.cluster_name, is_restored=is_restored)
-        self.secrets.declare(args, protect=self.config.deletion_protection, hooks=hooks)
+        resource = self.secrets.declare(args, protect=self.config.deletion_protection, hooks=hooks)
         if self.config.credentials.generation == 1:
             return None
-        rotation = Rotation(self.config, self.identity, self.secrets, self.scope)
+        rotation = Rotation(
+            self.config, self.identity, self.secrets, self.scope, protect=is_protected(resource)
+        )
         self.secrets.machine_secrets = rotation.machine_secrets
         self.secrets.client_configuration = rotation.client_configuration
         return rotation

@@ -43,6 +43,8 @@ class Rotation:
         identity: ClusterIdentity,
         secrets: TalosSecrets,
         scope: Scope,
+        *,
+        protect: bool,
     ) -> None:
         self._scope, original = scope, secrets.machine_secrets
         recorded = without_dependencies(none_if_unknown(identity.first_generation))
@@ -53,7 +55,6 @@ class Rotation:
             first_generation=as_resolved(first),
             original=as_resolved(original.apply(_authorities_of)),
         )
-        protect = config.deletion_protection or secrets.is_protected
         # Depend on `secrets`, so that Pulumi keeps the original machine secrets in the state for as
         # long as the rotated CAs exist.
         options = scope.options(depends_on=[identity, secrets], protect=protect)

@@ -7,7 +7,6 @@ import pulumiverse_talos as talos
 
 from oxide_components.engine.argument_keys import key_problems
 from oxide_components.engine.component import unknown_if_skipped, with_run_error
-from oxide_components.engine.options import is_protected
 from oxide_components.errors import refuse
 from oxide_components.facts import naming
 from oxide_components.mocked import required
@@ -74,18 +73,13 @@ class TalosSecrets(Part):
         super().__init__(naming.TYPE_TALOS_SECRETS, name, opts)
         self.declare(cast(TalosSecretsArgs, args))
 
-    @property
-    def is_protected(self) -> bool:
-        """Whether Pulumi rejects the deletion of the declared secrets. For Oxide's internal use."""
-        return self._is_protected
-
     def declare(
         self,
         args: TalosSecretsArgs,
         *,
         protect: bool = False,
         hooks: pulumi.ResourceHookBinding | None = None,
-    ) -> None:
+    ) -> pulumi.Resource:
         """Declare the secrets. For Oxide's internal use."""
         secrets = talos.machine.Secrets(
             self.pulumi_resource_name,
@@ -99,7 +93,6 @@ class TalosSecrets(Part):
                 additional_secret_outputs=["machineSecrets", "clientConfiguration"],
             ),
         )
-        self._is_protected = is_protected(secrets)
         unknown_if_skipped(secrets, "machine_secrets", "client_configuration")
         self.machine_secrets = pulumi.Output.secret(
             required(secrets.machine_secrets, "machine secrets")
@@ -111,3 +104,4 @@ class TalosSecrets(Part):
                 "client_configuration": self.client_configuration,
             }
         )
+        return cast(pulumi.Resource, secrets)
