@@ -118,7 +118,7 @@ class Servicer(ProviderServicer):
 
     async def CheckConfig(self, request: Any, context: Any) -> Any:
         if problem := downgrade_problem(request.olds.fields[RECORDED].string_value, self._version):
-            return proto.CheckResponse(failures=[proto.CheckFailure(reason=problem)])
+            await context.abort(grpc.StatusCode.FAILED_PRECONDITION, problem)
         request.news[RECORDED] = self._version
         return proto.CheckResponse(inputs=request.news)
 
@@ -167,12 +167,13 @@ class Servicer(ProviderServicer):
         news = life_cycle.filled(olds, given)
         if life_cycle.shares_credentials:
             self._credentials.keep(news)
-        reasons = [worded(one, request.urn) for one in life_cycle.check(olds, news)]
-        failures = [proto.CheckFailure(reason=reason) for reason in reasons]
-        if olds and not failures:
+        if reasons := [*life_cycle.check(olds, news)]:
+            # Raise instead of returning check failures, to which Pulumi appends a stack trace.
+            raise OxideError("\n".join(reasons))
+        if olds:
             for warning in self._update_warnings(_type_of(request.urn), olds, news):
                 log_warning(request.urn, warning)
-        return proto.CheckResponse(inputs=_recorded(life_cycle, news), failures=failures)
+        return proto.CheckResponse(inputs=_recorded(life_cycle, news))
 
     @_in_thread
     def Diff(self, life_cycle: LifeCycle[P], request: Any) -> Any:

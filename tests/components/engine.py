@@ -120,8 +120,6 @@ class Engine:
             urn=self._urn, olds=_struct(self.inputs or {}), news=_struct(wanted)
         )
         answer = self._ask(self._plugin.Check(request, _Context()))
-        if answer.failures:
-            raise FailedError("; ".join(one.reason for one in answer.failures))
         return _plain(answer.inputs)
 
     def _differs(self, inputs: Mapping[str, Any]) -> bool:

@@ -182,6 +182,7 @@ def test_a_changed_identity_is_refused_in_the_preview_with_the_way_out(life: Sta
     assert run.code != 0
     assert "oxide:podCidr: 10.0.16.0/20 cannot become 10.8.0.0/16" in run.text
     assert "second cluster" in run.text
+    assert not re.search(r"\.py:\d+", run.text), "Pulumi has appended a stack trace"
     assert TRACEBACK not in run.text
 
 
