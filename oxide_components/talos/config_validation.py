@@ -32,6 +32,7 @@ from oxide_components.errors import (
 )
 from oxide_components.facts.document_kinds import CONFLICTING_KINDS, NEWER_KINDS, PROVIDER_KINDS
 from oxide_components.facts.naming import NOT_A_LOAD_BALANCER_TARGET
+from oxide_components.facts.talosctl_versions import TALOSCTL_PAGE, talosctl_for
 from oxide_components.facts.versions import DEFAULT_KUBERNETES_VERSION, contract_of
 from oxide_components.formats import go_yaml
 from oxide_components.formats.newer_documents import split_patches
@@ -41,7 +42,6 @@ from oxide_components.settings.checks.combined_patches import documents_of
 from oxide_components.settings.checks.machine_config_patches import documents
 from oxide_components.settings.checks.node_profiles import NodeProfile, Patch
 from oxide_components.settings.checks.profile_checks import profile_problems
-from oxide_components.settings.checks.upgrade_steps import TALOSCTL_PAGE, talosctl_for
 
 from .talosctl import Talosctl, TalosError, client_problem, current_client_problem
 from .throwaway_secrets import throwaway_secrets

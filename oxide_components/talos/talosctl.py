@@ -17,8 +17,8 @@ from oxide_components.engine.progress import is_interrupted
 from oxide_components.engine.watchdog import when_engine_is_gone
 from oxide_components.errors import OxideError, without_values
 from oxide_components.facts.nodes import Endpoint
+from oxide_components.facts.talosctl_versions import TALOSCTL_PAGE, talosctl_problem
 from oxide_components.grpc_forks import has_fork_handlers
-from oxide_components.settings.checks.upgrade_steps import TALOSCTL_PAGE, talosctl_problem
 
 _running: set[subprocess.Popen[str]] = set()
 _MISSING = (

@@ -11,6 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from oxide_components.facts.talosctl_versions import talosctl_problem
 from oxide_components.facts.versions import (
     CILIUM_KUBERNETES,
     CILIUM_RELEASES,
@@ -38,7 +39,6 @@ from oxide_components.settings.checks.upgrade_steps import (
     order_problem,
     talos_step_problem,
     talos_with_etcd,
-    talosctl_problem,
     volumes_deadline,
 )
 from oxide_components.settings.checks.version_skew import skew_problems

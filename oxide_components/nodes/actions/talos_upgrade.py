@@ -14,16 +14,13 @@ from oxide_components.backups import etcd_snapshot
 from oxide_components.engine.progress import stop_if_interrupted, wait_until
 from oxide_components.errors import OxideError
 from oxide_components.facts.image_factory import installer_image
+from oxide_components.facts.talosctl_versions import talosctl_problem
 from oxide_components.facts.versions import etcd_of
 from oxide_components.formats.newer_documents import unreadable_parts
 from oxide_components.nodes.journal import Do, boot_tag
 from oxide_components.nodes.steps import needs_system
 from oxide_components.nodes.waiting import GATE_TIMEOUT, wait_for
-from oxide_components.settings.checks.upgrade_steps import (
-    etcd_fix,
-    talos_step_problem,
-    talosctl_problem,
-)
+from oxide_components.settings.checks.upgrade_steps import etcd_fix, talos_step_problem
 from oxide_components.talos import etcd
 from oxide_components.talos.node_api import is_lost
 from oxide_components.talos.talosctl import TalosError

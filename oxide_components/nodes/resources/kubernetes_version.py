@@ -12,6 +12,7 @@ from oxide_components.engine.properties import is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import NODE_GROUP_LABEL, ROLE_CONTROL_PLANE
+from oxide_components.facts.talosctl_versions import talosctl_problem
 from oxide_components.facts.versions import Version, oldest, version_of
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.kubernetes.kubeconfig import server_url
@@ -22,11 +23,7 @@ from oxide_components.nodes.inputs import ChangeInputs
 from oxide_components.nodes.loop import await_others
 from oxide_components.nodes.preview.announcement import Effect, announce
 from oxide_components.servers.running_kubernetes import label_upgrade
-from oxide_components.settings.checks.upgrade_steps import (
-    kubernetes_step_problem,
-    order_problem,
-    talosctl_problem,
-)
+from oxide_components.settings.checks.upgrade_steps import kubernetes_step_problem, order_problem
 
 UPGRADE_TIMEOUT_PER_NODE = 600
 """Seconds. talosctl allows five minutes per control plane component and three per kubelet."""

@@ -1,6 +1,5 @@
 """Validates upgrade paths of Talos, Kubernetes and Cilium, and suggests the next upgrade."""
 
-import re
 from collections.abc import Sequence
 from datetime import date, timedelta
 from itertools import product
@@ -8,13 +7,10 @@ from typing import Final
 
 from oxide_components.errors import set_command
 from oxide_components.facts import versions
+from oxide_components.facts.talosctl_versions import MINIMUM_TALOSCTL, talosctl_for
 from oxide_components.facts.versions import TALOS_RELEASES, Minor, Version, parse, version_of
 
 from .version_skew import UNTESTED, skew_problems
-
-TALOSCTL_PAGE: Final = "https://www.talos.dev/latest/talos-guides/install/talosctl/"
-
-_TALOSCTL: Final = re.compile(r"v(\d{1,9})\.(\d{1,9})\.\d")
 
 _READY_FOR_ETCD: Final[dict[Minor, Version]] = {Minor(3, 7): Version(1, 13, 1)}
 """
@@ -60,9 +56,6 @@ The date on which Hetzner's API renames the field `server` of a volume to `assig
 
 Source: https://docs.hetzner.cloud/changelog#2026-10-27-volumes-allow-generic-resource-targets
 """
-
-MINIMUM_TALOSCTL: Final = Minor(1, 14)
-"""The oldest talosctl that supports `talosctl upgrade --no-reboot`."""
 
 
 def minor_path(current: Minor, wanted: Minor) -> str:
@@ -205,30 +198,6 @@ def order_problem(running: str, talos: str, cilium: str) -> str | None:
             f"after each, and then change {setting}"
         )
     return None
-
-
-def talosctl_problem(client: str, wanted: str) -> str | None:
-    """
-    Return an error message if talosctl is too old to install a Talos version, else None.
-
-    talosctl knows the compatibility tables only of its own and older minor versions.
-    """
-    match = _TALOSCTL.match(client)
-    if match is None:
-        raise ValueError(f"{client} is not a Talos version")
-    needed = max(version_of(wanted, "v").series, MINIMUM_TALOSCTL)
-    if Minor(int(match[1]), int(match[2])) >= needed:
-        return None
-    return (
-        f"talosctl {client} is older than {needed}; install talosctl {talosctl_for(wanted)} "
-        f"({TALOSCTL_PAGE}) and run `pulumi up` again"
-    )
-
-
-def talosctl_for(talos_version: str) -> str:
-    """Return the talosctl version to install for a cluster with this Talos version."""
-    known = TALOS_RELEASES.get(max(version_of(talos_version, "v").series, MINIMUM_TALOSCTL))
-    return f"v{known}" if known else talos_version
 
 
 def is_accepted(before: _Versions, after: _Versions, *, untested: bool = False) -> bool:
