@@ -13,8 +13,8 @@ from typing import Any, Final
 import pulumi
 
 from oxide_components.engine.program_data import program_data
-from oxide_components.engine.progress import worded
 from oxide_components.engine.properties import is_fully_known
+from oxide_components.engine.wording import worded
 from oxide_components.errors import Form
 from oxide_components.facts.naming import LABEL_CLUSTER
 from oxide_components.hetzner.api import KINDS, SERVER

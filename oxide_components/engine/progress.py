@@ -14,7 +14,7 @@ from typing import Any, Final
 import grpc
 from pulumi.runtime.proto import engine_pb2, engine_pb2_grpc
 
-from oxide_components.errors import Form, OxideError
+from oxide_components.errors import OxideError
 from oxide_components.facts.naming import PLAN_DATA
 from oxide_components.own_command import spelled
 
@@ -25,9 +25,6 @@ _FAILED_REQUEST: Final = re.compile(
 Matches the text of a failed Talos or HTTP request in the reason that `wait_until` shows for
 waiting. Such failures are normal while a node boots.
 """
-
-_NAMESPACE: Final = re.compile(r"(?<!\S)oxide(?=:(?!index:)[a-z])")
-"""Matches the config namespace of a setting in a message, such as `oxide:podCidr`."""
 
 _BOOT_SECONDS: Final = 180
 """
@@ -48,8 +45,8 @@ A list that holds the last message printed to the terminal, so that it is not re
 empty unless `on_terminal` is active.
 """
 
-_form: list[Form] = ["stack"]
-"""A list that holds the form in which the program has given the settings."""
+_wording: list[Callable[[str, str | None], str]] = [lambda message, _urn: spelled(message)]
+"""A list that holds the function that adapts a message about a resource to the project."""
 
 _in_progress: set[str | None] = set()
 """URNs of the resources whose last message is a progress message."""
@@ -67,21 +64,8 @@ def report_to(engine: str) -> None:
     _engine[:] = [engine]
 
 
-def word_for(form: Form) -> None:
-    """Name the settings in all later messages as a program of this form gives them."""
-    _form[:] = [form]
-
-
-def worded(message: str, urn: str | None = None, form: Form | None = None) -> str:
-    """Return a message with the commands and setting names that work in the project of `urn`."""
-    form = form or _form[0]
-    if form == "stack":
-        project = urn.split("::")[1] if urn and "::" in urn else "oxide"
-        return _NAMESPACE.sub(lambda _: project, spelled(message))
-    # The settings' declarations would slow down the start of the plugin.
-    from oxide_components.settings.argument_messages import with_arguments
-
-    return with_arguments(spelled(message), form)
+def word_with(wording: Callable[[str, str | None], str]) -> None:
+    _wording[:] = [wording]
 
 
 @contextlib.contextmanager
@@ -171,7 +155,7 @@ def log_warning(urn: str | None, message: str) -> None:
 
 
 def _log(urn: str | None, message: str, *, ephemeral: bool, severity: Any) -> None:
-    message = worded(message, urn)
+    message = _wording[0](message, urn)
     if _printed and _printed != [message]:
         _printed[:] = [message]
         prefix = "warning: " if severity == engine_pb2.WARNING else ""

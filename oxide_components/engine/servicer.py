@@ -5,6 +5,7 @@
 import asyncio
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from typing import Any, Final
 
 import grpc
@@ -20,12 +21,13 @@ from oxide_components.private_names import require
 
 from .life_cycle import LifeCycle, LifeCycles, P, UnfinishedError
 from .oxide_version import RECORDED, downgrade_problem, installed_version
-from .progress import end_progress, interrupt, log_warning, word_for, worded
+from .progress import end_progress, interrupt, log_warning, word_with
 from .properties import Properties, dump, load
 from .refused_destroy import explain_protection
 from .resource import FOR_RESOURCES, FORM, PROTECTED, configured_account
 from .run import Run
 from .shared_credentials import CREDENTIALS, NOT_RECORDED, SharedCredentials, expired
+from .wording import worded
 
 THREADS: Final = 64
 """
@@ -78,11 +80,12 @@ def _in_thread(method: Callable[["Servicer", LifeCycle[Any], Any], Any]) -> Any:
                 self._threads, with_outcome, self, life_cycle, request
             )
         except UnfinishedError as error:
-            details = await asyncio.to_thread(_unfinished, life_cycle, request, error)
-            await context.abort(grpc.StatusCode.UNKNOWN, _message(error), details)
+            text = self._message(error)
+            details = await asyncio.to_thread(_unfinished, life_cycle, request, error, text)
+            await context.abort(grpc.StatusCode.UNKNOWN, text, details)
         except Exception as error:
             urn = getattr(request, "urn", None)
-            await context.abort(grpc.StatusCode.UNKNOWN, _message(error, urn))
+            await context.abort(grpc.StatusCode.UNKNOWN, self._message(error, urn))
 
     return answer
 
@@ -113,6 +116,7 @@ class Servicer(ProviderServicer):
         self._update_warnings = update_warnings
         self._version = installed_version(components.version or "")
         self._run = Run()
+        self._worded = partial(worded, form="stack")
         self._credentials = SharedCredentials()
         self._threads = ThreadPoolExecutor(THREADS, "life-cycle")
 
@@ -135,7 +139,8 @@ class Servicer(ProviderServicer):
         self._run = Run(account=configured_account(values))
         if values.get(PROTECTED):
             explain_protection()
-        word_for(values.get(FORM) or "stack")
+        self._worded = partial(worded, form=values.get(FORM) or "stack")
+        word_with(self._worded)
         # Load the handlers now. The engine starts other plugins while it waits for this response.
         self._life_cycles()
         return proto.ConfigureResponse(
@@ -148,7 +153,7 @@ class Servicer(ProviderServicer):
             require("pulumi", ProviderServicer, "_construct", "_construct_inputs")
             return await self._construct(request, context)
         except Exception as error:
-            await context.abort(grpc.StatusCode.UNKNOWN, _message(error))
+            await context.abort(grpc.StatusCode.UNKNOWN, self._message(error))
 
     @_in_thread
     def Check(self, life_cycle: LifeCycle[P], request: Any) -> Any:
@@ -240,6 +245,11 @@ class Servicer(ProviderServicer):
         given.secret_keys = frozenset(key for key, value in raw.items() if rpc.is_rpc_secret(value))
         return given
 
+    def _message(self, error: Exception, urn: str | None = None) -> str:
+        if isinstance(error, OxideError | RunError):
+            return self._worded(str(error), urn)
+        return f"{type(error).__name__}: {error}"
+
     def _life_cycle(self, request: Any) -> LifeCycle[Any]:
         kind = getattr(request, "tok", "") or _type_of(request.urn)
         if (life_cycle := self._life_cycles().get(kind)) is None:
@@ -277,11 +287,6 @@ def _credentials_in(inputs: Any) -> Any:
     return struct_pb2.Struct(fields={name: one for name, one in given.items() if one.string_value})
 
 
-def _message(error: Exception, urn: str | None = None) -> str:
-    is_for_people = isinstance(error, OxideError | RunError)
-    return worded(str(error), urn) if is_for_people else f"{type(error).__name__}: {error}"
-
-
 def _recorded(life_cycle: LifeCycle[Any], properties: Properties) -> Any:
     """
     Serialize properties for the engine. Call it only in a worker thread, because it starts its own
@@ -294,9 +299,9 @@ def _recorded(life_cycle: LifeCycle[Any], properties: Properties) -> Any:
     return asyncio.run(rpc.serialize_properties(values, {}))
 
 
-def _unfinished(life_cycle: LifeCycle[Any], request: Any, error: UnfinishedError) -> Any:
+def _unfinished(life_cycle: LifeCycle[Any], request: Any, error: UnfinishedError, text: str) -> Any:
     """Return the gRPC error details that make the engine save a resource whose change failed."""
-    text, id_ = _message(error), getattr(request, "id", "") or error.recorded.id
+    id_ = getattr(request, "id", "") or error.recorded.id
     recorded = _recorded(life_cycle, error.recorded)
     detail = any_pb2.Any()
     detail.Pack(provider_pb2.ErrorResourceInitFailed(id=id_, properties=recorded, reasons=[text]))

@@ -4,7 +4,7 @@ from typing import Final
 
 import pulumi
 
-from oxide_components.engine.progress import worded
+from oxide_components.engine.wording import worded
 from oxide_components.facts.hetzner_limits import MAX_SERVERS_PER_NETWORK
 from oxide_components.settings.cluster_config import ClusterConfig
 

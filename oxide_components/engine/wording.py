@@ -1,0 +1,21 @@
+"""Names commands and settings in messages as the user's project does."""
+
+import re
+from typing import Final
+
+from oxide_components.errors import Form
+from oxide_components.own_command import spelled
+
+_NAMESPACE: Final = re.compile(r"(?<!\S)oxide(?=:(?!index:)[a-z])")
+"""Matches the config namespace of a setting in a message, such as `oxide:podCidr`."""
+
+
+def worded(message: str, urn: str | None = None, *, form: Form) -> str:
+    """Return a message with the commands and setting names that work in the project of `urn`."""
+    if form == "stack":
+        project = urn.split("::")[1] if urn and "::" in urn else "oxide"
+        return _NAMESPACE.sub(lambda _: project, spelled(message))
+    # The settings' declarations would slow down the start of the plugin.
+    from oxide_components.settings.argument_messages import with_arguments
+
+    return with_arguments(spelled(message), form)
