@@ -28,11 +28,11 @@ from oxide_components.nodes.resources.order import deferred_configs
 from oxide_components.nodes.resources.roster import Roster
 from oxide_components.nodes.resources.roster_props import RosterProps
 from oxide_components.servers.cluster_args import ClusterArgs, declare_node, machine_configuration
-from oxide_components.servers.config_check import after_config_check
 from oxide_components.servers.given_patches import patch_entries
 from oxide_components.servers.join import JoinArgs
 from oxide_components.servers.node_info import NodeInfo
 from oxide_components.servers.running_kubernetes import RunningKubernetes, RunningKubernetesProps
+from oxide_components.servers.standalone_check import after_config_check
 from oxide_components.talos.machine_config import NodeFacts, api_certificate_patch
 from oxide_components.talos.provider_functions import talosconfig
 

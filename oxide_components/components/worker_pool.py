@@ -14,9 +14,9 @@ from oxide_components.engine.resource import with_own_provider
 from oxide_components.errors import ConfigError, Problem
 from oxide_components.facts import naming
 from oxide_components.hetzner.ownership import labelled
-from oxide_components.servers.config_check import after_config_check
 from oxide_components.servers.join import JoinArgs, separate_fields
 from oxide_components.servers.node_info import NodeInfo
+from oxide_components.servers.standalone_check import after_config_check
 from oxide_components.servers.workers import (
     PlannedPool,
     declare_workers,
