@@ -44,7 +44,7 @@ NOT_RUN = {
     r"helm upgrade --install cert-manager|kubectl (apply|delete) -f app\.yaml|kubectl (get gateway|describe challenges)|pulumi config set --path cilium\.gatewayApi true": "test_addons.py::test_the_first_app_is_made_as_printed",
     r"kubectl .* debug |talosctl .* dashboard": "it waits for somebody who types",
     r"talosctl -n NODE logs -k ID": "test_life.py::test_a_log_is_read_through_talos_as_documented",
-    r"kubectl .* logs ": "kwok's pods have no logs",
+    r"kubectl (.* )?logs\b": "kwok's pods have no logs",
     r"kubectl .* hcloud-csi-encryption ": "the cluster has no add-ons",
     r"kubectl .* delete configmap extension-": "test_rotation.py::test_three_runs_leave_only_the_new_credentials",
     r"kubectl delete node": "the node registers again with its next boot only",
