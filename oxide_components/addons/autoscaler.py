@@ -18,6 +18,7 @@ import yaml
 
 from oxide_components.engine.component import apply_all
 from oxide_components.facts import naming
+from oxide_components.facts.security_contexts import CONFINED, UNPRIVILEGED
 from oxide_components.facts.versions import CLUSTER_AUTOSCALER_IMAGE
 from oxide_components.kubernetes.objects import NETWORK_NOT_READY
 from oxide_components.settings.cluster_config import ClusterConfig
@@ -291,14 +292,14 @@ def _pod(
             {"name": "HCLOUD_NETWORK", **credentials.variable("network")},
         ],
         "resources": {"requests": {"cpu": "50m", "memory": "128Mi"}, "limits": {"memory": "600Mi"}},
-        "securityContext": {**objects.CONFINED, "runAsNonRoot": True},
+        "securityContext": {**CONFINED, "runAsNonRoot": True},
         "volumeMounts": [{"name": "config", "mountPath": "/config", "readOnly": True}],
     }
     return {
         **objects.ON_CONTROL_PLANES,
         "serviceAccountName": NAME,
         "priorityClassName": "system-cluster-critical",
-        "securityContext": objects.UNPRIVILEGED,
+        "securityContext": UNPRIVILEGED,
         "containers": [container],
         "volumes": [{"name": "config", "secret": {"secretName": NAME}}],
     }

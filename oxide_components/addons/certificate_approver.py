@@ -6,10 +6,11 @@ import pulumi
 import pulumi_kubernetes as kubernetes
 
 from oxide_components.facts.naming import CERTIFICATE_APPROVER
+from oxide_components.facts.security_contexts import CONFINED, UNPRIVILEGED
 from oxide_components.facts.versions import CERTIFICATE_APPROVER_IMAGE
 
 from .cloud_nodes import UNINITIALISED
-from .objects import CONFINED, READ, TOLERATIONS, UNPRIVILEGED, bound_role, may, named
+from .objects import READ, TOLERATIONS, bound_role, may, named
 
 NAME: Final = CERTIFICATE_APPROVER
 """The name that all Kubernetes objects of kubelet-serving-cert-approver share."""

@@ -10,6 +10,7 @@ import pulumi_kubernetes as kubernetes
 
 from oxide_components.engine.component import computed
 from oxide_components.facts.naming import ETCD_BACKUP
+from oxide_components.facts.security_contexts import CONFINED, UNPRIVILEGED
 from oxide_components.facts.versions import TALOS_BACKUP_IMAGE
 from oxide_components.kubernetes.definitions import once_defined
 from oxide_components.settings.cluster_config import ClusterConfig
@@ -17,7 +18,7 @@ from oxide_components.settings.etcd_snapshots import Bucket, bucket_of
 from oxide_components.settings.outputs import input_of
 from oxide_components.talos.machine_config import ETCD_BACKUP_ROLE
 
-from .objects import CONFINED, TOLERATIONS, UNPRIVILEGED, fixed_secret, named, variables
+from .objects import TOLERATIONS, fixed_secret, named, variables
 
 _LABELS: Final = {"app.kubernetes.io/name": ETCD_BACKUP}
 _BUCKET_SECRET: Final = f"{ETCD_BACKUP}-bucket"

@@ -19,16 +19,6 @@ Pod spec fields that schedule a pod only on control planes. Add-ons use them bec
 have no workers.
 """
 
-CONFINED: Final = {
-    "allowPrivilegeEscalation": False,
-    "capabilities": {"drop": ["ALL"]},
-    "readOnlyRootFilesystem": True,
-}
-"""Security context for a container that needs no privileges."""
-
-UNPRIVILEGED: Final = {"runAsUser": 65534, "seccompProfile": {"type": "RuntimeDefault"}}
-"""Security context for a pod that needs no privileges."""
-
 READ: Final = ("get", "list", "watch")
 """The RBAC verbs for read-only access."""
 

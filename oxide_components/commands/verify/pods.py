@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Any, Final
 
-from oxide_components.addons.objects import CONFINED, UNPRIVILEGED
 from oxide_components.engine.progress import WaitTimeoutError, stop_if_interrupted, wait_until
 from oxide_components.errors import OxideError, listed
+from oxide_components.facts.security_contexts import CONFINED, UNPRIVILEGED
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi, refusal_text
 from oxide_components.teardown.verify_objects import NAME
 
