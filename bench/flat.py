@@ -15,21 +15,21 @@ import pulumi_hcloud as hcloud
 import pulumi_kubernetes as kubernetes
 import pulumiverse_talos as talos
 
-from oxide_components.addons.metadata_policy import metadata_rules
-from oxide_components.facts import naming
-from oxide_components.facts.firewall_rules import Rule, rules_for
-from oxide_components.facts.versions import (
+from oxide_components.clients.kubernetes.kubeconfig import external_kubeconfig, server_url
+from oxide_components.common.facts import naming
+from oxide_components.common.facts.firewall_rules import Rule, rules_for
+from oxide_components.common.facts.versions import (
     DEFAULT_CILIUM_VERSION,
     DEFAULT_KUBERNETES_VERSION,
     DEFAULT_TALOS_VERSION,
     contract_of,
 )
-from oxide_components.kubernetes.kubeconfig import external_kubeconfig, server_url
-from oxide_components.settings.cilium_values import cilium_values
-from oxide_components.settings.cluster_config import ClusterConfig
-from oxide_components.settings.schema.charts import CiliumModes
-from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
-from oxide_components.talos.machine_config import (
+from oxide_components.components.servers.provider_functions import (
+    machine_configuration,
+    talosconfig,
+)
+from oxide_components.provider.addons.metadata_policy import metadata_rules
+from oxide_components.provider.machine_config.documents import (
     ClusterFacts,
     NodeFacts,
     cluster_endpoint,
@@ -37,7 +37,10 @@ from oxide_components.talos.machine_config import (
     to_patch,
     worker_documents,
 )
-from oxide_components.talos.provider_functions import machine_configuration, talosconfig
+from oxide_components.settings.cilium_values import cilium_values
+from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.schema.charts import CiliumModes
+from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 
 config = pulumi.Config()
 # Send no request to Hetzner here, because the benchmark counts requests.

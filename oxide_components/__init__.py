@@ -38,13 +38,12 @@ if TYPE_CHECKING:
     from .components.cilium_release import CiliumRelease, CiliumReleaseArgs, CiliumReleaseSpec
     from .components.cluster import Cluster
     from .components.control_plane import ControlPlane, ControlPlaneSpec
-    from .components.control_plane_args import ControlPlaneArgs
     from .components.firewall import Firewall, FirewallArgs
     from .components.image import Image
     from .components.network import Network, NetworkArgs
-    from .components.spec_types import FirewallSpec, ImageSpec, NetworkSpec, TalosSecretsSpec
-    from .components.talos_secrets import TalosSecrets, TalosSecretsArgs
-    from .components.typed_arguments import (
+    from .components.parts.control_plane_args import ControlPlaneArgs
+    from .components.parts.spec_types import FirewallSpec, ImageSpec, NetworkSpec, TalosSecretsSpec
+    from .components.parts.typed_arguments import (
         AddonsDict,
         ApiDict,
         AutoscaleDict,
@@ -67,13 +66,14 @@ if TYPE_CHECKING:
         WaitConditionDict,
         WorkerPoolDict,
     )
+    from .components.servers.cluster_args import ClusterArgs
+    from .components.servers.join import JoinArgs
+    from .components.talos_secrets import TalosSecrets, TalosSecretsArgs
     from .components.worker_pool import TaintArgs, WorkerPool, WorkerPoolArgs, WorkerPoolSpec
     from .errors import ConfigError, OxideError
-    from .identity.cluster_identity import ClusterIdentity, ClusterIdentityArgs
     from .programs.program import load_config
-    from .servers.cluster_args import ClusterArgs
-    from .servers.join import JoinArgs
-    from .servers.node_info import NodeInfo, RosterNode
+    from .provider.identity.cluster_identity import ClusterIdentity, ClusterIdentityArgs
+    from .provider.nodes.node_info import NodeInfo, RosterNode
     from .settings.cilium_values import cilium_values
     from .settings.cluster_config import ClusterConfig
     from .settings.schema.charts import CiliumModes
@@ -143,23 +143,23 @@ __all__ = [
 
 _MODULES = (
     "errors",
-    "components.typed_arguments",
-    "identity.cluster_identity",
+    "components.parts.typed_arguments",
+    "provider.identity.cluster_identity",
     "components.api_load_balancer",
     "components.cilium_release",
     "components.cluster",
     "components.control_plane",
-    "components.control_plane_args",
+    "components.parts.control_plane_args",
     "components.firewall",
     "components.image",
     "components.network",
-    "components.spec_types",
+    "components.parts.spec_types",
     "components.talos_secrets",
     "components.worker_pool",
     "programs.program",
-    "servers.cluster_args",
-    "servers.join",
-    "servers.node_info",
+    "components.servers.cluster_args",
+    "components.servers.join",
+    "provider.nodes.node_info",
     "settings.cilium_values",
     "settings.cluster_config",
     "settings.schema.charts",

@@ -28,12 +28,12 @@ import grpc
 from pulumi.provider import Provider
 from pulumi.runtime.proto import provider_pb2_grpc
 
+from .common.process.progress import report_to
+from .common.process.watchdog import watch_engine
 from .engine.life_cycle import LifeCycles
 from .engine.oxide_version import VERSION
-from .engine.progress import report_to
 from .engine.properties import Properties
 from .engine.servicer import Servicer
-from .engine.watchdog import watch_engine
 
 _GRPC_OPTIONS: Final = (
     ("grpc.max_receive_message_length", 400 * 1024 * 1024),
@@ -81,14 +81,14 @@ def own_life_cycles() -> LifeCycles:
     The import is half of the plugin's start time. It is deferred because the engine starts no other
     plugin until this one has responded.
     """
-    from .resource_types import LIFE_CYCLES
+    from .provider.resource_types import LIFE_CYCLES
 
     return LIFE_CYCLES
 
 
 def update_warnings(kind: str, olds: Properties, news: Properties) -> Iterable[str]:
     """Return the warnings for a change of inputs. The import is deferred like the handlers'."""
-    from .identity import protections
+    from .provider.identity import protections
 
     return protections.update_warnings(kind, vars(olds), vars(news))
 

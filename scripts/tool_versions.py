@@ -1,5 +1,5 @@
 """
-Writes the versions of Pulumi from `facts/tools` into README.md:
+Writes the versions of Pulumi from `common/facts/tools` into README.md:
 
     .venv/bin/python -m scripts.tool_versions
 """
@@ -7,7 +7,7 @@ Writes the versions of Pulumi from `facts/tools` into README.md:
 import re
 from pathlib import Path
 
-from oxide_components.facts.tools import OLDEST_PULUMI_VERSION, PULUMI_VERSION
+from oxide_components.common.facts.tools import OLDEST_PULUMI_VERSION, PULUMI_VERSION
 
 README = Path(__file__).parents[1] / "README.md"
 

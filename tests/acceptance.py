@@ -44,9 +44,9 @@ from lab.paths import ROOT
 from lab.program import copy_program
 from lab.tools.progress import duration
 from oxide_components.commands.new.first_settings import first_settings
-from oxide_components.engine.progress import comes_true
-from oxide_components.facts.naming import api_load_balancer_name
-from oxide_components.facts.versions import DEFAULT_KUBERNETES_VERSION, DEFAULT_TALOS_VERSION
+from oxide_components.common.facts.naming import api_load_balancer_name
+from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, DEFAULT_TALOS_VERSION
+from oxide_components.common.process.progress import comes_true
 from tests.acceptance_report import Report, Stage
 
 NAME = "acceptance"

@@ -6,10 +6,10 @@ from functools import cache
 from types import SimpleNamespace
 from typing import Any, get_type_hints
 
-from oxide_components import resource_types
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.properties import dump, load
 from oxide_components.engine.run import Run
+from oxide_components.provider import resource_types
 
 _RUN = [Run()]
 

@@ -6,7 +6,7 @@ from datetime import date
 import pytest
 
 from oxide_components import own_command
-from oxide_components.facts import versions
+from oxide_components.common.facts import versions
 from tests.by_text import new_run
 
 

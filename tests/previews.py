@@ -15,7 +15,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from oxide_components.commands.node_steps import READERS
+from oxide_components.commands.plan.node_steps import READERS
 
 FOLDER = Path(__file__).parent / "golden" / "previews"
 

@@ -10,7 +10,7 @@ from urllib.parse import unquote
 import pytest
 import yaml
 
-from oxide_components.kubernetes.api import KubernetesApi
+from oxide_components.clients.kubernetes.api import KubernetesApi
 
 SYSTEM = "/api/v1/namespaces/kube-system"
 APPS = "/apis/apps/v1/namespaces/kube-system"

@@ -21,9 +21,9 @@ from lab.program import copy_program
 from lab.rehearsal import containers, outcome, stand_ins
 from lab.rehearsal.real_stack import RealStack, Settings, read
 from lab.rehearsal.witness import watched
-from oxide_components.commands.plan import Plan, plan_of
-from oxide_components.commands.preview import next_run
-from oxide_components.commands.stack import PulumiCli
+from oxide_components.commands.plan.command import Plan, plan_of
+from oxide_components.commands.plan.preview import next_run
+from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.errors import OxideError
 
 REFUSED = 2

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 
 from lab.node_events import Event
 from lab.repeating import repeated
-from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 
 _INTERVAL = 0.5
 """Seconds between polls."""

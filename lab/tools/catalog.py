@@ -13,7 +13,7 @@ from lab import paths, provider_plugins
 from lab.errors import LabError
 from lab.tools import releases, stamps
 from lab.tools.releases import Release
-from oxide_components.facts.tools import OLDEST_PULUMI_VERSION, PULUMI_VERSION
+from oxide_components.common.facts.tools import OLDEST_PULUMI_VERSION, PULUMI_VERSION
 
 Version = tuple[int, int, int]
 

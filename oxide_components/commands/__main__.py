@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from oxide_components.errors import OxideError
 
 from .command_line import parse
-from .stack import PulumiCli, for_stack
+from .state.stack import PulumiCli, for_stack
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -38,7 +38,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 def _run_at_hetzner(given: argparse.Namespace) -> int:
     """Run the subcommand, and report Hetzner's errors. `--help` does not wait for its client."""
-    from oxide_components.hetzner_client.client import ERRORS, suggested_fix
+    from oxide_components.clients.hetzner.client import ERRORS, suggested_fix
 
     try:
         return _run(given)
@@ -91,7 +91,7 @@ def _access(pulumi: PulumiCli, given: argparse.Namespace) -> int:
 
 
 def _plan(pulumi: PulumiCli, given: argparse.Namespace) -> int:
-    from .plan import plan
+    from .plan.command import plan
 
     return plan(
         pulumi,
@@ -142,7 +142,7 @@ def _verify(pulumi: PulumiCli, given: argparse.Namespace) -> int:
 
 
 def _replace(pulumi: PulumiCli, given: argparse.Namespace) -> int:
-    from .replace import Request, replace_nodes
+    from .replace.command import Request, replace_nodes
 
     request = Request(
         nodes=list(dict.fromkeys(given.node)),

@@ -10,17 +10,17 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from oxide_components.engine.private_files import scratch_directory
+from oxide_components.clients.talos.talosctl import write_private
+from oxide_components.common.facts.certificates import expiry_notice, has_expired, renewal_advice
+from oxide_components.common.formats import go_yaml
+from oxide_components.common.process.private_files import scratch_directory
 from oxide_components.errors import OxideError
-from oxide_components.facts.certificates import expiry_notice, has_expired, renewal_advice
-from oxide_components.formats import go_yaml
 from oxide_components.own_command import spelled
-from oxide_components.talos.secret_drift import secrets_patch
-from oxide_components.talos.talosctl import write_private
+from oxide_components.provider.machine_config.secret_drift import secrets_patch
 
-from .recorded_cluster import recorded_cluster
-from .rotated import current_outputs, keyring_of, with_keyrings
-from .stack import PulumiCli, PulumiError, for_stack, identities_of
+from .state.recorded_cluster import recorded_cluster
+from .state.rotated import current_outputs, keyring_of, with_keyrings
+from .state.stack import PulumiCli, PulumiError, for_stack, identities_of
 
 _FILES = {"kubeconfig": "KUBECONFIG", "talosconfig": "TALOSCONFIG"}
 """

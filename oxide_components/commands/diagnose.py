@@ -7,13 +7,13 @@ from dataclasses import asdict
 
 from oxide_components.errors import listed
 
-from .blocked_addresses import with_blocked_addresses
-from .finding import Finding, Severity
-from .findings import findings, verdict
-from .findings_production import PAGE, Gap, production_gaps, state_backend
-from .recorded_cluster import recorded_cluster
-from .stack import PulumiCli
-from .survey import THOROUGH_TIMEOUT, Survey, Topic
+from .findings.blocked_addresses import with_blocked_addresses
+from .findings.cluster import findings, verdict
+from .findings.finding import Finding, Severity
+from .findings.production import PAGE, Gap, production_gaps, state_backend
+from .state.recorded_cluster import recorded_cluster
+from .state.stack import PulumiCli
+from .survey.cluster import THOROUGH_TIMEOUT, Survey, Topic
 from .terminal import spans, wrapped
 
 

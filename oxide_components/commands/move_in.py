@@ -12,23 +12,23 @@ from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
-from oxide_components.backups.etcd_snapshot import take
-from oxide_components.engine.private_files import scratch_directory
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.kubernetes.kubeconfig import external_kubeconfig
+from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.talos.node_api import TalosNode
+from oxide_components.clients.talos.talosctl import Talosctl, TalosError, ask, write_private
+from oxide_components.common.facts.kubernetes_labels import CONTROL_PLANE
+from oxide_components.common.facts.nodes import Endpoint
+from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION, TALOS_ETCD, parse_talos
+from oxide_components.common.formats import go_yaml
+from oxide_components.common.formats.paths import value_at
+from oxide_components.common.formats.user_files import secrets_problem, whole_path
+from oxide_components.common.process.private_files import scratch_directory
 from oxide_components.errors import ConfigError, OxideError
-from oxide_components.facts.kubernetes_labels import CONTROL_PLANE
-from oxide_components.facts.nodes import Endpoint
-from oxide_components.facts.versions import DEFAULT_TALOS_VERSION, TALOS_ETCD, parse_talos
-from oxide_components.formats import go_yaml
-from oxide_components.formats.paths import value_at
-from oxide_components.formats.user_files import secrets_problem, whole_path
-from oxide_components.kubernetes.addon_guard import CSI_DRIVER
-from oxide_components.kubernetes.api import KubernetesApi
-from oxide_components.kubernetes.kubeconfig import external_kubeconfig
-from oxide_components.kubernetes.objects import KubeNode
 from oxide_components.own_command import spelled
+from oxide_components.provider.addons.addon_guard import CSI_DRIVER
+from oxide_components.provider.backups.etcd_snapshot import take
 from oxide_components.settings.cluster_config import ClusterConfig
-from oxide_components.talos.node_api import TalosNode
-from oxide_components.talos.talosctl import Talosctl, TalosError, ask, write_private
 
 SECRETS: Final = Path("secrets.yaml")
 

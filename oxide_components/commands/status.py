@@ -7,20 +7,20 @@ from datetime import UTC, date, datetime
 from math import isnan
 from typing import Any, Final
 
-from oxide_components.facts.certificates import authority_expiry, client_expiry
-from oxide_components.facts.versions import KUBERNETES_ENDS, TALOS_ENDS, Minor, parse
+from oxide_components.common.facts.certificates import authority_expiry, client_expiry
+from oxide_components.common.facts.versions import KUBERNETES_ENDS, TALOS_ENDS, Minor, parse
 from oxide_components.settings.catalogue import Catalogue
 from oxide_components.settings.cost import current_cost
 
 from .diagnose import grouped
-from .finding import Finding
-from .findings import credentials_of, findings, verdict
-from .findings_hetzner import kind_of
-from .findings_production import PAGE, production_gaps, state_backend
-from .recorded_cluster import recorded_cluster
-from .stack import PulumiCli, for_stack
-from .survey import Survey, Topic, brief_timeout
-from .survey_nodes import NodeReport
+from .findings.cluster import credentials_of, findings, verdict
+from .findings.finding import Finding
+from .findings.hetzner import kind_of
+from .findings.production import PAGE, production_gaps, state_backend
+from .state.recorded_cluster import recorded_cluster
+from .state.stack import PulumiCli, for_stack
+from .survey.cluster import Survey, Topic, brief_timeout
+from .survey.nodes import NodeReport
 from .terminal import columns, wrapped
 
 _UNKNOWN: Final = "?"

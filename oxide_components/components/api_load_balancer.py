@@ -6,6 +6,9 @@ from typing import NotRequired, TypedDict
 import pulumi
 import pulumi_hcloud as hcloud
 
+from oxide_components.common.facts import naming
+from oxide_components.common.facts.ports import KUBERNETES_API_PORT
+from oxide_components.components.servers.moved import refuse_if_moved
 from oxide_components.engine.argument_keys import key_problems
 from oxide_components.engine.component import (
     child_options,
@@ -15,9 +18,6 @@ from oxide_components.engine.component import (
 )
 from oxide_components.engine.options import warn_of_ignored_options
 from oxide_components.errors import refuse
-from oxide_components.facts import naming
-from oxide_components.facts.ports import KUBERNETES_API_PORT
-from oxide_components.hetzner.moved import refuse_if_moved
 
 
 class ApiLoadBalancerArgs(TypedDict):

@@ -9,29 +9,29 @@ import pulumi_kubernetes as kubernetes
 # The SDK would import this module when it registers the first policy, while the whole run waits.
 import pulumi_kubernetes.meta.v1.outputs
 
-from oxide_components.addons.gateway_api import GatewayApi, GatewayApiProps, digest
-from oxide_components.addons.metadata_policy import metadata_rules
-from oxide_components.addons.objects import named, options_after
-from oxide_components.addons.random_secrets import IpsecKey, IpsecKeyProps
+from oxide_components.common.facts import naming
+from oxide_components.common.facts.versions import gateway_api_of
+from oxide_components.components.addons.helm_release import RELEASE_TIMEOUT, helm_release
+from oxide_components.components.addons.objects import named, options_after
 from oxide_components.engine.argument_keys import key_problems
 from oxide_components.engine.component import child_options, computed, with_run_error
 from oxide_components.engine.options import warn_of_ignored_options
 from oxide_components.engine.properties import as_resolved
 from oxide_components.errors import refuse
-from oxide_components.facts import naming
-from oxide_components.facts.versions import gateway_api_of
-from oxide_components.kubernetes.definitions import once_defined
-from oxide_components.kubernetes.helm_release import RELEASE_TIMEOUT, helm_release
+from oxide_components.provider.addons.definitions import once_defined
+from oxide_components.provider.addons.gateway_api import GatewayApi, GatewayApiProps, digest
+from oxide_components.provider.addons.metadata_policy import metadata_rules
+from oxide_components.provider.addons.random_secrets import IpsecKey, IpsecKeyProps
 from oxide_components.settings.cilium_values import HUBBLE_SECRETS, IPSEC_SECRET, cilium_values
 from oxide_components.settings.outputs import input_of
 
-from .assembly import Assembly
-from .composition import compose
+from .assembly.composition import compose
+from .assembly.steps import Assembly
 from .control_plane import ControlPlane
-from .forms import is_standalone
-from .provider_modules import load_provider_modules
-from .spec_types import CiliumReleaseSettings
-from .update_warnings import with_update_warnings
+from .parts.forms import is_standalone
+from .parts.provider_modules import load_provider_modules
+from .parts.spec_types import CiliumReleaseSettings
+from .parts.update_warnings import with_update_warnings
 
 _POLICIES = "ciliumclusterwidenetworkpolicies.cilium.io"
 

@@ -9,27 +9,27 @@ from typing import Any, Final, cast
 
 import pulumi
 
+from oxide_components.clients.hetzner.account import account_of
+from oxide_components.common.facts import naming
+from oxide_components.components.servers.join import JoinArgs
 from oxide_components.engine.component import with_run_error
 from oxide_components.engine.options import warn_of_ignored_options
 from oxide_components.engine.resource import with_own_provider
 from oxide_components.engine.scope import Scope
-from oxide_components.facts import naming
-from oxide_components.hetzner.ownership import labelled
-from oxide_components.hetzner_client.account import account_of
-from oxide_components.servers.join import JoinArgs
-from oxide_components.servers.node_info import NodeInfo
+from oxide_components.provider.hetzner.ownership import labelled
+from oxide_components.provider.nodes.node_info import NodeInfo
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.outputs import hetzner_labels
 
-from .arguments import talos_problems
-from .assembly import Assembly, Parts, declare_identity
+from .assembly.arguments import talos_problems
+from .assembly.steps import Assembly, Parts, declare_identity
 from .cilium_release import CiliumRelease
 from .control_plane import ControlPlane, ControlPlaneSpec
 from .firewall import Firewall
 from .network import Network
+from .parts.typed_arguments import ClusterDict
+from .parts.update_warnings import with_update_warnings
 from .talos_secrets import TalosSecrets
-from .typed_arguments import ClusterDict
-from .update_warnings import with_update_warnings
 from .worker_pool import WorkerPool
 
 _DEFAULTS: Final[ClusterDict] = {}

@@ -10,45 +10,52 @@ from typing import Any, NotRequired, cast
 import pulumi
 import pulumi_hcloud as hcloud
 
-from oxide_components.bootstrap.api_gate import ApiGate
-from oxide_components.bootstrap.bootstrap import Bootstrap
-from oxide_components.bootstrap.bootstrap_refusals import BootstrapNode, BootstrapProps, Way
+from oxide_components.common.facts import naming
+from oxide_components.common.facts.nodes import Endpoint, PlannedNode
+from oxide_components.components.parts.new_secrets import refuse_in_preview
+from oxide_components.components.parts.order import deferred_configs
+from oxide_components.components.parts.standalone_check import after_config_check
+from oxide_components.components.servers.cluster_args import (
+    ClusterArgs,
+    declare_node,
+    machine_configuration,
+)
+from oxide_components.components.servers.given_patches import patch_entries
+from oxide_components.components.servers.join import JoinArgs
+from oxide_components.components.servers.provider_functions import talosconfig
+from oxide_components.components.servers.server import ServerPool
 from oxide_components.engine.component import apply_all, with_run_error
 from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import as_resolved, dump, load
 from oxide_components.engine.resource import with_own_provider
 from oxide_components.engine.scope import Scope
 from oxide_components.errors import refuse
-from oxide_components.facts import naming
-from oxide_components.facts.nodes import Endpoint, PlannedNode
-from oxide_components.hetzner.server import ServerPool
-from oxide_components.identity.new_secrets import refuse_in_preview
-from oxide_components.nodes.inputs import ChangeInputs
-from oxide_components.nodes.resources.order import deferred_configs
-from oxide_components.nodes.resources.roster import Roster
-from oxide_components.nodes.resources.roster_props import RosterProps
-from oxide_components.servers.cluster_args import ClusterArgs, declare_node, machine_configuration
-from oxide_components.servers.given_patches import patch_entries
-from oxide_components.servers.join import JoinArgs
-from oxide_components.servers.node_info import NodeInfo
-from oxide_components.servers.running_kubernetes import RunningKubernetes, RunningKubernetesProps
-from oxide_components.servers.standalone_check import after_config_check
-from oxide_components.talos.machine_config import NodeFacts, api_certificate_patch
-from oxide_components.talos.provider_functions import talosconfig
+from oxide_components.provider.bootstrap.api_gate import ApiGate
+from oxide_components.provider.bootstrap.bootstrap import Bootstrap
+from oxide_components.provider.bootstrap.refusals import BootstrapNode, BootstrapProps, Way
+from oxide_components.provider.machine_config.documents import NodeFacts, api_certificate_patch
+from oxide_components.provider.nodes.inputs import ChangeInputs
+from oxide_components.provider.nodes.node_info import NodeInfo
+from oxide_components.provider.nodes.resources.roster import Roster
+from oxide_components.provider.nodes.resources.roster_props import RosterProps
+from oxide_components.provider.nodes.running_kubernetes import (
+    RunningKubernetes,
+    RunningKubernetesProps,
+)
 
-from . import standalone
-from .api_access import ApiAccess
-from .control_plane_args import ControlPlaneArgs, explicit_problems
 from .firewall import Firewall
-from .forms import is_standalone
 from .image import Image
 from .network import Network
-from .operations import Operations
-from .part import Part
-from .provider_guard import ProviderGuard
-from .spec_types import ControlPlaneSettings
+from .parts import standalone
+from .parts.api_access import ApiAccess
+from .parts.control_plane_args import ControlPlaneArgs, explicit_problems
+from .parts.forms import is_standalone
+from .parts.operations import Operations
+from .parts.part import Part
+from .parts.provider_guard import ProviderGuard
+from .parts.spec_types import ControlPlaneSettings
+from .parts.typed_arguments import ApiDict, TalosDict
 from .talos_secrets import TalosSecrets
-from .typed_arguments import ApiDict, TalosDict
 
 
 class ControlPlaneSpec(ControlPlaneSettings):

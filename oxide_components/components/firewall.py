@@ -6,18 +6,18 @@ from typing import NotRequired, TypedDict, cast
 import pulumi
 import pulumi_hcloud as hcloud
 
-from oxide_components.engine.argument_keys import key_problems
-from oxide_components.engine.component import apply_all, with_run_error
-from oxide_components.errors import WARNING, Problem, refuse, show
-from oxide_components.facts import naming
-from oxide_components.facts.firewall_rules import (
+from oxide_components.common.facts import naming
+from oxide_components.common.facts.firewall_rules import (
     DEFAULT_WORKER_INGRESS_PORTS,
     Rule,
     rules_for,
     with_current,
 )
-from oxide_components.formats.spellings import MAX_PORT
-from oxide_components.hetzner.moved import refuse_if_moved
+from oxide_components.common.formats.spellings import MAX_PORT
+from oxide_components.components.servers.moved import refuse_if_moved
+from oxide_components.engine.argument_keys import key_problems
+from oxide_components.engine.component import apply_all, with_run_error
+from oxide_components.errors import WARNING, Problem, refuse, show
 from oxide_components.settings.checks.cilium_conflicts import VXLAN_PORT
 from oxide_components.settings.checks.firewall import (
     admin_cidr_problems,
@@ -29,9 +29,9 @@ from oxide_components.settings.checks.firewall import (
 from oxide_components.settings.checks.node_traffic import hetzner_firewall_problems
 from oxide_components.settings.schema.settings import ExtraRule, Role
 
-from .forms import is_standalone
-from .part import Part
-from .spec_types import FirewallSpec
+from .parts.forms import is_standalone
+from .parts.part import Part
+from .parts.spec_types import FirewallSpec
 
 
 class FirewallArgs(TypedDict):

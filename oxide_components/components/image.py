@@ -4,11 +4,11 @@ from typing import Final
 
 import pulumi
 
+from oxide_components.components.servers.image_selection import Images
 from oxide_components.engine.argument_keys import require_mapping
-from oxide_components.hetzner.image_selection import Images
 
-from .part import Part
-from .spec_types import ImageSpec
+from .parts.part import Part
+from .parts.spec_types import ImageSpec
 
 _TYPE: Final = "oxide:index:Image"
 

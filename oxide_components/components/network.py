@@ -5,15 +5,15 @@ from typing import NotRequired, TypedDict, cast
 import pulumi
 import pulumi_hcloud as hcloud
 
+from oxide_components.common.facts import naming
+from oxide_components.components.servers.moved import refuse_if_moved
 from oxide_components.engine.argument_keys import key_problems
 from oxide_components.engine.component import with_run_error
 from oxide_components.errors import refuse
-from oxide_components.facts import naming
-from oxide_components.hetzner.moved import refuse_if_moved
 
-from .forms import is_standalone
-from .part import Part
-from .spec_types import NetworkSpec
+from .parts.forms import is_standalone
+from .parts.part import Part
+from .parts.spec_types import NetworkSpec
 
 
 class NetworkArgs(TypedDict):

@@ -5,16 +5,19 @@ from typing import NotRequired, TypedDict, cast
 import pulumi
 import pulumiverse_talos as talos
 
+from oxide_components.common.facts import naming
+from oxide_components.common.mocked import required
+from oxide_components.components.servers.provider_functions import (
+    ClientConfiguration,
+    MachineSecrets,
+)
 from oxide_components.engine.argument_keys import key_problems
 from oxide_components.engine.component import unknown_if_skipped, with_run_error
 from oxide_components.errors import refuse
-from oxide_components.facts import naming
-from oxide_components.mocked import required
-from oxide_components.talos.provider_functions import ClientConfiguration, MachineSecrets
 
-from .forms import is_standalone
-from .part import Part
-from .spec_types import TalosSecretsSpec
+from .parts.forms import is_standalone
+from .parts.part import Part
+from .parts.spec_types import TalosSecretsSpec
 
 
 class TalosSecretsArgs(TypedDict):

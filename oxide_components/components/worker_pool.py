@@ -8,31 +8,31 @@ from typing import Any, Final
 
 import pulumi
 
-from oxide_components.engine.argument_keys import missing_arguments, require_mapping
-from oxide_components.engine.component import with_run_error
-from oxide_components.engine.resource import with_own_provider
-from oxide_components.errors import ConfigError, Problem
-from oxide_components.facts import naming
-from oxide_components.hetzner.ownership import labelled
-from oxide_components.servers.join import JoinArgs, separate_fields
-from oxide_components.servers.node_info import NodeInfo
-from oxide_components.servers.standalone_check import after_config_check
-from oxide_components.servers.workers import (
+from oxide_components.common.facts import naming
+from oxide_components.components.parts.standalone_check import after_config_check
+from oxide_components.components.servers.join import JoinArgs, separate_fields
+from oxide_components.components.servers.workers import (
     PlannedPool,
     declare_workers,
     worker_facts,
     worker_patches,
 )
+from oxide_components.engine.argument_keys import missing_arguments, require_mapping
+from oxide_components.engine.component import with_run_error
+from oxide_components.engine.resource import with_own_provider
+from oxide_components.errors import ConfigError, Problem
+from oxide_components.provider.hetzner.ownership import labelled
+from oxide_components.provider.nodes.node_info import NodeInfo
 from oxide_components.settings.checks.worker_pools import read_pool, read_skipped
 from oxide_components.settings.outputs import after_outputs
 
-from . import standalone
 from .control_plane import ControlPlane
-from .operations import providers_of
-from .part import Part
-from .spec_types import WorkerPoolSettings
-from .typed_arguments import TaintDict
-from .update_warnings import with_update_warnings
+from .parts import standalone
+from .parts.operations import providers_of
+from .parts.part import Part
+from .parts.spec_types import WorkerPoolSettings
+from .parts.typed_arguments import TaintDict
+from .parts.update_warnings import with_update_warnings
 
 
 class WorkerPoolSpec(WorkerPoolSettings, total=False):

@@ -7,9 +7,9 @@ from typing import Any, ParamSpec, TypeVar
 
 import pulumi
 
+from oxide_components.common.formats.secret_patches import talos_reason
+from oxide_components.common.private_names import replace_output
 from oxide_components.errors import OxideError
-from oxide_components.formats.secret_patches import talos_reason
-from oxide_components.private_names import replace_output
 
 _LONGEST = 400
 

@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 
 import pulumi
 
-from oxide_components.private_names import UnsupportedVersionError
+from oxide_components.common.private_names import UnsupportedVersionError
 
 _T = TypeVar("_T")
 

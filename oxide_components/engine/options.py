@@ -4,7 +4,7 @@ from typing import Final
 
 import pulumi
 
-from oxide_components.private_names import require
+from oxide_components.common.private_names import require
 
 from .component import title_of
 

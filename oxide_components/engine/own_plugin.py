@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pulumi
 
-from oxide_components.formats import go_yaml
+from oxide_components.common.formats import go_yaml
 
 _PLUGIN = "pulumi-resource-oxide"
 

@@ -13,7 +13,7 @@ from typing import Any
 
 import pulumi
 
-from oxide_components.private_names import UnsupportedVersionError
+from oxide_components.common.private_names import UnsupportedVersionError
 
 from .program_end import has_ended
 

@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from .orphans import processes
-from .progress import log_warning
+from oxide_components.common.process.orphans import processes
+from oxide_components.common.process.progress import log_warning
 
 # The advice starts with the command to run, because terminals cut off the end of the line.
 _ADVICE = (

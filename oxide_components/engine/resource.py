@@ -8,9 +8,9 @@ from typing import Any, ClassVar, Generic
 import pulumi
 from pulumi.runtime import settings as runtime
 
+from oxide_components.clients.hetzner.account import Account, account_of, hcloud_provider
+from oxide_components.common.private_names import replace_output, require
 from oxide_components.errors import Form
-from oxide_components.hetzner_client.account import Account, account_of, hcloud_provider
-from oxide_components.private_names import replace_output, require
 
 from .dependencies import without_dependencies
 from .life_cycle import LifeCycle, P

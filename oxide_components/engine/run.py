@@ -4,9 +4,9 @@ import threading
 from dataclasses import dataclass, field
 from typing import Any
 
+from oxide_components.clients.hetzner.account import Account
+from oxide_components.common.facts.nodes import PlannedNode, WantedNode
 from oxide_components.errors import OxideError
-from oxide_components.facts.nodes import PlannedNode, WantedNode
-from oxide_components.hetzner_client.account import Account
 
 
 @dataclass

@@ -16,12 +16,12 @@ from pulumi.provider.server import ProviderServicer
 from pulumi.runtime import proto, rpc
 from pulumi.runtime.proto import provider_pb2, status_pb2
 
+from oxide_components.common.private_names import require
+from oxide_components.common.process.progress import end_progress, interrupt, log_warning, word_with
 from oxide_components.errors import OxideError
-from oxide_components.private_names import require
 
 from .life_cycle import LifeCycle, LifeCycles, P, UnfinishedError
 from .oxide_version import RECORDED, downgrade_problem, installed_version
-from .progress import end_progress, interrupt, log_warning, word_with
 from .properties import Properties, dump, load
 from .refused_destroy import explain_protection
 from .resource import FOR_RESOURCES, FORM, PROTECTED, configured_account

@@ -12,7 +12,7 @@ from collections.abc import Set
 from dataclasses import replace
 from typing import Any, Final
 
-from oxide_components.facts.certificates import has_expired
+from oxide_components.common.facts.certificates import has_expired
 
 from .life_cycle import P
 from .properties import Properties

@@ -12,15 +12,16 @@ from typing import Any, Final, Literal, cast, get_args, get_origin
 import pulumi
 from pulumi.provider import ConstructResult
 
-from oxide_components.components.arguments import talos_problems
+from oxide_components.clients.hetzner.account import account_of
+from oxide_components.common.facts import naming
+from oxide_components.common.formats.wire_values import with_integers, with_sorted_keys
+from oxide_components.components.assembly.arguments import talos_problems
 from oxide_components.components.cluster import Cluster
-from oxide_components.components.spec_types import WorkerPoolSettings
+from oxide_components.components.parts.spec_types import WorkerPoolSettings
+from oxide_components.components.servers import dry_run
 from oxide_components.components.worker_pool import WorkerPool, WorkerPoolSpec
 from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.engine.servicer import ComponentInputs
-from oxide_components.facts import naming
-from oxide_components.formats.wire_values import with_integers, with_sorted_keys
-from oxide_components.hetzner_client.account import account_of
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.schema.declaration import (
     BOOL_OR_MAPPING,
@@ -34,7 +35,6 @@ from oxide_components.settings.schema.declaration import (
 )
 from oxide_components.settings.schema.kinds import ImageReference, PortRange
 from oxide_components.settings.schema.settings import Patch, Settings, WorkerPoolConfig
-from oxide_components.talos import dry_run
 
 _ANY: Final = {"$ref": "pulumi.json#/Any"}
 _TEXT: Final = {"type": "string"}

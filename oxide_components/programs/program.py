@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 
 import pulumi
 
+from oxide_components.clients.hetzner.account import account_of
 from oxide_components.engine.host_errors import report_host_errors
 from oxide_components.engine.own_process import (
     collect_garbage_rarely,
@@ -13,7 +14,6 @@ from oxide_components.engine.own_process import (
 )
 from oxide_components.engine.resource import start_plugin
 from oxide_components.errors import ConfigError, Problem
-from oxide_components.hetzner_client.account import account_of
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.schema.settings import Settings
 
@@ -41,7 +41,7 @@ def load_config(opts: pulumi.ResourceOptions | None = None) -> ClusterConfig:
 
 def _talos_problems(settings: Settings, rejected: Collection[str]) -> list[Problem]:
     # The import is slow, and valid settings do not need it before the plugin starts.
-    from oxide_components.components.arguments import talos_problems
+    from oxide_components.components.assembly.arguments import talos_problems
 
     return talos_problems(settings, rejected)
 

@@ -10,11 +10,15 @@ from typing import TYPE_CHECKING, Any
 
 from hcloud import Client
 
-from oxide_components.facts.hetzner_limits import MIN_CONTROL_PLANE, MIN_WORKER, SERVICE_LABEL
-from oxide_components.facts.naming import LABEL_CLUSTER, LABEL_POOL, PLAN_DATA, node_name
-from oxide_components.hetzner_client.account import Account
-from oxide_components.hetzner_client.billing import Billing, look_up_billing
-from oxide_components.hetzner_client.client import by_id, hetzner_client
+from oxide_components.clients.hetzner.account import Account
+from oxide_components.clients.hetzner.billing import Billing, look_up_billing
+from oxide_components.clients.hetzner.client import by_id, hetzner_client
+from oxide_components.common.facts.hetzner_limits import (
+    MIN_CONTROL_PLANE,
+    MIN_WORKER,
+    SERVICE_LABEL,
+)
+from oxide_components.common.facts.naming import LABEL_CLUSTER, LABEL_POOL, PLAN_DATA, node_name
 
 from .groups import groups, server_names
 from .schema.invalid_values import known

@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
-from oxide_components.facts.kubernetes_labels import CONTROL_PLANE
-from oxide_components.facts.naming import ENCRYPTION_SECRET
+from oxide_components.common.facts.kubernetes_labels import CONTROL_PLANE
+from oxide_components.common.facts.naming import ENCRYPTION_SECRET
 
 from .schema.charts import ENCRYPTED_VOLUMES, VOLUMES, CsiAddon
 

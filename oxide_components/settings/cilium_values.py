@@ -3,9 +3,9 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
-from oxide_components.facts.hetzner_limits import PRIVATE_NETWORK_MTU
-from oxide_components.facts.ports import KUBEPRISM_HOST, KUBEPRISM_PORT
-from oxide_components.facts.versions import DEFAULT_CILIUM_VERSION, Minor, parse
+from oxide_components.common.facts.hetzner_limits import PRIVATE_NETWORK_MTU
+from oxide_components.common.facts.ports import KUBEPRISM_HOST, KUBEPRISM_PORT
+from oxide_components.common.facts.versions import DEFAULT_CILIUM_VERSION, Minor, parse
 
 from .schema.charts import CiliumModes, Encryption, Hubble
 

@@ -7,6 +7,12 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
+from oxide_components.clients.hetzner.account import Account, account_of
+from oxide_components.clients.hetzner.client import ERRORS, suggested_fix
+from oxide_components.common.facts.firewall_rules import CURRENT, normalise
+from oxide_components.common.facts.hetzner_limits import ZONES
+from oxide_components.common.mocked import is_offline
+from oxide_components.common.private_names import require
 from oxide_components.errors import (
     SECRET_TEXT,
     WARNING,
@@ -17,12 +23,6 @@ from oxide_components.errors import (
     set_command,
     without_credentials,
 )
-from oxide_components.facts.firewall_rules import CURRENT, normalise
-from oxide_components.facts.hetzner_limits import ZONES
-from oxide_components.hetzner_client.account import Account, account_of
-from oxide_components.hetzner_client.client import ERRORS, suggested_fix
-from oxide_components.mocked import is_offline
-from oxide_components.private_names import require
 
 from .argument_messages import for_program
 from .catalogue import Catalogue, Hetzner

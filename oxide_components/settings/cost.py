@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from math import isnan, nan
 from typing import Any, NamedTuple
 
-from oxide_components.facts.naming import PLAN_DATA
-from oxide_components.hetzner_client.billing import BilledServer, Billing
+from oxide_components.clients.hetzner.billing import BilledServer, Billing
+from oxide_components.common.facts.naming import PLAN_DATA
 
 from .catalogue import Catalogue
 from .groups import Group, groups

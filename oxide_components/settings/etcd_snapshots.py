@@ -8,7 +8,7 @@ from struct import Struct
 from typing import TYPE_CHECKING, BinaryIO, Final, TypedDict
 from urllib.parse import unquote, urlsplit
 
-from oxide_components.formats.user_files import whole_path
+from oxide_components.common.formats.user_files import whole_path
 
 if TYPE_CHECKING:
     from .schema.settings import SnapshotBucket

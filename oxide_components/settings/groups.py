@@ -5,9 +5,9 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Set
 from typing import TYPE_CHECKING, NamedTuple
 
+from oxide_components.common.facts import hetzner_limits, naming
+from oxide_components.common.facts.naming import CONTROL_PLANE_POOL, in_turn, server_name
 from oxide_components.errors import WARNING, Problem, show
-from oxide_components.facts import hetzner_limits, naming
-from oxide_components.facts.naming import CONTROL_PLANE_POOL, in_turn, server_name
 
 from .schema.entries import WorkerPoolConfig
 

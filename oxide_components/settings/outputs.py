@@ -14,8 +14,8 @@ from typing import Any, Final, TypeVar, cast
 
 import pulumi
 
+from oxide_components.common.formats.wire_values import with_integers, with_sorted_keys
 from oxide_components.errors import OxideError, listed
-from oxide_components.formats.wire_values import with_integers, with_sorted_keys
 
 from .schema.declaration import Unresolved
 from .schema.invalid_values import InvalidSettingError, Part, Pending, Resolved

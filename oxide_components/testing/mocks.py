@@ -8,11 +8,11 @@ from typing import Any, Final
 import pulumi
 from pulumi.runtime import MockCallArgs, MockResourceArgs
 
-from oxide_components.facts import versions
-from oxide_components.formats import go_yaml
-from oxide_components.mocked import ADDRESS
+from oxide_components.common.facts import versions
+from oxide_components.common.formats import go_yaml
+from oxide_components.common.mocked import ADDRESS
+from oxide_components.provider.rotation.keyring import Keyring
 from oxide_components.settings.cilium_values import merge
-from oxide_components.talos.keyring import Keyring
 
 from .values import CLIENT_CONFIGURATION, IMAGES, JOIN, KUBECONFIG, MACHINE_SECRETS, plain
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import pulumi
 
-from oxide_components.formats import go_yaml
+from oxide_components.common.formats import go_yaml
 
 _SECRET: Final = "mock-secret"
 

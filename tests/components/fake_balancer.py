@@ -5,7 +5,7 @@ from typing import Any
 
 from hcloud import APIException
 
-from oxide_components.facts import naming
+from oxide_components.common.facts import naming
 
 
 class FakeBalancer:

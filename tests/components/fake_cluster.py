@@ -8,9 +8,9 @@ from typing import Any, Self
 
 import yaml
 
-from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
-from oxide_components.kubernetes.objects import CORDONED, KubeNode
-from oxide_components.talos.talosctl import NoAnswerError, TalosError
+from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.clients.kubernetes.objects import CORDONED, KubeNode
+from oxide_components.clients.talos.talosctl import NoAnswerError, TalosError
 
 from .clock import Clock
 from .fake_etcd import FakeEtcd

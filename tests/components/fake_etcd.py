@@ -2,8 +2,8 @@
 
 from collections.abc import Callable, Iterable, Mapping
 
-from oxide_components.facts.versions import Minor, etcd_of
-from oxide_components.talos.talosctl import TalosError
+from oxide_components.clients.talos.talosctl import TalosError
+from oxide_components.common.facts.versions import Minor, etcd_of
 
 from .clock import Clock
 

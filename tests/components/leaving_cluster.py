@@ -9,20 +9,20 @@ from typing import Any
 import pytest
 from requests import ConnectTimeout
 
+from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.common.facts import naming
+from oxide_components.common.facts.nodes import WantedNode
 from oxide_components.engine.life_cycle import UnfinishedError
 from oxide_components.engine.properties import Properties, dump
-from oxide_components.facts import naming
-from oxide_components.facts.nodes import WantedNode
-from oxide_components.hetzner import api as hetzner_api
-from oxide_components.nodes import loop, reaching
-from oxide_components.nodes.actions import etcd_membership, executor, removal
-from oxide_components.nodes.actions.managed_node import ManagedNode
-from oxide_components.nodes.journal import Do
-from oxide_components.nodes.preview import removals as foresight
-from oxide_components.nodes.preview import restarts
-from oxide_components.nodes.resources import roster, roster_repairs
-from oxide_components.nodes.resources.roster import RosterLifeCycle
-from oxide_components.talos import cluster_access
+from oxide_components.provider import cluster_access
+from oxide_components.provider.nodes import loop, reaching
+from oxide_components.provider.nodes.actions import etcd_membership, executor, removal
+from oxide_components.provider.nodes.actions.managed_node import ManagedNode
+from oxide_components.provider.nodes.journal import Do
+from oxide_components.provider.nodes.preview import removals as foresight
+from oxide_components.provider.nodes.preview import restarts
+from oxide_components.provider.nodes.resources import roster, roster_repairs
+from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
 from tests.by_text import ByText, new_run
 
 from .fake_cluster import FakeCluster, address_of

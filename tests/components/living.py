@@ -6,16 +6,16 @@ from typing import Any
 import pytest
 import yaml
 
-from oxide_components.engine import progress
+from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.common.facts.nodes import Endpoint
+from oxide_components.common.process import progress
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.properties import Properties, dump, load
-from oxide_components.facts.nodes import Endpoint
-from oxide_components.hetzner import api as hetzner_api
-from oxide_components.nodes import config_change, loop
-from oxide_components.nodes.preview import restarts as foresight
-from oxide_components.nodes.resources import node, node_update
-from oxide_components.nodes.resources.node_config import NodeConfigLifeCycle
-from oxide_components.talos import cluster_access
+from oxide_components.provider import cluster_access
+from oxide_components.provider.nodes import config_change, loop
+from oxide_components.provider.nodes.preview import restarts as foresight
+from oxide_components.provider.nodes.resources import node, node_update
+from oxide_components.provider.nodes.resources.node_config import NodeConfigLifeCycle
 from tests.by_text import ByText, new_run, this_run
 
 from .fake_cluster import FakeCluster, address_of

@@ -9,8 +9,8 @@ import pytest
 import yaml
 
 from oxide_components import Cluster
-from oxide_components.addons.credentials import hcloud_credentials
-from oxide_components.hetzner_client.account import Account
+from oxide_components.clients.hetzner.account import Account
+from oxide_components.components.addons.credentials import hcloud_credentials
 
 from .recording import Recorder, record, resolve
 

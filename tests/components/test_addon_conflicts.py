@@ -5,11 +5,11 @@ import pytest
 from pulumi.output import Unknown
 
 from oxide_components import Cluster
-from oxide_components.addons import release_drift
-from oxide_components.addons.release_drift import ReleaseDrift, ReleaseDriftLifeCycle
-from oxide_components.kubernetes.api import KubernetesApi
-from oxide_components.kubernetes.definitions import DEFINITIONS
-from oxide_components.kubernetes.helm_history import owned_by
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.kubernetes.helm_history import owned_by
+from oxide_components.provider.addons import release_drift
+from oxide_components.provider.addons.definitions import DEFINITIONS
+from oxide_components.provider.addons.release_drift import ReleaseDrift, ReleaseDriftLifeCycle
 from tests.by_text import ByText
 from tests.certificates import kubeconfig
 from tests.stored_objects import APPS, StoredObjects

@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
-from oxide_components.bootstrap.api_gate import ApiGateLifeCycle
-from oxide_components.kubernetes import addon_guard
-from oxide_components.kubernetes.addon_guard import switch_off_refusals
-from oxide_components.kubernetes.api import ApiUnavailableError
+from oxide_components.clients.kubernetes.api import ApiUnavailableError
+from oxide_components.provider.addons import addon_guard
+from oxide_components.provider.addons.addon_guard import switch_off_refusals
+from oxide_components.provider.bootstrap.api_gate import ApiGateLifeCycle
 from tests.by_text import ByText
 
 VOLUME = {

@@ -6,8 +6,8 @@ from typing import Any
 import pulumi
 import pytest
 
-from oxide_components.components import operations
-from oxide_components.components.part import Part
+from oxide_components.components.parts import operations
+from oxide_components.components.parts.part import Part
 
 from .recording import Recorder, record
 

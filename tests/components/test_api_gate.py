@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from oxide_components.bootstrap import api_gate, api_gate_props, fail_over
-from oxide_components.bootstrap.api_gate import ApiGateLifeCycle
-from oxide_components.kubernetes.api import KubernetesApi
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.provider.bootstrap import api_gate, api_gate_props, fail_over
+from oxide_components.provider.bootstrap.api_gate import ApiGateLifeCycle
 from tests.by_text import ByText, this_run
 
 from .clock import Clock

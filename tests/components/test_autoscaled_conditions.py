@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from oxide_components.autoscaling.autoscaled_pool import AutoscaledPoolLifeCycle
 from oxide_components.errors import OxideError
-from oxide_components.kubernetes.conditions import ConditionCheck
+from oxide_components.provider.autoscaling.autoscaled_pool import AutoscaledPoolLifeCycle
+from oxide_components.provider.nodes.wait_conditions import ConditionCheck
 from tests.by_text import ByText
 
 from .living import Living

@@ -11,15 +11,15 @@ from typing import Any
 import pytest
 from requests import ConnectTimeout
 
-from oxide_components.autoscaling import autoscaled_pool, pending_pods
-from oxide_components.autoscaling.autoscaled_pool import AutoscaledPoolLifeCycle
+from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.common.facts import naming
+from oxide_components.common.facts.naming import NODE_GROUP_LABEL, node_group
 from oxide_components.engine.life_cycle import UnfinishedError
 from oxide_components.engine.properties import dump
 from oxide_components.errors import OxideError
-from oxide_components.facts import naming
-from oxide_components.facts.naming import NODE_GROUP_LABEL, node_group
-from oxide_components.hetzner import api as hetzner_api
-from oxide_components.talos import cluster_access
+from oxide_components.provider import cluster_access
+from oxide_components.provider.autoscaling import autoscaled_pool, pending_pods
+from oxide_components.provider.autoscaling.autoscaled_pool import AutoscaledPoolLifeCycle
 from tests.by_text import ByText
 
 from .living import Living

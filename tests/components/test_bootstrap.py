@@ -12,15 +12,16 @@ import pytest
 from pulumi.output import Unknown
 from pulumi.runtime.rpc import UNKNOWN
 
-from oxide_components.bootstrap import bootstrap, bootstrap_refusals
-from oxide_components.bootstrap.bootstrap import BootstrapLifeCycle
-from oxide_components.bootstrap.bootstrap_refusals import BootstrapProps
-from oxide_components.engine import progress
+from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.common.process import progress
 from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
-from oxide_components.hetzner import api as hetzner_api
-from oxide_components.hetzner.project import Project
-from oxide_components.nodes import waiting
+from oxide_components.provider.bootstrap import bootstrap
+from oxide_components.provider.bootstrap import refusals as bootstrap_refusals
+from oxide_components.provider.bootstrap.bootstrap import BootstrapLifeCycle
+from oxide_components.provider.bootstrap.refusals import BootstrapProps
+from oxide_components.provider.hetzner.project import Project
+from oxide_components.provider.nodes import waiting
 from tests.by_text import ByText, this_run
 
 from .fake_cluster import service_text
@@ -197,7 +198,7 @@ def test_a_node_whose_etcd_directory_does_not_exist_yet_holds_no_data(talos: Fak
 def test_a_node_that_has_not_mounted_its_disk_is_not_taken_for_an_empty_one(
     talos: FakeTalos, monkeypatch: pytest.MonkeyPatch, disk: str
 ) -> None:
-    monkeypatch.setattr("oxide_components.bootstrap.bootstrap.BOOT_TIMEOUT", 0)
+    monkeypatch.setattr("oxide_components.provider.bootstrap.bootstrap.BOOT_TIMEOUT", 0)
     missing = (
         "error: rpc error: code = Unknown desc = lstat /var/lib/etcd: no such file or directory"
     )
@@ -295,7 +296,7 @@ def test_a_node_that_still_boots_is_waited_for(
             break
 
     clock = SimpleNamespace(monotonic=time.monotonic, sleep=pause)
-    monkeypatch.setattr("oxide_components.engine.progress.time", clock)
+    monkeypatch.setattr("oxide_components.common.process.progress.time", clock)
 
     ByText(BootstrapLifeCycle()).create(_props())
 
@@ -311,7 +312,9 @@ def patient(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(bootstrap, "ETCD_TIMEOUT", 30.0)
     monkeypatch.setattr(bootstrap, "BOOT_TIMEOUT", 30.0)
     monkeypatch.setattr(waiting, "REVIVAL_INTERVAL", 0.0)
-    monkeypatch.setattr("oxide_components.engine.progress.time.sleep", lambda _seconds: None)
+    monkeypatch.setattr(
+        "oxide_components.common.process.progress.time.sleep", lambda _seconds: None
+    )
 
 
 def test_etcd_that_talos_has_given_up_is_bootstrapped_again_on_the_same_node(
@@ -381,7 +384,9 @@ def test_a_control_plane_that_a_killed_run_has_left_off_is_started_once(
     talos.answer(_answers({1: False, 2: None, 3: False}))
     monkeypatch.setattr(bootstrap, "BOOT_TIMEOUT", 30.0)
     monkeypatch.setattr(bootstrap, "POWER_CHECK_AFTER", 0.0)
-    monkeypatch.setattr("oxide_components.engine.progress.time.sleep", lambda _seconds: None)
+    monkeypatch.setattr(
+        "oxide_components.common.process.progress.time.sleep", lambda _seconds: None
+    )
     started: list[str] = []
 
     def power(project: Project, name: str, *, on: bool) -> bool:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from oxide_components.identity import cluster_identity as identity
+from oxide_components.provider.identity import cluster_identity as identity
 
 from .test_cluster_identity import BORN, provider
 

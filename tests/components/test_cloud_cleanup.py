@@ -7,10 +7,10 @@ import pytest
 from hcloud import APIException
 from hcloud.actions import Action, ActionFailedException
 
+from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.errors import OxideError
-from oxide_components.hetzner import api as hetzner_api
-from oxide_components.teardown import cloud_cleanup
-from oxide_components.teardown.cloud_cleanup import CloudCleanupLifeCycle
+from oxide_components.provider.teardown import cloud_cleanup
+from oxide_components.provider.teardown.cloud_cleanup import CloudCleanupLifeCycle
 from tests.by_text import ByText
 
 PROPS: dict[str, Any] = {

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from oxide_components.addons import cloud_nodes
-from oxide_components.addons.cloud_nodes import UNINITIALISED, CloudNodesLifeCycle
+from oxide_components.clients.kubernetes.objects import KubeNode
 from oxide_components.errors import OxideError
-from oxide_components.kubernetes.objects import KubeNode
+from oxide_components.provider.addons import cloud_nodes
+from oxide_components.provider.addons.cloud_nodes import UNINITIALISED, CloudNodesLifeCycle
 from tests.by_text import ByText
 
 MARK = {"key": UNINITIALISED, "value": "true", "effect": "NoSchedule"}

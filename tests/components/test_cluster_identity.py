@@ -5,12 +5,15 @@ from typing import Any
 
 import pytest
 
-from oxide_components.facts import versions
-from oxide_components.facts.versions import DEFAULT_KUBERNETES_VERSION, DEFAULT_TALOS_VERSION
-from oxide_components.identity import cluster_identity as identity
-from oxide_components.identity import refusals as identity_refusals
-from oxide_components.identity.cluster_identity import ClusterIdentity, ClusterIdentityLifeCycle
-from oxide_components.talos.talosctl import client_problem
+from oxide_components.clients.talos.talosctl import client_problem
+from oxide_components.common.facts import versions
+from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, DEFAULT_TALOS_VERSION
+from oxide_components.provider.identity import cluster_identity as identity
+from oxide_components.provider.identity import refusals as identity_refusals
+from oxide_components.provider.identity.cluster_identity import (
+    ClusterIdentity,
+    ClusterIdentityLifeCycle,
+)
 from tests.by_text import ByText
 
 from .engine import Engine, FailedError

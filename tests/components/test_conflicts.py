@@ -6,11 +6,11 @@ from typing import Any
 import pytest
 from requests import ConnectTimeout
 
-from oxide_components.facts import naming
-from oxide_components.hetzner import api as hetzner_api
-from oxide_components.identity import cluster_identity as identity
-from oxide_components.identity.cluster_identity import ClusterIdentityLifeCycle
-from oxide_components.nodes.resources.roster import RosterLifeCycle
+from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.common.facts import naming
+from oxide_components.provider.identity import cluster_identity as identity
+from oxide_components.provider.identity.cluster_identity import ClusterIdentityLifeCycle
+from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
 from tests.by_text import ByText
 
 from .leaving_cluster import roster_props

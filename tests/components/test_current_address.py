@@ -11,12 +11,12 @@ from hcloud.firewalls import FirewallRule
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
 from oxide_components import Cluster
-from oxide_components.commands.preview import read
+from oxide_components.clients.hetzner.account import Account
+from oxide_components.clients.hetzner.api import FIREWALL
+from oxide_components.commands.plan.preview import read
 from oxide_components.errors import ConfigError
-from oxide_components.hetzner.api import FIREWALL
-from oxide_components.hetzner_client.account import Account
-from oxide_components.identity import admin_address
-from oxide_components.identity import cluster_identity as identity
+from oxide_components.provider.identity import admin_address
+from oxide_components.provider.identity import cluster_identity as identity
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.by_text import ByText, this_run
 from tests.lab.hetzner_support import client

@@ -12,14 +12,14 @@ from hcloud import Client
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
 from oxide_components import Cluster
+from oxide_components.clients.hetzner.account import Account
+from oxide_components.clients.hetzner.api import PLACEMENT_GROUP, SERVER
+from oxide_components.common.facts import naming
 from oxide_components.errors import OxideError
-from oxide_components.facts import naming
-from oxide_components.hetzner import deletion_resource as deletion
-from oxide_components.hetzner.api import PLACEMENT_GROUP, SERVER
-from oxide_components.hetzner.deletion_resource import DeletionLifeCycle
-from oxide_components.hetzner_client.account import Account
-from oxide_components.nodes import departures
-from oxide_components.nodes.resources import node
+from oxide_components.provider.hetzner import deletion_resource as deletion
+from oxide_components.provider.hetzner.deletion_resource import DeletionLifeCycle
+from oxide_components.provider.nodes import departures
+from oxide_components.provider.nodes.resources import node
 from tests.by_text import ByText, new_run, this_run
 from tests.lab.hetzner_support import client, finish, new_network, new_server
 

@@ -6,7 +6,7 @@ from hcloud.server_types import ServerType
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, ask, running
-from oxide_components.hetzner.project import remove_server
+from oxide_components.provider.hetzner.project import remove_server
 from tests.lab.hetzner_support import client
 
 

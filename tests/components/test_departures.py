@@ -6,10 +6,10 @@ from typing import Any
 import pytest
 
 from oxide_components.errors import OxideError
-from oxide_components.nodes.resources import replaced_workers
-from oxide_components.nodes.resources.node import NodeLifeCycle
-from oxide_components.nodes.resources.replaced_workers import ReplacedWorkersLifeCycle
-from oxide_components.nodes.resources.roster import RosterLifeCycle
+from oxide_components.provider.nodes.resources import replaced_workers
+from oxide_components.provider.nodes.resources.node import NodeLifeCycle
+from oxide_components.provider.nodes.resources.replaced_workers import ReplacedWorkersLifeCycle
+from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
 from tests.by_text import ByText, this_run
 
 from .leaving_cluster import LeavingCluster, leaving_cluster, roster_props, update_roster

@@ -9,10 +9,10 @@ import pytest
 from hcloud import APIException
 from requests import ConnectTimeout
 
+from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.errors import OxideError
-from oxide_components.hetzner import api as hetzner_api
-from oxide_components.teardown import destroy_guard, stack_objects
-from oxide_components.teardown.destroy_guard import DestroyGuardLifeCycle
+from oxide_components.provider.teardown import destroy_guard, stack_objects
+from oxide_components.provider.teardown.destroy_guard import DestroyGuardLifeCycle
 from tests.by_text import ByText
 
 PROPS: dict[str, Any] = {

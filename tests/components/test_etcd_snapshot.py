@@ -9,11 +9,11 @@ from typing import Any
 import pyrage
 import pytest
 
-from oxide_components.backups import etcd_snapshot
+from oxide_components.clients.talos.talosctl import TalosError
 from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
-from oxide_components.nodes.inputs import ChangeInputs
-from oxide_components.talos.talosctl import TalosError
+from oxide_components.provider.backups import etcd_snapshot
+from oxide_components.provider.nodes.inputs import ChangeInputs
 from tests.by_text import this_run
 from tests.object_storage import ACCESS_KEY, REGION, SECRET_KEY, object_storage
 

@@ -8,7 +8,7 @@ import pytest
 
 from oxide_components import testing
 from oxide_components.commands.new.first_settings import SECURE_SETTINGS
-from oxide_components.facts.versions import HCLOUD_CCM_CHART_VERSION
+from oxide_components.common.facts.versions import HCLOUD_CCM_CHART_VERSION
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests import production_example
 from tests.recipes import blocks

@@ -2,9 +2,9 @@
 
 import pytest
 
-from oxide_components.bootstrap import api_gate
-from oxide_components.bootstrap.api_gate import ApiGate
-from oxide_components.facts.certificates import authority_expiry, expiry_notice
+from oxide_components.common.facts.certificates import authority_expiry, expiry_notice
+from oxide_components.provider.bootstrap import api_gate
+from oxide_components.provider.bootstrap.api_gate import ApiGate
 from tests.certificates import day, kubeconfig, talosconfig
 from tests.stored_objects import StoredObjects
 

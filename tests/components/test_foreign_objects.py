@@ -12,12 +12,12 @@ from hcloud.networks import BoundNetwork, NetworkRoute
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
+from oxide_components.clients.hetzner.account import Account
+from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
 from oxide_components.errors import OxideError
-from oxide_components.facts.hetzner_limits import SERVICE_LABEL
-from oxide_components.hetzner_client.account import Account
-from oxide_components.teardown import cloud_cleanup
-from oxide_components.teardown.cloud_cleanup import CloudCleanupLifeCycle
-from oxide_components.teardown.destroy_guard import DestroyGuardLifeCycle
+from oxide_components.provider.teardown import cloud_cleanup
+from oxide_components.provider.teardown.cloud_cleanup import CloudCleanupLifeCycle
+from oxide_components.provider.teardown.destroy_guard import DestroyGuardLifeCycle
 from tests.by_text import ByText, this_run
 from tests.lab.hetzner_support import client, finish, new_network, new_server
 

@@ -7,22 +7,22 @@ from typing import Any
 
 import pytest
 
+from oxide_components.clients.kubernetes.objects import CORDONED
+from oxide_components.clients.talos.node_api import Service, TalosNode
+from oxide_components.common.facts.versions import Minor
 from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
-from oxide_components.facts.versions import Minor
-from oxide_components.kubernetes.objects import CORDONED
-from oxide_components.nodes.actions import waits
-from oxide_components.nodes.actions.managed_node import ManagedNode
-from oxide_components.nodes.inputs import NodeInputs
-from oxide_components.nodes.journal import Do
-from oxide_components.nodes.loop import Loop
-from oxide_components.nodes.observer import Turn
-from oxide_components.nodes.resources.node_config import NodeConfigLifeCycle
-from oxide_components.nodes.resources.roster import RosterLifeCycle
-from oxide_components.nodes.servers import Servers
-from oxide_components.nodes.view import NodeView
-from oxide_components.nodes.waiting import GATE_TIMEOUT
-from oxide_components.talos.node_api import Service, TalosNode
+from oxide_components.provider.nodes.actions import waits
+from oxide_components.provider.nodes.actions.managed_node import ManagedNode
+from oxide_components.provider.nodes.inputs import NodeInputs
+from oxide_components.provider.nodes.journal import Do
+from oxide_components.provider.nodes.loop import Loop
+from oxide_components.provider.nodes.observer import Turn
+from oxide_components.provider.nodes.resources.node_config import NodeConfigLifeCycle
+from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
+from oxide_components.provider.nodes.servers import Servers
+from oxide_components.provider.nodes.view import NodeView
+from oxide_components.provider.nodes.waiting import GATE_TIMEOUT
 from tests.by_text import ByText
 
 from .leaving_cluster import roster_props

@@ -12,10 +12,10 @@ from pulumi.output import Unknown
 
 import oxide_components as oxide
 from lab.hetzner.testing import TOKEN
+from oxide_components.clients.hetzner.api import KINDS, PLACEMENT_GROUP, SERVER
 from oxide_components.errors import OxideError
-from oxide_components.hetzner.api import KINDS, PLACEMENT_GROUP, SERVER
-from oxide_components.hetzner.ownership import labelled
-from oxide_components.nodes import journal
+from oxide_components.provider.hetzner.ownership import labelled
+from oxide_components.provider.nodes import journal
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.by_text import this_run
 

@@ -21,13 +21,13 @@ from hcloud.server_types import ServerType
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, ask, running
-from oxide_components.engine import progress
+from oxide_components.clients.hetzner.account import Account
+from oxide_components.clients.hetzner.client import hetzner_client
+from oxide_components.common.process import progress
 from oxide_components.errors import OxideError
-from oxide_components.hetzner import image_builder, temporary_servers
-from oxide_components.hetzner.image_builder import TalosSource
-from oxide_components.hetzner.image_resource import TalosImage
-from oxide_components.hetzner_client.account import Account
-from oxide_components.hetzner_client.client import hetzner_client
+from oxide_components.provider.hetzner import image_builder, temporary_servers
+from oxide_components.provider.hetzner.image_builder import TalosSource
+from oxide_components.provider.hetzner.image_resource import TalosImage
 from tests.by_text import this_run
 
 from .engine import Engine, FailedError

@@ -3,7 +3,7 @@
 import pytest
 from hcloud import Client
 
-from oxide_components.hetzner import image_builder
+from oxide_components.provider.hetzner import image_builder
 from tests.lab.hetzner_fixtures import cloud, root
 from tests.lab.hetzner_support import finish, new_server
 

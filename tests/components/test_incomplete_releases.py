@@ -2,7 +2,7 @@
 
 import pytest
 
-from oxide_components.bootstrap.api_gate import ApiGate
+from oxide_components.provider.bootstrap.api_gate import ApiGate
 from tests.certificates import kubeconfig
 from tests.stored_objects import StoredObjects
 

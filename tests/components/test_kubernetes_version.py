@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 
 from oxide_components.errors import OxideError
-from oxide_components.nodes.resources import kubernetes_version
-from oxide_components.nodes.resources.kubernetes_version import KubernetesVersionLifeCycle
-from oxide_components.talos import cluster_access
+from oxide_components.provider import cluster_access
+from oxide_components.provider.nodes.resources import kubernetes_version
+from oxide_components.provider.nodes.resources.kubernetes_version import KubernetesVersionLifeCycle
 from tests.by_text import ByText, this_run
 
 from .living import Living

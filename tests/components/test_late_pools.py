@@ -13,9 +13,9 @@ from pulumi.runtime import settings
 from pulumi.runtime.stack import run_in_stack
 
 import oxide_components as oxide
-from oxide_components.components import composition
-from oxide_components.identity import cluster_identity as identity
-from oxide_components.identity.cluster_identity import ClusterIdentity
+from oxide_components.components.assembly import composition
+from oxide_components.provider.identity import cluster_identity as identity
+from oxide_components.provider.identity.cluster_identity import ClusterIdentity
 
 from . import recording
 from .engine import Engine, FailedError

@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
+from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.errors import OxideError
-from oxide_components.hetzner import api as hetzner_api
-from oxide_components.hetzner.project import Project
+from oxide_components.provider.hetzner.project import Project
 from tests.by_text import this_run
 
 from .fake_balancer import FakeBalancer, refused

@@ -5,9 +5,9 @@ from hcloud import APIException
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, ask, running
-from oxide_components.hetzner.deletion_refusals import used_by_others
-from oxide_components.hetzner.project import Project
-from oxide_components.hetzner_client.client import hetzner_client, is_permanent
+from oxide_components.clients.hetzner.client import hetzner_client, is_permanent
+from oxide_components.provider.hetzner.deletion_refusals import used_by_others
+from oxide_components.provider.hetzner.project import Project
 from tests.lab.hetzner_support import client, finish, new_server
 
 

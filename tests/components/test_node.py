@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 from pulumi.output import Unknown
 
+from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.errors import OxideError
-from oxide_components.hetzner import api as hetzner_api
 
 from .fake_cluster import address_of
 from .fake_hetzner import FakeServer
@@ -97,7 +97,8 @@ def test_a_node_is_asked_only_about_what_it_may_have_noticed(
     is_asked: bool,
 ) -> None:
     monkeypatch.setattr(
-        "oxide_components.nodes.resources.node_update.restore_missing", lambda *_: "10.0.1.1"
+        "oxide_components.provider.nodes.resources.node_update.restore_missing",
+        lambda *_: "10.0.1.1",
     )
     olds = living.props("demo-worker-1")
     Owner().update("demo-worker-1", olds, {**olds, "lacks": lacks})

@@ -5,10 +5,10 @@ from typing import Any
 import pytest
 import yaml
 
+from oxide_components.clients.kubernetes.objects import CORDONED
+from oxide_components.common.formats import go_yaml
 from oxide_components.errors import OxideError
-from oxide_components.formats import go_yaml
-from oxide_components.kubernetes.objects import CORDONED
-from oxide_components.nodes.resources.node_config import NodeConfigLifeCycle
+from oxide_components.provider.nodes.resources.node_config import NodeConfigLifeCycle
 from tests.by_text import ByText
 
 from .living import LABELS, NEEDS_REBOOT, SECRETS, Living, Owner, config, config_of, update

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 import yaml
 
+from oxide_components.clients.kubernetes.objects import CORDONED
+from oxide_components.clients.talos.talosctl import TalosError
 from oxide_components.errors import OxideError
-from oxide_components.kubernetes.objects import CORDONED
-from oxide_components.talos.talosctl import TalosError
 
 from .living import LABELS, NEEDS_REBOOT, Living, Owner, config, config_of, taints, update
 

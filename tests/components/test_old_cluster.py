@@ -14,10 +14,10 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from hcloud.servers import Server
 
-from oxide_components.bootstrap import old_cluster
-from oxide_components.bootstrap.bootstrap import BootstrapLifeCycle
+from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.errors import OxideError
-from oxide_components.hetzner import api as hetzner_api
+from oxide_components.provider.bootstrap import old_cluster
+from oxide_components.provider.bootstrap.bootstrap import BootstrapLifeCycle
 from tests.by_text import ByText
 from tests.serving import serving
 

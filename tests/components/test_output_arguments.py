@@ -10,13 +10,16 @@ import pulumi_hcloud as hcloud
 import pytest
 
 import oxide_components as oxide
-from oxide_components.servers import config_check
-from oxide_components.servers.config_check import ConfigCheckLifeCycle, ConfigCheckProps
+from oxide_components.provider.machine_config import config_check
+from oxide_components.provider.machine_config.config_check import (
+    ConfigCheckLifeCycle,
+    ConfigCheckProps,
+)
+from oxide_components.provider.machine_config.config_validation import config_refusals
 from oxide_components.settings import outputs
 from oxide_components.settings.parsing.report import Report
 from oxide_components.settings.schema.declaration import INPUT, settings_of
 from oxide_components.settings.schema.settings import Settings
-from oxide_components.talos.config_validation import config_refusals
 
 from . import recording
 from .recording import JOIN, Recorder, record
@@ -218,7 +221,7 @@ def test_a_warning_about_an_output_is_logged_once(monkeypatch: pytest.MonkeyPatc
 
 def test_current_is_recorded_beside_an_output(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
-        "oxide_components.components.foundation.current_cidr", lambda: "192.0.2.9/32"
+        "oxide_components.components.assembly.foundation.current_cidr", lambda: "192.0.2.9/32"
     )
     found = cluster(lambda: {"admin_cidrs": ["current", output("203.0.113.7")]})
 

@@ -10,7 +10,7 @@ import pulumi_kubernetes as kubernetes
 import pytest
 
 import oxide_components as oxide
-from oxide_components.hetzner.deletion_resource import Deletion
+from oxide_components.provider.hetzner.deletion_resource import Deletion
 
 from .engine import Engine, FailedError
 from .recording import Recorder, record, resolve

@@ -13,12 +13,13 @@ from hcloud import Client
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, ask, running
 from oxide_components import Cluster, WorkerPool
-from oxide_components.hetzner import api, image_builder
-from oxide_components.hetzner.image_resource import TalosImageLifeCycle
-from oxide_components.hetzner.project import Project
-from oxide_components.hetzner_client.account import Account
-from oxide_components.identity import cluster_identity as identity
-from oxide_components.identity.cluster_identity import ClusterIdentityLifeCycle
+from oxide_components.clients.hetzner import api
+from oxide_components.clients.hetzner.account import Account
+from oxide_components.provider.hetzner import image_builder
+from oxide_components.provider.hetzner.image_resource import TalosImageLifeCycle
+from oxide_components.provider.hetzner.project import Project
+from oxide_components.provider.identity import cluster_identity as identity
+from oxide_components.provider.identity.cluster_identity import ClusterIdentityLifeCycle
 from tests.by_text import ByText, this_run
 from tests.lab.hetzner_support import client, finish, new_server
 

@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
-from oxide_components.addons import random_secrets
-from oxide_components.addons.random_secrets import PassphraseLifeCycle
+from oxide_components.clients.kubernetes.api import ApiUnavailableError
 from oxide_components.errors import OxideError
-from oxide_components.kubernetes.api import ApiUnavailableError
+from oxide_components.provider.addons import random_secrets
+from oxide_components.provider.addons.random_secrets import PassphraseLifeCycle
 from tests.by_text import ByText
 
 PROPS = {"kubeconfig": "planted", "value": None, "urn": ""}

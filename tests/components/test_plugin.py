@@ -18,7 +18,7 @@ from pulumi.runtime.rpc import UNKNOWN
 import oxide_components
 from oxide_components.engine.properties import SECRET, load
 from oxide_components.engine.resource import Resource
-from oxide_components.resource_types import LIFE_CYCLES, RESOURCES
+from oxide_components.provider.resource_types import LIFE_CYCLES, RESOURCES
 from tests.by_text import whole
 from tests.certificates import kubeconfig
 
@@ -30,7 +30,7 @@ from typing import Any
 
 from oxide_components import plugin
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
-from oxide_components.engine.progress import wait_until
+from oxide_components.common.process.progress import wait_until
 from oxide_components.engine.properties import Properties
 from oxide_components.errors import OxideError
 
@@ -270,21 +270,23 @@ def _imported_by(module: str) -> list[str]:
 
 
 def test_the_plugin_responds_before_it_imports_its_handlers() -> None:
-    assert {"hcloud", "oxide_components.resource_types"}.isdisjoint(_imported_by("plugin"))
+    assert {"hcloud", "oxide_components.provider.resource_types"}.isdisjoint(_imported_by("plugin"))
 
 
 def test_the_plugin_runs_without_the_sdks_that_only_programs_use() -> None:
     sdks = {"pulumi_hcloud", "pulumi_kubernetes", "pulumiverse_talos"}
-    assert sdks.isdisjoint(_imported_by("resource_types"))
+    assert sdks.isdisjoint(_imported_by("provider.resource_types"))
 
 
 def test_the_plugin_runs_without_the_declarations_of_the_settings() -> None:
-    assert "oxide_components.settings.schema.settings" not in _imported_by("resource_types")
+    assert "oxide_components.settings.schema.settings" not in _imported_by(
+        "provider.resource_types"
+    )
 
 
 _WITH_TALOSCTL = """
 from oxide_components import plugin
-from oxide_components.talos.talosctl import _running
+from oxide_components.clients.talos.talosctl import _running
 
 class Process:
     def kill(self):

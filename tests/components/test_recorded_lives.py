@@ -10,14 +10,14 @@ from typing import Any
 
 import pytest
 
-from oxide_components.autoscaling.autoscaled_pool import AutoscaledPool
-from oxide_components.hetzner import api as hetzner_api
-from oxide_components.nodes.resources import kubernetes_version
-from oxide_components.nodes.resources.kubernetes_version import KubernetesVersion
-from oxide_components.nodes.resources.node import Node
-from oxide_components.nodes.resources.replaced_workers import ReplacedWorkers
-from oxide_components.nodes.resources.roster import Roster
-from oxide_components.talos import cluster_access
+from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.provider import cluster_access
+from oxide_components.provider.autoscaling.autoscaled_pool import AutoscaledPool
+from oxide_components.provider.nodes.resources import kubernetes_version
+from oxide_components.provider.nodes.resources.kubernetes_version import KubernetesVersion
+from oxide_components.provider.nodes.resources.node import Node
+from oxide_components.provider.nodes.resources.replaced_workers import ReplacedWorkers
+from oxide_components.provider.nodes.resources.roster import Roster
 from tests.object_storage import ACCESS_KEY, REGION, SECRET_KEY, object_storage
 
 from .engine import Engine, FailedError

@@ -2,8 +2,8 @@
 
 import pytest
 
-from oxide_components.addons import release_drift
-from oxide_components.addons.release_drift import ReleaseDrift
+from oxide_components.provider.addons import release_drift
+from oxide_components.provider.addons.release_drift import ReleaseDrift
 from tests.certificates import kubeconfig
 from tests.stored_objects import APPS, SYSTEM, StoredObjects
 

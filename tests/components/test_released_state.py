@@ -14,10 +14,10 @@ import pulumi
 import pytest
 
 from oxide_components import Cluster, WorkerPool
-from oxide_components.identity import cluster_identity as identity
-from oxide_components.nodes.resources.roster import Roster, RosterLifeCycle
-from oxide_components.nodes.resources.roster_props import RosterProps
-from oxide_components.resource_types import RESOURCES
+from oxide_components.provider.identity import cluster_identity as identity
+from oxide_components.provider.nodes.resources.roster import Roster, RosterLifeCycle
+from oxide_components.provider.nodes.resources.roster_props import RosterProps
+from oxide_components.provider.resource_types import RESOURCES
 from oxide_components.settings.etcd_snapshots import Bucket
 from tests.by_text import ByText
 from tests.recorded import cluster, merged, missing, shape

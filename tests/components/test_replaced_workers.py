@@ -7,8 +7,8 @@ import pytest
 from pulumi.output import Unknown
 
 from oxide_components.errors import OxideError
-from oxide_components.nodes.preview import removals as foresight
-from oxide_components.nodes.resources.replaced_workers import ReplacedWorkersLifeCycle
+from oxide_components.provider.nodes.preview import removals as foresight
+from oxide_components.provider.nodes.resources.replaced_workers import ReplacedWorkersLifeCycle
 from tests.by_text import ByText, this_run
 
 from .fake_cluster import FakeCluster, address_of

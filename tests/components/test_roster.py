@@ -9,18 +9,18 @@ from unittest.mock import Mock
 import pytest
 from pulumi.output import Unknown
 
-from oxide_components.engine import progress
+from oxide_components.clients.talos.talosctl import TalosError
+from oxide_components.common.facts import naming
+from oxide_components.common.process import progress
 from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError, UntouchedError
-from oxide_components.facts import naming
-from oxide_components.hetzner.project import Project
-from oxide_components.nodes import leaving
-from oxide_components.nodes.actions import cluster_node, etcd_membership, removal
-from oxide_components.nodes.resources import roster
-from oxide_components.nodes.resources.roster import RosterLifeCycle
-from oxide_components.nodes.resources.roster_props import RosterProps
-from oxide_components.nodes.resources.roster_quota import make_room
-from oxide_components.talos.talosctl import TalosError
+from oxide_components.provider.hetzner.project import Project
+from oxide_components.provider.nodes import leaving
+from oxide_components.provider.nodes.actions import cluster_node, etcd_membership, removal
+from oxide_components.provider.nodes.resources import roster
+from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
+from oxide_components.provider.nodes.resources.roster_props import RosterProps
+from oxide_components.provider.nodes.resources.roster_quota import make_room
 from tests.by_text import ByText, this_run
 
 from .fake_cluster import FakeCluster, address_of

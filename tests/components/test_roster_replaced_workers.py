@@ -7,15 +7,15 @@ from typing import Any
 
 import pytest
 
+from oxide_components.clients.talos.talosctl import TalosError
 from oxide_components.errors import OxideError
-from oxide_components.hetzner.project import Project
-from oxide_components.kubernetes import places
-from oxide_components.kubernetes.places import LeftBehindError
-from oxide_components.nodes import journal
-from oxide_components.nodes.preview import removals as foresight
-from oxide_components.nodes.resources import roster
-from oxide_components.nodes.resources.roster import RosterLifeCycle
-from oxide_components.talos.talosctl import TalosError
+from oxide_components.provider.hetzner.project import Project
+from oxide_components.provider.nodes import journal
+from oxide_components.provider.nodes import rescheduling as places
+from oxide_components.provider.nodes.preview import removals as foresight
+from oxide_components.provider.nodes.rescheduling import LeftBehindError
+from oxide_components.provider.nodes.resources import roster
+from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
 from tests.by_text import ByText
 
 from .fake_cluster import FakeCluster

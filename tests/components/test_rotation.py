@@ -10,16 +10,16 @@ from hcloud import Client
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
-from oxide_components.facts import naming
-from oxide_components.facts.rotation import ANNOTATION
-from oxide_components.hetzner_client.account import Account
-from oxide_components.kubernetes.api import KubernetesApi
-from oxide_components.rotation import authorities, progress, rotation_pass
-from oxide_components.rotation.authorities import Authorities
-from oxide_components.rotation.rotation_pass import RotationPass
-from oxide_components.talos import etcd
-from oxide_components.talos.keyring import AUTHORITIES, Keyring
-from oxide_components.talos.throwaway_secrets import throwaway_secrets
+from oxide_components.clients.hetzner.account import Account
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.talos import etcd
+from oxide_components.common.facts import naming
+from oxide_components.common.facts.rotation import ANNOTATION
+from oxide_components.provider.machine_config.throwaway_secrets import throwaway_secrets
+from oxide_components.provider.rotation import authorities, progress, rotation_pass
+from oxide_components.provider.rotation.authorities import Authorities
+from oxide_components.provider.rotation.keyring import AUTHORITIES, Keyring
+from oxide_components.provider.rotation.rotation_pass import RotationPass
 from tests.by_text import this_run
 from tests.certificates import kubeconfig
 from tests.lab.hetzner_support import client, new_server

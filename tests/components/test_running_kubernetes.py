@@ -7,8 +7,8 @@ import pulumi
 import pytest
 
 from oxide_components import Cluster, WorkerPool
-from oxide_components.servers import running_kubernetes
-from oxide_components.servers.running_kubernetes import (
+from oxide_components.provider.nodes import running_kubernetes
+from oxide_components.provider.nodes.running_kubernetes import (
     RunningKubernetes,
     RunningKubernetesLifeCycle,
 )

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from oxide_components.identity.running_versions import (
+from oxide_components.provider.identity.running_versions import (
     RunningVersionsLifeCycle,
     RunningVersionsProps,
 )

@@ -9,9 +9,9 @@ import pytest
 import requests
 from hcloud.actions import Action, ActionTimeoutException
 
+from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.errors import OxideError
-from oxide_components.hetzner import api as hetzner_api
-from oxide_components.nodes.actions import server_type
+from oxide_components.provider.nodes.actions import server_type
 
 from .fake_hetzner import FakeServer, failed, refused
 from .living import LABELS, Living, Owner, config

@@ -11,14 +11,14 @@ from hcloud.server_types import ServerType
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, ask, running
-from oxide_components.engine import progress
+from oxide_components.clients.hetzner.account import Account
+from oxide_components.common.facts import naming
+from oxide_components.common.process import progress
 from oxide_components.errors import OxideError
-from oxide_components.facts import naming
-from oxide_components.hetzner import server_types
-from oxide_components.hetzner.image_builder import remove_snapshots
-from oxide_components.hetzner.project import Project
-from oxide_components.hetzner.sold_out import sold_out_reason
-from oxide_components.hetzner_client.account import Account
+from oxide_components.provider.hetzner import server_types
+from oxide_components.provider.hetzner.image_builder import remove_snapshots
+from oxide_components.provider.hetzner.project import Project
+from oxide_components.provider.hetzner.sold_out import sold_out_reason
 from tests.by_text import ByText, this_run
 from tests.lab.hetzner_support import client
 

@@ -11,18 +11,19 @@ from hcloud.servers import ServerCreatePublicNetwork
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
-from oxide_components.bootstrap import bootstrap_refusals
-from oxide_components.bootstrap.bootstrap import BootstrapLifeCycle
-from oxide_components.bootstrap.bootstrap_refusals import BootstrapNode, BootstrapProps
+from oxide_components.clients.hetzner import api
+from oxide_components.clients.hetzner.account import Account
+from oxide_components.common.facts import naming
+from oxide_components.components.servers.server import _tell_group
 from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
-from oxide_components.facts import naming
-from oxide_components.hetzner import api, attachment, ownership
-from oxide_components.hetzner.project import Project, public_address
-from oxide_components.hetzner.server import _tell_group
-from oxide_components.hetzner_client.account import Account
-from oxide_components.nodes import server_type_checks
-from oxide_components.nodes.inputs import NodeInputs
+from oxide_components.provider.bootstrap import refusals as bootstrap_refusals
+from oxide_components.provider.bootstrap.bootstrap import BootstrapLifeCycle
+from oxide_components.provider.bootstrap.refusals import BootstrapNode, BootstrapProps
+from oxide_components.provider.hetzner import attachment, ownership
+from oxide_components.provider.hetzner.project import Project, public_address
+from oxide_components.provider.nodes import server_type_checks
+from oxide_components.provider.nodes.inputs import NodeInputs
 from tests.by_text import ByText, this_run
 from tests.lab.hetzner_support import client, finish, new_network, new_server
 

@@ -17,9 +17,9 @@ import pytest
 
 import oxide_components as oxide
 from oxide_components import testing
-from oxide_components.components.provider_modules import LAZY_MODULES
+from oxide_components.components.parts.provider_modules import LAZY_MODULES
+from oxide_components.components.servers import secret_patch_gate
 from oxide_components.programs.program import cluster_of_stack
-from oxide_components.talos import secret_patch_gate
 
 from .recording import prepare, record
 from .test_composition import _compose

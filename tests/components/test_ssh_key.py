@@ -10,10 +10,10 @@ from hcloud import Client
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, ask, running
 from oxide_components import Cluster
-from oxide_components.hetzner.api import SERVER
-from oxide_components.hetzner.ssh_key import SshKeyLifeCycle, _is_on_curve, public_key
-from oxide_components.hetzner_client.account import Account
-from oxide_components.identity.cluster_identity import ClusterIdentityLifeCycle
+from oxide_components.clients.hetzner.account import Account
+from oxide_components.clients.hetzner.api import SERVER
+from oxide_components.provider.hetzner.ssh_key import SshKeyLifeCycle, _is_on_curve, public_key
+from oxide_components.provider.identity.cluster_identity import ClusterIdentityLifeCycle
 from tests.by_text import ByText, this_run
 from tests.lab.hetzner_support import client
 

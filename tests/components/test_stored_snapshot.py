@@ -7,8 +7,8 @@ from pathlib import Path
 import pyrage
 import pytest
 
-from oxide_components.backups.stored_snapshot import snapshot_file
 from oxide_components.errors import OxideError
+from oxide_components.provider.backups.stored_snapshot import snapshot_file
 from oxide_components.settings.schema.settings import BackupSettings, SnapshotBucket
 from tests.object_storage import ACCESS_KEY, REGION, SECRET_KEY, ObjectStorage, object_storage
 

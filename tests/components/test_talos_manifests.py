@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from oxide_components.kubernetes.api import KubernetesApi
-from oxide_components.kubernetes.talos_manifests import coredns_reset_warning
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.kubernetes.talos_manifests import coredns_reset_warning
 
 COREFILE: dict[str, Any] = {"f:data": {"f:Corefile": {}}}
 

@@ -4,13 +4,13 @@ from typing import Any
 
 import pytest
 
+from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.clients.talos.talosctl import TalosError
+from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION, Minor
 from oxide_components.errors import OxideError
-from oxide_components.facts.versions import DEFAULT_TALOS_VERSION, Minor
-from oxide_components.hetzner import api as hetzner_api
-from oxide_components.nodes import loop
-from oxide_components.nodes.actions import talos_upgrade
-from oxide_components.nodes.waiting import is_api_down
-from oxide_components.talos.talosctl import TalosError
+from oxide_components.provider.nodes import loop
+from oxide_components.provider.nodes.actions import talos_upgrade
+from oxide_components.provider.nodes.waiting import is_api_down
 
 from .fake_hetzner import FakeServer
 from .living import LABELS, Living, Owner, config

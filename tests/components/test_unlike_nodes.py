@@ -5,11 +5,11 @@ from typing import Any
 
 import pytest
 
+from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.clients.talos.talosctl import TalosError
 from oxide_components.errors import OxideError
-from oxide_components.hetzner import api as hetzner_api
-from oxide_components.nodes.resources.node import NodeLifeCycle
-from oxide_components.nodes.resources.roster import RosterLifeCycle
-from oxide_components.talos.talosctl import TalosError
+from oxide_components.provider.nodes.resources.node import NodeLifeCycle
+from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
 from tests.by_text import ByText
 
 from .fake_hetzner import FakeServer

@@ -15,11 +15,11 @@ import yaml
 from hcloud.firewalls import FirewallRule
 
 from oxide_components import Cluster
-from oxide_components.components import update_warnings as hooks
+from oxide_components.clients.hetzner.api import FIREWALL, KINDS, SERVER
+from oxide_components.components.parts import update_warnings as hooks
 from oxide_components.engine.properties import load
-from oxide_components.hetzner.api import FIREWALL, KINDS, SERVER
-from oxide_components.identity.protections import PROTECTIONS
 from oxide_components.plugin import own_life_cycles, update_warnings
+from oxide_components.provider.identity.protections import PROTECTIONS
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests import production_example
 from tests.unit.stack_values import raw

@@ -6,7 +6,7 @@ from typing import Any
 
 import yaml
 
-from oxide_components.talos.talosctl import TalosError
+from oxide_components.clients.talos.talosctl import TalosError
 
 from .clock import Clock
 from .fake_cluster import FakeCluster

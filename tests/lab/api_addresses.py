@@ -2,7 +2,7 @@
 
 import yaml
 
-from oxide_components.facts.naming import api_load_balancer_name
+from oxide_components.common.facts.naming import api_load_balancer_name
 
 from .stacks import Stack
 

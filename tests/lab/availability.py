@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 from lab.repeating import repeated
-from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 
 from .stacks import Stack
 

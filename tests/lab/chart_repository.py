@@ -9,7 +9,7 @@ from pathlib import Path
 from shutil import copytree
 
 from lab import paths
-from oxide_components.facts.versions import DEFAULT_CILIUM_VERSION
+from oxide_components.common.facts.versions import DEFAULT_CILIUM_VERSION
 from tests.serving import serving
 
 _CHART = paths.ROOT / "lab" / "charts" / "cilium"

@@ -1,6 +1,6 @@
 """Reads the custom labels of a cluster's resources at Hetzner."""
 
-from oxide_components.facts.naming import is_reserved_label
+from oxide_components.common.facts.naming import is_reserved_label
 
 from .stacks import Stack
 

@@ -7,7 +7,7 @@ from typing import Any
 from hcloud.servers import BoundServer
 
 from lab import vpn
-from oxide_components.facts.naming import api_load_balancer_name
+from oxide_components.common.facts.naming import api_load_balancer_name
 
 from . import matrix
 from .addons import objects, pod_routes, signed_kubelets, wanted_pod_routes

@@ -20,7 +20,7 @@ import yaml
 
 from lab.instance import Lab, running
 from lab.program import copy_program
-from oxide_components.facts.naming import CLUSTER_AUTOSCALER
+from oxide_components.common.facts.naming import CLUSTER_AUTOSCALER
 from tests.recorded import cluster, missing, of_state
 from tests.released import LAST, MOVED_TO_NODE, WHEELS, golden
 from tests.vault import vault

@@ -6,7 +6,7 @@ import subprocess
 import time
 from pathlib import Path
 
-from oxide_components.facts.rotation import ANNOTATION
+from oxide_components.common.facts.rotation import ANNOTATION
 
 from .ended_runs import UP, killed
 from .stacks import Stack, typed

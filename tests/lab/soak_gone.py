@@ -4,8 +4,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 from lab.instance import Lab
-from oxide_components.facts.naming import LABEL_KUBERNETES
-from oxide_components.kubernetes.objects import TAINTS
+from oxide_components.clients.kubernetes.objects import TAINTS
+from oxide_components.common.facts.naming import LABEL_KUBERNETES
 
 from .released_state import released_stack, use_checkout
 from .stacks import Stack

@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from oxide_components.formats import go_yaml
+from oxide_components.common.formats import go_yaml
 
 from .rotation import (
     SETTING,

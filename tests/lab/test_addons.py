@@ -18,7 +18,7 @@ from hcloud.load_balancers import BoundLoadBalancer
 from hcloud.locations import Location
 
 from lab import api
-from oxide_components.kubernetes.api import KubernetesApi
+from oxide_components.clients.kubernetes.api import KubernetesApi
 from tests import recipes
 
 from .addons import (

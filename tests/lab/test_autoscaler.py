@@ -12,7 +12,7 @@ from itertools import groupby
 
 import pytest
 
-from oxide_components.facts.versions import DEFAULT_KUBERNETES_VERSION, DEFAULT_TALOS_VERSION
+from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, DEFAULT_TALOS_VERSION
 
 from . import node_events
 from .addons import switch_on

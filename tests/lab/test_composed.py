@@ -11,7 +11,7 @@ from collections.abc import Iterator
 import pytest
 
 from lab.instance import Lab
-from oxide_components.facts.versions import DEFAULT_KUBERNETES_VERSION, DEFAULT_TALOS_VERSION
+from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, DEFAULT_TALOS_VERSION
 from tests.soak import SOAK
 
 from . import node_events

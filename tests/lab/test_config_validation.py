@@ -11,14 +11,15 @@ from typing import Any
 import pytest
 
 from lab import paths
-from oxide_components.components import arguments
+from oxide_components.clients.talos import talosctl
+from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
+from oxide_components.common.formats import go_yaml
+from oxide_components.components.assembly import arguments
 from oxide_components.errors import ConfigError
-from oxide_components.facts.naming import NOT_A_LOAD_BALANCER_TARGET
-from oxide_components.formats import go_yaml
-from oxide_components.identity.cluster_identity import ClusterIdentity
+from oxide_components.provider.identity.cluster_identity import ClusterIdentity
+from oxide_components.provider.machine_config import config_validation
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.parsing.stack_file import StackFile
-from oxide_components.talos import config_validation, talosctl
 from tests.components.engine import Engine, FailedError
 from tests.recipes import blocks, settings_of
 from tests.unit.stack_values import pool, raw

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from oxide_components.formats import go_yaml
+from oxide_components.common.formats import go_yaml
 from tests.planted_patches import OF_CONTROL_PLANES, PLANTED, STORED_AS_SECRET, WITHOUT_REBOOT
 
 from .stacks import TRACEBACK, Stack

@@ -15,9 +15,9 @@ from hcloud.networks import BoundNetwork, NetworkSubnet
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, ask, running
-from oxide_components.facts.hetzner_limits import SERVICE_LABEL
-from oxide_components.hetzner import api as hetzner_api
-from oxide_components.teardown.cloud_cleanup import CloudCleanupLifeCycle
+from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
+from oxide_components.provider.teardown.cloud_cleanup import CloudCleanupLifeCycle
 from tests.by_text import ByText
 from tests.lab.hetzner_support import client, finish, refusal
 

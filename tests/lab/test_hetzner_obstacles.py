@@ -14,12 +14,12 @@ from hcloud.locations import Location
 from hcloud.networks import BoundNetwork
 from hcloud.servers import BoundServer, ServerCreatePublicNetwork
 
+from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.engine.run import Run
-from oxide_components.hetzner import api as hetzner_api
-from oxide_components.hetzner import conflicts
-from oxide_components.hetzner.deletion_refusals import deletion_refusal
-from oxide_components.hetzner.project import Project
-from oxide_components.teardown.destroy_guard import DestroyGuardProps, obstacles
+from oxide_components.provider.hetzner import conflicts
+from oxide_components.provider.hetzner.deletion_refusals import deletion_refusal
+from oxide_components.provider.hetzner.project import Project
+from oxide_components.provider.teardown.destroy_guard import DestroyGuardProps, obstacles
 from tests.lab.hetzner_support import finish, new_network, new_server
 
 pytest_plugins = ["tests.lab.hetzner_fixtures"]

@@ -21,7 +21,7 @@ from pulumi.runtime.proto import language_pb2, language_pb2_grpc
 
 from lab import paths, procfs
 from lab.instance import Lab
-from oxide_components.engine.orphans import end_orphans
+from oxide_components.common.process.orphans import end_orphans
 
 PROGRAM = """
 import os, signal, sys
@@ -46,7 +46,7 @@ from dataclasses import replace
 
 from oxide_components import plugin
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
-from oxide_components.engine.progress import wait_until
+from oxide_components.common.process.progress import wait_until
 from oxide_components.engine.properties import Properties, record
 from oxide_components.errors import OxideError
 

@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable
 
 from lab.api import plan_fault
-from oxide_components.facts.versions import DEFAULT_TALOS_VERSION
+from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
 
 from . import node_events
 from .stacks import TRACEBACK, Stack, typed

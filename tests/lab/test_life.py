@@ -16,10 +16,10 @@ import yaml
 
 from lab.instance import Lab
 from lab.program import copy_program
+from oxide_components.clients.kubernetes.kubeconfig import credentials
+from oxide_components.clients.kubernetes.objects import CORDONED
 from oxide_components.engine.compression import PACKED
 from oxide_components.engine.shared_credentials import CREDENTIALS
-from oxide_components.kubernetes.kubeconfig import credentials
-from oxide_components.kubernetes.objects import CORDONED
 from tests import recipes, vault
 
 from .documented_commands import NOT_RUN, documented, position

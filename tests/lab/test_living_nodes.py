@@ -12,7 +12,7 @@ from itertools import pairwise
 import pytest
 
 from lab.api import clear_faults, plan_fault
-from oxide_components.formats import go_yaml
+from oxide_components.common.formats import go_yaml
 from tests.planted_patches import PLANTED, STORED_AS_SECRET, WITHOUT_REBOOT
 
 from . import node_events

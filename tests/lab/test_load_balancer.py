@@ -13,7 +13,7 @@ import yaml
 
 from lab.api import clear_faults, plan_fault
 from lab.repeating import repeated
-from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from tests.soak import SOAK
 
 from . import node_events

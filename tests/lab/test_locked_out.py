@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from oxide_components.facts.versions import DEFAULT_TALOS_VERSION
+from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
 from tests.soak import SOAK
 
 from . import node_events

@@ -12,10 +12,10 @@ import yaml
 from cryptography import x509
 
 from lab import paths
-from oxide_components.kubernetes.kubeconfig import external_kubeconfig
+from oxide_components.clients.kubernetes.kubeconfig import external_kubeconfig
+from oxide_components.provider.machine_config.config_diff import load_documents
+from oxide_components.provider.machine_config.documents import to_patch
 from oxide_components.settings.cluster_config import ClusterConfig
-from oxide_components.talos.config_diff import load_documents
-from oxide_components.talos.machine_config import to_patch
 from tests.recipes import blocks, settings_of
 from tests.unit.test_go_yaml import TAKEN_FOR_OTHERS
 from tests.unit.test_kubeconfig import CONTROL_PLANES, RAW

@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 
 from lab import paths
-from oxide_components.formats import go_yaml
-from oxide_components.formats.newer_documents import split_patches, with_documents
-from oxide_components.talos import config_validation
-from oxide_components.talos.config_diff import changed_keys
-from oxide_components.talos.talosctl import Talosctl
+from oxide_components.clients.talos.talosctl import Talosctl
+from oxide_components.common.formats import go_yaml
+from oxide_components.common.formats.newer_documents import split_patches, with_documents
+from oxide_components.provider.machine_config import config_validation
+from oxide_components.provider.machine_config.config_diff import changed_keys
 from tests.unit.test_newer_documents import TRANSLATED
 from tests.unit.test_node_profiles import OLDER_TALOS, document, patches
 

@@ -22,8 +22,8 @@ from hcloud.servers import BoundServer
 
 from lab.api import clear_faults, plan_fault
 from lab.program import copy_program
-from oxide_components.commands.findings import _restoring
-from oxide_components.commands.survey_workloads import Component
+from oxide_components.commands.findings.cluster import _restoring
+from oxide_components.commands.survey.workloads import Component
 
 from .availability import NAME, run_application
 from .hetzner_support import new_server

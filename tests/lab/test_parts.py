@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from lab.instance import Lab
-from oxide_components.facts.image_factory import schematic_id, schematic_of
+from oxide_components.common.facts.image_factory import schematic_id, schematic_of
 from tests.released import WHEELS
 from tests.soak import SOAK
 

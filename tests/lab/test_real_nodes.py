@@ -10,7 +10,7 @@ import re
 import pytest
 
 from lab.instance import Lab
-from oxide_components.addons.metadata_policy import METADATA_ADDRESS, metadata_rules
+from oxide_components.provider.addons.metadata_policy import METADATA_ADDRESS, metadata_rules
 
 from .documented_commands import documented
 from .documented_restore import perform, restoring, take_snapshot

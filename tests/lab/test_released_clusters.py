@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from lab.instance import Lab
-from oxide_components.facts.versions import DEFAULT_TALOS_VERSION
+from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
 from tests.released import VERSIONS
 
 from .node_events import last_order, of_stack

@@ -5,12 +5,12 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from oxide_components.facts.nodes import Endpoint
-from oxide_components.kubernetes.api import KubernetesApi
-from oxide_components.nodes.inputs import ChangeInputs
-from oxide_components.nodes.reaching import issued_kubeconfig
-from oxide_components.talos.node_api import TalosNode
-from oxide_components.talos.talosctl import Talosctl
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.talos.node_api import TalosNode
+from oxide_components.clients.talos.talosctl import Talosctl
+from oxide_components.common.facts.nodes import Endpoint
+from oxide_components.provider.nodes.inputs import ChangeInputs
+from oxide_components.provider.nodes.reaching import issued_kubeconfig
 
 from .stacks import Stack
 

@@ -11,9 +11,9 @@ import pytest
 from pulumi.runtime.rpc import UNKNOWN
 
 from oxide_components.commands.recovery import recover
-from oxide_components.commands.stack import PulumiCli
-from oxide_components.facts.firewall_rules import OPEN_FIREWALL
-from oxide_components.facts.naming import KUBERNETES_OBJECTS
+from oxide_components.commands.state.stack import PulumiCli
+from oxide_components.common.facts.firewall_rules import OPEN_FIREWALL
+from oxide_components.common.facts.naming import KUBERNETES_OBJECTS
 
 from .packages import ROOT, git
 from .stacks import TRACEBACK, Stack

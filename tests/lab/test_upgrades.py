@@ -16,7 +16,7 @@ import pytest
 import yaml
 
 from lab.api import clear_faults, plan_fault
-from oxide_components.facts.versions import (
+from oxide_components.common.facts.versions import (
     DEFAULT_CILIUM_VERSION,
     DEFAULT_KUBERNETES_VERSION,
     DEFAULT_TALOS_VERSION,

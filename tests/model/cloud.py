@@ -9,7 +9,7 @@ from unittest.mock import ANY
 
 from hcloud import APIException
 
-from oxide_components.facts.hetzner_limits import server_type_architecture
+from oxide_components.common.facts.hetzner_limits import server_type_architecture
 
 from .primary_ips import PrimaryIps
 from .program import PRIMARY_IP, SERVER

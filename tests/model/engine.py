@@ -18,8 +18,8 @@ from typing import Any
 
 from pulumi.output import UNKNOWN
 
+from oxide_components.common.process.progress import is_interrupted
 from oxide_components.engine.life_cycle import UnfinishedError
-from oxide_components.engine.progress import is_interrupted
 from oxide_components.errors import OxideError
 from tests.by_text import LIFE_CYCLES, new_run
 

@@ -5,8 +5,8 @@ import json
 from typing import Any
 from urllib.parse import parse_qs, unquote, urlsplit
 
-from oxide_components.kubernetes.api import KubernetesApi
-from oxide_components.kubernetes.kubeconfig import credentials
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.kubernetes.kubeconfig import credentials
 from tests.components.fake_cluster import _local_volume
 
 from . import workloads

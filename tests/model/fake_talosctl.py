@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Self
 
-from oxide_components.talos.talosctl import NoAnswerError, TalosError
+from oxide_components.clients.talos.talosctl import NoAnswerError, TalosError
 from tests.components.fake_cluster import _table, service_text
 from tests.components.recording import KUBECONFIG
 from tests.etcd_files import etcd_snapshot

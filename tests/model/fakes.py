@@ -12,17 +12,17 @@ from typing import Any
 from pulumi.runtime.proto import engine_pb2
 
 import oxide_components
+from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.talos.talosctl import Talosctl, client_problem
 from oxide_components.commands.recovery import recover
-from oxide_components.engine import lock, progress
+from oxide_components.common.formats import go_yaml
+from oxide_components.common.process import lock, progress
 from oxide_components.errors import OxideError
-from oxide_components.formats import go_yaml
-from oxide_components.hetzner import api as hetzner_api
-from oxide_components.hetzner import image_builder
-from oxide_components.kubernetes.api import KubernetesApi
-from oxide_components.nodes.servers import may_replace_servers
-from oxide_components.talos import config_diff
-from oxide_components.talos.admin_kubeconfig import admin_kubeconfig
-from oxide_components.talos.talosctl import Talosctl, client_problem
+from oxide_components.provider.hetzner import image_builder
+from oxide_components.provider.machine_config import config_diff
+from oxide_components.provider.machine_config.admin_kubeconfig import admin_kubeconfig
+from oxide_components.provider.nodes.servers import may_replace_servers
 from tests.components.recording import KUBECONFIG
 
 from .cloud import Client

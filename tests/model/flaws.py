@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Final, Literal
 
-from oxide_components.facts.image_factory import schematic_id, schematic_of
+from oxide_components.common.facts.image_factory import schematic_id, schematic_of
 
 from .things import FIRST_TALOS, Server
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from oxide_components.engine import progress
+from oxide_components.common.process import progress
 from oxide_components.errors import ConfigError
 
 from . import promises, way_back

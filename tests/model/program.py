@@ -19,9 +19,8 @@ from pulumi.output import UNKNOWN
 from pulumi.runtime import mocks
 
 from oxide_components.components.cluster import Cluster
+from oxide_components.components.servers import server, workers
 from oxide_components.engine.compression import PACKED, pack, unpack
-from oxide_components.hetzner import server
-from oxide_components.servers import workers
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.components import recording
 from tests.unit.stack_values import raw

@@ -10,7 +10,7 @@ from typing import Any
 from pulumi.runtime.rpc import UNKNOWN
 
 from oxide_components.commands.recovery.recover import recover
-from oxide_components.hetzner.deletion_resource import SUFFIX, Deletion
+from oxide_components.provider.hetzner.deletion_resource import SUFFIX, Deletion
 
 from .program import Goal, filled, with_unknowns
 

@@ -7,7 +7,7 @@ from itertools import count
 
 import pytest
 
-from oxide_components.engine import progress
+from oxide_components.common.process import progress
 
 from .life import Life
 from .wish import Pool, Wish

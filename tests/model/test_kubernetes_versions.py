@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from oxide_components.talos.talosctl import TalosError
+from oxide_components.clients.talos.talosctl import TalosError
 
 from .fake_talosctl import FakeTalosctl
 from .life import Life

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 from hcloud import APIException
 
-from oxide_components.engine import progress
-from oxide_components.kubernetes import drain
+from oxide_components.clients.kubernetes import drain
+from oxide_components.common.process import progress
 from tests.soak import SOAK
 
 from .advice import advice_in

@@ -7,19 +7,26 @@ from typing import Any
 import pytest
 
 from oxide_components.commands.recovery import recover
+from oxide_components.components.parts import order
+from oxide_components.components.servers import server
 from oxide_components.errors import OxideError
-from oxide_components.hetzner import deletion_refusals as deletions
-from oxide_components.hetzner import server
-from oxide_components.kubernetes import places
-from oxide_components.nodes import decision, gate
-from oxide_components.nodes import steps as node_steps
-from oxide_components.nodes.actions import etcd_membership, executor, machine_config, removal, waits
-from oxide_components.nodes.actions.cluster_node import ClusterNode
-from oxide_components.nodes.actions.managed_node import ManagedNode
-from oxide_components.nodes.journal import Do
-from oxide_components.nodes.preview.announcement import Effect
-from oxide_components.nodes.resources import node, order, roster
-from oxide_components.nodes.servers import Servers
+from oxide_components.provider.hetzner import deletion_refusals as deletions
+from oxide_components.provider.nodes import decision, gate
+from oxide_components.provider.nodes import rescheduling as places
+from oxide_components.provider.nodes import steps as node_steps
+from oxide_components.provider.nodes.actions import (
+    etcd_membership,
+    executor,
+    machine_config,
+    removal,
+    waits,
+)
+from oxide_components.provider.nodes.actions.cluster_node import ClusterNode
+from oxide_components.provider.nodes.actions.managed_node import ManagedNode
+from oxide_components.provider.nodes.journal import Do
+from oxide_components.provider.nodes.preview.announcement import Effect
+from oxide_components.provider.nodes.resources import node, roster
+from oxide_components.provider.nodes.servers import Servers
 
 from . import program, world
 from .cloud import Cloud

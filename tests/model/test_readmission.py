@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from oxide_components.engine import progress
+from oxide_components.common.process import progress
 
 from .life import Life, interrupt_at
 from .program import wanted

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from oxide_components.kubernetes import drain
-from oxide_components.nodes.actions import rebuild
+from oxide_components.clients.kubernetes import drain
+from oxide_components.provider.nodes.actions import rebuild
 
 from . import cloud
 from .life import Life

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 from hcloud import APIException
 
-from oxide_components.kubernetes import drain
+from oxide_components.clients.kubernetes import drain
 
 from . import cloud
 from .life import Life

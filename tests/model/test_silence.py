@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from oxide_components.nodes.actions import server_type
+from oxide_components.provider.nodes.actions import server_type
 
 from .advice import advice_in
 from .flaws import BAD, Flaw

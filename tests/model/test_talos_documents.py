@@ -3,7 +3,7 @@
 from dataclasses import dataclass, replace
 from typing import Any
 
-from oxide_components.backups import etcd_snapshot
+from oxide_components.provider.backups import etcd_snapshot
 
 from .advice import advice_in
 from .life import Life

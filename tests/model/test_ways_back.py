@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from oxide_components.nodes.actions import waits
+from oxide_components.provider.nodes.actions import waits
 
 from .advice import advice_in
 from .cloud import GROUP

@@ -3,8 +3,8 @@
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 
-from oxide_components.facts.image_factory import schematic_id, schematic_of
-from oxide_components.facts.versions import DEFAULT_TALOS_VERSION
+from oxide_components.common.facts.image_factory import schematic_id, schematic_of
+from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
 
 BEGIN = datetime(2026, 1, 1, tzinfo=UTC)
 """When the model's clock starts."""

@@ -11,12 +11,12 @@ from hcloud.locations import Location
 from hcloud.server_types import ServerType
 
 from lab.hetzner.testing import TOKEN, ask
-from oxide_components.commands import survey
+from oxide_components.clients.hetzner.api import SERVER
 from oxide_components.commands.__main__ import main
+from oxide_components.commands.survey import cluster as survey
+from oxide_components.common.facts import naming
 from oxide_components.engine.shared_credentials import CREDENTIALS
-from oxide_components.facts import naming
-from oxide_components.hetzner.api import SERVER
-from oxide_components.talos.secret_drift import secrets_patch
+from oxide_components.provider.machine_config.secret_drift import secrets_patch
 from tests.certificates import kubeconfig, talosconfig
 from tests.components.recording import FACTS
 from tests.lab.hetzner_support import client, talos

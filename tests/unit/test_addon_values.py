@@ -5,14 +5,14 @@ from typing import Any, cast
 
 import pytest
 
-from oxide_components.addons.certificate_approver import RULES
-from oxide_components.addons.chart_values import (
+from oxide_components.common.facts.ports import KUBEPRISM_HOST, KUBEPRISM_PORT
+from oxide_components.components.addons.certificate_approver import RULES
+from oxide_components.components.addons.chart_values import (
     cloud_controller_values,
     csi_values,
     metrics_server_values,
 )
-from oxide_components.addons.credentials import Credentials
-from oxide_components.facts.ports import KUBEPRISM_HOST, KUBEPRISM_PORT
+from oxide_components.components.addons.credentials import Credentials
 from oxide_components.settings.checks.helm_values import weaknesses
 from oxide_components.settings.cluster_config import ClusterConfig
 

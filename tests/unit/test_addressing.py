@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from oxide_components.facts.addressing import AddressPlan
+from oxide_components.common.facts.addressing import AddressPlan
 from oxide_components.settings.checks.ranges import range_problems, range_warnings
 
 

@@ -6,7 +6,7 @@ import pulumi
 import pytest
 
 from oxide_components.errors import OxideError
-from oxide_components.identity.admin_address import (
+from oxide_components.provider.identity.admin_address import (
     detect_admin_cidrs,
     stranger_address,
     warn_of_new_address,

@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from hcloud.server_types import ServerType
 
-from oxide_components.hetzner.api import FIREWALL
+from oxide_components.clients.hetzner.api import FIREWALL
 
 from .surveyed_cluster import NAMES, SurveyedCluster
 from .test_status import NOT_READY

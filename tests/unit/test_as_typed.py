@@ -11,8 +11,8 @@ import pytest
 import yaml
 
 from oxide_components import ExtraRule
+from oxide_components.common.formats.cron import cron_schedule
 from oxide_components.errors import ConfigError
-from oxide_components.formats.cron import cron_schedule
 from oxide_components.settings.cluster_config import ClusterConfig
 
 from .stack_values import pool, raw

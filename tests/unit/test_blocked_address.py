@@ -2,7 +2,7 @@
 
 import pytest
 
-from oxide_components.talos.blocked_address import explanation, is_blocked
+from oxide_components.clients.talos.blocked_address import explanation, is_blocked
 
 PAUSE = "registry.k8s.io/pause:3.10"
 RESOLVE = f'failed to resolve reference "{PAUSE}": unexpected status from HEAD request to'

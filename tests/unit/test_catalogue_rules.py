@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 from hcloud import APIException
 
+from oxide_components.common.facts import naming
 from oxide_components.errors import ConfigError
-from oxide_components.facts import naming
 from oxide_components.settings import catalogue
 from oxide_components.settings.catalogue import (
     Catalogue,

@@ -13,8 +13,8 @@ import yaml
 
 from oxide_components.commands.command_line import command_line
 from oxide_components.commands.new.ci_files import add_ci_files, update_renovate
-from oxide_components.facts import versions
-from oxide_components.facts.versions import Minor, Version
+from oxide_components.common.facts import versions
+from oxide_components.common.facts.versions import Minor, Version
 from oxide_components.settings.checks.version_skew import skew_problems
 
 STACK = "acme/08"

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from oxide_components.facts import ports
+from oxide_components.common.facts import ports
 from oxide_components.settings.checks.helm_values import contradictions, weaknesses
 from oxide_components.settings.cilium_values import cilium_values, merge
 from oxide_components.settings.cluster_config import ClusterConfig

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from oxide_components.commands import __main__ as entry
-from oxide_components.commands import plan
 from oxide_components.commands.command_line import command_line
+from oxide_components.commands.plan import command as plan
 from oxide_components.errors import OxideError
 
 HEAD, *_SECTIONS = (Path(__file__).parents[2] / "docs" / "cli.md").read_text().split("\n## oxide ")

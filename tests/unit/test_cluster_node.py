@@ -5,13 +5,17 @@ from typing import Any
 
 import pytest
 
+from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.clients.kubernetes.objects import CORDONED, KubeNode
+from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 from oxide_components.errors import OxideError
-from oxide_components.facts.naming import NOT_A_LOAD_BALANCER_TARGET
-from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
-from oxide_components.kubernetes.objects import CORDONED, KubeNode
-from oxide_components.kubernetes.places import Answer, Placement, Verdict
-from oxide_components.nodes.actions import cluster_node
-from oxide_components.nodes.actions.cluster_node import ClusterNode, DrainInputs, back_on_failure
+from oxide_components.provider.nodes.actions import cluster_node
+from oxide_components.provider.nodes.actions.cluster_node import (
+    ClusterNode,
+    DrainInputs,
+    back_on_failure,
+)
+from oxide_components.provider.nodes.rescheduling import Answer, Placement, Verdict
 
 
 class _Api(KubernetesApi):

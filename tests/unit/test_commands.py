@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from oxide_components.commands.__main__ import main
-from oxide_components.commands.stack import PulumiCli, for_stack, outputs_of
+from oxide_components.commands.state.stack import PulumiCli, for_stack, outputs_of
 from oxide_components.errors import OxideError
 
 ROOT = Path(__file__).parents[2]

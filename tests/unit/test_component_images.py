@@ -5,7 +5,7 @@ import yaml
 from hypothesis import given
 from hypothesis import strategies as st
 
-from oxide_components.talos.config_diff import changed_keys, with_versions_of
+from oxide_components.provider.machine_config.config_diff import changed_keys, with_versions_of
 
 SECTIONS = {
     "kubelet": "machine",

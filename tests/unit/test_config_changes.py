@@ -11,9 +11,9 @@ import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
+from oxide_components.common.formats import go_yaml
 from oxide_components.errors import OxideError
-from oxide_components.formats import go_yaml
-from oxide_components.talos.config_diff import (
+from oxide_components.provider.machine_config.config_diff import (
     IMMEDIATE_MACHINE_KEYS,
     changed_keys,
     documents_by_name,

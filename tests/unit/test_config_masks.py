@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from oxide_components.formats import go_yaml
-from oxide_components.talos.config_masks import Masks, plain_diff
+from oxide_components.common.formats import go_yaml
+from oxide_components.provider.machine_config.config_masks import Masks, plain_diff
 from tests.planted_patches import OF_CONTROL_PLANES, PLANTED, STORED_AS_SECRET, WITHOUT_REBOOT
 
 MASK = "[secret]"

@@ -9,11 +9,8 @@ from typing import Any, NamedTuple
 
 import pytest
 
+from oxide_components.common.facts.versions import DEFAULT_CILIUM_VERSION, DEFAULT_TALOS_VERSION
 from oxide_components.errors import ConfigError
-from oxide_components.facts.versions import (
-    DEFAULT_CILIUM_VERSION,
-    DEFAULT_TALOS_VERSION,
-)
 from oxide_components.settings.checks.addons import POD_ROUTES
 from oxide_components.settings.cluster_config import ClusterConfig
 

@@ -2,9 +2,9 @@
 
 import pytest
 
+from oxide_components.common.formats import go_yaml
+from oxide_components.common.formats.newer_documents import split_patches
 from oxide_components.errors import ConfigError
-from oxide_components.formats import go_yaml
-from oxide_components.formats.newer_documents import split_patches
 from oxide_components.settings.cluster_config import ClusterConfig
 
 from .stack_values import pool, raw

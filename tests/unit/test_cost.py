@@ -13,8 +13,8 @@ from hcloud.server_types import ServerType
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
-from oxide_components.facts.hetzner_limits import SERVICE_LABEL
-from oxide_components.facts.naming import PLAN_DATA
+from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
+from oxide_components.common.facts.naming import PLAN_DATA
 from oxide_components.settings.catalogue import Hetzner
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.lab.hetzner_support import client, finish

@@ -3,7 +3,7 @@
 import pytest
 
 from oxide_components.errors import ONLY_NEW
-from oxide_components.nodes.config_change import ineffective_settings
+from oxide_components.provider.nodes.config_change import ineffective_settings
 from oxide_components.settings.checks.machine_config_patches import user_patch_problems
 from tests.certificates import kubeconfig
 

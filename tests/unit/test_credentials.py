@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from oxide_components.commands.access import access
-from oxide_components.commands.stack import PulumiCli
+from oxide_components.commands.state.stack import PulumiCli
 
 KNOWN_PATH = ".oxide/organization/oxide/dev"
 """The stable path that scripts use, relative to the home directory."""

@@ -4,9 +4,9 @@ from functools import partial
 
 import pytest
 
-from oxide_components.nodes.decision import next_action
-from oxide_components.nodes.journal import Do
-from oxide_components.nodes.view import Goal, Power
+from oxide_components.provider.nodes.decision import next_action
+from oxide_components.provider.nodes.journal import Do
+from oxide_components.provider.nodes.view import Goal, Power
 
 from .node_views import (
     ALARM,

@@ -8,10 +8,10 @@ from typing import Any
 import pulumi
 import pytest
 
+from oxide_components.clients.kubernetes.api import ApiUnavailableError
 from oxide_components.components.cilium_release import CiliumRelease, CiliumReleaseArgs
 from oxide_components.errors import OxideError
-from oxide_components.kubernetes import definitions
-from oxide_components.kubernetes.api import ApiUnavailableError
+from oxide_components.provider.addons import definitions
 from tests.components.recording import record
 
 POLICIES = "ciliumclusterwidenetworkpolicies.cilium.io"

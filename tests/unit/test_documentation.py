@@ -12,8 +12,7 @@ from typing import Any
 import pytest
 
 from oxide_components.commands.new.first_settings import first_settings
-from oxide_components.errors import ConfigError
-from oxide_components.facts.versions import (
+from oxide_components.common.facts.versions import (
     CILIUM_KUBERNETES,
     DEFAULT_CILIUM_VERSION,
     DEFAULT_KUBERNETES_VERSION,
@@ -21,7 +20,8 @@ from oxide_components.facts.versions import (
     MINIMUM_TALOS,
     TALOS_KUBERNETES,
 )
-from oxide_components.identity.props import IdentityProps
+from oxide_components.errors import ConfigError
+from oxide_components.provider.identity.props import IdentityProps
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.schema.charts import Chart
 from oxide_components.settings.schema.declaration import SECRET, settings_of

@@ -4,15 +4,11 @@ from typing import Any
 
 import pytest
 
-from oxide_components.engine import progress
+from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.clients.kubernetes.drain import VOLUME_TIMEOUT, drain, is_evictable
+from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.common.process import progress
 from oxide_components.errors import OxideError
-from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
-from oxide_components.kubernetes.drain import (
-    VOLUME_TIMEOUT,
-    drain,
-    is_evictable,
-)
-from oxide_components.kubernetes.objects import KubeNode
 from tests.components.clock import Clock
 
 

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from oxide_components.facts.firewall_rules import (
+from oxide_components.common.facts.firewall_rules import (
     ANYWHERE,
     CLUSTER_PORTS,
     Rule,

@@ -2,12 +2,12 @@
 
 import pytest
 
+from oxide_components.clients.kubernetes.objects import CORDONED
+from oxide_components.clients.kubernetes.scheduling import CORDON
 from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
-from oxide_components.kubernetes.objects import CORDONED
-from oxide_components.kubernetes.scheduling import CORDON
-from oxide_components.nodes.inputs import NodeInputs
-from oxide_components.nodes.preview import restarts as foresight
+from oxide_components.provider.nodes.inputs import NodeInputs
+from oxide_components.provider.nodes.preview import restarts as foresight
 
 from .test_places import OLD, Api, _node, _pod
 

@@ -4,10 +4,10 @@ from functools import partial
 
 import pytest
 
-from oxide_components.nodes.gate import ERASES, refusal
-from oxide_components.nodes.journal import Do
-from oxide_components.nodes.view import Goal, NodeView
-from oxide_components.talos.etcd import MemberStatus
+from oxide_components.clients.talos.etcd import MemberStatus
+from oxide_components.provider.nodes.gate import ERASES, refusal
+from oxide_components.provider.nodes.journal import Do
+from oxide_components.provider.nodes.view import Goal, NodeView
 
 from .node_views import (
     ALARM,

@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 from pulumi.output import Unknown
 
-from oxide_components.addons import gateway_api
-from oxide_components.addons.gateway_api import GatewayApiLifeCycle, definitions
-from oxide_components.addons.random_secrets import IpsecKeyLifeCycle, key_text
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.common.facts.versions import CILIUM_GATEWAY_API, CILIUM_KUBERNETES
 from oxide_components.errors import OxideError
-from oxide_components.facts.versions import CILIUM_GATEWAY_API, CILIUM_KUBERNETES
-from oxide_components.kubernetes.api import KubernetesApi
+from oxide_components.provider.addons import gateway_api
+from oxide_components.provider.addons.gateway_api import GatewayApiLifeCycle, definitions
+from oxide_components.provider.addons.random_secrets import IpsecKeyLifeCycle, key_text
 from tests.by_text import ByText
 from tests.certificates import kubeconfig
 

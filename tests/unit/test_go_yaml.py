@@ -8,7 +8,7 @@ import yaml
 from hypothesis import given
 from hypothesis import strategies as st
 
-from oxide_components.formats import go_yaml
+from oxide_components.common.formats import go_yaml
 
 GOLDEN = Path(__file__).parents[1] / "golden"
 

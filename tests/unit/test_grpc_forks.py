@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from oxide_components.talos.talosctl import Talosctl
+from oxide_components.clients.talos.talosctl import Talosctl
 
 VARIABLE = "GRPC_ENABLE_FORK_SUPPORT"
 

@@ -12,9 +12,9 @@ from typing import Any, cast
 
 import pytest
 
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.kubernetes.helm_history import NEXT_IS_OURS, HelmHistory
 from oxide_components.errors import OxideError
-from oxide_components.kubernetes.api import KubernetesApi
-from oxide_components.kubernetes.helm_history import NEXT_IS_OURS, HelmHistory
 
 BEGAN = datetime(2026, 1, 1, 12, 0, tzinfo=UTC)
 TIMEOUT = timedelta(minutes=15)

@@ -8,9 +8,9 @@ from functools import partial
 
 import pytest
 
-from oxide_components.addons.chart_values import metrics_server_values, with_endpoint
+from oxide_components.components.addons.chart_values import metrics_server_values, with_endpoint
+from oxide_components.components.addons.helm_release import _refuse_new_weaknesses
 from oxide_components.errors import ConfigError, OxideError
-from oxide_components.kubernetes.helm_release import _refuse_new_weaknesses
 from oxide_components.settings.checks.helm_lists import dropped_entries
 from oxide_components.settings.checks.helm_values import own_cilium_values
 from oxide_components.settings.cluster_config import ClusterConfig

@@ -9,10 +9,10 @@ from typing import Any
 import pulumi
 import pytest
 
+from oxide_components.components.addons import helm_release
+from oxide_components.components.addons.helm_release import _refuse_new_weaknesses
 from oxide_components.components.cilium_release import CiliumRelease, CiliumReleaseArgs
 from oxide_components.errors import OxideError
-from oxide_components.kubernetes import helm_release
-from oxide_components.kubernetes.helm_release import _refuse_new_weaknesses
 from tests.components.recording import record, resolve
 
 from .test_helm_history import Storage

@@ -12,8 +12,8 @@ import pytest
 from hcloud import APIException, Client
 from requests import RequestException
 
-from oxide_components.hetzner_client import client as module
-from oxide_components.hetzner_client.client import hetzner_client
+from oxide_components.clients.hetzner import client as module
+from oxide_components.clients.hetzner.client import hetzner_client
 
 TOKEN = "planted"
 

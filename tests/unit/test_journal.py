@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from oxide_components.nodes import journal
-from oxide_components.nodes.journal import LABEL, Do, Entry
+from oxide_components.provider.nodes import journal
+from oxide_components.provider.nodes.journal import LABEL, Do, Entry
 
 from .node_views import CONFIG, TALOS, node
 from .node_views import LABEL as NODE_LABEL

@@ -8,11 +8,15 @@ from typing import Any
 import pytest
 from cryptography import x509
 
-from oxide_components.formats import go_yaml
-from oxide_components.talos import key_pairs
-from oxide_components.talos.keyring import AUTHORITIES, Keyring, rotation_patches
-from oxide_components.talos.secret_drift import drift, outdated_reason, secrets_patch
-from oxide_components.talos.throwaway_secrets import throwaway_secrets
+from oxide_components.clients.talos import key_pairs
+from oxide_components.common.formats import go_yaml
+from oxide_components.provider.machine_config.secret_drift import (
+    drift,
+    outdated_reason,
+    secrets_patch,
+)
+from oxide_components.provider.machine_config.throwaway_secrets import throwaway_secrets
+from oxide_components.provider.rotation.keyring import AUTHORITIES, Keyring, rotation_patches
 
 ORIGINAL = throwaway_secrets()
 

@@ -3,8 +3,8 @@
 import pytest
 import yaml
 
+from oxide_components.clients.kubernetes.kubeconfig import credentials, external_kubeconfig
 from oxide_components.errors import OxideError
-from oxide_components.kubernetes.kubeconfig import credentials, external_kubeconfig
 
 RAW = """
 apiVersion: v1

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from urllib3.exceptions import ConnectTimeoutError
 
-from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 
 _Answer = tuple[int, bytes] | Exception
 

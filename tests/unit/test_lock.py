@@ -10,17 +10,17 @@ from typing import IO
 
 import pytest
 
-from oxide_components.engine import lock
+from oxide_components.common.facts.nodes import Endpoint
+from oxide_components.common.process import lock
 from oxide_components.errors import OxideError
-from oxide_components.facts.nodes import Endpoint
-from oxide_components.talos import cluster_access
-from oxide_components.talos.cluster_access import ClusterAccess
+from oxide_components.provider import cluster_access
+from oxide_components.provider.cluster_access import ClusterAccess
 
 # All test runs on this machine share the directory of the locks.
 TESTED, OTHER = (f"{name} by {os.getpid()}" for name in ("tested", "other"))
 
 HOLD = f"""
-from oxide_components.engine.lock import cluster_lock
+from oxide_components.common.process.lock import cluster_lock
 with cluster_lock("{TESTED}"):
     print("held", flush=True)
     input()
@@ -119,7 +119,7 @@ def test_clusters_of_one_name_in_two_networks_do_not_wait_for_each_other(
 
 OVERLAP = f"""
 import os, threading, time
-from oxide_components.engine.lock import cluster_lock
+from oxide_components.common.process.lock import cluster_lock
 
 def change_nodes():
     while True:

@@ -5,11 +5,11 @@ from typing import Any
 
 import pytest
 
+from oxide_components.clients.hetzner.api import KINDS, LOAD_BALANCER, NETWORK, PRIMARY_IP, SERVER
 from oxide_components.commands.recovery.lost_objects import View
 from oxide_components.commands.recovery.pending_creates import PendingCreate, existing_ids
-from oxide_components.facts import naming
-from oxide_components.facts.naming import LABEL_UID
-from oxide_components.hetzner.api import KINDS, LOAD_BALANCER, NETWORK, PRIMARY_IP, SERVER
+from oxide_components.common.facts import naming
+from oxide_components.common.facts.naming import LABEL_UID
 
 GROUP = "hcloud:index/placementGroup:PlacementGroup"
 FIREWALL = "hcloud:index/firewall:Firewall"

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
+from oxide_components.clients.talos.node_api import TalosNode
+from oxide_components.clients.talos.talosctl import TalosError
+from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.engine.properties import load
-from oxide_components.facts.nodes import Endpoint
-from oxide_components.talos.node_api import TalosNode
-from oxide_components.talos.talosctl import TalosError
 
 WAYS = [
     {"name": f"demo-cp-{i}", "private_address": f"10.0.0.1{i}", "public_address": f"192.0.2.{i}"}

@@ -6,8 +6,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from oxide_components.settings.checks.machine_config_patches import OWNED_PATHS
-from oxide_components.talos.machine_config import (
+from oxide_components.provider.machine_config.documents import (
     ClusterFacts,
     NodeFacts,
     api_certificate_patch,
@@ -15,6 +14,7 @@ from oxide_components.talos.machine_config import (
     to_patch,
     worker_documents,
 )
+from oxide_components.settings.checks.machine_config_patches import OWNED_PATHS
 
 GOLDEN = Path(__file__).parents[1] / "golden"
 

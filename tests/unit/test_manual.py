@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from oxide_components.commands.new.first_settings import SECURE_SETTINGS
-from oxide_components.facts import firewall_rules, hetzner_limits
-from oxide_components.nodes import journal
-from oxide_components.servers.join import JoinArgs
+from oxide_components.common.facts import firewall_rules, hetzner_limits
+from oxide_components.components.servers.join import JoinArgs
+from oxide_components.provider.nodes import journal
 from oxide_components.settings.cluster_config import ClusterConfig
 
 ROOT = Path(__file__).parents[2]

@@ -5,7 +5,7 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from oxide_components.addons.metadata_policy import metadata_rules
+from oxide_components.provider.addons.metadata_policy import metadata_rules
 
 NAMESPACE = "k8s:io.kubernetes.pod.namespace"
 IS_POD = {"key": NAMESPACE, "operator": "Exists"}

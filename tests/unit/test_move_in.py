@@ -5,13 +5,13 @@ from typing import Any, cast
 
 import pytest
 
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.kubernetes.objects import KubeNode
 from oxide_components.commands import move_in
 from oxide_components.commands.move_in import Difference, differences, problems
+from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
+from oxide_components.common.formats import go_yaml
 from oxide_components.errors import OxideError
-from oxide_components.facts.versions import DEFAULT_TALOS_VERSION
-from oxide_components.formats import go_yaml
-from oxide_components.kubernetes.api import KubernetesApi
-from oxide_components.kubernetes.objects import KubeNode
 
 SINCE_1_14 = """
 kind: KubeNetworkConfig

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from oxide_components.facts import naming
+from oxide_components.common.facts import naming
 
 
 def test_names_are_built_from_cluster_pool_and_index() -> None:

@@ -6,9 +6,13 @@ from typing import Any
 
 import pytest
 
+from oxide_components.common.formats import go_yaml
+from oxide_components.common.formats.newer_documents import (
+    newer_parts,
+    split_patches,
+    with_documents,
+)
 from oxide_components.errors import ConfigError
-from oxide_components.formats import go_yaml
-from oxide_components.formats.newer_documents import newer_parts, split_patches, with_documents
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.parsing.stack_file import StackFile
 

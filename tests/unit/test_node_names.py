@@ -2,7 +2,7 @@
 
 import pytest
 
-from oxide_components.facts import naming
+from oxide_components.common.facts import naming
 
 
 @pytest.mark.parametrize(

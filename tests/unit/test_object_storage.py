@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from oxide_components.backups.object_storage import keep
 from oxide_components.errors import OxideError
+from oxide_components.provider.backups.object_storage import keep
 from oxide_components.settings.etcd_snapshots import Bucket
 from tests.object_storage import ACCESS_KEY, REGION, SECRET_KEY, ObjectStorage, object_storage
 

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from oxide_components.engine import orphans
-from oxide_components.engine.orphans import Plugin, end_orphans, plugins
+from oxide_components.common.process import orphans
+from oxide_components.common.process.orphans import Plugin, end_orphans, plugins
 
 LISTING = """\
     7 /usr/bin/bash

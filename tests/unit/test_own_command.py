@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 
 from oxide_components import own_command
-from oxide_components.bootstrap.api_gate import ApiGate, ApiGateLifeCycle
-from oxide_components.commands.stack import for_stack
-from oxide_components.engine.progress import log_warning, on_terminal
+from oxide_components.commands.state.stack import for_stack
+from oxide_components.common.process.progress import log_warning, on_terminal
 from oxide_components.errors import OxideError, Problem, show
 from oxide_components.own_command import command, spelled
+from oxide_components.provider.bootstrap.api_gate import ApiGate, ApiGateLifeCycle
 from tests.certificates import kubeconfig, talosconfig
 from tests.components.engine import Engine, FailedError
 

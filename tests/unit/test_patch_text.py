@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from oxide_components.formats import go_yaml
-from oxide_components.formats.patch_text import patch_text
+from oxide_components.common.formats import go_yaml
+from oxide_components.common.formats.patch_text import patch_text
 from oxide_components.settings.checks.machine_config_patches import (
     ineffective_patch,
     patch_problems,

@@ -5,13 +5,19 @@ from typing import Any
 
 import pytest
 
+from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.clients.kubernetes.scheduling import Place
+from oxide_components.common.facts.naming import NODE_GROUP_LABEL
+from oxide_components.common.facts.nodes import PlannedNode
 from oxide_components.errors import UntouchedError
-from oxide_components.facts.naming import NODE_GROUP_LABEL
-from oxide_components.facts.nodes import PlannedNode
-from oxide_components.kubernetes import places
-from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
-from oxide_components.kubernetes.places import Answer, Change, LeftBehindError, Placement, placement
-from oxide_components.kubernetes.scheduling import Place
+from oxide_components.provider.nodes import rescheduling as places
+from oxide_components.provider.nodes.rescheduling import (
+    Answer,
+    Change,
+    LeftBehindError,
+    Placement,
+    placement,
+)
 
 LOCATION, REGION = "csi.hetzner.cloud/location", "topology.kubernetes.io/region"
 ZONE = "topology.kubernetes.io/zone"

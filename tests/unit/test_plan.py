@@ -7,10 +7,10 @@ import pytest
 
 from oxide_components.commands import __main__ as command
 from oxide_components.commands.__main__ import main
-from oxide_components.commands.plan import Plan, as_text, plan_of
-from oxide_components.commands.preview import read
-from oxide_components.commands.stack import PulumiCli, PulumiError
-from oxide_components.nodes.preview.announcement import Effect
+from oxide_components.commands.plan.command import Plan, as_text, plan_of
+from oxide_components.commands.plan.preview import read
+from oxide_components.commands.state.stack import PulumiCli, PulumiError
+from oxide_components.provider.nodes.preview.announcement import Effect
 from tests.previews import FOLDER, SETTINGS
 
 CONTROL_PLANES = ["lab-cp-1", "lab-cp-2", "lab-cp-3"]

@@ -2,10 +2,10 @@
 
 import pytest
 
-from oxide_components.commands.node_steps import NodeStep
-from oxide_components.commands.plan_drains import drain_obstacles
-from oxide_components.kubernetes.api import KubernetesApi
-from oxide_components.nodes.preview.announcement import Effect
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.commands.plan.drains import drain_obstacles
+from oxide_components.commands.plan.node_steps import NodeStep
+from oxide_components.provider.nodes.preview.announcement import Effect
 
 WAIT = "The drain of worker-1 will wait for pods in namespace shop: blocked"
 

@@ -9,9 +9,13 @@ from pathlib import Path
 
 import pytest
 
+from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.commands.recovery.leftovers import remove_leftovers
-from oxide_components.engine.private_files import private_file, remove_abandoned, scratch_directory
-from oxide_components.talos.talosctl import Talosctl
+from oxide_components.common.process.private_files import (
+    private_file,
+    remove_abandoned,
+    scratch_directory,
+)
 
 
 @pytest.fixture
@@ -45,7 +49,7 @@ def killed_in(block: str) -> Iterator[None]:
 
 
 SNAPSHOT = """
-from oxide_components.engine.private_files import scratch_directory
+from oxide_components.common.process.private_files import scratch_directory
 with scratch_directory() as directory:
     (directory / "etcd.db").write_text("hush")"""
 
@@ -53,7 +57,7 @@ with scratch_directory() as directory:
 @pytest.mark.skipif(sys.platform != "linux", reason="other systems have no files without a name")
 def test_talos_credentials_never_have_a_name(temporary: Path) -> None:
     block = """
-from oxide_components.talos.talosctl import Talosctl
+from oxide_components.clients.talos.talosctl import Talosctl
 with Talosctl("hush") as talosctl, talosctl.file("hush"):"""
 
     with killed_in(block):

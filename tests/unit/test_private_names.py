@@ -10,11 +10,11 @@ import pytest
 from pulumi.provider.server import ProviderServicer
 
 from oxide_components import plugin
+from oxide_components.clients.hetzner.client import hetzner_client
 from oxide_components.engine.component import unknown_if_skipped
 from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.servicer import Servicer
 from oxide_components.errors import OxideError
-from oxide_components.hetzner_client.client import hetzner_client
 from tests.components.recording import record
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from oxide_components.commands.findings_production import PAGE, RISKS
+from oxide_components.commands.findings.production import PAGE, RISKS
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests import production_example
 from tests.certificates import kubeconfig

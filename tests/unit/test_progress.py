@@ -4,7 +4,7 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from oxide_components.engine import progress
+from oxide_components.common.process import progress
 from tests.components.clock import Clock
 
 REFUSED = "talosctl read on 10.0.0.11: connection refused"

@@ -5,7 +5,7 @@ import ssl
 import pytest
 from urllib3 import ProxyManager
 
-from oxide_components.kubernetes.api import pool_for
+from oxide_components.clients.kubernetes.api import pool_for
 
 
 @pytest.fixture(autouse=True)

@@ -12,8 +12,8 @@ import pytest
 from hcloud import APIException
 from pulumi.runtime.rpc import UNKNOWN
 
-from oxide_components.commands import stack
-from oxide_components.commands.accounts import Accounts
+from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.clients.hetzner.api import KINDS, PRIMARY_IP, SERVER
 from oxide_components.commands.recovery import recover
 from oxide_components.commands.recovery.lost_objects import View
 from oxide_components.commands.recovery.pending_creates import (
@@ -29,12 +29,12 @@ from oxide_components.commands.recovery.recover import (
     wait_for_api,
     with_lost,
 )
-from oxide_components.commands.stack import PulumiError
+from oxide_components.commands.state import stack
+from oxide_components.commands.state.accounts import Accounts
+from oxide_components.commands.state.stack import PulumiError
+from oxide_components.common.facts import naming
+from oxide_components.common.facts.naming import LABEL_UID
 from oxide_components.errors import OxideError
-from oxide_components.facts import naming
-from oxide_components.facts.naming import LABEL_UID
-from oxide_components.hetzner import api as hetzner_api
-from oxide_components.hetzner.api import KINDS, PRIMARY_IP, SERVER
 
 
 class _Listing:

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
+from oxide_components.clients.hetzner import api
 from oxide_components.commands.recovery import recover
-from oxide_components.hetzner import api
 
 
 class _Pulumi:

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
+from oxide_components.common.formats import go_yaml
 from oxide_components.errors import ConfigError
-from oxide_components.formats import go_yaml
 from tests.released import VERSIONS, golden
 from tests.released_settings import meaning
 

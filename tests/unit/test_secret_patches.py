@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
+from oxide_components.common.formats.secret_patches import talos_reason
 from oxide_components.errors import ConfigError, without_values
-from oxide_components.formats.secret_patches import talos_reason
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.unit.stack_values import pool, raw
 

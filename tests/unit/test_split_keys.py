@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
+from oxide_components.common.formats.split_keys import split_keys
 from oxide_components.errors import ConfigError
-from oxide_components.formats.split_keys import split_keys
 from oxide_components.settings.cluster_config import ClusterConfig
 
 from .stack_values import raw

@@ -10,8 +10,8 @@ from pathlib import Path
 import pulumi
 import pytest
 
+from oxide_components.common.formats import go_yaml
 from oxide_components.errors import ONLY_NEW, ConfigError
-from oxide_components.formats import go_yaml
 from oxide_components.settings.catalogue import Hetzner
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.parsing.misplaced_keys import misplaced_keys

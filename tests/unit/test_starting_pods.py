@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from oxide_components.commands import survey
+from oxide_components.commands.survey import cluster as survey
 from tests.stored_objects import APPS, SYSTEM
 
 from .test_status import demo as demo

@@ -6,14 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from oxide_components.bootstrap import api_gate
-from oxide_components.bootstrap.api_gate_props import ApiGateProps
+from oxide_components.clients.talos import etcd
+from oxide_components.clients.talos.node_api import TalosNode
+from oxide_components.clients.talos.startup import startup_obstacle
+from oxide_components.clients.talos.talosctl import Talosctl
+from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.errors import OxideError
-from oxide_components.facts.nodes import Endpoint
-from oxide_components.talos import etcd
-from oxide_components.talos.node_api import TalosNode
-from oxide_components.talos.startup import startup_obstacle
-from oxide_components.talos.talosctl import Talosctl
+from oxide_components.provider.bootstrap import api_gate
+from oxide_components.provider.bootstrap.api_gate_props import ApiGateProps
 from tests.components.fake_cluster import service_text
 from tests.components.recording import KUBECONFIG
 

@@ -13,12 +13,12 @@ from hcloud.firewalls import FirewallRule
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
-from oxide_components.commands.survey_workloads import backups_of
-from oxide_components.facts import versions
-from oxide_components.facts.firewall_rules import FOR_CURRENT
-from oxide_components.facts.naming import NODE_GROUP_LABEL
-from oxide_components.facts.versions import TALOS_ENDS, TALOS_PLANNED_END, TALOS_RELEASES
-from oxide_components.hetzner.api import FIREWALL
+from oxide_components.clients.hetzner.api import FIREWALL
+from oxide_components.commands.survey.workloads import backups_of
+from oxide_components.common.facts import versions
+from oxide_components.common.facts.firewall_rules import FOR_CURRENT
+from oxide_components.common.facts.naming import NODE_GROUP_LABEL
+from oxide_components.common.facts.versions import TALOS_ENDS, TALOS_PLANNED_END, TALOS_RELEASES
 from tests.certificates import day, kubeconfig, talosconfig
 from tests.stored_objects import APPS
 

@@ -4,8 +4,8 @@ from itertools import product
 
 import pytest
 
-from oxide_components.nodes.journal import Do
-from oxide_components.nodes.steps import steps
+from oxide_components.provider.nodes.journal import Do
+from oxide_components.provider.nodes.steps import steps
 
 from .node_views import (
     CONFIG,

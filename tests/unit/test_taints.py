@@ -6,11 +6,11 @@ from typing import Any
 import pytest
 import yaml
 
-from oxide_components.engine import progress
+from oxide_components.clients.kubernetes.api import ApiUnavailableError
+from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.common.process import progress
 from oxide_components.errors import OxideError
-from oxide_components.kubernetes.api import ApiUnavailableError
-from oxide_components.kubernetes.objects import KubeNode
-from oxide_components.nodes import taints
+from oxide_components.provider.nodes import taints
 from tests.components.clock import Clock
 
 FOREIGN = {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}

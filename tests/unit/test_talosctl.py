@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from oxide_components.engine import progress
+from oxide_components.clients.talos import etcd, talosctl
+from oxide_components.clients.talos.node_api import TalosNode
+from oxide_components.clients.talos.talosctl import NoAnswerError, Talosctl, TalosError
+from oxide_components.common.facts.nodes import Endpoint
+from oxide_components.common.process import progress
 from oxide_components.errors import OxideError
-from oxide_components.facts.nodes import Endpoint
-from oxide_components.talos import etcd, talosctl
-from oxide_components.talos.node_api import TalosNode
-from oxide_components.talos.talosctl import NoAnswerError, Talosctl, TalosError
 
 NODE = Endpoint(name="demo-cp-1", private_address="10.0.0.11", public_address="192.0.2.1")
 

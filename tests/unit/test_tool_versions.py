@@ -5,7 +5,7 @@ from pathlib import Path
 
 from lab.tools.catalog import pinned
 from oxide_components.commands.new.ci_files import add_ci_files
-from oxide_components.facts.tools import PULUMI_VERSION
+from oxide_components.common.facts.tools import PULUMI_VERSION
 from scripts import tool_versions
 
 ROOT = Path(__file__).parents[2]

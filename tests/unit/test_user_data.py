@@ -7,7 +7,7 @@ import random
 import pytest
 
 from oxide_components.errors import OxideError
-from oxide_components.hetzner.user_data import user_data
+from oxide_components.provider.hetzner.user_data import user_data
 
 
 def test_a_short_config_goes_as_it_is() -> None:

@@ -15,15 +15,15 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ed25519
 
-from oxide_components.errors import show
-from oxide_components.formats import go_yaml
-from oxide_components.formats.user_files import (
+from oxide_components.common.formats import go_yaml
+from oxide_components.common.formats.user_files import (
     key_file_problem,
     private_keys,
     public_key,
     secrets_problem,
     whole_path,
 )
+from oxide_components.errors import show
 from oxide_components.settings.etcd_snapshots import snapshot_source
 from oxide_components.settings.schema.settings import SnapshotBucket
 

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from markdown_it import MarkdownIt
 
-from oxide_components.commands.plan import Plan, as_text
+from oxide_components.commands.plan.command import Plan, as_text
 from oxide_components.errors import Problem, inside, remove_command, set_command
 
 KEYS = ["it's", "a'$(touch ran)'b", "$(touch ran)", "a;touch ran", "a b", "*", "-x", "a\\b"]

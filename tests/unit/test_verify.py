@@ -14,12 +14,12 @@ from hcloud.load_balancers import LoadBalancerService, LoadBalancerTarget
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
-from oxide_components.backups.schedule import last_due
+from oxide_components.clients.kubernetes.kubeconfig import credentials
 from oxide_components.commands.verify import billed, leftovers
 from oxide_components.commands.verify.checks import Check
 from oxide_components.commands.verify.leftovers import NAMESPACE_PATH
-from oxide_components.engine import progress
-from oxide_components.kubernetes.kubeconfig import credentials
+from oxide_components.common.process import progress
+from oxide_components.provider.backups.schedule import last_due
 from tests.etcd_files import etcd_data, etcd_snapshot
 from tests.object_storage import ACCESS_KEY, SECRET_KEY, ObjectStorage, object_storage
 from tests.stored_objects import APPS

@@ -9,11 +9,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from oxide_components.commands.findings_support import support_findings
-from oxide_components.facts import versions
-from oxide_components.facts.talosctl_versions import talosctl_problem
-from oxide_components.facts.versions import parse, parse_talos
-from oxide_components.identity.desired_versions import version_warnings
+from oxide_components.commands.findings.support import support_findings
+from oxide_components.common.facts import versions
+from oxide_components.common.facts.talosctl_versions import talosctl_problem
+from oxide_components.common.facts.versions import parse, parse_talos
+from oxide_components.provider.identity.desired_versions import version_warnings
 from oxide_components.settings.checks import upgrade_steps
 from oxide_components.settings.checks.upgrade_steps import is_accepted, newer_versions
 from oxide_components.settings.checks.version_skew import skew_problems

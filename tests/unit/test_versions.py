@@ -11,8 +11,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from oxide_components.facts.talosctl_versions import talosctl_problem
-from oxide_components.facts.versions import (
+from oxide_components.common.facts.talosctl_versions import talosctl_problem
+from oxide_components.common.facts.versions import (
     CILIUM_KUBERNETES,
     CILIUM_RELEASES,
     CLUSTER_AUTOSCALER_IMAGE,

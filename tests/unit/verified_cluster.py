@@ -12,10 +12,10 @@ import pytest
 from hcloud.load_balancer_types import LoadBalancerType
 from hcloud.locations import Location
 
+from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.commands.__main__ import main
 from oxide_components.commands.verify import billed, scripts
 from oxide_components.commands.verify.leftovers import NAMESPACE_PATH
-from oxide_components.kubernetes.api import KubernetesApi
 
 from .surveyed_cluster import SurveyedCluster
 

@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Any, Final
 
-from oxide_components.facts import tools, versions
-from oxide_components.facts.versions import CILIUM_KUBERNETES, TALOS_KUBERNETES, Minor
+from oxide_components.common.facts import tools, versions
+from oxide_components.common.facts.versions import CILIUM_KUBERNETES, TALOS_KUBERNETES, Minor
 
 _RENOVATE: Final = ("ci/renovate.json", ".github/renovate.json", "renovate.json")
 _OWN_RULE: Final = "Oxide: "

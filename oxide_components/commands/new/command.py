@@ -13,7 +13,7 @@ from contextlib import chdir, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from oxide_components.commands.stack import PulumiCli, PulumiError
+from oxide_components.commands.state.stack import PulumiCli, PulumiError
 from oxide_components.errors import OxideError, without_credentials
 
 from . import dependency, questions

@@ -9,7 +9,7 @@ that a stack stores as one string or secret.
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from oxide_components.facts import versions
+from oxide_components.common.facts import versions
 
 SECURE_SETTINGS: Final = {
     "cilium.encryption": "wireguard",

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import yaml
 
-from oxide_components.commands.stack import PulumiCli, PulumiError
+from oxide_components.commands.state.stack import PulumiCli, PulumiError
+from oxide_components.common.facts.hetzner_limits import MAX_SERVERS_PER_NETWORK
 from oxide_components.errors import OxideError
-from oxide_components.facts.hetzner_limits import MAX_SERVERS_PER_NETWORK
 from oxide_components.settings.schema.settings import MAX_CONTROL_PLANES
 
 from .first_settings import is_given

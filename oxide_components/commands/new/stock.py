@@ -4,12 +4,12 @@ import json
 from collections.abc import Iterator, Sequence
 from math import inf
 
-from oxide_components.commands.stack import PulumiCli
+from oxide_components.clients.hetzner.client import ERRORS
+from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.commands.terminal import wrapped
+from oxide_components.common.facts.hetzner_limits import alternatives
+from oxide_components.common.facts.naming import CONTROL_PLANE_POOL
 from oxide_components.errors import OxideError, set_command, without_credentials
-from oxide_components.facts.hetzner_limits import alternatives
-from oxide_components.facts.naming import CONTROL_PLANE_POOL
-from oxide_components.hetzner_client.client import ERRORS
 from oxide_components.settings.catalogue import Catalogue, Hetzner
 from oxide_components.settings.checks.rules import with_defaults
 from oxide_components.settings.cost import monthly_cost

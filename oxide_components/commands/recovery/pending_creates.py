@@ -6,10 +6,10 @@ from typing import Any, Final, Self
 
 from hcloud import Client
 
-from oxide_components.facts import naming
-from oxide_components.facts.naming import LABEL_CLUSTER, LABEL_INDEX, LABEL_UID
-from oxide_components.hetzner.api import KINDS, LOAD_BALANCER, NETWORK, SERVER, listing
-from oxide_components.hetzner_client.client import by_id
+from oxide_components.clients.hetzner.api import KINDS, LOAD_BALANCER, NETWORK, SERVER, listing
+from oxide_components.clients.hetzner.client import by_id
+from oxide_components.common.facts import naming
+from oxide_components.common.facts.naming import LABEL_CLUSTER, LABEL_INDEX, LABEL_UID
 
 Key = tuple[str, str]
 """Pulumi type and ID of an object at Hetzner."""

@@ -21,24 +21,30 @@ from typing import Any
 from hcloud import APIException
 from pulumi.runtime.rpc import UNKNOWN
 
-from oxide_components.commands.accounts import Accounts, token_fix, token_source
-from oxide_components.commands.stack import PulumiCli, PulumiError, apis_of, exported, resources_of
-from oxide_components.engine.orphans import end_orphans
-from oxide_components.engine.progress import comes_true
+from oxide_components.clients.hetzner import api
+from oxide_components.clients.hetzner.account import Account
+from oxide_components.clients.hetzner.api import KINDS, PRIMARY_IP, SERVER, noun
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.commands.state.accounts import Accounts, token_fix, token_source
+from oxide_components.commands.state.stack import (
+    PulumiCli,
+    PulumiError,
+    apis_of,
+    exported,
+    resources_of,
+)
+from oxide_components.common.facts.naming import KUBERNETES_OBJECTS
+from oxide_components.common.process.orphans import end_orphans
+from oxide_components.common.process.progress import comes_true
 from oxide_components.engine.properties import load
 from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
-from oxide_components.facts.naming import KUBERNETES_OBJECTS
-from oxide_components.hetzner import api
-from oxide_components.hetzner.api import KINDS, PRIMARY_IP, SERVER, noun
-from oxide_components.hetzner.deletion_resource import Deletion
-from oxide_components.hetzner.server_types import (
+from oxide_components.provider.hetzner.deletion_resource import Deletion
+from oxide_components.provider.hetzner.server_types import (
     ServerTypes,
     ServerTypesLifeCycle,
     ServerTypesProps,
 )
-from oxide_components.hetzner_client.account import Account
-from oxide_components.kubernetes.api import KubernetesApi
 
 from .leftovers import remove_leftovers
 from .lost_objects import View

@@ -7,18 +7,22 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, Final
 
-from oxide_components.backups import object_storage
-from oxide_components.backups.schedule import last_due
-from oxide_components.backups.stored_snapshot import WrongKeyError, decrypt, newest_scheduled
-from oxide_components.commands.finding import Finding
-from oxide_components.commands.recorded_cluster import RecordedCluster
-from oxide_components.engine.private_files import scratch_directory
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.kubernetes.helm_history import NAMESPACE
+from oxide_components.clients.kubernetes.kubeconfig import credentials
+from oxide_components.commands.findings.finding import Finding
+from oxide_components.commands.state.recorded_cluster import RecordedCluster
+from oxide_components.common.facts.naming import ETCD_BACKUP
+from oxide_components.common.formats.cron import cron_schedule
+from oxide_components.common.process.private_files import scratch_directory
 from oxide_components.errors import OxideError
-from oxide_components.facts.naming import ETCD_BACKUP
-from oxide_components.formats.cron import cron_schedule
-from oxide_components.kubernetes.api import KubernetesApi
-from oxide_components.kubernetes.helm_history import NAMESPACE
-from oxide_components.kubernetes.kubeconfig import credentials
+from oxide_components.provider.backups import object_storage
+from oxide_components.provider.backups.schedule import last_due
+from oxide_components.provider.backups.stored_snapshot import (
+    WrongKeyError,
+    decrypt,
+    newest_scheduled,
+)
 from oxide_components.settings.etcd_snapshots import Bucket, snapshot_problem
 
 from .checks import Check, Result, judged, skipped, unchecked

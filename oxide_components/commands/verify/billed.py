@@ -6,14 +6,14 @@ from typing import Any, Final
 
 import requests
 
-from oxide_components.commands.finding import Finding
-from oxide_components.commands.recorded_cluster import RecordedCluster
-from oxide_components.engine.progress import WaitTimeoutError, wait_until
+from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.commands.findings.finding import Finding
+from oxide_components.commands.state.recorded_cluster import RecordedCluster
+from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
+from oxide_components.common.process.progress import WaitTimeoutError, wait_until
 from oxide_components.errors import listed
-from oxide_components.facts.naming import NOT_A_LOAD_BALANCER_TARGET
-from oxide_components.hetzner import api as hetzner_api
-from oxide_components.kubernetes.objects import KubeNode
-from oxide_components.teardown.verify_objects import NAME, balancer_name
+from oxide_components.provider.teardown.verify_objects import NAME, balancer_name
 
 from . import scripts
 from .checks import Check, Result, judged, skipped

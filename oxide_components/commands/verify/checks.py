@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
-from oxide_components.commands.finding import Finding, Severity
+from oxide_components.commands.findings.finding import Finding, Severity
 
 IMAGE: Final = "registry.k8s.io/e2e-test-images/busybox:1.37.0-2"
 """Docker's official BusyBox, as mirrored for the tests of Kubernetes 1.37."""

@@ -5,15 +5,15 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
-from oxide_components.commands.deadlines import TimedTalosctl
-from oxide_components.commands.recorded_cluster import RecordedCluster, recorded_cluster
-from oxide_components.commands.stack import PulumiCli, for_stack
-from oxide_components.engine.progress import is_interrupted, log_progress, on_terminal
+from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.commands.state.recorded_cluster import RecordedCluster, recorded_cluster
+from oxide_components.commands.state.stack import PulumiCli, for_stack
+from oxide_components.commands.survey.deadlines import TimedTalosctl
+from oxide_components.common.formats.user_files import private_keys
+from oxide_components.common.process.progress import is_interrupted, log_progress, on_terminal
 from oxide_components.errors import OxideError, without_credentials
-from oxide_components.formats.user_files import private_keys
-from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
-from oxide_components.kubernetes.objects import KubeNode
-from oxide_components.teardown.verify_objects import NAME
+from oxide_components.provider.teardown.verify_objects import NAME
 
 from . import backup, billed, leftovers, machines, network
 from .checks import IMAGE, Check, Result, skipped

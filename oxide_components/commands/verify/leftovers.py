@@ -6,15 +6,15 @@ from typing import Final
 
 from hcloud import Client
 
-from oxide_components.commands.finding import Finding, Severity
-from oxide_components.commands.recorded_cluster import RecordedCluster
-from oxide_components.engine.progress import log_progress
+from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.clients.hetzner.api import HetznerObject
+from oxide_components.clients.kubernetes.api import MERGE_PATCH, KubernetesApi
+from oxide_components.commands.findings.finding import Finding, Severity
+from oxide_components.commands.state.recorded_cluster import RecordedCluster
+from oxide_components.common.process.progress import log_progress
 from oxide_components.errors import OxideError
-from oxide_components.hetzner import api as hetzner_api
-from oxide_components.hetzner.api import HetznerObject
-from oxide_components.hetzner.project import Project
-from oxide_components.kubernetes.api import MERGE_PATCH, KubernetesApi
-from oxide_components.teardown.verify_objects import NAME, is_test_balancer, is_test_volume
+from oxide_components.provider.hetzner.project import Project
+from oxide_components.provider.teardown.verify_objects import NAME, is_test_balancer, is_test_volume
 
 LABEL: Final = "oxide/verify"
 NAMESPACE_PATH: Final = f"/api/v1/namespaces/{NAME}"

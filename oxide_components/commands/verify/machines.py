@@ -7,15 +7,15 @@ from contextlib import suppress
 from functools import cached_property
 from typing import Any, Final
 
-from oxide_components.commands.finding import Finding
-from oxide_components.commands.recorded_cluster import RecordedCluster
-from oxide_components.facts.hetzner_limits import PRIVATE_NETWORK_MTU
-from oxide_components.formats import go_yaml
-from oxide_components.kubernetes.objects import KubeNode
-from oxide_components.talos.node_api import TalosNode
-from oxide_components.talos.talosctl import Talosctl, TalosError
-from oxide_components.talos.volume_changes import encrypted_volumes
-from oxide_components.talos.volume_status import VolumeStatus, volumes_of
+from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.talos.node_api import TalosNode
+from oxide_components.clients.talos.talosctl import Talosctl, TalosError
+from oxide_components.clients.talos.volume_status import VolumeStatus, volumes_of
+from oxide_components.commands.findings.finding import Finding
+from oxide_components.commands.state.recorded_cluster import RecordedCluster
+from oxide_components.common.facts.hetzner_limits import PRIVATE_NETWORK_MTU
+from oxide_components.common.formats import go_yaml
+from oxide_components.provider.machine_config.volume_changes import encrypted_volumes
 
 from .checks import Check, Result, judged, skipped, unchecked
 

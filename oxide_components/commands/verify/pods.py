@@ -6,11 +6,15 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Any, Final
 
-from oxide_components.engine.progress import WaitTimeoutError, stop_if_interrupted, wait_until
+from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi, refusal_text
+from oxide_components.common.facts.security_contexts import CONFINED, UNPRIVILEGED
+from oxide_components.common.process.progress import (
+    WaitTimeoutError,
+    stop_if_interrupted,
+    wait_until,
+)
 from oxide_components.errors import OxideError, listed
-from oxide_components.facts.security_contexts import CONFINED, UNPRIVILEGED
-from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi, refusal_text
-from oxide_components.teardown.verify_objects import NAME
+from oxide_components.provider.teardown.verify_objects import NAME
 
 from .leftovers import LABEL, NAMESPACE_PATH
 

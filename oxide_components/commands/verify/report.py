@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 
 from oxide_components.commands.diagnose import grouped
-from oxide_components.commands.finding import Finding
+from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.terminal import columns, spans
 from oxide_components.errors import listed, without_credentials
 

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
+from oxide_components.common.formats.paths import as_text, find, value_at
+from oxide_components.common.formats.split_keys import split_keys
 from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem, show
-from oxide_components.formats.paths import as_text, find, value_at
-from oxide_components.formats.split_keys import split_keys
 from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES, Chart
 from oxide_components.settings.schema.declaration import settings_of
 from oxide_components.settings.schema.invalid_values import check

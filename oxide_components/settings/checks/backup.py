@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from typing import Final
 from urllib.parse import urlsplit
 
+from oxide_components.common.formats.spellings import SWITCHES
+from oxide_components.common.formats.user_files import key_file_problem, secrets_problem
 from oxide_components.errors import ONLY_NEW, SECRET_TEXT, WARNING, Level, Problem, show
-from oxide_components.formats.spellings import SWITCHES
-from oxide_components.formats.user_files import key_file_problem, secrets_problem
 from oxide_components.settings.etcd_snapshots import ENCRYPTED, IN_STORAGE, LATEST, snapshot_problem
 from oxide_components.settings.schema.invalid_values import check
 from oxide_components.settings.schema.settings import BackupSettings, Settings, SnapshotBucket

@@ -12,10 +12,10 @@ from ipaddress import IPv4Network
 from math import inf
 from string import digits
 
+from oxide_components.common.facts.document_kinds import NEWER_TALOS
+from oxide_components.common.facts.hetzner_limits import MIN_CONTROL_PLANE, MIN_WORKER, alternatives
+from oxide_components.common.facts.naming import CONTROL_PLANE_POOL
 from oxide_components.errors import WARNING, Level, Problem, listed, show
-from oxide_components.facts.document_kinds import NEWER_TALOS
-from oxide_components.facts.hetzner_limits import MIN_CONTROL_PLANE, MIN_WORKER, alternatives
-from oxide_components.facts.naming import CONTROL_PLANE_POOL
 from oxide_components.settings.catalogue import Catalogue, ExistingNetwork
 from oxide_components.settings.groups import Group, groups
 from oxide_components.settings.schema.invalid_values import InvalidSettingError, check

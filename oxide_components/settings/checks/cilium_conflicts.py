@@ -11,8 +11,8 @@ from collections.abc import Iterator, Mapping
 from ipaddress import IPv4Network
 from typing import Any, Final
 
+from oxide_components.common.formats.paths import as_text, value_at
 from oxide_components.errors import Problem, show
-from oxide_components.formats.paths import as_text, value_at
 
 _OPTIONS: Final = {
     "routing-mode": ("routingMode", "tunnel"),

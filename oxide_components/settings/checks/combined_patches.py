@@ -12,11 +12,11 @@ from dataclasses import dataclass
 from posixpath import dirname
 from typing import Any, Final
 
+from oxide_components.common.facts.document_kinds import NEWER_KEYS, NEWER_KINDS, NEWER_TALOS
+from oxide_components.common.facts.versions import Minor
+from oxide_components.common.formats.newer_documents import newer_part
+from oxide_components.common.formats.paths import value_at
 from oxide_components.errors import ONLY_NEW, SECRET_TEXT, WARNING, Level, Problem, show
-from oxide_components.facts.document_kinds import NEWER_KEYS, NEWER_KINDS, NEWER_TALOS
-from oxide_components.facts.versions import Minor
-from oxide_components.formats.newer_documents import newer_part
-from oxide_components.formats.paths import value_at
 
 from .machine_config_patches import documents
 from .node_profiles import Patch

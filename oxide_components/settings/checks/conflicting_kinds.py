@@ -9,8 +9,8 @@ translation as the fix.
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from oxide_components.facts.document_kinds import CONFLICTING_KINDS
-from oxide_components.formats.paths import value_at
+from oxide_components.common.facts.document_kinds import CONFLICTING_KINDS
+from oxide_components.common.formats.paths import value_at
 
 _DELETE: Final = {"$patch": "delete"}
 _CONTROL_PLANE: Final = "node-role.kubernetes.io/control-plane"

@@ -6,10 +6,10 @@ from ipaddress import IPv4Address
 from math import prod
 from typing import Final
 
+from oxide_components.common.facts.firewall_rules import DEFAULT_WORKER_INGRESS_PORTS
+from oxide_components.common.facts.kubernetes_labels import qualified_name_problem
+from oxide_components.common.facts.naming import CONTROL_PLANE_POOL, is_dns_name, server_name
 from oxide_components.errors import WARNING, Problem, inside, show
-from oxide_components.facts.firewall_rules import DEFAULT_WORKER_INGRESS_PORTS
-from oxide_components.facts.kubernetes_labels import qualified_name_problem
-from oxide_components.facts.naming import CONTROL_PLANE_POOL, is_dns_name, server_name
 from oxide_components.settings.schema.invalid_values import known
 from oxide_components.settings.schema.settings import Settings
 

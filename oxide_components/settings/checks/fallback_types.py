@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator, Sequence
 
+from oxide_components.common.facts.hetzner_limits import server_type_architecture
 from oxide_components.errors import WARNING, Level, Problem, listed
-from oxide_components.facts.hetzner_limits import server_type_architecture
 from oxide_components.settings.catalogue import Catalogue
 from oxide_components.settings.groups import Group, groups
 from oxide_components.settings.schema.settings import Settings

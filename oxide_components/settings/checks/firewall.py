@@ -6,10 +6,9 @@ from dataclasses import replace
 from ipaddress import IPv4Network, ip_network
 from typing import TYPE_CHECKING, Final
 
-from oxide_components.errors import WARNING, Problem, show
-from oxide_components.facts import firewall_rules, hetzner_limits
-from oxide_components.facts.addressing import RFC1918
-from oxide_components.facts.firewall_rules import (
+from oxide_components.common.facts import firewall_rules, hetzner_limits
+from oxide_components.common.facts.addressing import RFC1918
+from oxide_components.common.facts.firewall_rules import (
     ANYWHERE,
     CURRENT,
     Rule,
@@ -17,7 +16,8 @@ from oxide_components.facts.firewall_rules import (
     is_wide,
     normalise,
 )
-from oxide_components.facts.ports import KUBERNETES_API_PORT, TALOS_API_PORT
+from oxide_components.common.facts.ports import KUBERNETES_API_PORT, TALOS_API_PORT
+from oxide_components.errors import WARNING, Problem, show
 from oxide_components.settings.schema.invalid_values import InvalidSettingError, check
 
 if TYPE_CHECKING:

@@ -4,9 +4,9 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
+from oxide_components.common.facts.kubernetes_labels import CONTROL_PLANE
+from oxide_components.common.formats.paths import as_text, find, value_at
 from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem, show
-from oxide_components.facts.kubernetes_labels import CONTROL_PLANE
-from oxide_components.formats.paths import as_text, find, value_at
 from oxide_components.settings.chart_lists import (
     TOLERATE_ALL,
     TOLERATE_CONTROL_PLANES,

@@ -11,11 +11,11 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from oxide_components.common.facts.hetzner_limits import PRIVATE_NETWORK_MTU
+from oxide_components.common.facts.naming import LABEL_CLUSTER
+from oxide_components.common.facts.ports import KUBEPRISM_HOST
+from oxide_components.common.formats.paths import as_text, find, value_at
 from oxide_components.errors import ONLY_NEW, WARNING, Problem, show
-from oxide_components.facts.hetzner_limits import PRIVATE_NETWORK_MTU
-from oxide_components.facts.naming import LABEL_CLUSTER
-from oxide_components.facts.ports import KUBEPRISM_HOST
-from oxide_components.formats.paths import as_text, find, value_at
 from oxide_components.settings.cilium_values import cilium_values, merge
 from oxide_components.settings.schema.charts import CiliumModes
 from oxide_components.settings.schema.invalid_values import known

@@ -3,13 +3,13 @@
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from oxide_components.errors import Problem, inside, show
-from oxide_components.facts.kubernetes_labels import (
+from oxide_components.common.facts.kubernetes_labels import (
     MAX_NAME_LENGTH,
     is_label_value,
     qualified_name_problem,
 )
-from oxide_components.facts.naming import is_reserved_label
+from oxide_components.common.facts.naming import is_reserved_label
+from oxide_components.errors import Problem, inside, show
 
 _HETZNER_PREFIX: Final = "hetzner.cloud/"
 

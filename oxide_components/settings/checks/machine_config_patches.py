@@ -17,15 +17,15 @@ from dataclasses import replace
 from functools import reduce
 from typing import Any, Final
 
+from oxide_components.common.facts import kubernetes_labels as syntax
+from oxide_components.common.facts.naming import POOL_NODE_LABEL, api_hostname
+from oxide_components.common.facts.ports import KUBEPRISM_PORT
+from oxide_components.common.formats import go_yaml
+from oxide_components.common.formats.patch_text import doubts, flaw
+from oxide_components.common.formats.paths import as_text
+from oxide_components.common.formats.secret_patches import SecretPatch
+from oxide_components.common.formats.split_keys import split_keys
 from oxide_components.errors import ONLY_NEW, SECRET_TEXT, Problem, set_command, show
-from oxide_components.facts import kubernetes_labels as syntax
-from oxide_components.facts.naming import POOL_NODE_LABEL, api_hostname
-from oxide_components.facts.ports import KUBEPRISM_PORT
-from oxide_components.formats import go_yaml
-from oxide_components.formats.patch_text import doubts, flaw
-from oxide_components.formats.paths import as_text
-from oxide_components.formats.secret_patches import SecretPatch
-from oxide_components.formats.split_keys import split_keys
 
 from .conflicting_kinds import combined, is_conflicting, main_path, translations
 from .credential_lifetime import lifetime_problems

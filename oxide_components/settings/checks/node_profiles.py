@@ -10,9 +10,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from oxide_components.facts.firewall_rules import Rule
-from oxide_components.facts.naming import CONTROL_PLANE_POOL
-from oxide_components.formats.secret_patches import PatchWithSecrets, SecretPatch
+from oxide_components.common.facts.firewall_rules import Rule
+from oxide_components.common.facts.naming import CONTROL_PLANE_POOL
+from oxide_components.common.formats.secret_patches import PatchWithSecrets, SecretPatch
 from oxide_components.settings.cilium_values import merge
 from oxide_components.settings.schema.invalid_values import known
 

@@ -6,11 +6,11 @@ from dataclasses import dataclass
 from ipaddress import ip_network
 from typing import Any, Final, Self
 
+from oxide_components.common.facts.firewall_rules import Rule, covers_port, is_private, is_wide
+from oxide_components.common.facts.ports import KUBERNETES_API_PORT, TALOS_API_PORT, WIREGUARD_PORT
+from oxide_components.common.facts.versions import Minor
+from oxide_components.common.formats.paths import value_at
 from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem
-from oxide_components.facts.firewall_rules import Rule, covers_port, is_private, is_wide
-from oxide_components.facts.ports import KUBERNETES_API_PORT, TALOS_API_PORT, WIREGUARD_PORT
-from oxide_components.facts.versions import Minor
-from oxide_components.formats.paths import value_at
 
 from .combined_patches import Document
 from .node_profiles import NodeProfile

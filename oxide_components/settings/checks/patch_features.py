@@ -5,9 +5,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from oxide_components.common.facts.document_kinds import SYSTEM_VOLUMES
+from oxide_components.common.formats.paths import as_text
 from oxide_components.errors import ONLY_NEW, WARNING, Problem
-from oxide_components.facts.document_kinds import SYSTEM_VOLUMES
-from oxide_components.formats.paths import as_text
 
 from .combined_patches import Document, by_object, last_value
 from .conflicting_kinds import is_conflicting, translations

@@ -4,9 +4,9 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from oxide_components.common.facts.naming import CONTROL_PLANE_POOL, DEFAULT_WORKER_POOL
+from oxide_components.common.facts.versions import parse_talos
 from oxide_components.errors import WARNING, Problem
-from oxide_components.facts.naming import CONTROL_PLANE_POOL, DEFAULT_WORKER_POOL
-from oxide_components.facts.versions import parse_talos
 from oxide_components.settings.schema.invalid_values import known
 
 from .combined_patches import documents_of, startup_problems

@@ -5,8 +5,12 @@ from ipaddress import IPv4Address, IPv4Network
 from itertools import combinations
 from typing import Final
 
+from oxide_components.common.facts.addressing import (
+    FIRST_CONTROL_PLANE_OFFSET,
+    RFC1918,
+    AddressPlan,
+)
 from oxide_components.errors import WARNING, Problem
-from oxide_components.facts.addressing import FIRST_CONTROL_PLANE_OFFSET, RFC1918, AddressPlan
 from oxide_components.settings.schema.invalid_values import known
 from oxide_components.settings.schema.settings import Settings
 

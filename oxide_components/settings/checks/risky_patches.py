@@ -4,9 +4,9 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
+from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION, Version
+from oxide_components.common.formats.paths import value_at
 from oxide_components.errors import WARNING, Problem
-from oxide_components.facts.versions import DEFAULT_TALOS_VERSION, Version
-from oxide_components.formats.paths import value_at
 
 from .combined_patches import ADMISSION, HETZNER_VOLUME, Document, by_object, deletes, last_value
 

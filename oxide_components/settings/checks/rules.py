@@ -3,8 +3,8 @@
 from collections.abc import Callable, Iterator
 from functools import partial
 
+from oxide_components.common.facts.image_factory import schematic_id, schematic_of
 from oxide_components.errors import Problem
-from oxide_components.facts.image_factory import schematic_id, schematic_of
 from oxide_components.settings import groups
 from oxide_components.settings.catalogue import Catalogue
 from oxide_components.settings.etcd_snapshots import snapshot_source

@@ -4,15 +4,15 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
+from oxide_components.common.facts import hetzner_limits
+from oxide_components.common.facts.addressing import KUBELET_MAX_PODS
+from oxide_components.common.facts.document_kinds import SYSTEM_VOLUMES
+from oxide_components.common.facts.image_factory import schematic_id, schematic_of
+from oxide_components.common.facts.naming import api_hostname
+from oxide_components.common.facts.ports import KUBERNETES_API_PORT
+from oxide_components.common.formats.newer_documents import newer_parts
+from oxide_components.common.formats.paths import value_at
 from oxide_components.errors import WARNING, Problem, show
-from oxide_components.facts import hetzner_limits
-from oxide_components.facts.addressing import KUBELET_MAX_PODS
-from oxide_components.facts.document_kinds import SYSTEM_VOLUMES
-from oxide_components.facts.image_factory import schematic_id, schematic_of
-from oxide_components.facts.naming import api_hostname
-from oxide_components.facts.ports import KUBERNETES_API_PORT
-from oxide_components.formats.newer_documents import newer_parts
-from oxide_components.formats.paths import value_at
 from oxide_components.settings.schema.invalid_values import InvalidSettingError, Placeholder, known
 from oxide_components.settings.schema.settings import Settings
 

@@ -4,9 +4,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
-from oxide_components.errors import Problem
-from oxide_components.facts import versions
-from oxide_components.facts.versions import (
+from oxide_components.common.facts import versions
+from oxide_components.common.facts.versions import (
     CILIUM_KUBERNETES,
     TALOS_KUBERNETES,
     Minor,
@@ -14,6 +13,7 @@ from oxide_components.facts.versions import (
     span_text,
     with_successor,
 )
+from oxide_components.errors import Problem
 
 if TYPE_CHECKING:
     from oxide_components.settings.schema.settings import Settings

@@ -4,16 +4,16 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import Any
 
-from oxide_components.errors import Problem, inside, listed, refuse, show
-from oxide_components.facts import kubernetes_labels as syntax
-from oxide_components.facts.hetzner_limits import MAX_SERVERS_PER_NETWORK
-from oxide_components.facts.naming import (
+from oxide_components.common.facts import kubernetes_labels as syntax
+from oxide_components.common.facts.hetzner_limits import MAX_SERVERS_PER_NETWORK
+from oxide_components.common.facts.naming import (
     CONTROL_PLANE_POOL,
     DEFAULT_WORKER_POOL,
     POOL_NODE_LABEL,
     server_name,
 )
-from oxide_components.facts.versions import AUTOSCALER_SINCE, parse
+from oxide_components.common.facts.versions import AUTOSCALER_SINCE, parse
+from oxide_components.errors import Problem, inside, listed, refuse, show
 from oxide_components.settings.parsing.reader import Reader
 from oxide_components.settings.schema.declaration import from_program, outputs_in
 from oxide_components.settings.schema.invalid_values import Resolved, check, known

@@ -4,8 +4,8 @@ import re
 from collections.abc import Iterator
 from typing import Any, Final
 
+from oxide_components.common.formats import go_yaml
 from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem, inside, show
-from oxide_components.formats import go_yaml
 from oxide_components.settings.schema.declaration import NEVER_SHOWN, NUMBER, Setting
 
 from .raw_values import date_error

@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
+from oxide_components.common.facts.hetzner_limits import ZONES
 from oxide_components.errors import ONLY_NEW, WARNING, Problem, show
-from oxide_components.facts.hetzner_limits import ZONES
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 
 from .reader import Reader

@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 from typing import Any, Final, Literal, get_args, get_origin
 
-from oxide_components.formats import go_yaml
-from oxide_components.formats.spellings import SWITCHES, chosen, tidy, visible
-from oxide_components.formats.user_files import whole_path
+from oxide_components.common.formats import go_yaml
+from oxide_components.common.formats.spellings import SWITCHES, chosen, tidy, visible
+from oxide_components.common.formats.user_files import whole_path
 from oxide_components.settings.schema.declaration import (
     ANY_TEXT,
     ANY_TYPE,

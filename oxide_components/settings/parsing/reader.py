@@ -6,6 +6,10 @@ from collections.abc import Collection, Mapping
 from dataclasses import MISSING
 from typing import Any, Final, TypeVar, cast
 
+from oxide_components.common.formats.go_yaml import MAX_KEYS
+from oxide_components.common.formats.secret_patches import PatchWithSecrets, SecretPatch
+from oxide_components.common.formats.spellings import SWITCHES, tidy, visible
+from oxide_components.common.formats.split_keys import split_key
 from oxide_components.errors import (
     ONLY_NEW,
     SECRET_TEXT,
@@ -16,10 +20,6 @@ from oxide_components.errors import (
     set_command,
     show,
 )
-from oxide_components.formats.go_yaml import MAX_KEYS
-from oxide_components.formats.secret_patches import PatchWithSecrets, SecretPatch
-from oxide_components.formats.spellings import SWITCHES, tidy, visible
-from oxide_components.formats.split_keys import split_key
 from oxide_components.settings.schema import declaration as note
 from oxide_components.settings.schema.declaration import (
     Setting,

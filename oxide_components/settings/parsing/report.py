@@ -5,8 +5,8 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
+from oxide_components.common.formats.secret_patches import SecretPatch
 from oxide_components.errors import ONLY_NEW, SECRET_TEXT, WARNING, Problem, show
-from oxide_components.formats.secret_patches import SecretPatch
 
 from .stack_file import StackFile
 

@@ -8,9 +8,9 @@ from typing import Any, Final, Self
 
 import yaml
 
+from oxide_components.common.formats import go_yaml
+from oxide_components.common.formats.paths import value_at
 from oxide_components.errors import inside
-from oxide_components.formats import go_yaml
-from oxide_components.formats.paths import value_at
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 
 _SUFFIXES: Final = ("yaml", "yml", "json")

@@ -5,8 +5,8 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
 
+from oxide_components.common.formats.spellings import bare
 from oxide_components.errors import Problem, inside, remove_command, set_command, show
-from oxide_components.formats.spellings import bare
 from oxide_components.settings.schema.declaration import NEVER_SHOWN, SECRET, Setting, settings_of
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 

@@ -4,8 +4,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Annotated, Any, ClassVar, Final, Literal
 
-from oxide_components.facts import versions
-from oxide_components.formats.spellings import chosen
+from oxide_components.common.facts import versions
+from oxide_components.common.formats.spellings import chosen
 
 from .declaration import BOOL_OR_MAPPING, INPUT, Between, Format
 from .invalid_values import Part

@@ -4,9 +4,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Annotated
 
-from oxide_components.facts import hetzner_limits
-from oxide_components.facts.firewall_rules import Protocol, Rule, normalise
-from oxide_components.formats.spellings import EVERY_PORT, MAX_PORT
+from oxide_components.common.facts import hetzner_limits
+from oxide_components.common.facts.firewall_rules import Protocol, Rule, normalise
+from oxide_components.common.formats.spellings import EVERY_PORT, MAX_PORT
 
 from . import kinds
 from .declaration import INPUT, Between

@@ -12,15 +12,19 @@ from functools import partial
 from ipaddress import ip_address, ip_network
 from typing import Annotated, Final, Literal
 
-from oxide_components.facts import versions
-from oxide_components.facts.firewall_rules import CURRENT, Direction
-from oxide_components.facts.hetzner_limits import MAX_SERVERS_PER_NETWORK, ZONES
-from oxide_components.facts.kubernetes_labels import MAX_NAME_LENGTH, TAINT_EFFECTS, is_label_value
-from oxide_components.facts.naming import is_dns_label, is_dns_name
-from oxide_components.formats.cron import cron_schedule
-from oxide_components.formats.patch_text import patch_text
-from oxide_components.formats.spellings import EVERY_PORT, MAX_PORT, chosen, location
-from oxide_components.formats.user_files import public_key
+from oxide_components.common.facts import versions
+from oxide_components.common.facts.firewall_rules import CURRENT, Direction
+from oxide_components.common.facts.hetzner_limits import MAX_SERVERS_PER_NETWORK, ZONES
+from oxide_components.common.facts.kubernetes_labels import (
+    MAX_NAME_LENGTH,
+    TAINT_EFFECTS,
+    is_label_value,
+)
+from oxide_components.common.facts.naming import is_dns_label, is_dns_name
+from oxide_components.common.formats.cron import cron_schedule
+from oxide_components.common.formats.patch_text import patch_text
+from oxide_components.common.formats.spellings import EVERY_PORT, MAX_PORT, chosen, location
+from oxide_components.common.formats.user_files import public_key
 
 from .declaration import ANY_TEXT, ANY_TYPE, NUMBER, PATH, UNIQUE, Between, Format
 

@@ -11,14 +11,14 @@ from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Network
 from typing import Annotated, Final, Literal
 
-from oxide_components.facts.addressing import AddressPlan
-from oxide_components.facts.firewall_rules import CURRENT, DEFAULT_WORKER_INGRESS_PORTS
-from oxide_components.facts.hetzner_limits import (
+from oxide_components.common.facts.addressing import AddressPlan
+from oxide_components.common.facts.firewall_rules import CURRENT, DEFAULT_WORKER_INGRESS_PORTS
+from oxide_components.common.facts.hetzner_limits import (
     Architecture,
     alternatives,
     server_type_architecture,
 )
-from oxide_components.facts.naming import DEFAULT_WORKER_POOL
+from oxide_components.common.facts.naming import DEFAULT_WORKER_POOL
 
 from . import kinds
 from .charts import Addons as Addons

@@ -5,8 +5,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Annotated
 
+from oxide_components.common.formats import json_path
 from oxide_components.errors import WARNING, Problem
-from oxide_components.formats import json_path
 
 from . import kinds
 from .declaration import Between, Format, key_of

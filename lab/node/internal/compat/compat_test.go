@@ -13,7 +13,7 @@ import (
 	"github.com/siderolabs/talos/pkg/machinery/compatibility"
 )
 
-// recorded is also read by tests/unit/test_versions.py, which compares it with oxide_components/facts/versions.py.
+// recorded is also read by tests/unit/test_versions.py, which compares it with oxide_components/common/facts/versions.py.
 const recorded = "../../../../tests/golden/talos-compatibility.json"
 
 // The oldest minor that Oxide lists, and one that Talos and Kubernetes will not reach soon.
@@ -65,7 +65,7 @@ func TestTheRecordedWindowsAreThoseOfTheLibrary(t *testing.T) {
 	}
 }
 
-// oxide_components/facts/versions.py has the same rule, kubernetes_step_problem.
+// oxide_components/common/facts/versions.py has the same rule, kubernetes_step_problem.
 func TestKubernetesMovesWithinItsMinorOrOneUp(t *testing.T) {
 	for from := 31; from <= 37; from++ {
 		for to := 31; to <= 37; to++ {

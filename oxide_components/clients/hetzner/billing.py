@@ -1,0 +1,113 @@
+"""
+Looks up Hetzner's prices for IP addresses, load balancers and volumes, and the cost of a cluster's
+existing load balancers and volumes. Server prices are looked up elsewhere.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from ipaddress import IPv4Address, IPv4Network
+from math import nan
+from typing import Any, NamedTuple
+
+from hcloud import Client
+
+from oxide_components.common.facts import naming
+from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
+
+
+class BilledServer(NamedTuple):
+    """
+    The properties of one of the cluster's existing servers that are needed to calculate its cost.
+    """
+
+    node: str
+    pool: str
+    server_type: str
+    location: str
+    has_ipv4: bool = True
+    is_autoscaled: bool = False
+
+
+@dataclass(frozen=True, kw_only=True)
+class Billing:
+    """Prices and current costs, per month and without VAT. NaN means that no price is listed."""
+
+    currency: str
+    servers: Sequence[BilledServer] = ()
+    address_prices: Mapping[str, float] = field(default_factory=dict)
+    """The monthly price of an IPv4 address, by location."""
+    balancer_prices: Mapping[tuple[str, str], float] = field(default_factory=dict)
+    """The monthly price of a load balancer, by (type, location)."""
+    api_balancer: float = 0.0
+    service_balancers: float = 0.0
+    """The monthly cost of all load balancers that the cloud controller has created."""
+    volumes: float = 0.0
+    """The monthly cost of all volumes that the CSI driver has created."""
+
+
+def billed_server(server: Any) -> BilledServer:
+    """Convert a server from the hcloud client to a `BilledServer`."""
+    return BilledServer(
+        node=naming.node_name(server.name, server.labels),
+        pool=server.labels.get(naming.LABEL_POOL, ""),
+        server_type=server.server_type.name,
+        location=server.location.name,
+        has_ipv4=bool(server.public_net and server.public_net.ipv4),
+        is_autoscaled=naming.NODE_GROUP_LABEL in server.labels,
+    )
+
+
+def look_up_billing(
+    client: Client, cluster: str, subnet: IPv4Network, servers: Sequence[Any]
+) -> Billing:
+    """
+    Query Hetzner's price list, and the cluster's load balancers and volumes.
+
+    `subnet` is the worker subnet, which contains the load balancers of Services.
+    """
+    # Hetzner's client has no call for the price list.
+    pricing = client.request(method="GET", url="/pricing")["pricing"]
+    addresses = (one for one in pricing["primary_ips"] if one["type"] == "ipv4")
+    balancer_prices = {
+        (kind["name"], location): price
+        for kind in pricing["load_balancer_types"]
+        for location, price in _monthly(kind).items()
+    }
+
+    def price_of(balancers: Iterable[Any]) -> float:
+        offers = ((one.load_balancer_type.name, one.location.name) for one in balancers)
+        return sum(balancer_prices.get(offer, nan) for offer in offers)
+
+    networks = {link.network.id for one in servers for link in one.private_net or ()}
+    balancers = client.load_balancers.get_all() if servers else []
+    selector = f"{naming.LABEL_CLUSTER}={cluster}"
+    volumes = client.volumes.get_all(label_selector=selector) if servers else []
+    per_gigabyte = float(pricing["volume"]["price_per_gb_month"]["net"])
+    return Billing(
+        currency=pricing["currency"],
+        servers=[billed_server(one) for one in servers],
+        address_prices=next(map(_monthly, addresses), {}),
+        balancer_prices=balancer_prices,
+        api_balancer=price_of(
+            one for one in balancers if one.labels.get(naming.LABEL_CLUSTER) == cluster
+        ),
+        service_balancers=price_of(one for one in balancers if _serves(one, networks, subnet)),
+        volumes=per_gigabyte * sum(one.size for one in volumes),
+    )
+
+
+def _monthly(kind: Mapping[str, Any]) -> dict[str, float]:
+    return {one["location"]: float(one["price_monthly"]["net"]) for one in kind["prices"]}
+
+
+def _serves(balancer: Any, networks: set[int], worker_subnet: IPv4Network) -> bool:
+    """
+    Return whether a load balancer belongs to a Kubernetes Service of this cluster.
+
+    It must be attached to one of the cluster's `networks`. Several clusters can share a network, so
+    its private IP must also be in this cluster's worker subnet.
+    """
+    return SERVICE_LABEL in balancer.labels and any(
+        link.network.id in networks and IPv4Address(link.ip) in worker_subnet
+        for link in balancer.private_net or ()
+    )

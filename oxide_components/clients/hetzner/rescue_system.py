@@ -1,0 +1,91 @@
+"""Runs a script over SSH in Hetzner's rescue system."""
+
+import logging
+import os
+from collections.abc import Callable
+from typing import Final
+
+import paramiko
+from hcloud.servers import BoundServer
+
+from oxide_components.common.process.progress import comes_true, wait_until
+
+RESCUE_PORT: Final = int(os.environ.get("OXIDE_RESCUE_PORT", "22"))
+"""
+The SSH port of Hetzner's rescue system. Tests against the local Hetzner emulator override it,
+because listening on port 22 requires root.
+"""
+
+_BOOT_TIMEOUT = 300.0
+"""The timeout in seconds for the rescue system to accept SSH connections."""
+
+_WRITE_TIMEOUT = 900.0
+"""The timeout in seconds for downloading and writing the image."""
+
+_ERRORS: Final = (OSError, EOFError, paramiko.SSHException)
+
+
+def run_script(
+    server: BoundServer,
+    private_key: paramiko.PKey,
+    script: str,
+    urn: str | None,
+    when_it_answers: Callable[[], None],
+) -> str | None:
+    """
+    Wait until a server's rescue system accepts SSH connections, then run `script` on it.
+
+    Return an error message if the script fails, or None on success.
+    """
+    address = server.public_net.ipv4.ip
+    # Silence paramiko, which logs a traceback for each connection attempt that is too early.
+    logging.getLogger("paramiko").addHandler(logging.NullHandler())
+    with paramiko.SSHClient() as ssh:
+        # Accept any host key: the server is new and gets no secret, and a man in the middle could
+        # not log in to it.
+        ssh.set_missing_host_key_policy(paramiko.AutoAddPolicy())
+
+        def reason_to_wait() -> str | None:
+            try:
+                ssh.connect(
+                    address,
+                    RESCUE_PORT,
+                    username="root",
+                    pkey=private_key,
+                    allow_agent=False,
+                    look_for_keys=False,
+                    timeout=10,
+                )
+            except _ERRORS as error:
+                return f"{address}: {error or type(error).__name__}"
+            return None
+
+        wait_until(
+            "the rescue system",
+            urn,
+            _BOOT_TIMEOUT,
+            reason_to_wait,
+            hint=lambda: (
+                f"; allow outbound connections to port {RESCUE_PORT} from this machine, or set "
+                "talos.image"
+            ),
+        )
+        when_it_answers()
+        return _failure(ssh, script)
+
+
+def _failure(ssh: paramiko.SSHClient, script: str) -> str | None:
+    try:
+        if transport := ssh.get_transport():
+            transport.set_keepalive(15)
+        stdin, stdout, stderr = ssh.exec_command("bash -euo pipefail -s")
+        stdin.write(script)
+        stdin.channel.shutdown_write()
+        if not comes_true(stdout.channel.exit_status_ready, _WRITE_TIMEOUT):
+            return f"not finished after {_WRITE_TIMEOUT:.0f} s"
+        said = stderr.read().decode(errors="replace").strip().splitlines()
+        code = stdout.channel.recv_exit_status()
+    except _ERRORS as error:
+        return str(error)
+    # Keep several lines: each command of the pipeline may have printed an error.
+    return None if code == 0 else "; ".join(said[-3:]) or f"exit {code}"

@@ -1,0 +1,271 @@
+"""A minimal Kubernetes API client that reuses connections and fails over between API servers."""
+
+import json
+import ssl
+import time
+from collections.abc import Mapping, Sequence
+from functools import partial
+from http import HTTPStatus
+from typing import Any
+from urllib.parse import quote
+
+from urllib3 import PoolManager, ProxyManager, make_headers
+from urllib3.exceptions import HTTPError, ProtocolError
+from urllib3.exceptions import TimeoutError as RequestTimeoutError
+
+from oxide_components.common.process.private_files import private_file
+from oxide_components.errors import OxideError, listed
+
+from .kubeconfig import credentials
+from .objects import CORDONED, KubeNode, claims_of
+
+LOOK_UP_TIMEOUT = 5.0
+"""
+Timeout in seconds for a request to one API server. It is short, for requests that would otherwise
+delay a preview while the cluster is down.
+"""
+
+ATTACHMENTS = "/apis/storage.k8s.io/v1/volumeattachments"
+MERGE_PATCH = "application/merge-patch+json"
+_JSON = "application/json"
+_Body = Mapping[str, Any] | None
+
+_MAX_IDLE = 30.0
+"""
+Seconds without a request after which the client opens new connections, because a NAT gateway may
+have dropped the idle ones.
+"""
+
+_timed_out: set[str] = set()
+"""
+API servers whose last request timed out. All clients try these last, so that a server that is down
+does not delay every request.
+"""
+
+
+class ApiUnavailableError(OxideError):
+    """No API server responded, or the request was rejected. The message has the reasons."""
+
+
+class KubernetesApi:
+    """
+    A client for the Kubernetes API that fails over between the API servers in a kubeconfig.
+
+    `timeout` is in seconds, and applies to each request to each server. Methods raise
+    ApiUnavailableError if no server responds, and also if a server rejects the request.
+    """
+
+    def __init__(self, kubeconfig: str, timeout: float = 10) -> None:
+        found = credentials(kubeconfig)
+        self.servers: Sequence[str] = found.servers
+        self._timeout = timeout
+        self._pools: dict[str, PoolManager] = {}
+        self._asked_at = 0.0
+        self._context = ssl.create_default_context(
+            cadata=found.certificate_authority.decode("ascii")
+        )
+        # Python's ssl loads client certificates from files only.
+        with private_file(found.client_certificate + b"\n" + found.client_key) as file:
+            self._context.load_cert_chain(file)
+
+    def request(
+        self, method: str, path: str, body: _Body = None, content_type: str = _JSON
+    ) -> tuple[int, bytes]:
+        """
+        Send a request to each API server in turn, until one responds with a status below 500.
+
+        Return that status and the response body. If every response is a 5xx, return the last one.
+        The request must be idempotent, because it is repeated after a connection error or a 5xx
+        status.
+        """
+        reasons = []
+        failed = None
+        for server in sorted(self.servers, key=lambda one: one in _timed_out):
+            try:
+                answer = self.request_to(server, method, path, body, content_type)
+                _timed_out.discard(server)
+                if answer[0] < HTTPStatus.INTERNAL_SERVER_ERROR:
+                    return answer
+                failed = answer
+            except (OSError, HTTPError) as error:
+                if isinstance(error, RequestTimeoutError):
+                    _timed_out.add(server)
+                reasons.append(f"{server}: {_reason(error)}")
+        if failed is not None:
+            return failed
+        raise ApiUnavailableError("; ".join(sorted(reasons)))
+
+    def request_to(
+        self, server: str, method: str, path: str, body: _Body = None, content_type: str = _JSON
+    ) -> tuple[int, bytes]:
+        """Send a request to one server, and return the status and body."""
+        if time.monotonic() - self._asked_at > _MAX_IDLE:
+            self._pools = {}
+        self._asked_at = time.monotonic()
+        # Keep a local reference: another thread may replace `_pools` at any time.
+        pools = self._pools
+        if server not in pools:
+            pools[server] = pool_for(server, self._context)
+        ask = partial(
+            pools[server].request,
+            method,
+            f"{server}{path}",
+            body=None if body is None else json.dumps(body),
+            headers={"Accept": _JSON, "Content-Type": content_type},
+            timeout=self._timeout,
+            retries=False,
+        )
+        try:
+            answer = ask()
+        except ProtocolError:
+            # Retry once: the server may have closed an idle connection.
+            answer = ask()
+        return answer.status, answer.data
+
+    def not_ready_reason(self, server: str) -> str | None:
+        """Return a one-line reason why the server's `/readyz` fails, or None if it is ready."""
+        try:
+            status, body = self.request_to(server, "GET", "/readyz")
+        except (OSError, HTTPError) as error:
+            return _reason(error)
+        if status == HTTPStatus.OK:
+            return None
+        checks = [line for line in body.decode(errors="replace").splitlines() if "[-]" in line]
+        failed = [check.removeprefix("[-]").split(" ")[0] for check in checks]
+        return f"HTTP {status} {listed(failed, 3, ' and ')}".strip()
+
+    def call(
+        self, method: str, path: str, body: _Body = None, content_type: str = _JSON
+    ) -> dict[str, Any] | None:
+        """Send a request and return the parsed JSON response, or None for HTTP 404."""
+        status, answer = self.request(method, path, body, content_type)
+        if status == HTTPStatus.NOT_FOUND:
+            return None
+        if status >= HTTPStatus.MULTIPLE_CHOICES:
+            raise ApiUnavailableError(f"{method} {path}: {refusal_text(status, answer)}")
+        try:
+            found: dict[str, Any] = json.loads(answer)
+        except ValueError:
+            raise ApiUnavailableError(f"{method} {path}: the response is not JSON") from None
+        return found
+
+    def items(self, path: str) -> list[dict[str, Any]]:
+        """Return the items of a list request. `path` can include selectors."""
+        return (self.call("GET", path) or {}).get("items") or []
+
+    def node(self, name: str) -> KubeNode | None:
+        """Return the Node object, or None if it does not exist."""
+        found = self.call("GET", f"/api/v1/nodes/{name}")
+        return KubeNode(found) if found else None
+
+    def pod(self, namespace: str, name: str) -> dict[str, Any] | None:
+        """Return the pod, or None if it does not exist."""
+        return self.call("GET", f"/api/v1/namespaces/{namespace}/pods/{name}")
+
+    def list_nodes(self, selector: str = "") -> list[KubeNode]:
+        """Return all Node objects, or only those that match a label selector."""
+        query = f"?labelSelector={quote(selector)}" if selector else ""
+        return [KubeNode(one) for one in self.items(f"/api/v1/nodes{query}")]
+
+    def volumes_of(self, pods: Sequence[Mapping[str, Any]]) -> set[str]:
+        """Return the names of the PersistentVolumes that are bound to the pods' PVCs."""
+        found = set()
+        for namespace, name in {claim for pod in pods for claim in claims_of(pod)}:
+            path = f"/api/v1/namespaces/{namespace}/persistentvolumeclaims/{name}"
+            claim = self.call("GET", path) or {}
+            found.add(str(claim.get("spec", {}).get("volumeName") or ""))
+        return found - {""}
+
+    def attached_volumes(self, node: str) -> set[str]:
+        """Return the names of the PersistentVolumes that are attached to a node."""
+        return {
+            str(found["spec"].get("source", {}).get("persistentVolumeName", ""))
+            for found in self.items(ATTACHMENTS)
+            if found["spec"].get("nodeName") == node
+        }
+
+    def last_report(self, name: str) -> str | None:
+        """Return the `renewTime` of the node's kubelet lease, or None if it has no lease."""
+        path = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
+        leases = self.items(f"{path}?fieldSelector=metadata.name%3D{name}")
+        return leases[0]["spec"].get("renewTime") if leases else None
+
+    def set_unschedulable(self, name: str, unschedulable: bool) -> bool:
+        """Cordon or uncordon a node, and set or remove the `oxide/cordoned` annotation.
+
+        Return False if the node does not exist.
+        """
+        mark = "true" if unschedulable else None
+        spec = {"unschedulable": unschedulable or None}
+        return self.patch_node(name, {"metadata": {"annotations": {CORDONED: mark}}, "spec": spec})
+
+    def patch_node(self, name: str, patch: Mapping[str, Any]) -> bool:
+        """Apply a JSON merge patch to a Node object. Return False if it does not exist."""
+        return self.call("PATCH", f"/api/v1/nodes/{name}", patch, MERGE_PATCH) is not None
+
+    def delete_node(self, name: str) -> None:
+        """Delete a Node object. Do nothing if it does not exist."""
+        self.call("DELETE", f"/api/v1/nodes/{name}")
+
+    def evict(self, namespace: str, pod: str, *, is_trial: bool = False) -> str | None:
+        """
+        Evict a pod. With `is_trial`, only do a dry run.
+
+        Return None if the eviction is accepted or the pod no longer exists. Otherwise return the
+        API server's reason for rejecting it, for example that it would violate a
+        PodDisruptionBudget.
+        """
+        eviction = {
+            "apiVersion": "policy/v1",
+            "kind": "Eviction",
+            "metadata": {"name": pod, "namespace": namespace},
+            "deleteOptions": {"dryRun": ["All"]} if is_trial else None,
+        }
+        path = f"/api/v1/namespaces/{namespace}/pods/{pod}/eviction"
+        status, body = self.request("POST", path, eviction)
+        if status < HTTPStatus.MULTIPLE_CHOICES or status == HTTPStatus.NOT_FOUND:
+            return None
+        return refusal_text(status, body)
+
+
+def pool_for(server: str, context: ssl.SSLContext) -> PoolManager:
+    """
+    Return a connection pool for an API server. The pool honours HTTPS_PROXY and NO_PROXY.
+
+    A proxy only tunnels the connection, so TLS is end to end.
+    """
+    # Use the `requests` library: the standard library does not support CIDRs in NO_PROXY.
+    from requests.utils import get_auth_from_url, get_environ_proxies, prepend_scheme_if_needed
+
+    if not (proxy := get_environ_proxies(server).get("https")):
+        return PoolManager(ssl_context=context)
+    proxy = prepend_scheme_if_needed(proxy, "http")
+    login = ":".join(get_auth_from_url(proxy))
+    headers = make_headers(proxy_basic_auth=login) if login != ":" else None
+    return ProxyManager(proxy, proxy_headers=headers, ssl_context=context)
+
+
+def _reason(error: BaseException) -> str:
+    """Return the message of the innermost error, without urllib3's wrapper exceptions."""
+    while inner := next(
+        (one for one in (*error.args, error.__cause__) if isinstance(one, Exception)), None
+    ):
+        error = inner
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return f"certificate: {error.verify_message}"
+    return str(getattr(error, "strerror", None) or error)
+
+
+def refusal_text(status: int, body: bytes) -> str:
+    """
+    Format an error response of the Kubernetes API (a Status object) as one line.
+
+    If the response lists detailed causes, these are used instead of its generic message.
+    """
+    try:
+        parsed = json.loads(body)
+        causes = (parsed.get("details") or {}).get("causes") or []
+        texts = [cause.get("message", "") for cause in causes] or [parsed.get("message", "")]
+    except (ValueError, AttributeError):
+        texts = []
+    return "; ".join(text.strip() for text in texts if text) or f"HTTP {status}"

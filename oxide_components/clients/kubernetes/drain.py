@@ -1,0 +1,198 @@
+"""Drain a node through the eviction API, which respects PodDisruptionBudgets."""
+
+import time
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from typing import Any
+
+from oxide_components.common.process.progress import (
+    WaitTimeoutError,
+    comes_true,
+    log_progress,
+    stop_if_interrupted,
+    wait_until,
+)
+from oxide_components.errors import listed
+
+from .api import ApiUnavailableError, KubernetesApi
+from .scheduling import CORDON, Pod, tolerations_of
+
+_MIRROR = "kubernetes.io/config.mirror"
+_FINISHED = frozenset({"Succeeded", "Failed"})
+_ENDING = "is terminating"
+_FIX = (
+    "If a PodDisruptionBudget blocks a pod, add a replica or relax the PDB. "
+    "If pods need longer to stop, increase rollout.drainTimeout"
+)
+
+KUBELET_TIMEOUT = 60.0
+"""
+Seconds that a drain keeps waiting for a terminating pod on a NotReady node, after the pod's grace
+period has ended. Such a node has no working kubelet to finish the termination.
+"""
+
+VOLUME_TIMEOUT = 60.0
+"""
+Seconds to wait for the volumes of a drained node to be detached.
+
+If the node goes down while volumes are still attached, Kubernetes waits 6 minutes
+(`maxWaitForUnmountDuration`) before it attaches them to another node.
+"""
+
+
+class DrainTimeoutError(WaitTimeoutError):
+    """
+    A drain did not evict all pods within `rollout.drainTimeout`. The error message tells the user
+    how to fix this.
+    """
+
+
+def is_evictable(pod: Mapping[str, Any]) -> bool:
+    """Return whether a drain evicts the pod. DaemonSet, static and finished pods are skipped."""
+    metadata = pod.get("metadata", {})
+    owners = metadata.get("ownerReferences") or []
+    return not (
+        _MIRROR in (metadata.get("annotations") or {})
+        or any(owner.get("kind") == "DaemonSet" for owner in owners)
+        or is_finished(pod)
+    )
+
+
+def is_finished(pod: Mapping[str, Any]) -> bool:
+    """Return whether the pod has succeeded or failed, so that it will not run again."""
+    return pod.get("status", {}).get("phase") in _FINISHED
+
+
+def has_controller(pod: Mapping[str, Any]) -> bool:
+    """Return whether the pod has a controller that recreates it after an eviction."""
+    return any(owner.get("controller") for owner in pod["metadata"].get("ownerReferences") or ())
+
+
+def pod_name(pod: Mapping[str, Any]) -> str:
+    """Return the pod's name as `namespace/name`."""
+    return f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
+
+
+def drain(
+    api: KubernetesApi,
+    node: str,
+    timeout: float,
+    urn: str | None,
+    *,
+    comes_back: bool = False,
+    stays: Callable[[Pod], bool] = lambda _pod: False,
+) -> None:
+    """
+    Evict the pods of a cordoned node, and wait until their volumes are detached.
+
+    Pods for which `stays` returns True are not evicted. If the node is only being restarted
+    (`comes_back`), pods without a controller are not evicted either. Their containers stop with the
+    node, but the Pod objects remain, so that a user can still inspect them.
+
+    On timeout, the error lists the remaining pods and the reason why each is still there.
+    """
+    moving: set[str] | None = None
+    had_late_pods: set[str] = set()
+    due: dict[str, float] = {}
+    volumes: set[str] = set()
+
+    def remaining() -> str | None:
+        nonlocal moving, volumes
+        pods = pods_to_move(api, node, comes_back=comes_back, stays=stays)
+        pods = _still_there(api, node, pods, due)
+        if moving is None:
+            volumes, moving = api.volumes_of(pods), set(map(_uid, pods))
+        # A pod that appears during the drain may have been scheduled just before the cordon, so
+        # evict it too. Do this only once per owner, and not for pods that tolerate the cordon: such
+        # pods, and pods that set nodeName, would return after every eviction.
+        late = [pod for pod in pods if _uid(pod) not in moving and not tolerations_of(pod, CORDON)]
+        moving.update(_uid(pod) for pod in late if _owner(pod) not in had_late_pods)
+        had_late_pods.update(map(_owner, late))
+        return _evicted(api, [pod for pod in pods if _uid(pod) in moving])
+
+    def are_free() -> bool:
+        with suppress(ApiUnavailableError):
+            if not (attached := volumes & api.attached_volumes(node)):
+                return True
+            log_progress(urn, f"waiting for {len(attached)} volumes to be detached")
+        return False
+
+    try:
+        wait_until("the drain", urn, timeout, remaining, interval=1, silence=(ApiUnavailableError,))
+    except WaitTimeoutError as error:
+        raise DrainTimeoutError(f"{error}. {_FIX}") from None
+    if volumes:
+        comes_true(are_free, VOLUME_TIMEOUT)
+
+
+def _still_there(
+    api: KubernetesApi, node: str, pods: Sequence[dict[str, Any]], due: dict[str, float]
+) -> list[dict[str, Any]]:
+    """
+    Return the pods that the drain still has to wait for.
+
+    Pods that are stuck terminating on a NotReady node are left out. That is safe because the node
+    is shut down or rebooted after the drain, which stops them. `due` maps the UID of each
+    terminating pod to the time from which it counts as stuck. This function adds an entry when it
+    first sees a pod terminating.
+    """
+    now = time.monotonic()
+    for pod in pods:
+        metadata = pod["metadata"]
+        if metadata.get("deletionTimestamp"):
+            grace = float(metadata.get("deletionGracePeriodSeconds") or 0)
+            due.setdefault(_uid(pod), now + grace + KUBELET_TIMEOUT)
+    overdue = {_uid(pod) for pod in pods if due.get(_uid(pod), now) < now}
+    here = api.node(node) if overdue else None
+    if not overdue or (here and here.is_ready):
+        return list(pods)
+    return [pod for pod in pods if _uid(pod) not in overdue]
+
+
+def pods_on(api: KubernetesApi, node: str) -> list[dict[str, Any]]:
+    """Return all pods that are scheduled on a node."""
+    return api.items(f"/api/v1/pods?fieldSelector=spec.nodeName%3D{node}")
+
+
+def pods_to_move(
+    api: KubernetesApi,
+    node: str,
+    *,
+    comes_back: bool = False,
+    stays: Callable[[Pod], bool] = lambda _pod: False,
+) -> list[dict[str, Any]]:
+    """Return the pods that `drain` evicts if it gets the same arguments."""
+    return [
+        pod
+        for pod in pods_on(api, node)
+        if is_evictable(pod) and (has_controller(pod) or not comes_back) and not stays(pod)
+    ]
+
+
+def _evicted(api: KubernetesApi, pods: Sequence[Mapping[str, Any]]) -> str | None:
+    """
+    Try once to evict each pod.
+
+    Return a message that lists each pod and why it is still there, or None if there are no pods.
+    """
+    holding = {}
+    for pod in pods:
+        metadata = pod["metadata"]
+        reason = None
+        if not metadata.get("deletionTimestamp"):
+            stop_if_interrupted(f"evicting pod {pod_name(pod)}")
+            reason = api.evict(metadata["namespace"], metadata["name"])
+        holding[pod_name(pod)] = reason or _ENDING
+    # List blocked pods first: they matter more than pods that are already terminating.
+    ordered = sorted(holding.items(), key=lambda item: item[1] == _ENDING)
+    return listed([f"pod {name} ({reason.rstrip('.')})" for name, reason in ordered]) or None
+
+
+def _uid(pod: Mapping[str, Any]) -> str:
+    return str(pod["metadata"].get("uid", ""))
+
+
+def _owner(pod: Mapping[str, Any]) -> str:
+    """Return the UID of the pod's owner, or the pod's name if it has no owner."""
+    owners = pod["metadata"].get("ownerReferences")
+    return str(owners[0].get("uid", "")) if owners else pod_name(pod)

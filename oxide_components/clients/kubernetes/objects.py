@@ -1,0 +1,142 @@
+"""Typed accessors for Kubernetes Node and Pod objects."""
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Any, Final
+
+from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
+
+CORDONED: Final = "oxide/cordoned"
+"""Annotation on a node that Oxide has cordoned. Oxide uncordons only nodes that have it."""
+
+CHANGING: Final = "oxide/change"
+"""Annotation on a node whose update has started but not finished."""
+
+TAINTS: Final = "oxide/taints"
+"""Annotation that lists the taints that Oxide last set on a node, as comma-separated
+`key:effect`.
+"""
+
+BY_OXIDE: Final = "oxide"
+"""
+The value that Oxide sets for the Node label
+`node.kubernetes.io/exclude-from-external-load-balancers`. Any other value means that a user has set
+the label.
+"""
+
+NETWORK_NOT_READY: Final = "node.cilium.io/agent-not-ready"
+"""
+Taint that Cilium's operator sets while a node's Cilium agent is down. The node may still be Ready.
+"""
+
+_SYSTEM_NAME = re.compile(r"^Talos \((v[^)]+)\)$")
+"""Extracts the Talos version from a Node's `osImage`."""
+
+
+@dataclass
+class KubeNode:
+    """A snapshot of one Node object. Missing string fields are empty."""
+
+    raw: Mapping[str, Any]
+
+    def __post_init__(self) -> None:
+        metadata = self.raw.get("metadata") or {}
+        self.name: str = metadata.get("name", "")
+        self.labels: Mapping[str, str] = metadata.get("labels") or {}
+        self.resource_version: str = metadata.get("resourceVersion", "")
+        self.has_cordon_annotation = CORDONED in (metadata.get("annotations") or {})
+        """
+        Whether the node has the `oxide/cordoned` annotation. `kubectl uncordon` does not remove it,
+        so the node may no longer be cordoned.
+        """
+
+        self.change: str = (metadata.get("annotations") or {}).get(CHANGING, "")
+        self.own_taints: str = (metadata.get("annotations") or {}).get(TAINTS, "")
+
+        self._spec = self.raw.get("spec") or {}
+        self.is_cordoned = bool(self._spec.get("unschedulable"))
+        self.taints: Sequence[Mapping[str, Any]] = self._spec.get("taints") or ()
+        self.provider_id: str = self._spec.get("providerID") or ""
+        """The server's ID, such as `hcloud://123`, once the cloud controller has set it."""
+
+        self._status = self.raw.get("status") or {}
+        self.internal_address = next(iter(self.addresses("InternalIP")), "")
+        self.is_ready: bool = ready_condition(self.raw).get("status") == "True"
+        self.reported_at: str | None = ready_condition(self.raw).get("lastHeartbeatTime")
+        """
+        Time at which the kubelet last reported the node's status. The kubelet reports when it
+        starts, and then every few minutes.
+        """
+
+        reported = self._status.get("nodeInfo") or {}
+        self.boot_id: str = reported.get("bootID", "")
+        self.kubelet_version: str = reported.get("kubeletVersion", "")
+        system = _SYSTEM_NAME.search(reported.get("osImage", ""))
+        self.talos_version = system[1] if system else None
+        """The Talos version that the kubelet reports, such as v1.13.9."""
+
+    @property
+    def needs_restoring(self) -> bool:
+        """
+        Whether Oxide took the node out of service and has not fully returned it.
+
+        That is the case if the node has the `oxide/cordoned` annotation, or the label by which
+        Oxide excludes it from external load balancers.
+        """
+        return self.has_cordon_annotation or self.labels.get(NOT_A_LOAD_BALANCER_TARGET) == BY_OXIDE
+
+    @property
+    def is_cordoned_by_oxide(self) -> bool:
+        """Whether the node is currently cordoned by Oxide."""
+        return self.has_cordon_annotation and self.is_cordoned
+
+    def addresses(self, *kinds: str) -> list[str]:
+        """Return the node's addresses of the given types, such as InternalIP."""
+        found = self._status.get("addresses") or ()
+        return [str(one["address"]) for one in found if one["type"] in kinds]
+
+    @property
+    def not_ready_for(self) -> float:
+        """Seconds since the node stopped being Ready. 0 if it is Ready or the time is unknown."""
+        since = ready_condition(self.raw).get("lastTransitionTime")
+        if self.is_ready or not since:
+            return 0.0
+        return (datetime.now(UTC) - datetime.fromisoformat(since)).total_seconds()
+
+    @property
+    def awaits_cni(self) -> bool:
+        """Whether the node is NotReady because no CNI plugin is running yet."""
+        return "NetworkPluginNotReady" in ready_condition(self.raw).get("message", "")
+
+    @property
+    def no_network_reason(self) -> str | None:
+        """The reason why the node's pods have no network, or None if they have one."""
+        if any(taint.get("key") == NETWORK_NOT_READY for taint in self.taints):
+            return f"its Cilium agent is not up (taint {NETWORK_NOT_READY})"
+        return None
+
+
+def not_ready_reason(node: KubeNode | None) -> str | None:
+    """Return a one-line reason why the node is not Ready, or None if it is."""
+    if node is None:
+        return "has not joined the cluster"
+    if not (ready := ready_condition(node.raw)):
+        return "has not reported its state"
+    return None if node.is_ready else f"not ready: {ready.get('message') or ready.get('reason')}"
+
+
+def ready_condition(thing: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the Ready condition of a Node or Pod, or an empty mapping if it has none."""
+    conditions = (thing.get("status") or {}).get("conditions") or ()
+    return next((one for one in conditions if one.get("type") == "Ready"), {})
+
+
+def claims_of(pod: Mapping[str, Any]) -> set[tuple[str, str]]:
+    """Return the namespace and name of each PVC that a pod uses, except ephemeral ones."""
+    return {
+        (pod["metadata"]["namespace"], volume["persistentVolumeClaim"]["claimName"])
+        for volume in pod.get("spec", {}).get("volumes") or ()
+        if "persistentVolumeClaim" in volume
+    }

@@ -1,0 +1,124 @@
+"""
+Find and recreate objects of a Helm release that were deleted from the cluster. Helm itself does not
+detect such deletions.
+"""
+
+from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from http import HTTPStatus
+from typing import Any, Final
+
+from oxide_components.common.formats import go_yaml
+from oxide_components.errors import OxideError
+
+from .api import KubernetesApi
+from .helm_history import NAMESPACE, HelmHistory, owned_by
+
+WORKLOADS: Final = ("DaemonSet", "Deployment", "StatefulSet")
+
+_TRANSIENT: Final = ("Job", "Pod")
+"""
+Kinds of objects that may be deleted once they have run to completion, so that their absence is not
+a problem.
+"""
+
+
+@dataclass(frozen=True, kw_only=True)
+class ReleaseObject:
+    """One Kubernetes object from the manifest of a Helm release's newest revision."""
+
+    release: str
+    manifest: Mapping[str, Any] = field(repr=False)
+    collection: str
+    """The API path for creating objects of this kind."""
+    live: Mapping[str, Any] | None = field(repr=False)
+    """The object in the cluster; None if it was deleted."""
+
+    @property
+    def kind(self) -> str:
+        return str(self.manifest["kind"])
+
+    @property
+    def name(self) -> str:
+        return str(self.manifest["metadata"]["name"])
+
+    def __str__(self) -> str:
+        return f"{self.kind} {self.name}"
+
+    def restore(self, api: KubernetesApi) -> None:
+        """
+        Recreate the object from its manifest, with the labels and annotations that mark it as part
+        of the Helm release. Do nothing if the object already exists.
+        """
+        metadata = dict(self.manifest["metadata"])
+        for key, entries in owned_by(self.release).items():
+            metadata[key] = {**(metadata.get(key) or {}), **entries}
+        path = f"{self.collection}?fieldManager=helm"
+        status, _ = api.request("POST", path, {**self.manifest, "metadata": metadata})
+        if status >= HTTPStatus.MULTIPLE_CHOICES and status != HTTPStatus.CONFLICT:
+            # Omit the response body: it can quote the data of a Secret.
+            raise OxideError(
+                f"the Kubernetes API rejects {self} of the Helm release {self.release} with HTTP "
+                f"{status}. To see why, run `helm -n {NAMESPACE} get manifest {self.release} | "
+                f"kubectl -n {NAMESPACE} apply --dry-run=server -f -`"
+            )
+
+
+def release_objects(api: KubernetesApi, release: str) -> list[ReleaseObject] | None:
+    """
+    Fetch each object of a Helm release from the cluster, in the order of the release's manifest.
+
+    Return None if the release is not installed.
+    """
+    revisions = HelmHistory(api, release).revisions()
+    if not revisions:
+        return None
+    try:
+        documents = go_yaml.load_manifest(revisions[-1].release.get("manifest") or "")
+    except go_yaml.YAMLError:
+        # Omit the parser's message, which can quote a Secret.
+        raise OxideError(f"the manifest of the Helm release {release} is not valid YAML") from None
+    # Remove duplicates: after a killed upgrade, a revision also contains the previous manifest.
+    unique = {
+        (one["kind"], one["metadata"].get("namespace"), one["metadata"]["name"]): one
+        for one in reversed(documents)
+        if one["kind"] not in _TRANSIENT and "metadata" in one
+    }
+    manifests = [*unique.values()][::-1]
+    versions = list({one["apiVersion"] for one in manifests})
+
+    def look_up(manifest: Mapping[str, Any]) -> ReleaseObject | None:
+        kind = served[manifest["apiVersion"]].get(manifest["kind"])
+        if kind is None:
+            # The CRD was deleted, so the object cannot exist.
+            return None
+        namespace = manifest["metadata"].get("namespace") or NAMESPACE
+        scope = f"/namespaces/{namespace}" if kind["namespaced"] else ""
+        collection = f"{_root(manifest['apiVersion'])}{scope}/{kind['name']}"
+        live = api.call("GET", f"{collection}/{manifest['metadata']['name']}")
+        return ReleaseObject(release=release, manifest=manifest, collection=collection, live=live)
+
+    with ThreadPoolExecutor(8) as threads:
+        served = dict(
+            zip(versions, threads.map(lambda one: _kinds(api, one), versions), strict=True)
+        )
+        return list(filter(None, threads.map(look_up, manifests)))
+
+
+def ready_pods(workload: Mapping[str, Any]) -> tuple[int, int]:
+    """Return the ready and desired pod counts of a DaemonSet, Deployment or StatefulSet."""
+    status = workload.get("status") or {}
+    if workload.get("kind") == "DaemonSet":
+        return status.get("numberReady", 0), status.get("desiredNumberScheduled", 0)
+    return status.get("readyReplicas", 0), workload["spec"].get("replicas", 1)
+
+
+def _root(api_version: str) -> str:
+    return f"/apis/{api_version}" if "/" in api_version else f"/api/{api_version}"
+
+
+def _kinds(api: KubernetesApi, api_version: str) -> dict[str, Mapping[str, Any]]:
+    """Return the resource types that an API version serves, by kind. Subresources are left out."""
+    listed = (api.call("GET", _root(api_version)) or {}).get("resources") or ()
+    return {one["kind"]: one for one in listed if "/" not in one["name"]}

@@ -1,0 +1,186 @@
+"""The scheduler's rules for whether a pod fits a node: taints, selectors and volume affinity."""
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final, Self
+
+from oxide_components.common.facts.naming import POOL_NODE_LABEL
+
+from .objects import NETWORK_NOT_READY, KubeNode
+
+LOCATION: Final = "csi.hetzner.cloud/location"
+"""
+Node label that holds the node's Hetzner location, such as fsn1. Hetzner's CSI driver sets it at
+startup, and uses it in the node affinity of volumes.
+"""
+_REGION: Final = "topology.kubernetes.io/region"
+"""
+Node label in which the cloud controller stores the node's Hetzner location. A new node gets this
+label before the CSI driver's location label (`LOCATION`).
+"""
+_ZONE: Final = "topology.kubernetes.io/zone"
+"""Node label in which the cloud controller stores the datacenter, such as fsn1-dc14."""
+HOST: Final = "kubernetes.io/hostname"
+
+CORDON: Final = {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}
+"""Taint of every cordoned node."""
+
+_BLOCKING: Final = frozenset({"NoSchedule", "NoExecute"})
+_TEMPORARY: Final = frozenset(
+    {
+        CORDON["key"],
+        "node.kubernetes.io/not-ready",
+        "node.kubernetes.io/unreachable",
+        "node.kubernetes.io/network-unavailable",
+        "node.kubernetes.io/out-of-service",
+        "node.kubernetes.io/disk-pressure",
+        "node.kubernetes.io/memory-pressure",
+        "node.kubernetes.io/pid-pressure",
+        "node.cloudprovider.kubernetes.io/uninitialized",
+        "node.cloudprovider.kubernetes.io/shutdown",
+        NETWORK_NOT_READY,
+    }
+)
+"""
+Taints that report a node's temporary condition, such as not-ready, rather than reserve the node for
+certain pods.
+"""
+
+Pod = Mapping[str, Any]
+Taint = Mapping[str, Any]
+Terms = Sequence[Mapping[str, Any]]
+"""The terms of a node selector. A node has to match at least one."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Place:
+    """
+    An existing or planned node, with the labels and taints that decide whether pods can move to it.
+    """
+
+    labels: Mapping[str, str]
+    taints: Collection[Taint] = ()
+    is_planned: bool = False
+    """
+    Whether the node does not exist yet.
+
+    Only some labels of such a node are known. If a pod has a requirement on a label that is not in
+    `labels`, the node is assumed to meet it.
+    """
+    problem: str = ""
+    """The reason why the node accepts no pods right now, such as "is cordoned". Empty if none."""
+
+    @classmethod
+    def of(cls, node: KubeNode) -> Self:
+        """Create a `Place` from an existing Node object."""
+        known = {LOCATION: node.labels[_REGION]} if _REGION in node.labels else {}
+        problem = "is not Ready" if not node.is_ready else "is cordoned" if node.is_cordoned else ""
+        labels = {HOST: node.name, **known, **node.labels}
+        return cls(labels=labels, taints=node.taints, problem=problem)
+
+    @classmethod
+    def planned(cls, location: str, pool: str = "", name: str = "") -> Self:
+        """
+        Create a `Place` for a node that does not exist yet. Pass an empty string for a value that
+        is unknown.
+        """
+        where = dict.fromkeys((LOCATION, _REGION, _ZONE), location)
+        labels = {key: value for key, value in {**where, POOL_NODE_LABEL: pool}.items() if value}
+        return cls(labels={HOST: name, **labels}, is_planned=True)
+
+    @property
+    def name(self) -> str:
+        return self.labels.get(HOST, "")
+
+    def is_tolerated_by(self, pod: Pod) -> bool:
+        """
+        Return whether the pod tolerates all NoSchedule and NoExecute taints of the node. Taints for
+        temporary conditions, such as not-ready, are ignored.
+        """
+        return all(key in _TEMPORARY for key in self._untolerated(pod))
+
+    def problem_for(self, pod: Pod) -> str:
+        """Return why the node cannot run the pod right now, or an empty string if it can."""
+        return self.problem or next((f"has the taint {key}" for key in self._untolerated(pod)), "")
+
+    def suits(self, terms: Terms) -> bool:
+        """Return whether the node's labels match at least one of the selector terms."""
+        return any((all_ := demands(term)) and all(map(self._meets, all_)) for term in terms)
+
+    def _untolerated(self, pod: Pod) -> list[str]:
+        blocking = [taint for taint in self.taints if taint.get("effect") in _BLOCKING]
+        return [taint["key"] for taint in blocking if not tolerations_of(pod, taint)]
+
+    def _meets(self, demand: Mapping[str, Any]) -> bool:
+        key, values = demand["key"], demand.get("values") or []
+        value = self.labels.get(key)
+        if self.is_planned:
+            if value is None:
+                return True
+            if key == _ZONE:
+                values = [zone.partition("-")[0] for zone in values]
+        match demand["operator"]:
+            case "In":
+                return value in values
+            case "NotIn":
+                return value not in values
+            case "Exists":
+                return value is not None
+            case "DoesNotExist":
+                return value is None
+        # Treat the operators Gt and Lt as matching. They compare numbers, and no label that Oxide
+        # or Hetzner sets is a number.
+        return True
+
+
+def tolerations_of(pod: Pod, taint: Taint) -> list[Mapping[str, Any]]:
+    """Return the pod's tolerations that match a taint."""
+    return [
+        toleration
+        for toleration in pod.get("spec", {}).get("tolerations") or []
+        if toleration.get("key") in (None, "", taint["key"])
+        and toleration.get("effect") in (None, "", taint["effect"])
+        and (
+            toleration.get("operator") == "Exists"
+            or (toleration.get("value") or "") == (taint.get("value") or "")
+        )
+    ]
+
+
+def demands(term: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    """Return the requirements of a node selector term. A node has to match all of them."""
+    # `matchFields` supports only the node's name, so treat it as the hostname label.
+    fields = [{**one, "key": HOST} for one in term.get("matchFields") or ()]
+    return [*(term.get("matchExpressions") or ()), *fields]
+
+
+def selector_terms(pod: Pod) -> Terms:
+    """Return the terms of a pod's `nodeSelector` combined with its required node affinity."""
+    spec = pod.get("spec", {})
+    selector = [
+        {"key": key, "operator": "In", "values": [value]}
+        for key, value in (spec.get("nodeSelector") or {}).items()
+    ]
+    affinity = (spec.get("affinity") or {}).get("nodeAffinity") or {}
+    required = affinity.get("requiredDuringSchedulingIgnoredDuringExecution") or {}
+    terms = required.get("nodeSelectorTerms") or ([{}] if selector else [])
+    return [{"matchExpressions": [*selector, *demands(term)]} for term in terms]
+
+
+def volume_terms(volume: Mapping[str, Any]) -> Terms:
+    """Return the node affinity terms of a PersistentVolume. Empty if any node can use it."""
+    required = (volume["spec"].get("nodeAffinity") or {}).get("required") or {}
+    return required.get("nodeSelectorTerms") or ()
+
+
+def terms_text(terms: Terms) -> str:
+    """Format node selector terms for a message."""
+    return " or ".join(
+        " ".join(
+            f"{one['key']}={'|'.join(one['values'])}"
+            if one["operator"] == "In"
+            else " ".join([one["key"], one["operator"], *(one.get("values") or ())])
+            for one in demands(term)
+        )
+        for term in terms
+    )

@@ -1,0 +1,1 @@
+"""The talosctl client, and the Talos and etcd APIs of a node."""

@@ -1,0 +1,74 @@
+"""
+Query many nodes with one talosctl process, because starting talosctl takes longer than a Talos API
+request.
+"""
+
+import json
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from typing import Any
+
+from oxide_components.common.facts.nodes import Endpoint
+
+from .talosctl import Talosctl, TalosError
+from .volume_status import VolumeStatus, volume_of
+
+
+class TalosNodes:
+    """
+    Queries several nodes with one talosctl call. Each method returns a dict whose keys are the
+    nodes' private IP addresses.
+
+    talosctl queries the nodes in sequence, so one hanging node fails the whole call with a
+    TalosError.
+    """
+
+    def __init__(
+        self, talosctl: Talosctl, addresses: Sequence[str], control_planes: Sequence[Endpoint]
+    ) -> None:
+        self._talosctl, self._addresses = talosctl, addresses
+        # Pass all endpoints: talosctl uses whichever it can connect to.
+        self._endpoints = ",".join(one.public_address for one in control_planes)
+
+    def configs(self) -> dict[str, str]:
+        return {one["node"]: str(one["spec"]) for one in self._get("machineconfig", "v1alpha1")}
+
+    def versions(self) -> dict[str, str]:
+        return {one["node"]: one["spec"]["version"] for one in self._get("version")}
+
+    def schematics(self) -> dict[str, str]:
+        """
+        Return the Image Factory schematic ID of each node. The ID is empty if the node's image is
+        not from the Image Factory.
+        """
+        found = dict.fromkeys(self._addresses, "")
+        for one in self._get("extensions"):
+            metadata = one["spec"].get("metadata") or {}
+            if metadata.get("name") == "schematic":
+                found[one["node"]] = metadata.get("version", "")
+        return found
+
+    def volumes(self) -> dict[str, list[VolumeStatus]]:
+        found: dict[str, list[VolumeStatus]] = {}
+        for one in self._get("volumestatus"):
+            found.setdefault(one["node"], []).append(volume_of(one))
+        return found
+
+    def _get(self, *resource: str) -> list[dict[str, Any]]:
+        nodes = ",".join(self._addresses)
+        text = self._talosctl.run(
+            "get", *resource, "-o", "json", node=nodes, endpoint=self._endpoints
+        )
+        with suppress(ValueError):
+            return list(_documents(text))
+        # Omit the parser's message, which could quote a machine config.
+        raise TalosError(f"talosctl get {resource[0]}: the output is not JSON")
+
+
+def _documents(text: str) -> Iterator[dict[str, Any]]:
+    """Parse talosctl's output, which is a stream of JSON objects."""
+    decoder = json.JSONDecoder()
+    while text := text.lstrip():
+        document, end = decoder.raw_decode(text)
+        yield document
+        text = text[end:]

@@ -1,0 +1,227 @@
+"""
+A client for the Talos API of one node. Requests go through any control plane that can forward them
+to the node.
+"""
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from oxide_components.common.facts.nodes import Endpoint
+from oxide_components.common.formats import go_yaml
+from oxide_components.common.process.progress import stop_if_interrupted
+from oxide_components.errors import without_values
+
+from .talosctl import Talosctl, TalosError
+
+_PROBE_TIMEOUT = 8.0
+_NEEDS_REBOOT = re.compile(r"can't be applied in immediate mode|requires a reboot")
+_TAG = re.compile(r"Tag:\s+(\S+)")
+_REFUSED = re.compile(r"^error applying (new )?configuration: ")
+_PUBLIC_IMAGE = re.compile(r"(ghcr\.io/siderolabs|registry\.k8s\.io)/[\w/-]+:[\w.-]+$")
+_LIKE_A_VALUE = re.compile(r'"([^"]*)"|([^\s"]*[\d/=@_][^\s"]*)')
+_LOST = re.compile(
+    r"Unavailable|DeadlineExceeded|Canceled|EOF|no answer within|connection (reset|closed)"
+)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Service:
+    """The state of one Talos service, such as etcd or the kubelet, on one node."""
+
+    state: str
+    event: str
+    """The service's most recent event. It may quote the machine config: see `TalosNode.service`."""
+    is_given_up: bool
+    """
+    Whether the service failed before it could start, for example because its image could not be
+    pulled for two minutes. Talos does not retry such a service.
+    """
+
+    @property
+    def is_running(self) -> bool:
+        """Whether the service is running. It may still be unhealthy."""
+        return self.state == "Running"
+
+    def __str__(self) -> str:
+        return f"{self.state}: {self.event}" if self.event else self.state
+
+
+def service_of(answer: str) -> Service:
+    """Parse the output of `talosctl service NAME`."""
+    values = {}
+    for line in answer.splitlines():
+        heading, _, value = line.partition("  ")
+        if heading:
+            values[heading] = value.strip()
+    if "STATE" not in values:
+        raise TalosError("talosctl service: the output has no state")
+    # The newest event comes first: `[Failed]: Failed to run pre stage: ... (5s ago)`.
+    event = values.get("EVENTS", "").partition("]: ")[2].rpartition(" (")[0]
+    is_given_up = values["STATE"] == "Failed" and "run pre stage" in event
+    return Service(state=values["STATE"], event=event, is_given_up=is_given_up)
+
+
+class TalosNode:
+    """
+    A client for the Talos API of one node. Methods raise TalosError if a call fails or cannot be
+    routed.
+
+    `address` is the node's private IP address. The `control_planes` are the Talos API endpoints
+    that forward requests to the node. If the node is itself a control plane, the other control
+    planes are tried first, because they stay up while the node restarts.
+    """
+
+    def __init__(
+        self, talosctl: Talosctl, name: str, address: str, control_planes: Sequence[Endpoint]
+    ) -> None:
+        self.name = name
+        self._talosctl = talosctl
+        self._address = address
+        self._endpoints = sorted(control_planes, key=lambda via: via.name == name)
+
+    def silent_reason(self) -> str | None:
+        """Return the error if the node's Talos API is unreachable, or None if it responds."""
+        try:
+            self.ask("version")
+        except TalosError as error:
+            return str(error)
+        return None
+
+    def config(self, timeout: float = 30) -> str:
+        """Return the node's running machine config."""
+        # In YAML output, the resource's `spec` is the config as a string.
+        answer = self.ask("get", "machineconfig", "v1alpha1", "-o", "yaml", timeout=timeout)
+        try:
+            return str(go_yaml.load(answer)["spec"])
+        except (go_yaml.YAMLError, KeyError, TypeError):
+            # Omit the parser's message, which would quote the config.
+            raise TalosError(f"{self.name} did not return a machine config") from None
+
+    def apply(self, config: str, *, staged: bool = False) -> bool:
+        """
+        Apply a config without a reboot or, with `staged`, save it for the next boot.
+
+        Return True on success. If the config is not staged and requires a reboot, change nothing
+        and return False.
+        """
+        mode = "staged" if staged else "no-reboot"
+        with self._talosctl.file(config) as file:
+            try:
+                self.run_once("apply-config", f"--mode={mode}", f"--file={file}", timeout=60)
+            except TalosError as error:
+                if not staged and _NEEDS_REBOOT.search(str(error) + error.output):
+                    return False
+                # Remove values from the error: Talos may quote the config.
+                said = without_values(error.output or str(error), go_yaml.values(config))
+                reason = _REFUSED.sub("", said)[:300]
+                raise TalosError(f"talosctl apply-config on {self._address}: {reason}") from None
+        return True
+
+    def service(self, name: str) -> Service:
+        """Return a service's state, with an event that is safe to show if it is not running."""
+        found = service_of(self.ask("service", name))
+        if found.is_running:
+            return replace(found, event="")
+        try:
+            values = go_yaml.values(self.config(_PROBE_TIMEOUT))
+        except TalosError:
+            values = [quoted or word for quoted, word in _LIKE_A_VALUE.findall(found.event)]
+        hidden = [one for one in values if not _PUBLIC_IMAGE.match(one)]
+        return replace(found, event=without_values(found.event, hidden))
+
+    def boot_id(self) -> str:
+        """
+        Return the kernel's boot ID, which changes with each boot. The kubelet reports the same ID
+        in the Node's status.
+        """
+        return self.ask("read", "/proc/sys/kernel/random/boot_id").strip()
+
+    def version(self) -> str:
+        """Return the Talos version that the node runs, such as v1.13.9."""
+        found = _TAG.search(self.ask("version").partition("Server:")[2])
+        if found is None:
+            raise TalosError(f"{self.name} did not return its Talos version")
+        return found[1]
+
+    def schematic(self) -> str:
+        """
+        Return the Image Factory schematic ID of the node's image, or an empty string if the image
+        is not from the Image Factory.
+        """
+        try:
+            documents = go_yaml.load_all(self.ask("get", "extensions", "-o", "yaml"))
+        except go_yaml.YAMLError:
+            raise TalosError(f"{self.name} did not return its extensions") from None
+        for document in documents:
+            metadata = ((document or {}).get("spec") or {}).get("metadata") or {}
+            if metadata.get("name") == "schematic":
+                return str(metadata.get("version", ""))
+        return ""
+
+    def reboot(self) -> None:
+        """
+        Request a reboot.
+
+        A lost connection is ignored, because the node may go down before it replies.
+        """
+        try:
+            self.run_once("reboot", "--wait=false", timeout=60)
+        except TalosError as error:
+            if not is_lost(error):
+                raise
+
+    def ask(self, *args: str, timeout: float = _PROBE_TIMEOUT) -> str:
+        """
+        Run an idempotent talosctl command on the node, and return its output.
+
+        Each control plane is tried as the endpoint until one succeeds.
+        """
+        return self._through(*args, timeout=timeout)[1]
+
+    def run_once(self, *args: str, timeout: float = 30) -> str:
+        """
+        Run a talosctl command that must not be repeated, and return its output.
+
+        A `talosctl version` call first finds a control plane that can reach the node. The command
+        is then sent exactly once, through that control plane.
+        """
+        via, _ = self._through("version")
+        # Check for Ctrl-C: these commands change the node (apply-config, upgrade, reboot, etcd
+        # leave).
+        stop_if_interrupted(f"`talosctl {args[0]}` on {self.name}")
+        return self._talosctl.run(
+            *args, node=self._address, endpoint=via.public_address, timeout=timeout
+        )
+
+    def _through(self, *args: str, timeout: float = _PROBE_TIMEOUT) -> tuple[Endpoint, str]:
+        """
+        Run a command on the node, trying each control plane as the endpoint.
+
+        Return the first control plane through which it succeeds, and the command's output.
+        """
+        error = TalosError(
+            f"{self.name}: no control plane can forward Talos API requests to this node"
+        )
+        for via in self._endpoints:
+            try:
+                answer = self._talosctl.run(
+                    *args, node=self._address, endpoint=via.public_address, timeout=timeout
+                )
+            except TalosError as caught:
+                error = caught
+            else:
+                # Try this endpoint first next time, unless it is the node itself.
+                if via.name != self.name:
+                    self._endpoints = [via, *(one for one in self._endpoints if one != via)]
+                return via, answer
+        raise error
+
+
+def is_lost(error: Exception) -> bool:
+    """
+    Return whether an error is a lost connection or a timeout.
+
+    After such an error, the node may still have carried out the request.
+    """
+    return isinstance(error, TalosError) and bool(_LOST.search(str(error)))

@@ -1,0 +1,1 @@
+"""Derives problems and their fixes from a survey."""

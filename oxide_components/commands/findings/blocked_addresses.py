@@ -1,0 +1,73 @@
+"""The findings of `oxide diagnose` for blocked IP addresses, and for unfinished changes of one."""
+
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import replace
+
+from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.clients.talos.blocked_address import explanation, probe
+from oxide_components.clients.talos.node_api import TalosNode
+from oxide_components.clients.talos.talosctl import Talosctl
+from oxide_components.commands.state.stack import for_stack
+from oxide_components.commands.survey.cluster import Survey
+from oxide_components.commands.survey.nodes import NodeReport
+from oxide_components.errors import OxideError
+from oxide_components.provider.hetzner.address_swap import unfinished_swaps
+from oxide_components.provider.hetzner.project import Project, public_address
+
+from .finding import Finding, Severity
+from .hetzner import kind_of
+
+
+def with_blocked_addresses(survey: Survey, found: Sequence[Finding]) -> list[Finding]:
+    """Put these findings first, in place of the other findings of the same nodes."""
+    swaps = [*_swaps(survey)]
+    causes = {one.subject: one for one in _blocked(survey)}
+    # A blocked node keeps its old address on purpose.
+    unused = [x for x in swaps if x.severity == Severity.WARNING and x.subject not in causes]
+    causes |= {one.subject: one for one in swaps if one.severity == Severity.PROBLEM}
+    stack = survey.cluster.stack
+    first = [replace(one, next_step=for_stack(one.next_step, stack)) for one in causes.values()]
+    return [*first, *(one for one in found if one.subject not in causes), *unused]
+
+
+def _blocked(survey: Survey) -> Iterator[Finding]:
+    suspects = [one for one in survey.nodes if _is_suspect(one)]
+    if not suspects:
+        return
+    cluster = survey.cluster
+    with Talosctl(cluster.outputs["talosconfig"]) as talosctl, ThreadPoolExecutor(16) as threads:
+        machines = (
+            TalosNode(talosctl, x.name, x.address, cluster.control_planes) for x in suspects
+        )
+        answers = list(threads.map(probe, machines))
+    for one, is_blocked in zip(suspects, answers, strict=True):
+        if is_blocked:
+            is_autoscaled = kind_of(survey, one) == "autoscaled"
+            address = public_address(one.server) if one.server else ""
+            yield Finding(one.name, *explanation(one.name, address, is_autoscaled=is_autoscaled))
+
+
+def _is_suspect(report: NodeReport) -> bool:
+    seen = report.observed
+    is_starting = seen.is_control_plane and not report.is_ready
+    return bool(report.server and seen.talos_version and (seen.looks_down or is_starting))
+
+
+def _swaps(survey: Survey) -> Iterator[Finding]:
+    cluster, found = survey.cluster, []
+    if survey.servers and not survey.servers.is_elsewhere:
+        with suppress(OxideError):
+            client = hetzner_api.look(cluster.account)
+            found = unfinished_swaps(Project(cluster.name, client, cluster.identity.get("uid")))
+    nodes = {one.name for one in survey.nodes if one.recorded and one.server}
+    changing = {one.node for one in found if one.is_new} & nodes
+    for name in sorted(changing):
+        step = f"run `oxide replace {name} --new-address`"
+        yield Finding(name, "the change of its IP address has not finished", step)
+    for one in found:
+        if not (one.node in changing or one.address.assignee_id):
+            problem = f"the unused primary IP {one.address.ip} is still billed"
+            step = f"run `hcloud primary-ip delete {one.address.id}`"
+            yield Finding(one.node, problem, step, Severity.WARNING)

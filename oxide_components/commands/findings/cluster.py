@@ -1,0 +1,274 @@
+"""
+Derives problems and warnings (`Finding` objects) from the data that a `Survey` has collected about
+a cluster. This module sends no requests.
+
+Problems that are likely causes are listed before their consequences.
+"""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from datetime import UTC, datetime
+from functools import partial
+from typing import Any, Final
+
+from oxide_components.commands.state.recorded_cluster import RecordedCluster
+from oxide_components.commands.state.stack import for_stack
+from oxide_components.commands.survey.cluster import Survey, Topic
+from oxide_components.commands.survey.workloads import RELEASE, Component
+from oxide_components.commands.verify.leftovers import leftover_findings
+from oxide_components.common.facts import versions
+from oxide_components.common.facts.certificates import (
+    NOTICE,
+    authority_expiry,
+    expiry_notice,
+    has_expired,
+    renewal_advice,
+)
+from oxide_components.common.facts.naming import CERTIFICATE_APPROVER, ETCD_BACKUP
+from oxide_components.common.facts.rotation import PAGE as ROTATION_PAGE
+from oxide_components.errors import listed
+
+from .etcd import etcd_findings
+from .finding import Finding, Severity
+from .hetzner import firewall_findings, server_findings, stock_findings
+from .nodes import (
+    access_findings,
+    address_findings,
+    drift_findings,
+    encryption_findings,
+    health_findings,
+    provider_id_findings,
+    secret_findings,
+    silent_findings,
+)
+from .support import support_findings
+from .volumes import volume_findings
+
+_OPERATOR_LABELS: Final = {("cnpg.io/cluster", None), ("application", "spilo")}
+"""
+The labels that identify the PDBs of CloudNativePG and Zalando's Postgres operator, as (key, value).
+A value of None matches any value.
+"""
+
+
+def findings(survey: Survey, selected: str | None = None) -> list[Finding]:
+    """`selected` is the value of `--cluster`, for the suggested commands."""
+    cluster, configs = survey.cluster, credentials_of(survey.cluster)
+    found = [*_creation(cluster), *_expiry(configs), *server_findings(survey)]
+    # Skip these checks if credentials have expired. They would only report that nothing responds,
+    # and the expired credentials are already reported as the cause.
+    if not any(map(has_expired, configs.values())):
+        found += access_findings(survey)
+        checks = [etcd_findings] if survey.is_bootstrapped else []
+        for check in (*checks, secret_findings, health_findings, silent_findings, address_findings):
+            # Skip a node or object that an earlier check has already reported, because further
+            # findings about it are usually consequences of the first.
+            named = {one.subject for one in found}
+            found += [one for one in check(survey) if one.subject not in named]
+    with_other_secrets = {one.subject for one in secret_findings(survey)}
+    found += [one for one in drift_findings(survey) if one.subject not in with_other_secrets]
+    found += [
+        *provider_id_findings(survey),
+        *volume_findings(survey),
+        *_unfinished(cluster),
+        *_releases(survey),
+        *_components(survey),
+    ]
+    found += [*_certificates(survey), *_budgets(survey), *_backups(survey)]
+    found += [
+        *encryption_findings(survey),
+        *firewall_findings(survey),
+        *_conditions(survey),
+        *stock_findings(survey),
+        *leftover_findings(survey.verify_leftovers),
+        *support_findings(cluster, versions.today()),
+    ]
+    if all(one.severity == Severity.WARNING for one in found):
+        found += _unchecked(survey)
+    complete = partial(for_stack, stack=cluster.stack, cluster=selected)
+    return [replace(one, next_step=complete(one.next_step)) for one in found]
+
+
+def verdict(found: list[Finding]) -> str:
+    """Summarize the findings as "healthy", "unhealthy" or "unknown"."""
+    severities = {one.severity for one in found}
+    if Severity.PROBLEM in severities:
+        return "unhealthy"
+    return "unknown" if Severity.UNKNOWN in severities else "healthy"
+
+
+def credentials_of(cluster: RecordedCluster) -> dict[str, str]:
+    return {name: cluster.outputs[name] for name in ("kubeconfig", "talosconfig")}
+
+
+def _creation(cluster: RecordedCluster) -> Iterator[Finding]:
+    if not cluster.outputs["kubeconfig"]:
+        step = (
+            "run `pulumi up`, which resumes it and reports the cause. If Hetzner has no servers or "
+            "the project is at a limit, see docs/scaling.md"
+        )
+        yield Finding("cluster", "its creation has not finished", step)
+
+
+def _expiry(configs: Mapping[str, str]) -> Iterator[Finding]:
+    if notice := expiry_notice(**configs):
+        is_over = any(map(has_expired, configs.values()))
+        step = renewal_advice(configs["kubeconfig"])
+        yield Finding(
+            "credentials", notice, step, Severity.PROBLEM if is_over else Severity.WARNING
+        )
+    end = min(filter(None, map(authority_expiry, configs.values())), default=None)
+    # Warn earlier than for client certificates, because replacing the CAs takes longer.
+    if end and end < datetime.now(UTC) + 6 * NOTICE:
+        step = (
+            f"rotate the CAs ({ROTATION_PAGE}). A rotation does not renew the etcd CA: for that, "
+            "move to a new cluster"
+        )
+        yield Finding("CAs", f"are valid until {end:%Y-%m-%d}", step, Severity.WARNING)
+
+
+def _unfinished(cluster: RecordedCluster) -> Iterator[Finding]:
+    if names := cluster.interrupted():
+        step = "if it is still running, wait for it; otherwise run `oxide recover`"
+        yield Finding("last update", f"is changing {listed(names)}, or was killed", step)
+    for name, error in cluster.unfinished():
+        step = "fix the cause, or revert your change to the settings. Then run `pulumi up`"
+        yield Finding("last update", f"failed at {name}: {error}", step)
+    if cluster.keyring and cluster.is_rotating:
+        generation, last_pass = cluster.keyring.stage
+        problem = (
+            f"the rotation to generation {generation} is not finished: it has reached {last_pass}"
+        )
+        yield Finding("CAs", problem, f"run `pulumi up` ({ROTATION_PAGE})", Severity.WARNING)
+
+
+def _releases(survey: Survey) -> Iterator[Finding]:
+    for name in survey.cluster.enabled_releases:
+        if revision := (survey.incomplete_releases or {}).get(name):
+            problem = f"its {revision} is pending or has failed, so it may be only partly applied"
+            step = "unless an update is running, run `pulumi up --refresh`, which applies it again"
+            yield Finding(f"{RELEASE} {name}", problem, step)
+
+
+def _components(survey: Survey) -> Iterator[Finding]:
+    can_restore = bool(survey.cluster.inputs("ReleaseDrift"))
+    for one in survey.components or ():
+        subject = f"{one.kind} {one.name}"
+        if one.kind == RELEASE and one.name not in survey.cluster.installed_releases:
+            step = "run `pulumi up`, which installs it or reports the cause"
+            yield Finding(subject, "is enabled in the settings, but not installed", step)
+        elif not one.exists:
+            owner = f" from the Helm release {one.release}" if one.release else ""
+            yield Finding(subject, f"is missing{owner}", _restoring(one, can_restore=can_restore))
+        elif one.ready < one.desired:
+            step = f"look at `kubectl -n {one.namespace} get pods -o wide`"
+            yield Finding(subject, f"has {one.ready} of {one.desired} pods ready", step)
+        elif not one.desired and one.kind == "Deployment":
+            scale = f"kubectl -n {one.namespace} scale deployment {one.name} --replicas=1"
+            yield Finding(subject, "is scaled to 0", f"run `{scale}`", Severity.WARNING)
+
+
+def _restoring(component: Component, *, can_restore: bool) -> str:
+    if can_restore or not component.release or component.kind == RELEASE:
+        return "run `pulumi up --refresh`, which creates it again"
+    # `pulumi up --refresh` restores objects of a Helm release only through the `ReleaseDrift`
+    # resource. This stack has none, because an older Oxide last updated it or because it has no
+    # `Cluster`.
+    manifest = f"helm -n kube-system get manifest {component.release}"
+    return f"run `{manifest} | kubectl -n kube-system apply -f -`"
+
+
+def _certificates(survey: Survey) -> Iterator[Finding]:
+    registered = {one.name for one in survey.nodes if one.observed.node}
+    if names := [name for name in survey.uncertified or () if name in registered]:
+        yield Finding(
+            "kubelet certificates",
+            f"the requests of {listed(names)} are pending or denied. Without a certificate, "
+            "`kubectl logs`, `kubectl exec` and metrics fail for a node",
+            "look at `kubectl get csr` and `kubectl -n kube-system describe pods -l "
+            f"app.kubernetes.io/name={CERTIFICATE_APPROVER}`. If the approver is missing, run "
+            "`pulumi config set --path talos.signedKubeletCertificates true` and `pulumi up "
+            "--refresh`. Meanwhile, read logs with `talosctl logs -k`",
+        )
+
+
+def _budgets(survey: Survey) -> Iterator[Finding]:
+    """Yield a finding for each PodDisruptionBudget that would block a drain."""
+    for budget in survey.budgets or ():
+        status, metadata = budget.get("status") or {}, budget["metadata"]
+        if not status.get("expectedPods") or status.get("disruptionsAllowed"):
+            continue
+        subject, healthy = (
+            f"PDB {metadata['namespace']}/{metadata['name']}",
+            status.get("currentHealthy", 0),
+        )
+        if healthy >= status["expectedPods"] and _is_of_operator(metadata):
+            problem = (
+                "allows no eviction, so a drain waits until the operator that manages these pods "
+                "has moved them"
+            )
+            step = "no action is needed if that operator can fail over to another replica"
+            yield Finding(subject, problem, step, Severity.WARNING)
+        else:
+            yield Finding(
+                subject,
+                f"allows no eviction: it needs {status.get('desiredHealthy', 0)} healthy pods and "
+                f"has {healthy}, so no node with these pods can be drained",
+                "add a replica, fix the unhealthy pods, or change the PodDisruptionBudget",
+            )
+
+
+def _is_of_operator(metadata: Mapping[str, Any]) -> bool:
+    """
+    Return whether a Kubernetes operator manages the PodDisruptionBudget with this metadata.
+
+    Database operators protect their primary pod with a PDB that allows no eviction. Such a PDB does
+    not block a drain for long, because the operator switches to a replica when the primary's node
+    is cordoned.
+    """
+    labels = (metadata.get("labels") or {}).items()
+    is_known = any({(key, None), (key, value)} & _OPERATOR_LABELS for key, value in labels)
+    return is_known or bool(metadata.get("ownerReferences"))
+
+
+def _conditions(survey: Survey) -> Iterator[Finding]:
+    for line in survey.unmet_conditions or ():
+        setting, _, reason = line.partition(": ")
+        step = (
+            "wait for the objects to recover, or correct this setting. Node drains wait until the "
+            "condition is met"
+        )
+        yield Finding(setting, reason, step)
+
+
+def _backups(survey: Survey) -> Iterator[Finding]:
+    if (backups := survey.backups) is None:
+        return
+    good, kubectl = (
+        f"last successful backup: {backups.last_success or 'none'}",
+        "kubectl -n kube-system",
+    )
+    if backups.is_suspended:
+        patch = '{"spec":{"suspend":false}}'
+        step = f"run `{kubectl} patch cronjob {ETCD_BACKUP} -p '{patch}'`"
+        yield Finding("backups", f"the CronJob is suspended; {good}", step)
+    elif backups.failure:
+        yield Finding(
+            "backups",
+            f"the last etcd backup failed: {backups.failure}; {good}",
+            "correct backup.bucket, run `pulumi up`, and try again with "
+            f"`{kubectl} create job --from=cronjob/{ETCD_BACKUP} try`",
+        )
+
+
+def _unchecked(survey: Survey) -> list[Finding]:
+    """Return a `Finding` for each check (`Topic`) that could not be completed, with the reason."""
+    return [
+        Finding(
+            topic,
+            f"could not be checked: {reason}",
+            "check again",
+            Severity.WARNING if topic == Topic.PRICES else Severity.UNKNOWN,
+        )
+        for topic, reason in survey.unknown.items()
+    ]

@@ -1,0 +1,136 @@
+"""Detects problems with etcd: failed members, a lost quorum, alarms and a nearly full database."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from typing import Final
+
+from oxide_components.clients.talos.etcd import NO_SPACE, MemberStatus, Quorum
+from oxide_components.commands.survey.cluster import Survey
+from oxide_components.commands.survey.nodes import NodeReport
+from oxide_components.common.formats.paths import value_at
+from oxide_components.errors import listed
+from oxide_components.provider.machine_config.config_diff import documents_by_name
+
+from .finding import Finding, Severity
+
+_QUOTA: Final = "cluster.etcd.extraArgs.quota-backend-bytes"
+_DEFAULT_QUOTA: Final = 2 * 1024**3
+_NEARLY_FULL: Final = 0.8
+
+_Answer = tuple[NodeReport, MemberStatus]
+
+
+def etcd_findings(survey: Survey) -> Iterator[Finding]:
+    members = [
+        one
+        for one in survey.nodes
+        if one.observed.is_control_plane and one.recorded and one.recorded.has_server
+    ]
+    yield from _votes(survey, members)
+    answers = [(one, one.member) for one in members if one.member and one.member.is_voting]
+    yield from _space(answers)
+    yield from _corruption(survey, answers)
+
+
+def _votes(survey: Survey, members: Sequence[NodeReport]) -> Iterator[Finding]:
+    failed = [one for one in members if one.observed.is_voting is False]
+    for one in (one for one in failed if "etcd" in one.given_up):
+        step = f"run `talosctl -n {one.address} reboot`: Talos retries etcd only after a reboot"
+        if not survey.may_have_etcd_data:
+            step = "run `pulumi up`, which bootstraps it again"
+        yield Finding(one.name, f"Talos has stopped retrying etcd: {one.given_up['etcd']}", step)
+    quorum = Quorum(members=len(members), voting=len(members) - len(failed))
+    if failed and not quorum.holds:
+        reasons = (
+            f"{one.name}: {one.member.not_voting_reason if one.member else one.observed.down_reason}"
+            for one in failed
+        )
+        yield Finding(
+            "etcd",
+            f"has no quorum: {len(failed)} of {quorum.members} members are not healthy, but "
+            f"{quorum.needed} must be healthy. {'; '.join(reasons)}",
+            "start any control planes that are off. If a change to the settings broke etcd, revert "
+            "it. Then run `pulumi up`. Restore a snapshot only if the control planes' disks are "
+            "lost (docs/backups.md)",
+        )
+        return
+    for one in failed:
+        if one.member and "etcd" not in one.given_up:
+            talosctl = f"talosctl -n {one.address}"
+            step = (
+                f"look at `{talosctl} service etcd`, and try `{talosctl} reboot`. If that does not "
+                f"help, run `oxide replace {one.name}`, which erases the disk"
+            )
+            yield Finding(one.name, f"etcd: {one.member.not_voting_reason}", step)
+
+
+def _space(answers: Sequence[_Answer]) -> Iterator[Finding]:
+    if not answers:
+        return
+    members = [member for _, member in answers]
+    size, in_use = max(one.size for one in members), max(one.size_in_use for one in members)
+    quota = min(_quota(report.observed.config) for report, _ in answers)
+    is_full = any(alarm.kind == NO_SPACE for one in members for alarm in one.alarms)
+    if not is_full and size < _NEARLY_FULL * quota:
+        return
+    disarm = _disarm(answers[0][0])
+    if in_use < _NEARLY_FULL * quota:
+        commands = [f"talosctl -n {report.address} etcd defrag" for report, _ in answers]
+        step = f"run `{' && '.join([*commands, *[disarm] * is_full])}`"
+    else:
+        larger = (
+            f'set {_QUOTA} to "{2 * max(quota, size)}" in talos.patches.controlPlanes, and run '
+            "`pulumi up`, which reboots the control planes"
+        )
+        # Deleting objects does not help a full etcd: Kubernetes cannot compact it without a write.
+        step = (
+            f"{larger}. Each time the update waits for a rebooted node, run `{disarm}`"
+            if is_full
+            else f"delete unused Kubernetes objects, or {larger}"
+        )
+        step = f"defragmenting would not free enough space: {step}"
+    usage = (
+        f"{size / 1e6:.0f} MB of its quota of {quota / 1e6:.0f} MB ({in_use / 1e6:.0f} MB in use)"
+    )
+    if is_full:
+        problem = f"etcd is full and rejects writes (alarm {NO_SPACE}): it takes {usage}"
+        yield Finding("etcd database", problem, step)
+    else:
+        problem = f"takes {usage}. etcd rejects writes when it reaches the quota"
+        yield Finding("etcd database", problem, step, Severity.WARNING)
+
+
+def _quota(config: str | None) -> int:
+    with suppress(TypeError, ValueError):
+        quota = int(value_at(documents_by_name(config or "").get("", {}), _QUOTA))
+        # A negative value disables the quota.
+        return 2**63 if quota < 0 else quota or _DEFAULT_QUOTA
+    return _DEFAULT_QUOTA
+
+
+def _corruption(survey: Survey, answers: Sequence[_Answer]) -> Iterator[Finding]:
+    alarms = {alarm for _, member in answers for alarm in member.alarms if alarm.kind != NO_SPACE}
+    if not alarms:
+        return
+    ids = {alarm.member for alarm in alarms}
+    corrupt = [report for report, member in answers if member.id in ids]
+    intact = [report for report, member in answers if member.id not in ids]
+    kinds = " and ".join(sorted({alarm.kind for alarm in alarms}))
+    problem = f"etcd rejects requests (alarm {kinds})"
+    step = (
+        "look at `talosctl etcd alarm list`. If most members are affected, restore a snapshot: "
+        "docs/backups.md, 'The control planes run, etcd is lost'"
+    )
+    quorum = Quorum(members=len(survey.cluster.control_planes), voting=len(intact))
+    if len(corrupt) == len(ids) and quorum.holds:
+        names = [one.name for one in corrupt]
+        problem += f", because the data of {listed(names)} differs from that of the other members"
+        # Stop the corrupt members first, so that they serve no request once the alarm is cleared.
+        commands = [f"talosctl -n {one.address} shutdown --force" for one in corrupt]
+        commands += [_disarm(intact[0]), f"oxide replace {' '.join(names)}"]
+        step = "run " + ", then ".join(f"`{one}`" for one in commands)
+    yield Finding("etcd data", problem, step)
+
+
+def _disarm(via: NodeReport) -> str:
+    return f"talosctl -n {via.address} etcd alarm disarm"

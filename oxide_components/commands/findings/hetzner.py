@@ -1,0 +1,249 @@
+"""
+Detects problems with a cluster's servers and Talos images at Hetzner, and with the availability of
+its server types.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from math import inf
+from typing import Final
+
+from oxide_components.clients.hetzner.api import FIREWALL, SERVER
+from oxide_components.clients.hetzner.client import suggested_fix
+from oxide_components.clients.talos.etcd import Quorum
+from oxide_components.commands.state.accounts import token_fix, token_source
+from oxide_components.commands.state.stack import resources_of
+from oxide_components.commands.survey.cluster import Survey, Topic
+from oxide_components.commands.survey.hetzner import image_ids
+from oxide_components.commands.survey.nodes import NodeReport
+from oxide_components.common.facts.hetzner_limits import alternatives
+from oxide_components.common.facts.naming import LABEL_POOL, NODE_GROUP_LABEL
+from oxide_components.errors import listed
+from oxide_components.provider.hetzner.manual_changes import added_rules
+from oxide_components.settings.catalogue import Catalogue
+
+from .finding import Finding, Severity
+
+_RESTORE = "restore a snapshot: docs/backups.md, 'All control planes are lost'"
+
+NEEDS_OTHERS: Final = "a node can be reinstalled only while other control planes hold etcd's quorum"
+
+
+def server_findings(survey: Survey) -> Iterator[Finding]:
+    account = survey.cluster.account
+    if survey.servers is None:
+        problem, error = survey.unknown[Topic.SERVERS], survey.hetzner_error or Exception()
+        yield Finding(
+            "Hetzner", f"does not answer: {problem}", suggested_fix(error), Severity.UNKNOWN
+        )
+        return
+    if survey.servers.is_elsewhere:
+        yield Finding(
+            "Hetzner",
+            f"{token_source(account)} belongs to a project that has none of this cluster's objects",
+            f"set {token_fix(account)}. Do not run `pulumi refresh` with the wrong token: it would "
+            "remove the cluster from the state",
+        )
+        return
+    yield from _missing(survey)
+    for report in survey.nodes:
+        yield from _unexpected(survey, report) if report.server else ()
+    # Check the images: a missing one goes unnoticed until the next server is created.
+    for architecture, status in survey.servers.images.items():
+        if status != "available":
+            id_ = image_ids(survey.cluster)[architecture]
+            snapshot = f"snapshot {id_}" if id_ else "its snapshot"
+            yield Finding(
+                f"Talos image for {architecture}",
+                f"{snapshot} is {status}, so new servers cannot be created from it",
+                "run `pulumi up --refresh`. If you set this snapshot in talos.image, create it "
+                "again yourself",
+            )
+
+
+def firewall_findings(survey: Survey) -> Iterator[Finding]:
+    """Yield a warning for each firewall rule that was added at Hetzner."""
+    declared = {one.get("name"): one.get("rules") or () for one in survey.cluster.inputs(FIREWALL)}
+    firewalls = survey.servers.firewalls if survey.servers else ()
+    for firewall in (one for one in firewalls if one.name in declared):
+        for rule in added_rules(firewall, declared[firewall.name]):
+            yield Finding(
+                f"firewall {firewall.name}",
+                f"{rule.description} was added at Hetzner, and the next update of this firewall's "
+                "rules removes it",
+                f"to keep it, {rule.fix}, and run `pulumi up`",
+                Severity.WARNING,
+            )
+
+
+def kind_of(survey: Survey, report: NodeReport) -> str:
+    """
+    Classify a node by its relation to the stack.
+
+    - `declared`: the stack manages it.
+    - `autoscaled`: the cluster autoscaler created it.
+    - `removed`: the stack no longer declares it, but its server is still in the state.
+    - `unrecorded`: it is in one of the stack's pools, but not in the state.
+    - `external`: it is in none of the stack's pools.
+    """
+    node = report.observed.node
+    labels = report.server.labels if report.server else node.labels if node else {}
+    if report.recorded:
+        return "declared"
+    if NODE_GROUP_LABEL in labels:
+        return "autoscaled"
+    if report.name in survey.cluster.server_ids:
+        return "removed"
+    # A node whose pool this stack does not declare may belong to another stack.
+    pools = {one.pool for one in survey.cluster.nodes}
+    return "unrecorded" if labels.get(LABEL_POOL) in pools else "external"
+
+
+def is_replaceable(survey: Survey, report: NodeReport) -> bool:
+    """Return False if `oxide replace` would reject the node because etcd needs its data or vote."""
+    planes = [one for one in survey.nodes if one.observed.is_control_plane]
+    others = [one for one in planes if one is not report]
+    voting = sum(one.observed.is_voting is not False for one in others)
+    return not planes or Quorum(members=len(others), voting=voting).holds
+
+
+def fits_disk(survey: Survey, report: NodeReport, server_type: str) -> bool:
+    """Return False if the node's disk is too large for a change to this server type."""
+    size = report.server and report.server.primary_disk_size
+    return bool((size or 0) <= survey.disk_sizes.get(server_type, inf))
+
+
+def _missing(survey: Survey) -> Iterator[Finding]:
+    reports = [one for one in survey.nodes if one.recorded]
+    # Before the bootstrap there is no data to restore, so every server can be created again.
+    with_data = reports if survey.is_bootstrapped else []
+    created = [one for one in with_data if one.recorded and one.recorded.has_server]
+    if created and not any(one.server for one in reports):
+        yield Finding("Hetzner", "has none of the cluster's servers", _RESTORE)
+        return
+    members = [one for one in created if one.observed.is_control_plane]
+    lost = [one.name for one in members if one.server is None]
+    if lost and not Quorum(members=len(members), voting=len(members) - len(lost)).holds:
+        yield Finding("etcd", f"has lost its quorum: {', '.join(lost)} have no server", _RESTORE)
+        reports = [one for one in reports if one.name not in lost]
+    for report in (one for one in reports if one.server is None):
+        if report.recorded and report.recorded.has_server:
+            step = "run `pulumi up --refresh`, which creates it again"
+            yield Finding(report.name, "has no server at Hetzner any more", step)
+        else:
+            yield Finding(report.name, "its server has not been created yet", "run `pulumi up`")
+
+
+def _unexpected(survey: Survey, report: NodeReport) -> Iterator[Finding]:
+    server, name, own, kind = report.server, report.name, report.recorded, kind_of(survey, report)
+    assert server is not None  # noqa: S101
+    address = server.public_net.ipv4.ip if server.public_net.ipv4 else "no public address"
+    if kind == "removed":
+        problem = "was removed from the settings, but its server still exists and is billed"
+        yield Finding(name, problem, "run `pulumi up`, which deletes it")
+    elif kind == "unrecorded" or (own and survey.cluster.server_ids.get(name) != str(server.id)):
+        step = "run `oxide recover`, which imports the server unchanged"
+        yield Finding(name, "its server is not in the stack's state", step)
+    elif own and server.status == "off":
+        yield Finding(name, "its server is off", f"start it: `hcloud server poweron {server.name}`")
+    elif own and server.status != "running":
+        yield Finding(name, f"its server is {server.status}", "wait, then check again")
+    elif own and own.public_address not in ("", own.private_address, address):
+        if not own.is_control_plane and address in _recorded_addresses(survey):
+            # A failed run has recreated the server, and has not updated the stack outputs.
+            return
+        # A control plane's primary IP is a separate resource, which `oxide recover` imports.
+        step = f"run `{'oxide recover' if own.is_control_plane else 'pulumi up --refresh'}`"
+        yield Finding(name, f"has {address} at Hetzner instead of {own.public_address}", step)
+
+
+def _recorded_addresses(survey: Survey) -> set[str]:
+    servers = (one for one in resources_of(survey.cluster.deployment) if one["type"] == SERVER)
+    return {(one.get("outputs") or {}).get("ipv4Address", "") for one in servers}
+
+
+def stock_findings(survey: Survey) -> Iterator[Finding]:
+    """
+    Yield a warning for each configured server type that is unavailable, and for each node that runs
+    on a fallback type although a cheaper preferred type is available again.
+    """
+    if (catalogue := survey.catalogue) is None:
+        return
+    pools = defaultdict[tuple[tuple[str, ...], str], list[str]](list)
+    for report in survey.nodes:
+        if report.server and report.recorded and (wanted := report.recorded.wanted):
+            types = wanted.server_type, *wanted.fallback_types
+            pools[types, report.server.location.name].append(wanted.pool)
+            yield from _cheaper(survey, catalogue, report, types)
+    for pool in survey.cluster.inputs("AutoscaledPool"):
+        # Each option is a value of the cluster autoscaler's `--nodes` flag, in the form
+        # min:max:type:location:name.
+        options = filter(None, (pool.get("option"), *(pool.get("fallback_options") or ())))
+        if groups := [one.lower().split(":") for one in options]:
+            pools[tuple(one[2] for one in groups), groups[0][3]].append(pool["pool"])
+    for (types, location), names in pools.items():
+        if not catalogue.is_available(types[0], location):
+            yield _sold_out(catalogue, types, location, listed([*dict.fromkeys(names)]))
+
+
+def _sold_out(catalogue: Catalogue, types: Sequence[str], location: str, pools: str) -> Finding:
+    first = types[0]
+    state = "is listed as sold out" if catalogue.is_offered(first, location) else "is not sold"
+    problem = f"{state} in {location} (pool {pools})"
+    usable = [
+        one
+        for one in alternatives(first, catalogue.server_types)
+        if catalogue.can_stand_in(one, first) and catalogue.is_available(one, location)
+    ]
+    if stand_in := next((one for one in types if one in usable), None):
+        problem += f"; new servers get {_priced(catalogue, stand_in, first, location)}"
+        step = "no action is needed: existing servers keep their type"
+    elif usable:
+        best = min(usable, key=lambda one: catalogue.prices.get((one, location), inf))
+        problem += (
+            ", and no fallback type is available; the cheapest alternative is "
+            f"{_priced(catalogue, best, first, location)}"
+        )
+        step = f"before you need a new server, add {best} to fallbackServerTypes"
+    else:
+        problem += ", and no type that could replace it is available"
+        step = (
+            "keep the existing servers. To reinstall a node, use `oxide replace NODE`, which "
+            "reuses its server"
+        )
+    return Finding(f"server type {first}", problem, step, Severity.WARNING)
+
+
+def _cheaper(
+    survey: Survey, catalogue: Catalogue, report: NodeReport, types: Sequence[str]
+) -> Iterator[Finding]:
+    assert report.server is not None  # noqa: S101
+    has, location = report.observed.server_type or "", report.server.location.name
+    earlier = types[: types.index(has)] if has in types else ()
+    better = next((one for one in earlier if catalogue.is_available(one, location)), "")
+    if catalogue.prices.get((better, location), inf) < catalogue.prices.get((has, location), 0):
+        ways = []
+        if better == types[0] and fits_disk(survey, report, better):
+            ways.append(
+                f"remove {has} from fallbackServerTypes and run `pulumi up`, which restarts the "
+                "nodes of that type"
+            )
+        if is_replaceable(survey, report):
+            ways.append(f"run `oxide replace {report.name} --new-server`, which erases the disk")
+        step = f"to switch back, {', or '.join(ways)}" if ways else f"keep it: {NEEDS_OTHERS}"
+        yield Finding(
+            report.name,
+            f"runs on the fallback type {has}, although the preferred type "
+            f"{_priced(catalogue, better, has, location)} is available again",
+            step,
+            Severity.WARNING,
+        )
+
+
+def _priced(catalogue: Catalogue, server_type: str, other: str, location: str) -> str:
+    price, usual = (catalogue.prices.get((one, location)) for one in (server_type, other))
+    if not (price and usual and catalogue.billing):
+        return server_type
+    return (
+        f"{server_type} ({price:.2f} {catalogue.billing.currency} a month instead of {usual:.2f})"
+    )

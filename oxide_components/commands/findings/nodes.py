@@ -1,0 +1,253 @@
+"""Detects problems with the nodes, with etcd, and with this machine's access to the cluster."""
+
+import json
+import shlex
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
+from urllib.parse import urlsplit
+
+from oxide_components.clients.hetzner.api import FIREWALL
+from oxide_components.clients.kubernetes.stale_nodes import is_stale, stale_node_fix
+from oxide_components.commands.survey.cluster import Survey
+from oxide_components.commands.survey.nodes import NodeReport
+from oxide_components.common.facts.firewall_rules import FOR_CURRENT, OPEN_FIREWALL, covers_port
+from oxide_components.common.facts.naming import LABEL_CONFIG, LABEL_POOL, is_dns_name
+from oxide_components.common.facts.ports import TALOS_API_PORT
+from oxide_components.errors import listed
+from oxide_components.provider.machine_config.secret_drift import drift, drift_fix, secrets_patch
+from oxide_components.provider.machine_config.volume_changes import encrypted_volumes
+
+from .finding import Finding, Severity
+from .hetzner import NEEDS_OTHERS, fits_disk, is_replaceable, kind_of
+from .versions import kubernetes_fix, talos_fix
+
+
+def access_findings(survey: Survey) -> Iterator[Finding]:
+    """Yield a finding if no running control plane responds, usually because of the firewall."""
+    running = [one for one in survey.nodes if one.observed.is_control_plane and not one.is_stopped]
+    if survey.is_reachable or not running:
+        return
+    admitted = survey.cluster.admin_cidrs
+    open_it = f"`{OPEN_FIREWALL}`"
+    if lost := _lost_admin_cidrs(survey):
+        problem = f"was changed outside Pulumi, and no longer allows {listed(lost)} to reach the Talos API"
+        step = f"run `{OPEN_FIREWALL.replace('--target', '--refresh --target')}`"
+        yield Finding("firewall", problem, step, Severity.UNKNOWN)
+    elif address := survey.refused_address:
+        wanted = json.dumps([*admitted, f"{address}/32"])
+        step = f"run `pulumi config set adminCidrs '{wanted}'`, then {open_it}"
+        rules = (rule for one in survey.cluster.inputs(FIREWALL) for rule in one.get("rules") or ())
+        if any(str(rule.get("description")).endswith(FOR_CURRENT) for rule in rules):
+            step = f"run {open_it}"
+        yield Finding(
+            "firewall",
+            f"does not allow your IP address {address}, only {', '.join(admitted)}",
+            step,
+            Severity.UNKNOWN,
+        )
+    else:
+        yield Finding(
+            "control planes",
+            "neither the Talos API nor the Kubernetes API answers from this machine",
+            f"check your connection. If adminCidrs (now: {', '.join(admitted) or 'none'}) does not "
+            f"include your IP address, add the address and run {open_it}",
+            Severity.UNKNOWN,
+        )
+
+
+def _lost_admin_cidrs(survey: Survey) -> list[str]:
+    """
+    Return the CIDRs that may reach the Talos API according to the firewall rules in the state, but
+    that the actual firewall at Hetzner no longer allows.
+    """
+    recorded = {one.get("name"): one.get("rules") or () for one in survey.cluster.inputs(FIREWALL)}
+    lost = set[str]()
+    for firewall in survey.servers.firewalls if survey.servers else ():
+        before = [
+            (one.get("port"), one.get("sourceIps")) for one in recorded.get(firewall.name, ())
+        ]
+        lost |= _to_talos(before) - _to_talos((one.port, one.source_ips) for one in firewall.rules)
+    return sorted(lost)
+
+
+def _to_talos(rules: Iterable[tuple[str | None, Sequence[str] | None]]) -> set[str]:
+    matching = (cidrs for port, cidrs in rules if covers_port(port or "", TALOS_API_PORT))
+    return {cidr for cidrs in matching for cidr in cidrs or ()}
+
+
+def secret_findings(survey: Survey) -> Iterator[Finding]:
+    secrets, cluster = survey.cluster.join.get("machine_secrets"), survey.cluster
+    for one in survey.nodes:
+        own, live = one.recorded, one.observed.config
+        # If the node's machine config equals the desired config, its secrets are correct too. Skip
+        # the comparison of secrets in that case, because parsing the config is slow.
+        if not (secrets and own and live) or (own.wanted and "config" not in one.drift):
+            continue
+        # During a CA rotation, use the node's desired config: the secrets in the stack outputs can
+        # be those of the previous update.
+        wanted = own.wanted.config if cluster.keyring and own.wanted else ""
+        if problem := drift(live, wanted or secrets_patch(secrets, own.role)):
+            fix = drift_fix(own.role, one.address, cluster.name, cluster.stack or "")
+            yield Finding(one.name, problem, fix)
+
+
+def health_findings(survey: Survey) -> Iterator[Finding]:
+    for report in survey.nodes:
+        kind = kind_of(survey, report)
+        # Ignore autoscaled servers that have not joined: the autoscaler deletes them itself.
+        is_other = kind in ("autoscaled", "external") and report.observed.node
+        if is_other or (kind == "declared" and not report.is_stopped):
+            yield from _health(survey, report)
+
+
+def _health(survey: Survey, report: NodeReport) -> Iterator[Finding]:
+    name, seen, talosctl = report.name, report.observed, f"talosctl -n {report.address}"
+    if event := report.given_up.get("kubelet"):
+        step = f"run `{talosctl} service kubelet start`"
+        yield Finding(name, f"Talos has stopped retrying the kubelet: {event}", step)
+    elif seen.is_registered is False:
+        # Suggest a restart, because a kubelet creates its Node object only at startup.
+        step = (
+            f"run `{talosctl} service kubelet restart`, and look at `{talosctl} logs kubelet` if "
+            "that does not help"
+        )
+        yield Finding(name, "its server is running, but it has no Node object in Kubernetes", step)
+    elif report.unhealthy and not (seen.has_etcd_alarm and report.unhealthy.startswith("etcd:")):
+        step = f"look at `{talosctl} dmesg` and `{talosctl} service kubelet`"
+        if seen.silent and report.recorded:
+            server = shlex.quote(report.server.name) if report.server else name
+            step = f"its Talos API does not answer. Run `hcloud server reset {server}`"
+            if is_replaceable(survey, report):
+                step += (
+                    f". If the node is not Ready after ten minutes, run `oxide replace {name}`, "
+                    "which erases the disk"
+                )
+        yield Finding(name, report.unhealthy, step)
+    elif seen.node and seen.node.is_cordoned:
+        resume = "run `pulumi up`, which resumes the change"
+        step = resume if seen.node.has_cordon_annotation else f"run `kubectl uncordon {name}`"
+        yield Finding(name, "accepts no new pods: it is cordoned", step)
+
+
+def provider_id_findings(survey: Survey) -> Iterator[Finding]:
+    for report in survey.nodes:
+        if report.server and report.is_ready and is_stale(report.observed.node, report.server.id):
+            problem = (
+                f"its Node has the provider ID of an earlier server instead of {report.server.id}, "
+                "so load balancers do not target it"
+            )
+            yield Finding(report.name, problem, stale_node_fix(report.name, report.address))
+
+
+def silent_findings(survey: Survey) -> Iterator[Finding]:
+    for one in survey.nodes if survey.is_reachable else ():
+        # Until the first run has finished, the state may lack the addresses of the workers.
+        is_expected = one.address or survey.cluster.outputs["kubeconfig"]
+        if one.recorded and is_expected and not one.is_stopped and one.observed.config is None:
+            reason = one.observed.silent.get("Talos", "its IP address is unknown")
+            step = f"check again; `talosctl -n {one.address} version` waits longer"
+            yield Finding(
+                one.name, f"its Talos API does not answer: {reason}", step, Severity.UNKNOWN
+            )
+
+
+def drift_findings(survey: Survey) -> Iterator[Finding]:
+    pools = {one["pool"]: one for one in survey.cluster.inputs("AutoscaledPool")}
+    for one in survey.nodes:
+        held = one.recorded.held if one.recorded else {}
+        if open_ := {kind: text for kind, text in one.drift.items() if kind not in held}:
+            fixes = (fix(survey, one) for kind, fix in _DRIFT_FIXES.items() if kind in open_)
+            step = next(filter(None, fixes), "run `pulumi up --refresh`")
+            yield Finding(one.name, f"has {', '.join(open_.values())}", step)
+        if waiting := {text: held[kind] for kind, text in one.drift.items() if kind in held}:
+            settings = " and ".join(sorted({*waiting.values()}))
+            step = f"to continue, remove {settings} and run `pulumi up`"
+            problem = f"has {', '.join(waiting)}, because of {settings}"
+            yield Finding(one.name, problem, step, Severity.WARNING)
+        pool = pools.get(one.server.labels.get(LABEL_POOL)) if one.server else None
+        if pool and one.server and one.server.labels.get(LABEL_CONFIG) != pool["config"]:
+            severity = Severity.WARNING if pool.get("held") else Severity.PROBLEM
+            step = f"remove {pool['held']} and run" if pool.get("held") else "run"
+            step += " `pulumi up`, which replaces it"
+            yield Finding(one.name, "has an outdated config", step, severity)
+
+
+def _type_fix(survey: Survey, report: NodeReport) -> str:
+    assert report.recorded and report.recorded.wanted  # noqa: S101, PT018
+    has, wanted = report.observed.server_type or "", report.recorded.wanted.server_type
+    keep = f"to keep {has}, add it to fallbackServerTypes and run `pulumi up --refresh`"
+    if fits_disk(survey, report, wanted):
+        return f"{keep}. To restart the node as {wanted} instead, run only that command"
+    keep += f". Its disk is too large for {wanted}"
+    if is_replaceable(survey, report):
+        keep += f", so a change back erases it: `oxide replace {report.name} --new-server`"
+    return keep
+
+
+_DRIFT_FIXES: Final = {"Kubernetes": kubernetes_fix, "Talos": talos_fix, "type": _type_fix}
+"""The kinds of drift for which `pulumi up --refresh` may not be enough."""
+
+
+def encryption_findings(survey: Survey) -> Iterator[Finding]:
+    """
+    Yield a warning for each node whose system disk encryption differs from the settings.
+
+    Enabling or disabling encryption takes effect only when a node is reinstalled.
+    """
+    for one in survey.nodes:
+        wanted, live = one.recorded and one.recorded.wanted, one.observed.config
+        if not (wanted and wanted.config and live) or live == wanted.config:
+            continue
+        if (encrypted := encrypted_volumes(live)) != encrypted_volumes(wanted.config):
+            problem = f"has {'an encrypted' if encrypted else 'an unencrypted'} system disk"
+            step = f"run `oxide replace {one.name}`, which erases the disk"
+            if not is_replaceable(survey, one):
+                step = f"add or repair control planes first: {NEEDS_OTHERS}"
+            yield Finding(one.name, f"{problem}, unlike its settings", step, Severity.WARNING)
+
+
+def address_findings(survey: Survey) -> Iterator[Finding]:
+    """Yield a finding for each Kubernetes API endpoint that is not ready."""
+    errors = dict(sorted(survey.api_errors.items()))
+    if not (survey.is_reachable and errors):
+        return
+    if all(errors.values()):
+        reasons = "; ".join(f"{server}: {reason}" for server, reason in errors.items())
+        step = "fix the problems above; if there are none, run `pulumi up`"
+        yield Finding("Kubernetes API", f"does not answer: {reasons}", step)
+        return
+    owners = dict(_owners(survey))
+    for server, reason in errors.items():
+        host = str(urlsplit(server).hostname)
+        owner = owners.get(host, (host, "check its DNS record") if is_dns_name(host) else None)
+        if reason and owner:
+            problem = f"the Kubernetes API does not answer at {host}: {reason}"
+            yield Finding(owner[0], problem, owner[1])
+
+
+def _owners(survey: Survey) -> Iterator[tuple[str, tuple[str, str]]]:
+    """
+    Yield each Kubernetes API address that should be reachable, as (address, (owner, advice)).
+
+    `owner` is the control plane or load balancer with that address. `advice` tells the user what to
+    do if the address does not respond.
+    """
+    control_planes = survey.cluster.control_planes
+    stopped = {one.name for one in survey.nodes if one.is_stopped}
+    for node in (one for one in control_planes if one.name not in stopped):
+        yield (
+            node.public_address,
+            (node.name, f"look at `talosctl -n {node.private_address} dmesg`"),
+        )
+    for one in survey.servers.load_balancers if survey.servers else ():
+        step = (
+            f"run `pulumi up`; `hcloud load-balancer describe {one.id}` shows its targets' health"
+        )
+        net = one.public_net
+        addresses = [net.ipv4.ip, net.ipv6.ip] if net.enabled else []
+        # If the load balancer has no public interface, check its private IPs only if the control
+        # planes have no public IPs either. Otherwise this machine may be outside the private
+        # network.
+        if net.enabled or not any(node.is_public for node in control_planes):
+            addresses += [link.ip for link in one.private_net or ()]
+        yield from ((address, (f"load balancer {one.name}", step)) for address in addresses)

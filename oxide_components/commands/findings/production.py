@@ -1,0 +1,104 @@
+"""Lists what a cluster lacks for production. docs/production.md has the same checklist."""
+
+import json
+from collections.abc import Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
+from dataclasses import dataclass
+from ipaddress import ip_network
+from typing import Final
+
+from oxide_components.clients.kubernetes.kubeconfig import credentials, server_url
+from oxide_components.commands.state.recorded_cluster import RecordedCluster
+from oxide_components.commands.state.stack import PulumiCli, PulumiError, for_stack
+from oxide_components.errors import listed, set_command
+
+PAGE: Final = "docs/production.md"
+
+RISKS: Final = {
+    "one control plane": "the API is down whenever this node reboots or fails",
+    "one worker": "pods have no other node to run on when this one reboots or fails",
+    "no scheduled backup": "if etcd is lost, you have no recent snapshot to restore",
+    "local state": "the cluster's keys are lost with this disk, and no snapshot works without them",
+    "unpinned versions": "a recreated or copied stack can get different versions",
+    "no deletion protection": "one `pulumi destroy` deletes the cluster",
+    "adminCidrs not set": "only the IP address that created the cluster can manage it",
+    "open APIs": "the whole internet can connect to the Kubernetes and Talos APIs",
+    "no API endpoint": "the default kubeconfig context fails when the first control plane is down",
+}
+"""The checklist: the risk of each gap, by its name."""
+
+
+@dataclass(frozen=True)
+class Gap:
+    """An unmet item of the checklist. Unlike a `Finding`, it says nothing about health."""
+
+    name: str
+    risk: str
+    next_step: str
+
+
+def state_backend(pulumi: PulumiCli) -> Future[str]:
+    """Start looking up the URL of the state backend, which is empty if Pulumi does not tell it."""
+
+    def look_up() -> str:
+        try:
+            return pulumi.backend()
+        except PulumiError:
+            return ""
+
+    threads = ThreadPoolExecutor(1)
+    backend = threads.submit(look_up)
+    threads.shutdown(wait=False)
+    return backend
+
+
+def production_gaps(cluster: RecordedCluster, backend: str, selected: str | None) -> list[Gap]:
+    """Judge by the state alone. `selected` is the value of `--cluster`, for the commands."""
+    steps = {}
+    if backend.startswith("file:"):
+        steps["local state"] = "move it to a bucket or to Pulumi Cloud (docs/backups.md#the-state)"
+    # A stack with only a `WorkerPool` has no identity, and does not own the other settings.
+    if cluster.identity:
+        steps.update([*_availability(cluster), *_recovery(cluster), *_access(cluster)])
+    return [
+        Gap(name, risk, for_stack(steps[name], cluster.stack, selected))
+        for name, risk in RISKS.items()
+        if name in steps
+    ]
+
+
+def _availability(cluster: RecordedCluster) -> Iterator[tuple[str, str]]:
+    if sum(one.is_control_plane for one in cluster.nodes) == 1:
+        yield "one control plane", _run(set_command("controlPlanes", "3"))
+    workers = sum(not one.is_control_plane for one in cluster.nodes)
+    if workers == 1 and not cluster.inputs("AutoscaledPool"):
+        yield "one worker", f"to add one to the default pool, {_run(set_command('workers', '2'))}"
+
+
+def _recovery(cluster: RecordedCluster) -> Iterator[tuple[str, str]]:
+    if not cluster.inputs("kubernetes:batch/v1:CronJob"):
+        yield "no scheduled backup", "set one up (docs/backups.md#scheduling-backups-to-s3)"
+    # Read the inputs: setting a version to its current value does not update the outputs.
+    if unpinned := cluster.inputs("ClusterIdentity")[0].get("unpinned"):
+        yield "unpinned versions", _run(*(set_command(*one) for one in unpinned.items()))
+    if not cluster.is_protected:
+        yield "no deletion protection", _run(set_command("deletionProtection", "true"))
+
+
+def _access(cluster: RecordedCluster) -> Iterator[tuple[str, str]]:
+    (given,), cidrs = cluster.inputs("ClusterIdentity"), cluster.admin_cidrs
+    if given.get("detect_admin_cidrs") and given.get("access") != "private":
+        command = set_command("adminCidrs", json.dumps(cidrs))
+        yield "adminCidrs not set", f"add your office or VPN to this list, and {_run(command)}"
+    if everyone := [one for one in cidrs if ip_network(one, strict=False).prefixlen == 0]:
+        yield "open APIs", f"replace {listed(everyone)} in adminCidrs with your own CIDRs"
+    addresses = [one.public_address for one in cluster.control_planes]
+    kubeconfig = cluster.outputs["kubeconfig"]
+    direct = set(map(server_url, addresses))
+    if kubeconfig and len(addresses) > 1 and direct.issuperset(credentials(kubeconfig).servers):
+        step = f"set apiHostname to a DNS name for {listed(addresses)}, or set api.loadBalancer"
+        yield "no API endpoint", step
+
+
+def _run(*commands: str) -> str:
+    return f"run {', '.join(commands)} and `pulumi up`"

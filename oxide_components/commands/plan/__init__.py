@@ -1,0 +1,1 @@
+"""`oxide plan`: summarizes the next `pulumi up`."""

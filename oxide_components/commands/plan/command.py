@@ -1,0 +1,305 @@
+"""`oxide plan`: summarize the next `pulumi up` as text, Markdown or JSON."""
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import asdict, dataclass, replace
+from functools import cache
+from itertools import groupby
+from typing import Any, Final
+
+from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT
+from oxide_components.commands.state.recorded_cluster import recorded_clusters
+from oxide_components.commands.state.stack import (
+    PulumiCli,
+    PulumiError,
+    apis_of,
+    exported,
+    for_stack,
+)
+from oxide_components.commands.survey.cluster import THOROUGH_TIMEOUT, Survey, Topic
+from oxide_components.commands.terminal import columns, spans, wrapped
+from oxide_components.common.facts.versions import KUBERNETES_ENDS, parse
+from oxide_components.errors import OxideError, listed
+from oxide_components.own_command import spelled
+from oxide_components.provider.bootstrap.api_gate import ApiGate
+from oxide_components.provider.bootstrap.bootstrap import Bootstrap
+from oxide_components.provider.hetzner.deletion_resource import Deletion
+from oxide_components.provider.hetzner.image_resource import TalosImage
+from oxide_components.provider.hetzner.server_types import ServerTypes
+from oxide_components.provider.identity.cluster_identity import ClusterIdentity
+from oxide_components.provider.identity.props import IdentityProps
+from oxide_components.provider.nodes.preview.announcement import Effect
+from oxide_components.provider.nodes.resources.node import Node
+from oxide_components.provider.nodes.resources.node_config import NodeConfig
+from oxide_components.provider.nodes.resources.node_props import NodeProps
+from oxide_components.provider.nodes.resources.retired import Repairs
+from oxide_components.provider.nodes.resources.roster import Roster
+from oxide_components.settings.cost import Span
+
+from .drains import drain_obstacles
+from .markdown import code_block, inline, table
+from .node_steps import READERS, NodeStep, node_steps
+from .other_changes import other_changes, with_creations_counted
+from .preview import Preview, Step, next_run
+
+UNCHANGED, REFUSED, CHANGED = 0, 1, 2
+"""Exit codes, the same as for `terraform plan -detailed-exitcode`."""
+
+_COMPANIONS: Final = {
+    one.type_token for one in (Deletion, NodeConfig, Repairs, Roster, ServerTypes)
+}
+"""
+Oxide's helper resource types, which only change together with a node or server. The plan does not
+count their steps as changes.
+"""
+
+_OTHERS: Final = "Other changes"
+
+_IMAGE_MINUTES: Final = 2
+"""Estimated minutes for building a Talos image."""
+_NEW_CLUSTER_MINUTES: Final = 6
+"""Estimated extra minutes for a new cluster, to start etcd, Kubernetes and Cilium."""
+
+
+@dataclass(frozen=True)
+class Plan:
+    """A summary of what the next `pulumi up` will do."""
+
+    refused: Sequence[str]
+    """The errors that would stop the update. If there are any, the other fields are empty."""
+    has_changes: bool = False
+    nodes: Sequence[NodeStep] = ()
+    minutes: int = 0
+    """Estimated duration of the node changes, in minutes."""
+    obstacles: Sequence[str] = ()
+    """Problems that can delay the update, such as PDBs that block a drain."""
+    others: Sequence[str] = ()
+    """Changes to resources other than nodes."""
+    monthly_price: Sequence[float | None] = ()
+    """
+    The monthly cost without VAT, as [current cost, lowest possible cost after the update]. An
+    unknown cost is None.
+    """
+    highest_monthly_price: float | None = None
+    """
+    The highest possible monthly cost after the update: with the most expensive fallback server
+    types, and all autoscaled pools at their maximum size.
+    """
+    currency: str = ""
+    versions: Sequence[str] = ()
+    """
+    One line per cluster with its configured Talos, Cilium and Kubernetes versions, and the date
+    when support for that Kubernetes version ends.
+    """
+    notes: Sequence[str] = ()
+    unknown: Sequence[str] = ()
+    """
+    One line for each part of the cluster, such as its servers, that could not be checked for drift.
+    """
+
+
+def plan_of(preview: Preview) -> Plan:
+    """Summarize a Pulumi preview as a `Plan`."""
+    if preview.refusals:
+        return Plan(preview.refusals)
+    changed = {urn: step for urn, step in preview.steps.items() if _is_change(step)}
+    nodes = [step.both(NodeProps) for step in preview.of(Node.type_token)]
+    steps = node_steps(preview)
+    minutes = max((one.ends for one in steps), default=0)
+    if any(step.op != "same" for step in preview.of(TalosImage.type_token)):
+        minutes += _IMAGE_MINUTES
+    if not any(old for old, _ in nodes):
+        minutes += _NEW_CLUSTER_MINUTES
+    costs = [facts["cost"] for facts in preview.facts.values() if "cost" in facts]
+    now, lowest, highest = _amounts(preview, costs, nodes)
+    return Plan(
+        refused=(),
+        has_changes=bool(changed),
+        nodes=steps,
+        minutes=round(minutes),
+        others=other_changes(changed),
+        monthly_price=[now, lowest] if nodes else [],
+        highest_monthly_price=highest,
+        currency=", ".join(dict.fromkeys(one["currency"] for one in costs if one)),
+        versions=list(_versions(preview)),
+        notes=list(dict.fromkeys(_notes(preview, steps))),
+    )
+
+
+def _is_change(step: Step) -> bool:
+    """
+    Return whether the plan counts a preview step as a change.
+
+    Updates of Oxide's `ApiGate` and `Bootstrap` resources usually change only which control plane
+    Oxide contacts. They count only if a restore from an etcd snapshot is configured.
+    """
+    if step.op == "update" and step.kind in (ApiGate.type_token, Bootstrap.type_token):
+        return bool(step.wanted.get("restore_from"))
+    return step.op != "same" and step.kind not in _COMPANIONS
+
+
+def _notes(preview: Preview, steps: Sequence[NodeStep]) -> Iterator[str]:
+    """Yield the preview's messages, except those that the node table already shows."""
+    in_rows = " ".join(one.change for one in steps)
+    for urn, text in preview.said:
+        is_of_node = urn in preview.steps and preview.steps[urn].kind in READERS
+        if not is_of_node or (text in preview.warnings and text not in in_rows):
+            yield " ".join(text.split())
+
+
+def _amounts(
+    preview: Preview,
+    costs: Sequence[Mapping[str, Any] | None],
+    nodes: Sequence[tuple[NodeProps | None, NodeProps | None]],
+) -> Sequence[float | None]:
+    """Return the current, lowest future and highest future monthly cost of all clusters."""
+    known = [one for one in costs if one]
+    if len(known) < len(costs):
+        return None, None, None
+    prices = {k: v for facts in preview.facts.values() for k, v in facts.get("prices", {}).items()}
+    counted = {name for one in known for name in one["nodes"]}
+
+    def extra(node: NodeProps | None, latest: NodeProps | None) -> float:
+        """
+        Return the monthly price of a node, or 0 if `costs` already includes the node.
+
+        `costs` covers only the nodes in each cluster's settings. It omits nodes that are being
+        removed, and nodes of a separately declared `WorkerPool`. `latest` is the same node in the
+        program, which has the server's current URN after a rename.
+        """
+        if node is None or node.node_name in counted:
+            return 0
+        server = preview.steps[(latest or node).server_urn]
+        return float(prices[f"{node.server_type} {(server.wanted or server.recorded)['location']}"])
+
+    try:
+        rows = [(extra(old, new), extra(new, new), extra(new, new)) for old, new in nodes]
+    except KeyError:
+        return None, None, None
+    columns = zip((0, 0, 0), *rows, *(one["amounts"] for one in known), strict=True)
+    return [round(sum(column), 2) for column in columns]
+
+
+def _cost(plan: Plan) -> str:
+    (now, lowest), highest = plan.monthly_price, plan.highest_monthly_price
+    if now is None or lowest is None or highest is None:
+        return "Monthly cost: unknown"
+    change = " -> ".join(dict.fromkeys([f"{now:.2f}", str(Span(lowest, highest))]))
+    amount = f"{change} {plan.currency}".rstrip()
+    return f"Monthly cost: {amount} (Hetzner's list prices, without VAT)"
+
+
+def _versions(preview: Preview) -> Iterator[str]:
+    for step in preview.of(ClusterIdentity.type_token):
+        _, news = step.both(IdentityProps)
+        if news and (version := parse(news.kubernetes_version)):
+            end = KUBERNETES_ENDS.get(version.series)
+            until = f" (security fixes until {end.day} {end:%b %Y})" if end else ""
+            system = f"Talos {news.talos_version}, Cilium {news.cilium_version}"
+            yield f"{news.cluster_name} is set to {system}, Kubernetes {version}{until}"
+
+
+def as_text(plan: Plan, *, markdown: bool, width: int | None = None) -> str:
+    """Format the plan as plain text or Markdown. Markdown lines are not wrapped."""
+    bold = "**" if markdown else ""
+    if plan.refused:
+        title = f"{bold}`pulumi up` is refused and changes nothing{bold}"
+        return "\n".join([title, "", *(code_block(plan.refused) if markdown else plan.refused)])
+    fates = {effect: {one.node for one in plan.nodes if one.effect == effect} for effect in Effect}
+    counts = [f"{len(nodes)} {effect}" for effect, nodes in fates.items() if nodes]
+    summary = ", ".join([*counts, *["drift unknown"] * bool(plan.unknown)]) or "no changes"
+    lines = [f"{bold}Nodes: {summary}{bold}", ""]
+    items = [
+        spelled(f"Not checked for drift (see `oxide diagnose`): {one}") for one in plan.unknown
+    ]
+    if plan.nodes:
+        rows = list(_rows(plan.nodes))
+        lines += [*(table(rows) if markdown else columns(rows, width)), ""]
+        items.append(f"Takes about {max(plan.minutes, 1)} min, longer if pods are slow to stop")
+    items += plan.obstacles
+    if plan.others:
+        items.append(f"{_OTHERS}: {listed(with_creations_counted(plan.others), 8)}")
+    elif plan.has_changes and not plan.nodes:
+        items.append("The update only saves changed settings in the Pulumi state")
+    if plan.monthly_price:
+        items.append(_cost(plan))
+    items += [*plan.versions, *plan.notes]
+    return "\n".join([*lines, *(_item(one, markdown=markdown) for one in items)])
+
+
+def _item(text: str, *, markdown: bool) -> str:
+    if markdown:
+        return f"- {inline(text)}"
+    # The other items can contain commands, which must stay on one line to be copied.
+    return wrapped(f"- {text}") if text.startswith(_OTHERS) else f"- {text}"
+
+
+def _rows(steps: Sequence[NodeStep]) -> Iterator[Sequence[str]]:
+    yield "node", "change", "effect", "after", "etcd votes"
+    # Consecutive nodes that get the same change without downtime share a row.
+    for _, found in groupby(steps, lambda one: (one.change, one.effect.takes_out and one.node)):
+        group = list(found)
+        one, names = group[0], listed(spans(each.node for each in group), 8)
+        yield names, one.change, one.effect, listed(spans(one.after), 8), one.etcd
+
+
+def plan(
+    pulumi: PulumiCli, *, markdown: bool, as_json: bool, detailed: bool, refresh: bool = False
+) -> int:
+    """
+    Print the plan, and return the exit code.
+
+    The code is 1 if the update would be rejected, or if `refresh` is set and a part of the cluster
+    could not be checked. It is 2 if there are changes and `detailed` is set. Otherwise it is 0.
+    """
+    found = _refreshed(pulumi) if refresh else plan_of(next_run(pulumi))
+    if found.has_changes or not (found.refused or found.unknown):
+        found = replace(found, obstacles=[*_obstacles(pulumi, found.nodes)])
+    print(json.dumps(asdict(found), indent=2) if as_json else as_text(found, markdown=markdown))
+    if found.refused or found.unknown:
+        return REFUSED
+    return CHANGED if detailed and found.has_changes else UNCHANGED
+
+
+def _refreshed(pulumi: PulumiCli) -> Plan:
+    """
+    Return the plan for `pulumi up --refresh`. Its field `unknown` lists the parts of the cluster
+    that could not be checked for drift.
+
+    A refresh silently treats an unreachable node as unchanged, so the cluster is also queried
+    directly to find out what is unreachable.
+    """
+    unknown, can_refresh = [], True
+    for cluster in recorded_clusters(pulumi):
+        survey = Survey(cluster, THOROUGH_TIMEOUT)
+        gaps = (
+            one for one in survey.unknown if one in (Topic.SERVERS, Topic.DRIFT, Topic.COMPONENTS)
+        )
+        unknown += [f"{cluster.name}: {one}: {survey.unknown[one]}" for one in gaps]
+        # Skip the refresh if the API is down: the Kubernetes provider would fail after a long wait.
+        can_refresh &= not all(survey.api_errors.values())
+    found = plan_of(next_run(pulumi, refresh=True)) if can_refresh else Plan(refused=())
+    return replace(found, unknown=unknown)
+
+
+def _obstacles(pulumi: PulumiCli, steps: Sequence[NodeStep]) -> Iterator[str]:
+    """
+    Yield a message for each problem that a Pulumi preview does not detect: another update in
+    progress, PDBs that block a drain, and pods that cannot move to another node.
+    """
+    try:
+        state = exported(pulumi, "--show-secrets")
+    except PulumiError as error:
+        yield f"Could not check for other runs, PDBs and pods: {error}"
+        return
+    begun = state.get("deployment", {}).get("pending_operations") or ()
+    if names := [one["resource"]["urn"].rpartition("::")[2] for one in begun]:
+        fix = for_stack("wait for it, or finish it with `oxide recover`", pulumi.stack)
+        yield f"Another run is changing {listed(names)}, or was killed: {fix}"
+    for name, api in apis_of(state, LOOK_UP_TIMEOUT):
+        # Cache list requests, which are the same for every node.
+        api.items = cache(api.items)  # type: ignore[method-assign]
+        try:
+            yield from drain_obstacles(api, [step for step in steps if step.cluster == name])
+        except OxideError as error:
+            yield f"PDBs and pods were not checked, because {name} does not answer: {error}"

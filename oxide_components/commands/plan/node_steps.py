@@ -1,0 +1,218 @@
+"""Derive from a preview what the next `pulumi up` does to each node, and in which order."""
+
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import cache
+from typing import Final
+
+from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
+from oxide_components.engine.properties import is_known
+from oxide_components.provider.autoscaling.autoscaled_pool import (
+    AutoscaledPool,
+    AutoscaledPoolProps,
+)
+from oxide_components.provider.nodes.inputs import NodeInputs
+from oxide_components.provider.nodes.leaving import leaving_order
+from oxide_components.provider.nodes.preview.announcement import MAY_RESTART, Effect
+from oxide_components.provider.nodes.resources.kubernetes_version import (
+    KubernetesVersion,
+    KubernetesVersionProps,
+)
+from oxide_components.provider.nodes.resources.node import Node
+from oxide_components.provider.nodes.resources.node_props import NodeProps
+from oxide_components.provider.nodes.resources.replaced_workers import ReplacedWorkers
+from oxide_components.provider.nodes.resources.roster import Roster, nodes_to_remove
+from oxide_components.provider.nodes.resources.roster_props import RosterProps
+
+from .preview import Preview, Step
+
+_MINUTES: Final = {
+    Effect.CREATED: 2.0,
+    Effect.DELETED: 1.0,
+    Effect.REBOOTED: 3.0,
+    Effect.DRAINED: 1.0,
+    Effect.SERVING: 0.2,
+    Effect.WAITING: 0.0,
+}
+"""
+The estimated duration in minutes of each kind of node change on Hetzner servers. The estimates
+assume that evicted pods stop immediately.
+"""
+_KUBERNETES_MINUTES: Final = 1.0
+"""Estimated minutes for upgrading Kubernetes on one node."""
+
+
+@dataclass(frozen=True)
+class NodeStep:
+    """One planned change of one node, as a row of `oxide plan`."""
+
+    cluster: str
+    node: str
+    role: str
+    change: str
+    effect: Effect
+    after: Sequence[str] = ()
+    """
+    The names of the nodes that this change waits for. Nodes that it waits for only indirectly are
+    not listed.
+    """
+    etcd: str = ""
+    """
+    How many etcd members stay available during the change, such as "2 of 3". Empty if etcd is
+    unaffected.
+    """
+    ends: float = 0
+    """The estimated time at which this change ends, in minutes since the start of the update."""
+
+
+def node_steps(preview: Preview) -> list[NodeStep]:
+    """Return all planned node changes in execution order."""
+    found = {
+        urn: changes
+        for urn, step in preview.steps.items()
+        if step.kind in READERS and (changes := list(READERS[step.kind](preview, urn, step)))
+    }
+    waiting = {urn for urn, (first, *_) in found.items() if first.effect == Effect.WAITING}
+    autoscaled = {urn for urn in found if preview.steps[urn].kind == AutoscaledPool.type_token}
+
+    @cache
+    def before(urn: str) -> frozenset[str]:
+        """
+        Return the URNs of the resources that change a node and must finish before the resource
+        `urn` can start.
+        """
+        near = preview.steps[urn].dependencies if urn in preview.steps else ()
+        if urn in autoscaled:
+            # An autoscaled pool is updated after all non-autoscaled nodes of its cluster, although
+            # it has no Pulumi dependency on them.
+            cluster = found[urn][0].cluster
+            near = [one for one in found.keys() - autoscaled if found[one][0].cluster == cluster]
+        return frozenset(near).intersection(found.keys() - waiting).union(*map(before, near))
+
+    members = defaultdict[str, set[str]](set)
+    for one in preview.of(Node.type_token):
+        node, _ = one.both(NodeProps)
+        if node and node.is_control_plane:
+            members[node.cluster_name].add(node.node_name)
+    steps: list[NodeStep] = []
+    ends: dict[str, float] = {}
+    for urn, changes in found.items():
+        is_new = changes[0].effect == Effect.CREATED
+        # For a new node, use the dependencies of its server resource instead of those of the `Node`
+        # resource, because new servers are created in parallel.
+        begun = before(preview.steps[urn].wanted["server_urn"] if is_new else urn)
+        direct = begun.difference(*map(before, begun))
+        after = [found[one][-1].node for one in found if one in direct]
+        ends[urn] = max((ends[one] for one in begun), default=0)
+        is_upgrade = preview.steps[urn].kind == KubernetesVersion.type_token
+        for change in changes:
+            ends[urn] += _KUBERNETES_MINUTES if is_upgrade else _MINUTES[change.effect]
+            votes = _votes(change, members[change.cluster])
+            steps.append(replace(change, after=after, etcd=votes, ends=ends[urn]))
+            after = [change.node]
+    return steps
+
+
+def _votes(step: NodeStep, members: set[str]) -> str:
+    """
+    Return how many etcd members stay available during a node change, such as "2 of 3". Return "" if
+    the change does not affect etcd.
+
+    `members` holds the names of the etcd members. If the change adds or removes a member, this
+    function updates the set.
+    """
+    is_same = step.effect in (Effect.DRAINED, Effect.SERVING, Effect.WAITING)
+    if not members or step.role != ROLE_CONTROL_PLANE or is_same:
+        return ""
+    voting = len(members - {step.node})
+    # A removed node no longer counts as a member. A new one counts from the end of its step.
+    count = voting if step.effect == Effect.DELETED else len(members)
+    (members.discard if step.effect == Effect.DELETED else members.add)(step.node)
+    return f"{voting} of {count}{'' if voting > count // 2 else ', no Kubernetes API'}"
+
+
+def _leaving(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
+    """
+    Yield a `NodeStep` for each node that the update removes from the cluster.
+
+    `step` belongs to one of two resources. `Roster` removes nodes at the start of the update.
+    `ReplacedWorkers` removes replaced workers later, once their replacements are Ready.
+    """
+    is_late = step.kind == ReplacedWorkers.type_token
+    for other in step.dependencies if is_late else (urn,):
+        roster = preview.steps.get(other)
+        if roster and roster.kind == Roster.type_token:
+            olds, news = roster.both(RosterProps)
+            if olds and news and is_known(news.nodes):
+                for node in leaving_order(nodes_to_remove(olds, news)[is_late]):
+                    yield NodeStep(news.cluster_name, node.name, node.role, _GONE, Effect.DELETED)
+
+
+def _node(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
+    olds, news = step.both(NodeProps)
+    if news is None:
+        # Removed nodes are normally reported for the `Roster` resource, which removes them. Report
+        # the node here only if the program no longer declares any `Roster`.
+        if olds and not any(one.wanted for one in preview.of(Roster.type_token)):
+            yield NodeStep(olds.cluster_name, olds.node_name, olds.role, _GONE, Effect.DELETED)
+    elif olds and olds.server_id == news.server_id:
+        yield from _announced(preview, urn, news)
+    elif is_known(news.server_id) and preview.steps[news.server_urn].recorded:
+        # Only the `Node` resource is new, for example because a failed run created the server.
+        change, effect = f"finishes its creation, so {MAY_RESTART}", Effect.SERVING
+        if news.is_skipped:
+            change, effect = "skipped (rollout.skipNodes)", Effect.WAITING
+        yield NodeStep(news.cluster_name, news.node_name, news.role, change, effect)
+    else:
+        new = "new server" if olds is None else "new server replaces the old one"
+        change = f"{new}: {news.server_type}, Talos {news.talos_version}"
+        yield NodeStep(news.cluster_name, news.node_name, news.role, change, Effect.CREATED)
+
+
+def _kubernetes(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
+    olds, news = step.both(KubernetesVersionProps)
+    for one in preview.of(Node.type_token):
+        had, node = one.both(NodeProps)
+        if olds and news and had and node and node.cluster_name == news.cluster_name:
+            yield from _announced(preview, urn, node)
+
+
+def _announced(preview: Preview, urn: str, node: NodeInputs) -> Iterator[NodeStep]:
+    """
+    Yield a `NodeStep` for `node`, built from the change that the resource `urn` logged during the
+    preview. Yield nothing if the resource logged no change.
+    """
+    if (found := preview.facts.get(urn)) is not None:
+        effect = Effect(found["effect"])
+        yield NodeStep(node.cluster_name, node.node_name, node.role, found["change"], effect)
+
+
+def _autoscaled(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
+    """
+    Yield a `NodeStep` for each autoscaled node that has an outdated config.
+
+    Autoscaled nodes are not in the state. The `AutoscaledPool` resource looks them up at Hetzner,
+    and logs their names during the preview.
+    """
+    _, news = step.both(AutoscaledPoolProps)
+    if news:
+        change = f"has an old config{news.held and f'; waits ({news.held})'}"
+        effect = Effect.WAITING if news.held else Effect.DELETED
+        for name in preview.facts.get(urn, {}).get("outdated", ()):
+            yield NodeStep(news.cluster_name, name, ROLE_WORKER, change, effect)
+
+
+READERS: Final[Mapping[str, Callable[[Preview, str, Step], Iterator[NodeStep]]]] = {
+    Roster.type_token: _leaving,
+    Node.type_token: _node,
+    ReplacedWorkers.type_token: _leaving,
+    KubernetesVersion.type_token: _kubernetes,
+    AutoscaledPool.type_token: _autoscaled,
+}
+"""
+Maps each resource type that changes nodes to the function that converts a preview step of that type
+to `NodeStep` objects.
+"""
+
+_GONE: Final = "removed from the cluster"

@@ -1,0 +1,98 @@
+"""
+Describes, for `oxide plan`, the planned changes to resources other than nodes, such as firewalls
+and Helm releases.
+"""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+from oxide_components.clients.hetzner.api import SERVER
+from oxide_components.engine.properties import is_known
+from oxide_components.provider.addons.gateway_api import GatewayApi
+from oxide_components.provider.addons.random_secrets import IpsecKey, Passphrase
+from oxide_components.provider.addons.release_drift import ReleaseDrift
+from oxide_components.provider.bootstrap.bootstrap import Bootstrap
+from oxide_components.provider.hetzner.image_resource import TalosImage
+from oxide_components.provider.hetzner.ssh_key import SshKey
+from oxide_components.provider.rotation.authorities import Authorities
+
+from .preview import Step
+
+_NOUNS: Final = {
+    GatewayApi.type_token: "Gateway API CRDs",
+    IpsecKey.type_token: "IPsec key",
+    Passphrase.type_token: "passphrase for volumes",
+    SshKey.type_token: "SSH key",
+    TalosImage.type_token: "Talos image",
+    "talos:machine/secrets:Secrets": "cluster secrets",
+    "talos:cluster/kubeconfig:Kubeconfig": "kubeconfig",
+    "kubernetes:helm.sh/v3:Release": "Helm release",
+    "hcloud:index/primaryIp:PrimaryIp": "primary IP",
+    "hcloud:index/rdns:Rdns": "reverse DNS record",
+    "hcloud:index/networkSubnet:NetworkSubnet": "subnet",
+}
+"""
+The display name of each resource type in `oxide plan`. Oxide's other resource types only order or
+validate changes, so the plan does not list them.
+"""
+
+_REPLACEMENTS: Final = ("create-replacement", "delete-replaced")
+
+
+def other_changes(changed: Mapping[str, Step]) -> list[str]:
+    """
+    Return a phrase such as "update firewall prod-worker" for each preview step in `changed`, which
+    is keyed by URN. Oxide's internal resources are left out. So are servers that are created or
+    deleted, because the plan's table of nodes shows these.
+    """
+    return list(dict.fromkeys(_phrases(changed)))
+
+
+def with_creations_counted(phrases: Sequence[str]) -> Sequence[str]:
+    """Replace the phrases of more than three new resources with their number."""
+    kept = [one for one in phrases if not one.startswith("create ")]
+    created = len(phrases) - len(kept)
+    return [*kept, f"create {created} resources"] if created > 3 else phrases
+
+
+def _phrases(changed: Mapping[str, Step]) -> Iterator[str]:
+    for urn, step in changed.items():
+        if step.kind == Bootstrap.type_token and step.wanted.get("restore_from"):
+            yield "restore etcd from the snapshot if etcd has no data"
+        elif (step.kind, step.op) == (ReleaseDrift.type_token, "update"):
+            yield "recreate missing objects of Helm releases"
+        elif step.kind == Authorities.type_token and step.op != "delete":
+            yield "update the credentials (CA rotation or renewal of client certificates)"
+        elif (noun := _noun(step.kind)) and (step.kind != SERVER or step.op == "update"):
+            verb = "replace" if step.op in _REPLACEMENTS else step.op
+            yield f"{verb} {noun} {_name(urn, step)}".rstrip()
+
+
+def _noun(kind: str) -> str:
+    """
+    Return the display name of a resource type, or "" if `oxide plan` does not list changes to
+    resources of that type.
+    """
+    package, _, name = kind.split(":")
+    if kind in _NOUNS:
+        return _NOUNS[kind]
+    if package == "oxide":
+        return ""
+    return re.sub(r"(?<=.)([A-Z])", r" \1", name).lower() if package == "hcloud" else name
+
+
+def _name(urn: str, step: Step) -> str:
+    """
+    Return the name that a resource has at Hetzner or in Kubernetes.
+
+    If that name is missing or unknown, return the Pulumi name for a resource that the user
+    declared, and "" for a resource inside an Oxide component.
+    """
+    values = step.wanted or step.recorded
+    metadata = values.get("metadata")
+    name = metadata.get("name") if isinstance(metadata, Mapping) else values.get("name")
+    if isinstance(name, str) and is_known(name):
+        return name
+    _, _, types, resource_name = urn.split("::", 3)
+    return "" if "oxide:index:" in types else resource_name

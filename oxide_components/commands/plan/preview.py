@@ -1,0 +1,127 @@
+"""Run `pulumi preview --json`, and parse its steps and diagnostics."""
+
+import json
+import os
+import re
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, Final, TypeVar
+
+from oxide_components.clients.hetzner.api import FIREWALL
+from oxide_components.commands.state.stack import PulumiCli, PulumiError
+from oxide_components.common.facts.firewall_rules import FOR_CURRENT
+from oxide_components.common.facts.naming import PLAN_DATA
+from oxide_components.engine.properties import is_known, load
+
+_P = TypeVar("_P")
+
+_FRAME: Final = re.compile(r"^(error: )?(\S+ resource '\S+' has a problem: )?")
+"""Matches the prefix that Pulumi adds to an error message."""
+
+
+@dataclass(frozen=True)
+class Step:
+    """The planned operation on one resource, with its old and new properties."""
+
+    op: str
+    """Pulumi's operation, such as `same`, `update` or `create-replacement`."""
+    kind: str
+    dependencies: Sequence[str]
+    recorded: Mapping[str, Any]
+    """The resource's inputs and outputs in the state. Empty for a new resource."""
+    wanted: Mapping[str, Any]
+    """Inputs from the program. Empty for a resource that is being deleted."""
+
+    def both(self, kind: type[_P]) -> tuple[_P | None, _P | None]:
+        """
+        Return the resource's old and new properties as instances of the dataclass `kind`.
+
+        The old properties are None for a new resource, and the new properties are None for a
+        deleted one. The new properties can contain unknown values.
+        """
+        old, new = (load(kind, one) if one else None for one in (self.recorded, self.wanted))
+        return old, new
+
+
+@dataclass(frozen=True)
+class Preview:
+    """The parsed result of `pulumi preview --json`."""
+
+    steps: Mapping[str, Step]
+    """The steps by URN, in dependency order, without components and providers."""
+    refusals: Sequence[str]
+    """The preview's errors. If there are any, `steps` is incomplete."""
+    said: Sequence[tuple[str, str]]
+    """The diagnostics that are not errors, as (URN, text). The URN may be empty."""
+    warnings: Collection[str]
+    """The texts of the diagnostics that are warnings."""
+    facts: Mapping[str, Mapping[str, Any]]
+    """
+    The structured data that Oxide's resources logged for `oxide plan` during the preview, by URN.
+    See `progress.fact_text`.
+    """
+
+    def of(self, kind: str) -> list[Step]:
+        """Return the steps of all resources with the given type token."""
+        return [step for step in self.steps.values() if step.kind == kind]
+
+
+def next_run(pulumi: PulumiCli, *, refresh: bool = False) -> Preview:
+    """Run a preview and return it, even if it has errors. Raise PulumiError if it cannot run."""
+    os.environ[PLAN_DATA] = "true"
+    try:
+        return read(pulumi.read("preview", "--json", "--show-sames", *["--refresh"] * refresh))
+    except PulumiError as error:
+        if error.output.startswith("{") and (found := read(error.output)).refusals:
+            return found
+        raise
+
+
+def read(text: str) -> Preview:
+    """Parse the output of `pulumi preview --json`."""
+    digest = json.loads(text)
+    steps, refusals, said, warnings, facts = {}, [], [], set(), {}
+    # A replaced resource has a delete step and a create step with the same URN. Process deletions
+    # first, so that the create step is the one that stays in `steps`.
+    for one in sorted(digest.get("steps") or (), key=lambda one: "newState" in one):
+        old, new = one.get("oldState") or {}, one.get("newState") or {}
+        state = new or old
+        if state.get("custom") and not state["type"].startswith("pulumi:"):
+            needs, wanted = state.get("dependencies", ()), new.get("inputs", {})
+            recorded = {**old.get("inputs", {}), **old.get("outputs", {})}
+            step = Step(one["op"], state["type"], needs, recorded, wanted)
+            steps[one["urn"]] = replace(step, op="same") if _moves_current(step) else step
+    for one in digest.get("diagnostics") or ():
+        urn, text = one.get("urn", ""), one["message"].strip()
+        if text.startswith(PLAN_DATA):
+            facts[urn] = json.loads(text.removeprefix(PLAN_DATA))
+        elif one["severity"] == "error":
+            refusals.append(_FRAME.sub("", text))
+        else:
+            said.append((urn, text))
+            if one["severity"] == "warning":
+                warnings.add(text)
+    return Preview(steps, refusals, said, warnings, facts)
+
+
+def _moves_current(step: Step) -> bool:
+    """
+    Return whether a step only updates a firewall with this machine's new public IP address.
+
+    In `adminCidrs`, the entry `current` stands for the public IP address of the machine that runs
+    Pulumi. The plan does not count a change of that address as a change.
+    """
+
+    def fixed(firewall: Mapping[str, Any]) -> object:
+        # Normalize the rules: the provider adds empty values and uses its own order.
+        rules = (
+            {key: sorted(one) if isinstance(one, list) else one for key, one in rule.items() if one}
+            for rule in firewall.get("rules") or ()
+            if not str(rule.get("description")).endswith(FOR_CURRENT)
+        )
+        texts = sorted(json.dumps(rule, sort_keys=True) for rule in rules)
+        return firewall.get("name"), firewall.get("labels"), texts
+
+    is_update = (step.op, step.kind) == ("update", FIREWALL)
+    is_comparable = is_update and is_known(step.wanted.get("rules"))
+    return is_comparable and fixed(step.recorded) == fixed(step.wanted)

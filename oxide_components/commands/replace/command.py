@@ -1,0 +1,223 @@
+"""`oxide replace NODE...`: reinstall nodes, on the same servers or on new ones."""
+
+import sys
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
+
+from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.clients.kubernetes.stale_nodes import delete_node_of
+from oxide_components.commands.state.stack import PulumiCli, for_stack
+from oxide_components.common.process.progress import on_terminal
+from oxide_components.errors import OxideError, listed
+from oxide_components.provider.hetzner.project import Project
+from oxide_components.provider.hetzner.sold_out import sold_out_reason
+from oxide_components.provider.nodes.replacement import Loss, Replacement, Target
+from oxide_components.provider.nodes.rescheduling import maybe_local_warning
+
+from . import address as replace_address
+from .targets import targets_of
+
+
+@dataclass(frozen=True, kw_only=True)
+class Request:
+    """The command-line arguments of `oxide replace`."""
+
+    nodes: Sequence[str]
+    confirmed: bool = False
+    new_server: bool = False
+    new_address: bool = False
+    erase_local_volumes: bool = False
+    ignore_stock: bool = False
+
+    def command(self, *more: str) -> str:
+        """Return the command line that repeats this request, with `more` flags appended."""
+        flags = {
+            "--new-server": self.new_server,
+            "--new-address": self.new_address,
+            "--ignore-stock": self.ignore_stock,
+            "--erase-local-volumes": self.erase_local_volumes,
+            "--yes": self.confirmed,
+        }
+        given = [flag for flag, is_set in flags.items() if is_set]
+        return " ".join(["oxide replace", *self.nodes, *given, *more])
+
+    def without(self, names: Sequence[str]) -> "Request":
+        return replace(self, nodes=[name for name in self.nodes if name not in names])
+
+
+def replace_nodes(pulumi: PulumiCli, request: Request) -> int:
+    """Run `oxide replace`, and return its exit code."""
+    if request.new_address:
+        return _change_addresses(pulumi, request)
+    targets = targets_of(pulumi, request.nodes)
+    if request.new_server and targets:
+        _refuse_new_servers(pulumi, targets, request)
+    losses, batches = _checked(targets, request)
+    if targets and not _is_agreed(request, targets, losses):
+        print("Nothing was changed.", file=sys.stderr)
+        return 1
+    for batch in batches:
+        _run(request, batch, losses, pulumi.stack)
+        request = request.without([one.wanted.name for one in batch])
+        if request.new_server:
+            _create_servers(pulumi, request)
+    if request.nodes and not (request.new_server and targets):
+        names = ", ".join(request.nodes)
+        print(f"{names} has no server. Running an update with a refresh to create one.", flush=True)
+        _create_servers(pulumi, request.without(request.nodes))
+    return 0
+
+
+def _change_addresses(pulumi: PulumiCli, request: Request) -> int:
+    if request.new_server:
+        raise OxideError(
+            "--new-address keeps the server, so it cannot be combined with --new-server. Run "
+            f"`{replace(request, new_server=False).command()}`"
+        )
+    targets = replace_address.checked(pulumi, request.nodes)
+    if not _confirms(request):
+        print("Nothing was changed.", file=sys.stderr)
+        return 1
+    try:
+        replace_address.change_addresses(pulumi, targets)
+    except OxideError as error:
+        raise OxideError(f"{error}. To resume, run `{request.command()}`") from None
+    return 0
+
+
+@contextmanager
+def _replacing(target: Target) -> Iterator[Replacement]:
+    with on_terminal(), target.props.locked() as talosctl:
+        yield Replacement(talosctl, target)
+
+
+def _checked(
+    targets: Sequence[Target], request: Request
+) -> tuple[dict[str, Loss], list[list[Target]]]:
+    """
+    Check all nodes, and return what each would lose and the batches in which to replace them.
+
+    Nodes that hang are erased together and first: etcd adds no member while another is down.
+    """
+    losses, hanging, others = {}, [], []
+    for target in targets:
+        with _replacing(target) as replacement:
+            losses[replacement.name] = replacement.check(new_server=request.new_server)
+            if replacement.hangs():
+                hanging.append(target)
+            else:
+                others.append([target])
+    return losses, [hanging, *others] if hanging else others
+
+
+def _run(
+    request: Request, batch: Sequence[Target], losses: Mapping[str, Loss], stack: str | None
+) -> None:
+    """Replace the nodes of one batch. The advice after an error omits nodes that are finished."""
+    try:
+        for target in batch:
+            with _replacing(target) as replacement:
+                replacement.erase(new_server=request.new_server, agreed=losses[replacement.name])
+            if request.new_server:
+                _delete_node(target)
+        for target in () if request.new_server else batch:
+            with _replacing(target) as replacement:
+                name = replacement.name
+                is_in_service = replacement.finish(has_api=losses[name].volumes is not None)
+            request = request.without([name])
+            if is_in_service:
+                print(
+                    f"{name} is healthy and in service, with Talos reinstalled on the same server."
+                )
+            else:
+                then = for_stack("Run `pulumi up --refresh` next", stack)
+                print(f"{name} has booted with Talos reinstalled. {then}.")
+    except OxideError as error:
+        raise OxideError(f"{error}. To resume, run `{request.command()}`") from None
+
+
+def _delete_node(target: Target) -> None:
+    """Keep the new server from taking over the old Node. Without the API, the update does that."""
+    with suppress(ApiUnavailableError):
+        api = KubernetesApi(target.props.kubeconfig)
+        delete_node_of(api, target.wanted.name, target.props.server_id)
+
+
+def _create_servers(pulumi: PulumiCli, rest: Request) -> None:
+    if pulumi.show("up", "--refresh", *["--yes"] * rest.confirmed):
+        then = f". Then run `{rest.command()}`" if rest.nodes else ""
+        raise OxideError(
+            "The update that creates the new server has not finished. To resume, run `pulumi up "
+            f"--refresh`. If the stack is locked, run `oxide recover` instead{then}"
+        )
+
+
+def _refuse_new_servers(pulumi: PulumiCli, targets: Sequence[Target], request: Request) -> None:
+    """Raise if a node might not get a new server. It must then keep its old one."""
+    for target in () if request.ignore_stock else targets:
+        project, wanted = Project.of(target.props.run, target.props.cluster_name), target.wanted
+        if reason := sold_out_reason(
+            project, target.location, wanted.server_type, wanted.fallback_types
+        ):
+            keep = replace(request, new_server=False).command()
+            raise OxideError(
+                f"{reason}, so {wanted.name} may not get a new server. Nothing was changed. To "
+                f"reinstall the node on its current server, run `{keep}`. To allow another server "
+                "type, add it to fallbackServerTypes and run `pulumi up`. To try anyway, run "
+                f"`{request.command('--ignore-stock')}`"
+            )
+    if pulumi.show("preview"):
+        raise OxideError("The preview has failed, so no server was deleted")
+
+
+def _is_agreed(request: Request, targets: Sequence[Target], losses: Mapping[str, Loss]) -> bool:
+    _refuse_volumes(request, losses)
+    what = "deletes its server" if request.new_server else "erases its disk"
+    for target in targets:
+        name, loss = target.wanted.name, losses[target.wanted.name]
+        if loss.volumes is None:
+            print(f"This stops {name} without a drain and {what}, including any local volumes.")
+        else:
+            print(f"This drains {name}, if it is running, and {what}.")
+        if loss.volumes:
+            print(f"{_local_text(name, loss)}, and will be lost.")
+    if maybe_local := sorted({claim for loss in losses.values() for claim in loss.maybe_local}):
+        print(f"{maybe_local_warning(maybe_local)}.")
+    print("Hetzner volumes keep their data.")
+    if not request.new_server:
+        versions = listed(sorted({one.wanted.talos_version for one in targets}))
+        print(
+            f"The nodes get Talos {versions} and the machine config of the last `pulumi up`. "
+            "Settings that you have changed since then are not used."
+        )
+    return _confirms(request)
+
+
+def _confirms(request: Request) -> bool:
+    if request.confirmed:
+        return True
+    print("Type yes to continue: ", end="", flush=True)
+    return sys.stdin.readline().strip().lower() == "yes"
+
+
+def _refuse_volumes(request: Request, losses: Mapping[str, Loss]) -> None:
+    """Require `--erase-local-volumes`, unless the prompt can name the PVCs."""
+    for name, loss in () if request.erase_local_volumes else losses.items():
+        if loss.volumes is None:
+            reason = (
+                f"The Kubernetes API does not answer, so {name} cannot be drained, and Oxide "
+                "cannot check whether it has local PersistentVolumes"
+            )
+        elif loss.volumes and request.confirmed:
+            reason = f"{_local_text(name, loss)}, and would be lost"
+        else:
+            continue
+        raise OxideError(
+            f"{reason}. Nothing was changed. To erase the disk anyway, run "
+            f"`{request.command('--erase-local-volumes')}`"
+        )
+
+
+def _local_text(name: str, loss: Loss) -> str:
+    return f"The data of PVC {listed(sorted(loss.volumes or ()))} is on the local disk of {name}"

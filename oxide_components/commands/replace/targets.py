@@ -1,0 +1,164 @@
+"""Read from the state what `oxide replace` needs: the settings of the last `pulumi up`."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from hcloud.servers import BoundServer
+
+from oxide_components.clients.hetzner.api import PRIMARY_IP, SERVER
+from oxide_components.commands.state.accounts import Accounts
+from oxide_components.commands.state.recorded_cluster import unwrapped
+from oxide_components.commands.state.stack import PulumiCli, exported, identities_of, resources_of
+from oxide_components.common.facts.certificates import has_expired
+from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE
+from oxide_components.engine.properties import load
+from oxide_components.engine.run import Run
+from oxide_components.errors import OxideError, listed
+from oxide_components.provider.hetzner.project import Project
+from oxide_components.provider.nodes.inputs import inputs_of_server
+from oxide_components.provider.nodes.reaching import (
+    DESTROY,
+    RESTORE,
+    fetched_kubeconfig,
+    issued_kubeconfig,
+)
+from oxide_components.provider.nodes.replacement import Target
+from oxide_components.provider.nodes.resources.node_config import NodeConfigProps
+from oxide_components.provider.nodes.resources.node_props import NodeProps
+from oxide_components.provider.nodes.resources.roster_props import RosterProps
+
+
+def targets_of(
+    pulumi: PulumiCli, names: Sequence[str], *, new_address: bool = False
+) -> list[Target]:
+    """
+    Return those of the named nodes that have a server, control planes first.
+
+    The settings come from `NodeConfig` and `Roster`, which a run records before it changes a node.
+    A failed or killed run may never have reached the node's own `Node` resource.
+    """
+    state = _State(pulumi)
+    found = [target for name in names if (target := state.target(name, new_address=new_address))]
+    return sorted(found, key=lambda one: not one.props.is_control_plane)
+
+
+class _State:
+    def __init__(self, pulumi: PulumiCli) -> None:
+        self._deployment = exported(pulumi, "--show-secrets")
+        self._accounts = Accounts(pulumi, self._deployment)
+        self._resources = resources_of(self._deployment)
+        self._configs, self._nodes = (
+            {one["inputs"]["node_name"]: one for one in self._of_type(kind)}
+            for kind in ("NodeConfig", "Node")
+        )
+        self._clusters: dict[str, tuple[RosterProps, dict[str, BoundServer]]] = {}
+
+    def target(self, name: str, *, new_address: bool) -> Target | None:
+        config, roster = self._settings(name)
+        edits_state = new_address and config.wanted.role == ROLE_CONTROL_PLANE
+        if edits_state and self._deployment["deployment"].get("pending_operations"):
+            # `pulumi stack import` would drop them.
+            raise OxideError("An update is running or was killed. Wait, or run `oxide recover`")
+        if roster["urn"] not in self._clusters:
+            self._clusters[roster["urn"]] = self._cluster(roster)
+        cluster, servers = self._clusters[roster["urn"]]
+        if (server := servers.get(name)) is None or server.status == "deleting":
+            return None
+        if all(one.get("id") != str(server.id) for one in self._of_type(SERVER)):
+            raise OxideError(f"The server of {name} is not in the state. Run `oxide recover`")
+        if edits_state and not cluster.kubeconfig:
+            # An interrupted change has left the only control plane off, or at another address.
+            issued = issued_kubeconfig(
+                config.wanted.config, cluster.control_planes, cluster.cluster_name
+            )
+            cluster = replace(cluster, kubeconfig=issued)
+        if not cluster.kubeconfig:
+            fix = RESTORE if self._is_bootstrapped(cluster.cluster_name) else DESTROY
+            raise OxideError(
+                f"{name} cannot be replaced, because no control plane answers. Nothing was changed. "
+                "Check that your IP address is in adminCidrs. If Hetzner's console shows that no "
+                f"control plane boots, {fix}"
+            )
+        skipped = [one for one in cluster.skip_nodes if one != name]
+        props = inputs_of_server(replace(cluster, skip_nodes=skipped), config.wanted, server)
+        if (recorded := self._recorded(name, server)) and recorded.private_address:
+            # The server can be attached to several networks.
+            props = replace(props, private_address=recorded.private_address)
+        return Target(
+            props=props,
+            wanted=config.wanted,
+            location=server.location.name,
+            recorded=recorded,
+            is_bootstrapped=self._is_bootstrapped(cluster.cluster_name),
+            retains_address=any(
+                one.get("retainOnDelete") and one["inputs"].get("name") == f"{name}-ipv4"
+                for one in self._of_type(PRIMARY_IP)
+            ),
+        )
+
+    def _of_type(self, kind: str) -> list[Any]:
+        return [one for one in self._resources if one["type"] in (kind, f"oxide:index:{kind}")]
+
+    def _settings(self, name: str) -> tuple[NodeConfigProps, Mapping[str, Any]]:
+        if name not in self._configs:
+            names = listed(sorted(self._configs), 12) or "none"
+            raise OxideError(
+                f"{name} is not a node of this stack (its nodes: {names}). If {name} is an "
+                "autoscaled node, drain it and delete its server instead"
+            )
+        inputs = unwrapped(self._configs[name]["inputs"])
+        rosters = [
+            one
+            for one in self._of_type("Roster")
+            if one["inputs"]["cluster_name"] == inputs["cluster_name"]
+        ]
+        if not (rosters and inputs.get("image_id")):
+            raise OxideError(
+                f"The state lacks the settings that are needed to reinstall {name}. Run `pulumi "
+                "up` first"
+            )
+        # Each separately declared pool has its own.
+        own = max(
+            rosters, key=lambda one: name in load(RosterProps, unwrapped(one["inputs"])).names
+        )
+        return load(NodeConfigProps, inputs), own
+
+    def _cluster(self, roster: Mapping[str, Any]) -> tuple[RosterProps, dict[str, BoundServer]]:
+        cluster = load(RosterProps, unwrapped(roster["inputs"]))
+        run, name = Run(account=self._accounts.of(roster)), cluster.cluster_name
+        if has_expired(cluster.talosconfig):
+            raise OxideError("The state has no valid talosconfig. Run `pulumi up` first")
+        for identity in identities_of(self._deployment):
+            if (outputs := identity.get("outputs") or {}).get("cluster_name") == name:
+                run.cluster(name).uid = outputs.get("uid")
+        ids = {
+            node: one["inputs"].get("server_id", "")
+            for node, one in self._nodes.items()
+            if one["inputs"]["cluster_name"] == name
+        }
+        servers = Project.of(run, name).by_node(ids)
+        # After a failed run, the outputs also list the control planes that have yet to leave.
+        before = load(RosterProps, unwrapped(roster["outputs"])).control_planes
+        running = [x for x in before if x.name in servers and servers[x.name].status != "off"]
+        ways = {one.name: one for one in (*running, *cluster.control_planes)}
+        cluster = replace(cluster, run=run, control_planes=[ways[one] for one in sorted(ways)])
+        with cluster.locked() as talosctl:
+            kubeconfig = fetched_kubeconfig(talosctl, cluster, servers)
+        return replace(cluster, kubeconfig=kubeconfig), servers
+
+    def _recorded(self, name: str, server: BoundServer) -> NodeProps | None:
+        if node := self._nodes.get(name):
+            recorded = load(NodeProps, unwrapped(node["outputs"]))
+            if recorded.server_id == str(server.id):
+                return replace(recorded, held=node["inputs"].get("held", ""))
+        return None
+
+    def _is_bootstrapped(self, cluster: str) -> bool:
+        """Also True if the stack only has workers of a cluster that another stack has created."""
+        has_control_planes = any(
+            (one["inputs"]["cluster_name"], one["inputs"]["role"]) == (cluster, ROLE_CONTROL_PLANE)
+            for one in self._configs.values()
+        )
+        names = (one["inputs"]["cluster_name"] for one in self._of_type("Bootstrap"))
+        return cluster in names or not has_control_planes

@@ -1,0 +1,1 @@
+"""Reads a stack's state through the Pulumi CLI."""

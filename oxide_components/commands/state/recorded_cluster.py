@@ -1,0 +1,303 @@
+"""Read a cluster from the stack's state: its desired nodes and any unfinished operations."""
+
+import json
+from collections.abc import Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from typing import Any, Final
+
+from oxide_components.clients.hetzner.api import FIREWALL, SERVER
+from oxide_components.common.facts import naming
+from oxide_components.common.facts.firewall_rules import FOR_CURRENT
+from oxide_components.common.facts.nodes import Endpoint, WantedNode
+from oxide_components.engine.compression import unpack
+from oxide_components.engine.properties import load
+from oxide_components.engine.shared_credentials import CREDENTIALS
+from oxide_components.errors import OxideError
+from oxide_components.provider.addons.addon_guard import CLOUD_CONTROLLER
+from oxide_components.settings.schema.charts import CloudController
+from oxide_components.settings.schema.wait_conditions import WaitCondition
+
+from .accounts import Accounts, stack_account
+from .rotated import current_outputs, keyring_of
+from .stack import PulumiCli, exported, identities_of, outputs_of, resources_of
+
+Resource = Mapping[str, Any]
+
+_OWN: Final = "oxide:index:"
+_NEEDED: Final = ("nodes", "kubeconfig", "talosconfig")
+_SECRET_MARK: Final = "4dabf18193072939515e22adb298388d"
+
+
+@dataclass(frozen=True, kw_only=True)
+class RecordedNode:
+    """One of the nodes that the stack declares, as read from the Pulumi state."""
+
+    name: str
+    role: str
+    pool: str
+    private_address: str
+    public_address: str
+    has_server: bool
+    """Whether the node's server is in the state."""
+    wanted: WantedNode | None
+    """The node's desired state. None if no update has got as far as recording it in the state."""
+    is_pending: bool = False
+    """Whether its last update has failed."""
+    has_new_schematic: bool = False
+    """Whether the desired schematic is not the one that its last update has recorded."""
+    is_talos_chosen: bool = True
+    """Whether the settings have a `talosVersion`."""
+    kubernetes_version: str
+    held: Mapping[str, str]
+    """The setting that keeps each kind of drift, such as `{"Talos": "rollout.pause"}`."""
+
+    @property
+    def is_control_plane(self) -> bool:
+        return self.role == naming.ROLE_CONTROL_PLANE
+
+    @property
+    def has_user_volumes(self) -> bool:
+        return self.wanted is not None and "UserVolumeConfig" in self.wanted.config
+
+
+class RecordedCluster:
+    """One cluster, also read from the resources, because a failed run keeps the old outputs."""
+
+    def __init__(self, outputs: Mapping[str, Any], state: "_State") -> None:
+        self.outputs, self.stack = current_outputs(state.deployment, outputs), state.stack
+        self.deployment, self.accounts = state.deployment, state.accounts
+        self.join: Mapping[str, Any] = outputs.get("join") or {}
+        self.name: str = self.join.get("name") or next(iter(state.names), "")
+        self.keyring = keyring_of(state.deployment, outputs)
+        """The CAs of the latest rotation, with the old CAs until it ends. None if never rotated."""
+        self._resources = list(_of_cluster(state, self.name))
+        self.identity: Mapping[str, Any] = next(
+            iter(self._properties("ClusterIdentity", "outputs")), {}
+        )
+        rosters = (one for one in self._resources if one["type"] == f"{_OWN}Roster")
+        self.account = self.accounts.of(next(rosters, {}))
+        self.server_ids = {
+            naming.node_name(given["name"], given.get("labels") or {}): str(one.get("id"))
+            for one in self._resources
+            if one["type"] == SERVER and (given := unwrapped(one["inputs"]))
+        }
+        """The ID of each server in the state, by node name. Includes removed nodes."""
+        self.nodes = list(self._nodes())
+
+    @property
+    def control_planes(self) -> list[Endpoint]:
+        """A stack that has only a `WorkerPool` gets its control planes from the pool's `join`."""
+        joined = (way for one in self.inputs("Roster") for way in one.get("control_planes") or ())
+        return [
+            Endpoint(
+                name=node.name,
+                private_address=node.private_address,
+                public_address=node.public_address or node.private_address,
+            )
+            for node in self.nodes
+            if node.is_control_plane and node.private_address
+        ] or [Endpoint(**way) for way in joined]
+
+    @property
+    def wait_conditions(self) -> list[WaitCondition]:
+        """`rollout.waitFor`, from the `Roster`, which a run updates before any node."""
+        rosters = self.inputs("Roster")[:1]
+        return [
+            load(WaitCondition, one) for roster in rosters for one in roster.get("wait_for") or ()
+        ]
+
+    @property
+    def admin_cidrs(self) -> list[str]:
+        """Prefer the firewalls in the state, because a failed run does not update the outputs."""
+        firewalls = self.inputs(FIREWALL)
+        cidrs = (
+            cidr
+            for rule in (rule for one in firewalls for rule in one.get("rules") or ())
+            if str(rule.get("description")).endswith((" for administrators", FOR_CURRENT))
+            for cidr in rule.get("sourceIps") or ()
+        )
+        return list(dict.fromkeys(cidrs)) or self.outputs.get("adminCidrs") or []
+
+    @property
+    def is_protected(self) -> bool:
+        identities = (one for one in self._resources if one["type"] == f"{_OWN}ClusterIdentity")
+        return any(one.get("protect") for one in identities)
+
+    def inputs(self, kind: str) -> list[dict[str, Any]]:
+        """Return the inputs of the cluster's resources of a type. `oxide:index:` is optional."""
+        return self._properties(kind, "inputs")
+
+    @property
+    def is_rotating(self) -> bool:
+        """Whether a rotation of the CAs has started and is not complete."""
+        last = next(iter(self._properties("RotationPass", "outputs")), {})
+        return self.keyring is not None and not (
+            last.get("is_complete") and last.get("stage") == str(self.keyring.stage)
+        )
+
+    @property
+    def installed_releases(self) -> set[str]:
+        return {release["name"] for release in self.inputs("kubernetes:helm.sh/v3:Release")}
+
+    @property
+    def enabled_releases(self) -> list[str]:
+        """Includes a release that Helm has rejected, which leaves no resource in the state."""
+        names = self.installed_releases
+        guarded = [addon for gate in self.inputs("ApiGate") for addon in gate.get("addons") or ()]
+        for drift in self.inputs("ReleaseDrift"):
+            names.update(drift.get("releases") or ())
+            # The cloud controller is installed before `ReleaseDrift` records it.
+            if CLOUD_CONTROLLER in guarded:
+                names.add(CloudController.chart)
+        return sorted(names)
+
+    def unfinished(self) -> Iterator[tuple[str, str]]:
+        """Yield the name and error of each resource whose last change failed."""
+        for one in self._resources:
+            if errors := one.get("initErrors"):
+                yield _name(one), " ".join(str(errors[0]).split())
+
+    def interrupted(self) -> list[str]:
+        """Return the resources with pending operations, from a running or killed update."""
+        begun = self.deployment["deployment"].get("pending_operations") or ()
+        return [_name(one["resource"]) for one in begun]
+
+    def _properties(self, kind: str, part: str) -> list[dict[str, Any]]:
+        found = (one for one in self._resources if one["type"] in (kind, f"{_OWN}{kind}"))
+        return [unwrapped(one.get(part) or {}) for one in found]
+
+    def _by_node(self, kind: str, part: str) -> dict[str, dict[str, Any]]:
+        return {one.get("node_name", ""): one for one in self._properties(kind, part)}
+
+    def _nodes(self) -> Iterator[RecordedNode]:
+        shown = {one["name"]: one for one in self.outputs["nodes"]}
+        rosters = self.inputs("Roster")
+        planned = [node for one in rosters for node in one.get("nodes") or ()] or shown.values()
+        ways = {node["name"]: node for one in rosters for node in one.get("control_planes") or ()}
+        turns, configs = self._by_node("Node", "inputs"), self._by_node("NodeConfig", "inputs")
+        reached = self._by_node("Node", "outputs")
+        upgrade = {"Kubernetes": next(iter(self.inputs("KubernetesVersion")), {}).get("held")}
+        for node in planned:
+            name = node["name"]
+            given = {**turns.get(name, {}), **configs.get(name, {})}
+            where, output = {**given, **ways.get(name, {})}, shown.get(name, {})
+            held = {"Talos": given.get("held"), "extensions": given.get("held"), **upgrade}
+            if name in (given.get("skip_nodes") or ()):
+                held = dict.fromkeys([*held, "type", "config", "unfinished"], "rollout.skipNodes")
+            done, schematic = reached.get(name, {}), given.get("schematic_id") or ""
+            yield RecordedNode(
+                name=name,
+                role=node["role"],
+                pool=node["pool"],
+                private_address=output.get("privateAddress") or where.get("private_address") or "",
+                public_address=output.get("publicAddress", where.get("public_address")) or "",
+                has_server=name in self.server_ids,
+                wanted=self._wanted(given),
+                is_pending=bool(done.get("pending")),
+                has_new_schematic=schematic != (done.get("schematic_id") or schematic),
+                is_talos_chosen=given.get("is_chosen", True),
+                kubernetes_version=self.identity.get("kubernetes_version", ""),
+                held={kind: setting for kind, setting in held.items() if setting},
+            )
+
+    def _wanted(self, given: Mapping[str, Any]) -> WantedNode | None:
+        if not given.get("server_type"):
+            return None
+        return WantedNode(
+            name=given["node_name"],
+            role=given["role"],
+            pool=given["pool"],
+            server_type=given["server_type"],
+            fallback_types=given.get("fallback_types") or (),
+            config=unpack(given.get("machine_configuration") or ""),
+            # Prefer the cluster-wide version in the `ClusterIdentity` resource. If a run failed
+            # before it updated this node, the node's own resource still has the old version.
+            talos_version=self.identity.get("talos_version") or given["talos_version"],
+            schematic_id=given.get("schematic_id") or "",
+        )
+
+
+class _State:
+    """A stack's exported state, with secrets in plain text."""
+
+    def __init__(self, pulumi: PulumiCli) -> None:
+        # Read the stack's config and export its state in parallel, because each `pulumi` command
+        # can take a second.
+        with ThreadPoolExecutor() as threads:
+            account = threads.submit(stack_account, pulumi)
+            self.deployment = exported(pulumi, "--show-secrets")
+        self.stack, self.resources = pulumi.stack, resources_of(self.deployment)
+        self.accounts = Accounts(pulumi, self.deployment, account.result())
+        self._ways_in = [
+            unwrapped(one["inputs"])
+            for one in self.resources
+            if one["type"] in (f"{_OWN}Roster", f"{_OWN}ApiGate", f"{_OWN}ClusterIdentity")
+        ]
+        self.names = list(dict.fromkeys(one["cluster_name"] for one in self._ways_in))
+        """Names of the clusters in which the stack has nodes."""
+
+    def outputs(self) -> dict[str, Any]:
+        roots = (one for one in self.resources if one["type"] == "pulumi:pulumi:Stack")
+        return dict(unwrapped(next(roots, {}).get("outputs") or {}))
+
+    def unexported(self, name: str, *, partial: bool = False) -> RecordedCluster | None:
+        """Read a cluster without the outputs. None if a credential is missing, unless `partial`."""
+        own = [one for one in self._ways_in if one["cluster_name"] == name]
+        found = {key: one[key] for one in own for key in CREDENTIALS if one.get(key)}
+        if partial:
+            found = dict.fromkeys(CREDENTIALS, "") | found
+        outputs = {**found, "nodes": [], "join": {"name": name}}
+        return RecordedCluster(outputs, self) if found.keys() == CREDENTIALS else None
+
+
+def recorded_cluster(pulumi: PulumiCli, *, partial: bool = False) -> RecordedCluster:
+    """Return the selected or only cluster. With `partial`, it need not have credentials yet."""
+    state = _State(pulumi)
+    try:
+        return RecordedCluster(outputs_of(state.outputs(), pulumi.cluster, _NEEDED), state)
+    except OxideError:
+        # Fall back to the resources: the first run failed, or the program exports no outputs.
+        names = [name for name in state.names if pulumi.cluster in (None, name)]
+        if len(names) == 1 and (cluster := state.unexported(names[0], partial=partial)):
+            return cluster
+        raise
+
+
+def recorded_clusters(pulumi: PulumiCli) -> list[RecordedCluster]:
+    """Return all clusters in which the stack has nodes, with or without stack outputs."""
+    state = _State(pulumi)
+    return list(filter(None, map(state.unexported, state.names)))
+
+
+def _of_cluster(state: _State, name: str) -> Iterator[Resource]:
+    """Yield the resources that Oxide's components declared for one cluster."""
+    identities = identities_of(state.deployment)
+    inside = {one.get("parent") for one in identities if one["inputs"]["cluster_name"] == name}
+    for one in state.resources:
+        inputs = one.get("inputs") or {}
+        if one.get("parent") in inside:
+            inside.add(one["urn"])
+        if _OWN in one["urn"] and not one.get("delete"):
+            # Also match by the cluster name in the inputs or labels, because a separately declared
+            # worker pool is not a child of its cluster's component.
+            label = (unwrapped(inputs.get("labels")) or {}).get(naming.LABEL_CLUSTER)
+            is_named = name in (inputs.get("cluster_name"), label)
+            if len(state.names) <= 1 or one["urn"] in inside or is_named:
+                yield one
+
+
+def _name(resource: Resource) -> str:
+    node = (resource.get("inputs") or {}).get("node_name")
+    return str(node or resource["urn"].rpartition("::")[2])
+
+
+def unwrapped(value: Any) -> Any:
+    """Recursively replace secrets with their plain values, in a state from `--show-secrets`."""
+    if isinstance(value, list):
+        return [unwrapped(one) for one in value]
+    if not isinstance(value, dict):
+        return value
+    if _SECRET_MARK in value and "plaintext" in value:
+        return unwrapped(json.loads(value["plaintext"]))
+    return {key: unwrapped(one) for key, one in value.items()}

@@ -1,0 +1,194 @@
+"""Access a stack through the `pulumi` CLI. A failed command raises `PulumiError`."""
+
+import json
+import re
+import shlex
+import shutil
+import signal
+import subprocess
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import Any, Final
+
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.errors import OxideError
+from oxide_components.own_command import spelled
+
+_ADVISED: Final = re.compile(
+    r"(?:`pulumi (?:config (?:set|rm)|up|refresh|destroy|state unprotect)"
+    r"|(?:`|&& )oxide (?:recover|replace|plan)"
+    r"|(`oxide (?:diagnose|status|verify)|\$\((?:bin/)?oxide access))\b(?! --stack)"
+)
+"""
+Matches the start of a suggested command that acts on a stack and does not name one yet. Group 1
+matches if the command also accepts `--cluster`.
+"""
+
+
+class PulumiError(OxideError):
+    """
+    A `pulumi` command failed.
+
+    The message is the last line of the command's error output. `output` is the command's stdout.
+    """
+
+    def __init__(self, reason: str, output: str) -> None:
+        super().__init__(reason)
+        self.output = output
+
+
+class PulumiCli:
+    """Runs `pulumi` commands on the named stack, or on the selected stack if none is named.
+
+    `cluster` selects one cluster in a stack that has several.
+    """
+
+    def __init__(self, stack: str | None, cluster: str | None = None) -> None:
+        executable = shutil.which("pulumi")
+        if executable is None:
+            raise OxideError("pulumi is not on PATH; install it and run this command again")
+        self._executable = executable
+        self.stack, self.cluster = stack, cluster
+        self._stack = ["--stack", stack] if stack else []
+
+    def show(self, *args: str) -> int:
+        """Run `up`, `preview` or `refresh` in the user's terminal and return its exit code."""
+        # Ignore Ctrl-C in this process. Pulumi receives the signal too and exits cleanly. On a
+        # KeyboardInterrupt, `subprocess.run` would kill Pulumi and leave the stack locked.
+        before = signal.signal(signal.SIGINT, lambda *_: None)
+        # Suppress the stack outputs. Pulumi prints them after the errors, and the `nodes` output
+        # can push the errors off the screen.
+        command = [self._executable, *args, "--suppress-outputs", *self._stack]
+        try:
+            return subprocess.run(command, check=False).returncode
+        finally:
+            signal.signal(signal.SIGINT, before)
+
+    def read(self, *args: str, text: str = "") -> str:
+        """Run a non-interactive `pulumi` command with `text` as stdin, and return its stdout."""
+        return self._output(args, self._stack, text)
+
+    def backend(self) -> str:
+        """Return the URL of the backend that stores the state."""
+        # Omit --stack, which `pulumi whoami` rejects.
+        return str(json.loads(self._output(("whoami", "--json"), ()))["url"])
+
+    def _output(self, args: Sequence[str], options: Sequence[str], text: str = "") -> str:
+        done = subprocess.run(
+            [self._executable, "--non-interactive", *args, *options],
+            check=False,
+            input=text,
+            capture_output=True,
+            text=True,
+        )
+        if done.returncode != 0:
+            lines = done.stderr.strip().splitlines() or ["no reason given"]
+            reason = f"pulumi {' '.join(args)}: {lines[-1].removeprefix('error: ')}"
+            raise PulumiError(reason, done.stdout)
+        return done.stdout
+
+    def write(self, text: str, *args: str) -> None:
+        """Run a `pulumi` command with `text` as stdin, and discard its output."""
+        self.read(*args, text=text)
+
+    def outputs(self, *needed: str) -> dict[str, Any]:
+        """
+        Return the cluster's stack outputs, with secrets in plain text. `needed` names the outputs
+        that must exist. See `outputs_of`.
+        """
+        found = json.loads(self.read("stack", "output", "--json", "--show-secrets"))
+        return outputs_of(found, self.cluster, needed)
+
+    def stack_name(self) -> str:
+        """Return the fully qualified stack name: `organization/project/stack`."""
+        return self.read("stack", "--show-name", "--fully-qualify-stack-names").strip()
+
+
+def for_stack(advice: str, stack: str | None, cluster: str | None = None) -> str:
+    """
+    Complete the `pulumi` and `oxide` commands that a message suggests, so that users can paste
+    them: add `--stack` and `--cluster`, and the path of `oxide`.
+    """
+
+    def completed(command: re.Match[str]) -> str:
+        options = {"--stack": stack, "--cluster": command[1] and cluster}
+        given = (f" {name} {shlex.quote(value)}" for name, value in options.items() if value)
+        return command[0] + "".join(given)
+
+    return spelled(_ADVISED.sub(completed, advice))
+
+
+def outputs_of(
+    exported: Mapping[str, Any], cluster: str | None, needed: Sequence[str]
+) -> dict[str, Any]:
+    """
+    Return one cluster's outputs from `exported`, which holds all outputs of the stack.
+
+    A program can export a cluster's outputs at the top level, or as a mapping under one name. They
+    are recognized by having all keys in `needed`. `cluster` selects a cluster by the name of that
+    export or by the cluster's name. If it is None, the stack must have only one cluster.
+    """
+    missing = [name for name in needed if name not in exported]
+    alone = [] if missing else [exported]
+    named = {
+        name: value
+        for name, value in exported.items()
+        if isinstance(value, Mapping) and value.keys() >= set(needed)
+    }
+    if cluster is None:
+        found = alone or [*named.values()]
+    elif cluster in named:
+        found = [named[cluster]]
+    else:
+        every = [*alone, *named.values()]
+        found = [one for one in every if (one.get("join") or {}).get("name") == cluster][:1]
+    if len(found) == 1:
+        return dict(found[0])
+    if named:
+        raise OxideError(
+            f"the stack has {'no cluster ' + cluster if cluster else 'several clusters'}; select "
+            "one: " + ", ".join(f"--cluster {name}" for name in sorted(named))
+        )
+    if alone:
+        raise OxideError(
+            f"the stack has no output for the cluster {cluster}. In the program, export each "
+            f'cluster under its name: `pulumi.export("{cluster}", {cluster}.outputs)`'
+        )
+    raise OxideError(
+        f"the stack has no output {missing[0]}; run `pulumi up`. If the output is still missing, "
+        "make the program export each key of `cluster.outputs`"
+    )
+
+
+def exported(pulumi: PulumiCli, *options: str) -> dict[str, Any]:
+    """Return the stack's state, as `pulumi stack export` prints it."""
+    deployment: dict[str, Any] = json.loads(pulumi.read("stack", "export", *options))
+    return deployment
+
+
+def resources_of(deployment: Mapping[str, Any]) -> list[dict[str, Any]]:
+    """Return the resources of an exported state. Empty if the stack was never updated."""
+    return deployment.get("deployment", {}).get("resources") or []
+
+
+def identities_of(deployment: Mapping[str, Any]) -> list[dict[str, Any]]:
+    """
+    Return the `ClusterIdentity` resources in an exported state. Each of them records the UID,
+    versions and immutable settings of one cluster.
+    """
+    return [one for one in resources_of(deployment) if one["type"] == "oxide:index:ClusterIdentity"]
+
+
+def apis_of(
+    deployment: Mapping[str, Any], timeout: float = 10
+) -> Iterator[tuple[str, KubernetesApi]]:
+    """Yield the name and an API client of each bootstrapped cluster in an exported state.
+
+    The state must have been exported with `--show-secrets`.
+    """
+    for resource in resources_of(deployment):
+        if resource["type"] == "oxide:index:ApiGate":
+            # Skip a cluster whose kubeconfig an older release stored in a different format.
+            with suppress(OxideError, OSError, KeyError, TypeError, ValueError):
+                kubeconfig = json.loads(resource["inputs"]["kubeconfig"]["plaintext"])
+                yield resource["inputs"]["cluster_name"], KubernetesApi(kubeconfig, timeout)

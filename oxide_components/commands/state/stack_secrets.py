@@ -1,0 +1,80 @@
+"""Reads the secret values in a stack's configuration, so that `oxide config` can mask them."""
+
+import json
+import re
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any
+
+from oxide_components.common.formats.patch_text import patch_text
+from oxide_components.components.servers.dry_run import strings_in
+
+from .stack import PulumiCli
+
+
+@dataclass(frozen=True, repr=False)
+class StackSecrets:
+    """
+    The strings in a stack's secret config values, split into encrypted and unencrypted strings. A
+    config object is secret as a whole if any value in it is encrypted, so it can contain both
+    kinds.
+    """
+
+    encrypted: frozenset[str]
+    plain: frozenset[str]
+    """
+    The unencrypted strings inside config objects that also contain encrypted values. A Pulumi
+    program cannot tell the two apart, because Pulumi marks only whole config keys as secret.
+    """
+
+    def with_marked(self, marked: Iterable[str]) -> frozenset[str]:
+        """
+        Return all strings that must be masked: the encrypted strings, and those in `marked`.
+
+        `marked` holds the strings that the program treats as secret. A string in `marked` is not
+        masked if the stack's configuration stores it unencrypted.
+        """
+        plain = {*self.plain, *map(patch_text, self.plain)}
+        return self.encrypted.union(one for one in marked if one not in plain)
+
+
+def stack_secrets(pulumi: PulumiCli) -> StackSecrets:
+    """Read and decrypt the stack's configuration."""
+    entries = json.loads(pulumi.read("config", "--show-secrets", "--json"))
+    secret = {key: entry for key, entry in entries.items() if entry.get("secret")}
+    objects = {key: entry["objectValue"] for key, entry in secret.items() if "objectValue" in entry}
+    encrypted = {entry["value"] for key, entry in secret.items() if key not in objects}
+    # `pulumi config --json` does not say which values inside an object are encrypted. The table
+    # that plain `pulumi config` prints masks exactly those values, so compare the two.
+    table = pulumi.read("config") if objects else ""
+    for key, value in objects.items():
+        encrypted.update(_differing(value, _row(table, key)))
+    return StackSecrets(frozenset(encrypted), frozenset(strings_in(objects)) - encrypted)
+
+
+def _row(table: str, key: str) -> Any:
+    """
+    Return the object value of `key`, parsed from the table that `pulumi config` prints. Encrypted
+    values inside the object are masked there.
+
+    Return None if the table has no such object. The caller then treats all values of the object as
+    secret.
+    """
+    # The table shows the project's own keys without the `<project>:` prefix.
+    for name in (key, key.partition(":")[2]):
+        if row := re.search(rf"^{re.escape(name)} +(.*)$", table, re.MULTILINE):
+            with suppress(ValueError):
+                return json.loads(row[1])
+    return None
+
+
+def _differing(plain: Any, masked: Any) -> Iterator[str]:
+    if isinstance(plain, dict) and isinstance(masked, dict):
+        for key, value in plain.items():
+            yield from _differing(value, masked.get(key))
+    elif isinstance(plain, list) and isinstance(masked, list) and len(plain) == len(masked):
+        for value, shown in zip(plain, masked, strict=True):
+            yield from _differing(value, shown)
+    elif plain != masked:
+        yield from strings_in(plain)

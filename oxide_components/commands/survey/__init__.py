@@ -1,0 +1,1 @@
+"""Collects the actual state of a cluster for `oxide status` and `oxide diagnose`."""

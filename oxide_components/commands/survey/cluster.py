@@ -1,0 +1,323 @@
+"""Collect a cluster's current state, for `oxide status`, `diagnose` and `plan --refresh`."""
+
+import sys
+import time
+from collections.abc import Callable, Iterator, Mapping
+from concurrent.futures import Future, ThreadPoolExecutor, as_completed, wait
+from contextlib import suppress
+from dataclasses import replace
+from enum import StrEnum
+from threading import Thread
+from typing import Any, Final, TypeVar
+from urllib.parse import urlsplit
+
+from hcloud import Client
+
+from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.clients.hetzner.client import ERRORS
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.kubernetes.helm_history import incomplete_releases
+from oxide_components.clients.kubernetes.kubeconfig import server_url
+from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.talos import etcd
+from oxide_components.clients.talos.etcd import MemberStatus
+from oxide_components.commands.state.recorded_cluster import RecordedCluster, RecordedNode
+from oxide_components.commands.verify import leftovers
+from oxide_components.errors import OxideError, listed
+from oxide_components.provider.identity.admin_address import stranger_address
+from oxide_components.provider.nodes.health import Health
+from oxide_components.provider.nodes.view import NodeView
+from oxide_components.provider.nodes.wait_conditions import unmet_conditions
+from oxide_components.settings.catalogue import Catalogue
+
+from .deadlines import TimedApi, TimedTalosctl
+from .hetzner import Servers, prices_of, servers_of
+from .nodes import NodeReport, NodeSurvey, check_health
+from .workloads import Backups, Component, backups_of, components_of, is_settling, uncertified_nodes
+
+_T = TypeVar("_T")
+
+THOROUGH_TIMEOUT: Final = 10.0
+"""Seconds that `oxide diagnose` and `oxide plan --refresh` wait for a first response."""
+
+_AFTER_ANSWER: Final = 10.0
+"""Extra seconds allowed for further requests to an API that has already responded."""
+
+STARTING_TIMEOUT: Final = 90.0
+"""Seconds that `oxide status` and `diagnose` wait for pods that are starting."""
+
+_POLL_INTERVAL: Final = 2.0
+_BUDGETS: Final = "/apis/policy/v1/poddisruptionbudgets"
+
+
+class Topic(StrEnum):
+    """A subject of the checks. Users see the values in the lists of completed and failed checks."""
+
+    SERVERS = "servers"
+    PRICES = "prices and stock"
+    API = "Kubernetes API"
+    NODES = "node health"
+    ETCD = "etcd"
+    DRIFT = "versions and machine configs"
+    COMPONENTS = "Cilium and add-ons"
+    BUDGETS = "PodDisruptionBudgets"
+    BACKUPS = "backups"
+    CONDITIONS = "rollout.waitFor"
+
+
+def brief_timeout(nodes: int) -> float:
+    """Return the timeout in seconds for `oxide status`, which grows with the node count."""
+    return 2.0 + 0.03 * nodes
+
+
+class Survey:
+    """
+    A read-only snapshot of a cluster, which the constructor collects from all sources in parallel.
+
+    If a source does not respond in time, its attributes stay None, and `unknown` has the reason.
+    """
+
+    def __init__(self, cluster: RecordedCluster, timeout: float) -> None:
+        self.cluster, self._timeout, self._start = cluster, timeout, time.monotonic()
+        self.unknown: dict[Topic, str] = {}
+        self.servers: Servers | None = None
+        self.catalogue: Catalogue | None = None
+        self.disk_sizes: dict[str, int] = {}
+        """The disk size of each server type, in GB."""
+        self.hetzner_error: Exception | None = None
+        self.api_errors: dict[str, str | None] = {}
+        """The reason that each Kubernetes API endpoint is not ready, or None, by URL."""
+        self.components: list[Component] | None = None
+        self.incomplete_releases: dict[str, str] | None = None
+        self.uncertified: list[str] | None = None
+        """The nodes whose kubelets are waiting for a serving certificate."""
+        self.budgets: list[dict[str, Any]] | None = None
+        self.backups: Backups | None = None
+        self.unmet_conditions: list[str] | None = None
+        self.verify_leftovers: list[str] = []
+        self._conditions = cluster.wait_conditions
+        self.topics = [one for one in Topic if one != Topic.CONDITIONS or self._conditions]
+        self.may_have_etcd_data = True
+        self.refused_address: str | None = None
+        """This machine's IP address, if the cluster is unreachable and `adminCidrs` lacks it."""
+        self.nodes: list[NodeReport] = []
+        self._probes: list[Future[str]] = []
+        self._calls: list[Future[Any]] = []
+        with ThreadPoolExecutor(32) as self._threads:
+            self._look()
+        for call in self._calls:
+            call.result()
+
+    @property
+    def is_reachable(self) -> bool:
+        """Whether a node responds. The load balancer does not count: it may be open to everyone."""
+        own = {one.public_address for one in self.cluster.control_planes}
+        serving = (server for server, error in list(self.api_errors.items()) if not error)
+        return any(urlsplit(server).hostname in own for server in serving) or any(
+            one.observed.talos_version for one in self.nodes
+        )
+
+    @property
+    def is_bootstrapped(self) -> bool:
+        return bool(self.cluster.outputs["kubeconfig"] or self.cluster.inputs("Bootstrap"))
+
+    def await_starting_pods(self) -> None:
+        """Query the workloads again while pods are starting. `pulumi up` waits only for nodes."""
+        if not (self._lacks_pods() and all(one.is_ready for one in self.nodes if one.recorded)):
+            return
+        serving = [server for server, error in self.api_errors.items() if not error]
+        kubeconfig = self.cluster.outputs["kubeconfig"]
+        api = TimedApi(kubeconfig, STARTING_TIMEOUT + _AFTER_ANSWER, serving)
+        deadline = time.monotonic() + STARTING_TIMEOUT
+        # After an error, the last answers stand, and they report the missing pods.
+        with suppress(OxideError):
+            if not is_settling(api):
+                return
+            if sys.stderr.isatty():
+                text = f"Waiting up to {STARTING_TIMEOUT:.0f} s for pods that are starting."
+                print(text, file=sys.stderr)
+            while self._lacks_pods() and time.monotonic() < deadline and is_settling(api):
+                time.sleep(_POLL_INTERVAL)
+                self.components = [*components_of(self.cluster, api)]
+                self.budgets = api.items(_BUDGETS)
+
+    def _lacks_pods(self) -> bool:
+        if any(one.ready < one.desired for one in self.components or ()):
+            return True
+        statuses = [budget.get("status") or {} for budget in self.budgets or ()]
+        blocking = [status for status in statuses if not status.get("disruptionsAllowed")]
+        return any(one.get("currentHealthy", 0) < one.get("expectedPods", 0) for one in blocking)
+
+    def _look(self) -> None:
+        talosconfig, control_planes = (
+            self.cluster.outputs["talosconfig"],
+            self.cluster.control_planes,
+        )
+        servers = self._submit(self._ask_hetzner)
+        with (
+            TimedTalosctl(talosconfig, self._timeout) as quick,
+            TimedTalosctl(talosconfig, 2 * self._timeout) as retry,
+            TimedTalosctl(talosconfig, self._left()) as patient,
+        ):
+            kubernetes = self._submit(self._ask_kubernetes)
+            # Wait briefly for Hetzner and Kubernetes. Their responses show which nodes are stopped
+            # and need not be queried through Talos, and which are Ready and can be queried
+            # together.
+            hints: list[Future[Any]] = [servers, kubernetes]
+            wait(hints, self._timeout / 3)
+            self._list_nodes(*(_if_done(one) for one in hints))
+            survey = NodeSurvey(
+                quick=quick, retry=retry, patient=patient, control_planes=control_planes
+            )
+            survey.ask_talos(self.nodes, is_reachable=self.is_reachable)
+            self.servers = servers.result()
+            self._list_nodes(self.servers, answer := kubernetes.result())
+            if answer:
+                wait(self._probes)
+                errors = self.api_errors
+                failed = [
+                    one.name for one in control_planes if errors.get(server_url(one.public_address))
+                ]
+                check_health(self.nodes, Health(patient, answer[0], control_planes), failed)
+            members = [
+                one.observed.is_voting for one in self.nodes if one.observed.is_control_plane
+            ]
+            if all(one is False for one in members):
+                self.may_have_etcd_data = etcd.may_have_data(patient, control_planes)
+        if not self.is_reachable:
+            self.unknown[Topic.API] = "no control plane answers"
+            self._look_up_address()
+        self._note_unknown_nodes()
+
+    def _left(self) -> float:
+        return self._start + self._timeout + _AFTER_ANSWER - time.monotonic()
+
+    def _submit(self, call: Callable[[], _T]) -> Future[_T]:
+        self._calls.append(future := self._threads.submit(call))
+        return future
+
+    def _ask_hetzner(self) -> Servers | None:
+        """Fetch the cluster's servers, and start fetching their prices in the background."""
+        cluster = self.cluster
+
+        def client() -> Client:
+            return hetzner_api.look(cluster.account, 1.5 * self._timeout)
+
+        def ask_prices(servers: Servers) -> None:
+            if found := self._try(Topic.PRICES, lambda: prices_of(cluster, client(), servers)):
+                self.catalogue, self.disk_sizes = found
+            billed = self._try(Topic.PRICES, lambda: leftovers.at_hetzner(cluster, client()))
+            self.verify_leftovers.extend(billed or ())
+
+        servers = self._try(Topic.SERVERS, lambda: servers_of(cluster, client()))
+        if servers and not servers.is_elsewhere:
+            self._submit(lambda: ask_prices(servers))
+        else:
+            self.unknown.setdefault(
+                Topic.SERVERS, "the token belongs to a different Hetzner project than the cluster"
+            )
+            self.unknown[Topic.PRICES] = "the servers are unknown"
+        return servers
+
+    def _ask_kubernetes(self) -> tuple[KubernetesApi, list[KubeNode]] | None:
+        """Return a ready API server's client and the Node objects, and start the other queries."""
+        kubeconfig = self.cluster.outputs["kubeconfig"]
+
+        def probe(server: str) -> str:
+            self.api_errors[server] = quick.not_ready_reason(server)
+            return server
+
+        # The state has no kubeconfig until the Kubernetes API has been ready once.
+        if kubeconfig:
+            quick = TimedApi(kubeconfig, self._timeout)
+            self._probes = [self._threads.submit(probe, one) for one in quick.servers]
+        probes = as_completed(self._probes)
+        serving = (server for one in probes if not self.api_errors[server := one.result()])
+        if (first := next(serving, None)) is None:
+            topics = [Topic.NODES, Topic.COMPONENTS, Topic.BUDGETS, Topic.BACKUPS]
+            topics += [Topic.CONDITIONS] if self._conditions else []
+            self.unknown |= dict.fromkeys(topics, "the Kubernetes API does not answer")
+            return None
+        api = TimedApi(kubeconfig, self._left(), [first])
+        self._submit(lambda: self._ask_workloads(api))
+        nodes = self._try(Topic.NODES, api.list_nodes)
+        return None if nodes is None else (api, nodes)
+
+    def _ask_workloads(self, api: KubernetesApi) -> None:
+        self.budgets = self._try(Topic.BUDGETS, lambda: api.items(_BUDGETS))
+        self.backups = self._try(Topic.BACKUPS, lambda: backups_of(api))
+        self.components = self._try(Topic.COMPONENTS, lambda: [*components_of(self.cluster, api)])
+        left = self._try(Topic.COMPONENTS, lambda: leftovers.in_kubernetes(api))
+        self.verify_leftovers.extend(left or ())
+        self.incomplete_releases = self._try(Topic.COMPONENTS, lambda: incomplete_releases(api))
+        if any(map(_requests_certificate, self.cluster.nodes)):
+            self.uncertified = self._try(Topic.COMPONENTS, lambda: uncertified_nodes(api))
+        self.unmet_conditions = self._try(
+            Topic.CONDITIONS, lambda: unmet_conditions(api, self._conditions)
+        )
+
+    def _try(self, topic: Topic, ask: Callable[[], _T]) -> _T | None:
+        try:
+            return ask()
+        except (OxideError, *ERRORS) as error:
+            self.unknown[topic] = str(error)
+            if topic == Topic.SERVERS:
+                self.hetzner_error = error
+            return None
+
+    def _list_nodes(
+        self, servers: Servers | None, kubernetes: tuple[KubernetesApi, list[KubeNode]] | None
+    ) -> None:
+        """Create or update a report for each node that the state, Hetzner or Kubernetes has."""
+        recorded = {one.name: one for one in self.cluster.nodes}
+        at_hetzner = servers.by_node if servers and not servers.is_elsewhere else None
+        objects = {one.name: one for one in kubernetes[1]} if kubernetes else None
+        reports = {one.name: one for one in self.nodes}
+        for name in [*recorded, *sorted({*(at_hetzner or ()), *(objects or ())} - {*recorded})]:
+            own = recorded.get(name)
+            seen = NodeView(name=name, is_control_plane=bool(own and own.is_control_plane))
+            report = reports.setdefault(name, NodeReport(observed=seen, recorded=own))
+            report.server = at_hetzner.get(name) if at_hetzner else None
+            # Mark a missing server as gone only if the stack declares the node. Any other node may
+            # run outside Hetzner.
+            if report.server or (own and at_hetzner is not None):
+                report.observed = report.observed.with_server(report.server)
+            if report.is_stopped and seen.is_control_plane:
+                stopped = MemberStatus(not_voting_reason=report.observed.down_reason or "")
+                report.observed = replace(report.observed, member=stopped)
+            if objects is not None:
+                report.observed = report.observed.with_node(objects.get(name))
+        self.nodes = list(reports.values())
+
+    def _look_up_address(self) -> None:
+        def look_up() -> None:
+            self.refused_address = stranger_address(admitted)
+
+        if admitted := self.cluster.admin_cidrs:
+            # Use a daemon thread, so that a slow IP lookup service cannot delay the command.
+            (thread := Thread(target=look_up, daemon=True)).start()
+            thread.join(self._timeout / 3)
+
+    def _note_unknown_nodes(self) -> None:
+        own = [one for one in self.nodes if one.recorded and not one.is_stopped]
+        gaps: Mapping[Topic, Iterator[NodeReport]] = {
+            Topic.NODES: (one for one in own if one.is_healthy is None),
+            Topic.ETCD: (
+                one
+                for one in own
+                if one.observed.is_control_plane and one.observed.is_voting is None
+            ),
+            Topic.DRIFT: (one for one in own if one.observed.config is None),
+        }
+        for topic, nodes in gaps.items():
+            if names := [one.name for one in nodes]:
+                self.unknown.setdefault(topic, f"no answer from {listed(names)}")
+
+
+def _requests_certificate(node: RecordedNode) -> bool:
+    config = node.wanted.config if node.wanted else ""
+    return "rotate-server-certificates" in config or "serverTLSBootstrap" in config
+
+
+def _if_done(future: Future[Any]) -> Any:
+    return future.result() if future.done() else None

@@ -1,0 +1,90 @@
+"""Query Hetzner for a cluster's servers, their prices and the available server types."""
+
+from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, replace
+from ipaddress import IPv4Network
+from typing import Any
+
+from hcloud import Client
+
+from oxide_components.clients.hetzner.billing import look_up_billing
+from oxide_components.clients.hetzner.client import by_id
+from oxide_components.commands.state.recorded_cluster import RecordedCluster, unwrapped
+from oxide_components.commands.state.stack import resources_of
+from oxide_components.common.facts.naming import LABEL_CLUSTER
+from oxide_components.settings.catalogue import Catalogue, catalogue_of
+
+
+@dataclass(frozen=True, kw_only=True)
+class Servers:
+    """A cluster's servers, images and firewalls at Hetzner."""
+
+    is_elsewhere: bool
+    """Whether the token belongs to a project that has none of the cluster's objects."""
+    by_node: Mapping[str, Any]
+    images: Mapping[str, str]
+    """The status of each Talos image by its architecture."""
+    load_balancers: Sequence[Any]
+    """All load balancers in the project."""
+    firewalls: Sequence[Any]
+
+
+def image_ids(cluster: RecordedCluster) -> dict[str, str | None]:
+    """
+    Return the IDs of the Talos images by architecture. None means that a refresh found no image.
+
+    The resources take precedence, because a failed run does not update the stack outputs.
+    """
+    built = {
+        one["outputs"]["architecture"]: unwrapped(one["outputs"].get("image_id"))
+        for one in resources_of(cluster.deployment)
+        if one["type"] == "oxide:index:TalosImage" and one["inputs"]["cluster_name"] == cluster.name
+    }
+    exported = cluster.join.get("images") or {}
+    # If talos.image has changed, the nodes' settings have the new ID.
+    used = {one.get("image_id") for one in cluster.inputs("NodeConfig")} - {None, ""}
+    return {key: id_ for key, id_ in exported.items() if id_ in used or not used} | built
+
+
+def servers_of(cluster: RecordedCluster, client: Client) -> Servers:
+    """Fetch the cluster's servers and related objects. Raises the hcloud client's errors."""
+    view = cluster.accounts.view(cluster.account, cluster.deployment, client)
+    ids = image_ids(cluster)
+    with ThreadPoolExecutor() as threads:
+        servers = threads.submit(lambda: view.servers_of_nodes)
+        images = threads.map(lambda id_: id_ and by_id(client.images, id_), ids.values())
+        balancers = threads.submit(client.load_balancers.get_all)
+        selector = f"{LABEL_CLUSTER}={cluster.name}"
+        firewalls = threads.submit(client.firewalls.get_all, label_selector=selector)
+        if view.is_elsewhere:
+            return Servers(
+                is_elsewhere=True, by_node={}, images={}, load_balancers=(), firewalls=()
+            )
+    return Servers(
+        is_elsewhere=False,
+        by_node={
+            name: one
+            for name, one in servers.result().items()
+            # `view` has the servers of all clusters in the stack. Keep only those of this cluster.
+            if name in cluster.server_ids or one.labels.get(LABEL_CLUSTER) == cluster.name
+        },
+        images={key: one.status if one else "gone" for key, one in zip(ids, images, strict=True)},
+        load_balancers=balancers.result(),
+        firewalls=firewalls.result(),
+    )
+
+
+def prices_of(
+    cluster: RecordedCluster, client: Client, servers: Servers
+) -> tuple[Catalogue, dict[str, int]]:
+    """
+    Fetch server types, availability and billing data, and the disk size of each type in GB. Raises
+    the hcloud client's errors.
+    """
+    subnet = IPv4Network(cluster.identity.get("worker_subnet_cidr") or "0.0.0.0/0")
+    with ThreadPoolExecutor() as threads:
+        types = threads.submit(client.server_types.get_all)
+        billing = look_up_billing(client, cluster.name, subnet, [*servers.by_node.values()])
+    disks = {one.name: one.disk for one in types.result()}
+    return replace(catalogue_of(types.result()), billing=billing), disks

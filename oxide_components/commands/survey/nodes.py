@@ -1,0 +1,194 @@
+"""Query all nodes of a cluster in parallel, with few talosctl calls and a time limit."""
+
+from collections.abc import Callable, Collection, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from typing import Any, Final
+
+from oxide_components.clients.talos import etcd
+from oxide_components.clients.talos.many_nodes import TalosNodes
+from oxide_components.clients.talos.node_api import TalosNode
+from oxide_components.clients.talos.talosctl import Talosctl, TalosError
+from oxide_components.clients.talos.volume_status import VolumeStatus
+from oxide_components.commands.state.recorded_cluster import RecordedNode
+from oxide_components.common.facts.nodes import Endpoint
+from oxide_components.errors import OxideError
+from oxide_components.provider.machine_config.config_diff import summary
+from oxide_components.provider.nodes.health import Health
+from oxide_components.provider.nodes.journal import Do
+from oxide_components.provider.nodes.steps import config_changes, needs_system, needs_type, steps
+from oxide_components.provider.nodes.view import NodeView, Power
+
+_GROUP: Final = 25
+"""The maximum number of nodes that one talosctl process queries."""
+_PROCESSES: Final = 16
+
+
+@dataclass(kw_only=True)
+class NodeReport:
+    """One node or server, as the state, Hetzner, Kubernetes and Talos report it."""
+
+    observed: NodeView
+    recorded: RecordedNode | None = None
+    """None if the node is autoscaled, was removed, or belongs to another stack."""
+    server: Any | None = None
+    unhealthy: str | None = None
+    """The reason that the node fails the health check. None if it passes or was not checked."""
+    is_healthy: bool | None = None
+    member: etcd.MemberStatus | None = None
+    given_up: dict[str, str] = field(default_factory=dict)
+    """The last event of each failed service that Talos no longer restarts, by service name."""
+    volumes: Sequence[VolumeStatus] = ()
+    """Read only from a node whose desired config has a user volume."""
+
+    @property
+    def name(self) -> str:
+        return self.observed.name
+
+    @property
+    def address(self) -> str:
+        """The node's private IP address. Empty if unknown."""
+        node = self.observed.node
+        recorded = self.recorded.private_address if self.recorded else ""
+        return recorded or (node.internal_address if node else "")
+
+    @property
+    def is_ready(self) -> bool:
+        return bool(self.observed.node and self.observed.node.is_ready)
+
+    @property
+    def is_stopped(self) -> bool:
+        return self.observed.power in (Power.OFF, Power.GONE)
+
+    @cached_property
+    def steps(self) -> list[Do] | None:
+        """The actions that `pulumi up --refresh` would take on this node. None if unknown."""
+        wanted = self.recorded and self.recorded.wanted
+        if not wanted or self.observed.config is None:
+            return None
+        is_whole = None not in (self.observed.server_type, self.observed.talos_version)
+        return steps(self.observed, wanted) if is_whole else None
+
+    @cached_property
+    def drift(self) -> dict[str, str]:
+        """A description of each known drift, by its kind, such as "Talos" or "config"."""
+        seen, wanted, found = self.observed, self.recorded and self.recorded.wanted, {}
+        if not (self.recorded and wanted):
+            return {}
+        if needs_type(seen, wanted):
+            found["type"] = f"server type {seen.server_type} instead of {wanted.server_type}"
+        if seen.talos_version not in (None, wanted.talos_version):
+            found["Talos"] = f"Talos {seen.talos_version} instead of {wanted.talos_version}"
+        elif needs_system(seen, wanted):
+            found["extensions"] = "different Talos extensions"
+        if keys := config_changes(seen, wanted):
+            found["config"] = f"a different machine config ({summary(keys)})"
+        is_unfinished = self.steps or seen.journal or self.recorded.is_pending
+        if self.steps is not None and is_unfinished and not found:
+            found["unfinished"] = "an unfinished change"
+        # Compare the Kubernetes version separately, because `steps` does not include Kubernetes
+        # upgrades.
+        version, kubelet = self.recorded.kubernetes_version, seen.node and seen.node.kubelet_version
+        if version and kubelet and kubelet != f"v{version}":
+            found["Kubernetes"] = f"Kubernetes {kubelet} instead of v{version}"
+        return found
+
+
+@dataclass(frozen=True, kw_only=True)
+class NodeSurvey:
+    """Adds the answers of Talos and etcd to the reports. The clients have different deadlines."""
+
+    quick: Talosctl
+    """For the first call to a node, which may be down or behind a firewall."""
+    retry: Talosctl
+    """For each Ready node alone, after the call to its group has failed."""
+    patient: Talosctl
+    """For further calls to a node that has responded."""
+    control_planes: Sequence[Endpoint]
+
+    def ask_talos(self, reports: Sequence[NodeReport], *, is_reachable: bool) -> None:
+        """Update the reports in place. If `is_reachable`, one call queries several Ready nodes."""
+        asked = [one for one in reports if one.address and not one.is_stopped]
+        ready = [one for one in asked if one.is_ready and one.recorded and is_reachable]
+        groups = [ready[start : start + _GROUP] for start in range(0, len(ready), _GROUP)]
+        others = [one for one in asked if not (one.is_ready and (is_reachable or not one.recorded))]
+        with ThreadPoolExecutor(_PROCESSES) as threads:
+            calls = [threads.submit(self._ask_group, group) for group in groups]
+            calls += [threads.submit(self._ask_alone, one, self.quick) for one in others]
+        for call in calls:
+            call.result()
+
+    def _ask_group(self, group: Sequence[NodeReport]) -> None:
+        try:
+            self._read(group, self.quick)
+        except TalosError:
+            # Retry the nodes one by one. The call can fail because one node has just died and still
+            # looks Ready, or because this machine is slow.
+            _each(lambda one: self._ask_alone(one, self.retry), group)
+
+    def _ask_alone(self, report: NodeReport, first: Talosctl) -> None:
+        try:
+            self._read([report], first)
+        except TalosError as error:
+            report.observed = replace(report.observed, silent={"Talos": str(error)})
+
+    def _read(self, group: Sequence[NodeReport], first: Talosctl) -> None:
+        addresses = [one.address for one in group]
+        versions = TalosNodes(first, addresses, self.control_planes).versions()
+        nodes = TalosNodes(self.patient, addresses, self.control_planes)
+        with_schematic = {x.address for x in group if x.recorded and x.recorded.has_new_schematic}
+        with_volumes = [x.address for x in group if x.recorded and x.recorded.has_user_volumes]
+        disks = TalosNodes(self.patient, with_volumes, self.control_planes)
+        with ThreadPoolExecutor() as threads:
+            configs = threads.submit(nodes.configs)
+            schematics = threads.submit(nodes.schematics if with_schematic else dict)
+            volumes = threads.submit(disks.volumes if with_volumes else dict)
+            _each(self._ask_services, group)
+        for one in group:
+            one.volumes = volumes.result().get(one.address, ())
+            one.observed = replace(
+                one.observed,
+                talos_version=versions.get(one.address),
+                schematic=schematics.result().get(one.address)
+                if one.address in with_schematic
+                else None,
+                config=configs.result().get(one.address),
+            )
+
+    def _ask_services(self, report: NodeReport) -> None:
+        failing = [] if report.is_ready else ["kubelet"]
+        if me := [one for one in self.control_planes if one.name == report.name]:
+            report.member = etcd.member_status(self.patient, me[0])
+            report.observed = replace(report.observed, member=report.member)
+            failing += [] if report.member.is_voting else ["etcd"]
+        machine = TalosNode(self.patient, report.name, report.address, me or self.control_planes)
+        for name in failing:
+            with suppress(TalosError):
+                if (service := machine.service(name)).is_given_up:
+                    report.given_up[name] = service.event
+
+
+def check_health(reports: Sequence[NodeReport], health: Health, skipped: Collection[str]) -> None:
+    """Add the result of the health check to each report. `skipped` have a failing API server."""
+
+    def check(report: NodeReport) -> None:
+        seen = report.observed
+        # Skip an unreachable control plane, which would only time out again.
+        if (
+            seen.is_control_plane
+            and report.is_ready
+            and (seen.is_voting is None or report.name in skipped)
+        ):
+            return
+        with suppress(OxideError):
+            report.unhealthy = health.unhealthy_reason_of(report.name, seen.node)
+            report.is_healthy = report.unhealthy is None
+
+    _each(check, reports)
+
+
+def _each(action: Callable[[NodeReport], None], reports: Sequence[NodeReport]) -> None:
+    with ThreadPoolExecutor(_PROCESSES) as threads:
+        list(threads.map(action, reports))

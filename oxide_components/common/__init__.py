@@ -1,0 +1,1 @@
+"""Constants, formats and process utilities that all other packages can use."""

@@ -1,0 +1,1 @@
+"""Progress messages, waits, locks, private files and child processes."""

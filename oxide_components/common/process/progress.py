@@ -1,0 +1,259 @@
+"""Progress messages for the user, waits with a timeout, and the handling of Ctrl-C."""
+
+import contextlib
+import json
+import os
+import re
+import signal
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+from typing import Any, Final
+
+import grpc
+from pulumi.runtime.proto import engine_pb2, engine_pb2_grpc
+
+from oxide_components.common.facts.naming import PLAN_DATA
+from oxide_components.errors import OxideError
+from oxide_components.own_command import spelled
+
+_FAILED_REQUEST: Final = re.compile(
+    r"talosctl \w+ on |HTTP \d{3}|https://\S+: |\[Errno |Connection "
+)
+"""
+Matches the text of a failed Talos or HTTP request in the reason that `wait_until` shows for
+waiting. Such failures are normal while a node boots.
+"""
+
+_BOOT_SECONDS: Final = 180
+"""
+Seconds at the start of a wait during which `wait_until` hides request errors from its progress
+message. Such errors are normal while a node boots. This period is at most half of the wait's
+timeout.
+"""
+
+_engine: list[str] = []
+"""
+A list that holds the address of the Pulumi engine. It is empty unless this process is Oxide's
+provider plugin.
+"""
+
+_printed: list[str] = []
+"""
+A list that holds the last message printed to the terminal, so that it is not repeated. The list is
+empty unless `on_terminal` is active.
+"""
+
+_wording: list[Callable[[str, str | None], str]] = [lambda message, _urn: spelled(message)]
+"""A list that holds the function that adapts a message about a resource to the project."""
+
+_in_progress: set[str | None] = set()
+"""URNs of the resources whose last message is a progress message."""
+
+_interrupted = threading.Event()
+_interrupted_at = float("-inf")
+
+
+class WaitTimeoutError(OxideError):
+    """The condition that `wait_until` was waiting for was not met before the timeout."""
+
+
+def report_to(engine: str) -> None:
+    """Send all later progress and log messages to the Pulumi engine at this address."""
+    _engine[:] = [engine]
+
+
+def word_with(wording: Callable[[str, str | None], str]) -> None:
+    _wording[:] = [wording]
+
+
+@contextlib.contextmanager
+def on_terminal() -> Iterator[None]:
+    """
+    Print progress messages to the terminal within this block, for the `oxide` command.
+
+    The first Ctrl-C stops the command at the next safe point, and the second stops it immediately.
+    """
+
+    def on_interrupt(*_: object) -> None:
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+        interrupt()
+
+    before = signal.signal(signal.SIGINT, on_interrupt)
+    _printed[:] = [""]
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGINT, before)
+        _printed.clear()
+
+
+def interrupt() -> None:
+    """
+    Record that the user has pressed Ctrl-C, which aborts all `wait_until` and `comes_true` calls in
+    this process.
+    """
+    global _interrupted_at
+    _interrupted_at = time.monotonic()
+    _interrupted.set()
+
+
+def is_interrupted(seconds: float = 0) -> bool:
+    """Return whether the user pressed Ctrl-C at least `seconds` ago."""
+    return _interrupted.is_set() and time.monotonic() >= _interrupted_at + seconds
+
+
+def stop_if_interrupted(step: str) -> None:
+    """
+    Raise OxideError if the user has pressed Ctrl-C. Call it right before each disruptive or
+    destructive operation. `step` names that operation in the error message.
+    """
+    if is_interrupted():
+        raise OxideError(f"interrupted before {step}")
+
+
+def log_progress(urn: str | None, message: str) -> None:
+    """
+    Show a temporary status message next to the resource in Pulumi's progress display. Never fails.
+    """
+    _log(urn, message, ephemeral=True, severity=engine_pb2.INFO)
+
+
+def end_progress(urn: str, outcome: str) -> None:
+    """
+    Replace a resource's last progress message with `outcome`, such as "done". Pulumi would
+    otherwise keep showing the outdated message after the operation has ended.
+    """
+    if urn in _in_progress:
+        log_progress(urn, outcome)
+        _in_progress.discard(urn)
+
+
+def log_info(urn: str | None, message: str) -> None:
+    """Add a message to the resource's diagnostics, also in a preview. Never fails."""
+    _log(urn, message, ephemeral=False, severity=engine_pb2.INFO)
+
+
+def fact_text(**facts: Any) -> str:
+    """
+    Encode the keyword arguments as a log message that `oxide plan` parses from the preview's
+    output. Return "" if `oxide plan` did not start this run.
+    """
+    return f"{PLAN_DATA} {json.dumps(facts)}" if PLAN_DATA in os.environ else ""
+
+
+def log_facts(urn: str | None, **facts: Any) -> None:
+    """Send values to `oxide plan` through the resource's diagnostics. Never fails."""
+    if text := fact_text(**facts):
+        log_info(urn, text)
+
+
+def log_warning(urn: str | None, message: str) -> None:
+    """Add a warning to the resource's diagnostics. Never fails."""
+    _log(urn, message, ephemeral=False, severity=engine_pb2.WARNING)
+
+
+def _log(urn: str | None, message: str, *, ephemeral: bool, severity: Any) -> None:
+    message = _wording[0](message, urn)
+    if _printed and _printed != [message]:
+        _printed[:] = [message]
+        prefix = "warning: " if severity == engine_pb2.WARNING else ""
+        with contextlib.suppress(OSError):
+            print(f"{prefix}{message}", file=sys.stderr, flush=True)
+    if not _engine:
+        return
+    if ephemeral:
+        _in_progress.add(urn)
+    with contextlib.suppress(grpc.RpcError), grpc.insecure_channel(_engine[0]) as channel:
+        engine_pb2_grpc.EngineStub(channel).Log(
+            engine_pb2.LogRequest(
+                severity=severity, message=message, urn=urn or "", ephemeral=ephemeral
+            ),
+            timeout=5,
+        )
+
+
+def wait_until(
+    what: str,
+    urn: str | None,
+    timeout: float,
+    reason_to_wait: Callable[[], str | None],
+    interval: float = 2,
+    hint: Callable[[], str] = lambda: "",
+    silence: tuple[type[OxideError], ...] = (),
+) -> None:
+    """
+    Poll `reason_to_wait` until it returns None. Until then, show the string that it returns as the
+    progress message of the resource `urn`.
+
+    Args:
+        what: Completes the phrase "waiting for ...".
+        hint: Returns text to append to the timeout error.
+        silence: Exception types from `reason_to_wait` that do not end the polling. The exception's
+            message is used as the reason to wait.
+
+    Raises:
+        WaitTimeoutError: The timeout was reached. The message includes the last reason to wait.
+        OxideError: The user pressed Ctrl-C.
+    """
+    reason = shown = None
+    quiet_until = time.monotonic() + min(_BOOT_SECONDS, timeout / 2)
+    # Poll quickly at first, because many waits end almost at once.
+    for _ in _polls(timeout, interval, first_pause=0.25):
+        try:
+            reason = reason_to_wait()
+        except silence as error:
+            reason = str(error)
+        if reason is None:
+            return
+        is_expected = _FAILED_REQUEST.search(reason) and time.monotonic() < quiet_until
+        message = f"waiting for {what}" if is_expected else f"waiting for {what}: {reason}"
+        if message != shown:
+            log_progress(urn, message)
+            shown = message
+    if is_interrupted():
+        raise OxideError(f"interrupted while waiting for {what}: {reason}")
+    raise WaitTimeoutError(f"timed out waiting for {what} after {timeout:.0f} s: {reason}{hint()}")
+
+
+def comes_true(
+    condition: Callable[[], bool],
+    seconds: float,
+    interval: float = 1,
+    silence: tuple[type[OxideError], ...] = (),
+) -> bool:
+    """
+    Poll `condition`, and return whether it becomes true within `seconds`.
+
+    If `condition` raises an exception of a type in `silence`, polling continues. That exception is
+    raised only if it occurs in the last poll. Ctrl-C raises OxideError.
+    """
+    last_error = None
+    for _ in _polls(seconds, interval, first_pause=interval):
+        try:
+            if condition():
+                return True
+            last_error = None
+        except silence as error:
+            last_error = error
+    if is_interrupted():
+        raise OxideError("interrupted")
+    if last_error:
+        raise last_error
+    return False
+
+
+def _polls(seconds: float, interval: float, first_pause: float) -> Iterator[None]:
+    """
+    Yield once for each poll, until `seconds` have passed or the user presses Ctrl-C.
+
+    The first yield is immediate. The pause between yields starts at `first_pause`, and doubles up
+    to `interval`.
+    """
+    end, pause = time.monotonic() + seconds, first_pause
+    yield
+    while not is_interrupted() and time.monotonic() < end:
+        time.sleep(min(pause, interval))
+        pause *= 2
+        yield

@@ -1,0 +1,164 @@
+"""Declare a Helm release with the options and hooks that all add-ons share."""
+
+import asyncio
+from collections.abc import Callable, Iterable, Mapping
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from types import MappingProxyType
+from typing import Any
+
+import pulumi
+import pulumi_kubernetes as kubernetes
+
+from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.clients.kubernetes.helm_history import NAMESPACE, HelmHistory, KnowsReleases
+from oxide_components.common.process.orphans import end_orphans
+from oxide_components.engine.component import with_run_error
+from oxide_components.errors import WARNING, OxideError, Problem, without_credentials
+from oxide_components.settings.checks.helm_values import weaknesses
+
+RELEASE_TIMEOUT = 900
+"""Seconds that Helm waits for an add-on's pods, including their image pulls."""
+
+ValuesCheck = Callable[[Mapping[str, Any]], Iterable[Problem]]
+
+
+def helm_release(
+    logical_name: str,
+    *,
+    name: str,
+    version: pulumi.Input[str],
+    chart: pulumi.Input[str],
+    repository: pulumi.Input[str] | None,
+    values: pulumi.Input[Mapping[str, Any]],
+    kubeconfig: pulumi.Input[str] | None,
+    opts: pulumi.ResourceOptions,
+    timeout: int = RELEASE_TIMEOUT,
+    max_history: int = 5,
+    skip_await: bool = False,
+    shared_secrets: Mapping[str, bool] = MappingProxyType({}),
+    take_ownership: bool = False,
+    check: ValuesCheck = lambda _: (),
+) -> kubernetes.helm.v3.Release:
+    """
+    Declare a Helm release in kube-system.
+
+    Args:
+        name: The Helm release name. It is set explicitly instead of by Pulumi's auto-naming, so
+            that the release keeps one name and one history.
+        repository: The URL of the chart repository. None if the chart is a path or an oci:// URL.
+        kubeconfig: Used to repair the release's history after a Helm operation was killed. If None,
+            the killed operation stays pending and blocks later upgrades.
+        timeout: Seconds that Helm waits for pods. A pending operation of another Helm client is
+            assumed to be abandoned once it is this old.
+        shared_secrets: Secrets that either Helm or a controller in the cluster writes, depending on
+            the Helm values. Maps each Secret's name to whether Helm must keep it when the chart
+            stops rendering it.
+        take_ownership: Whether Helm adopts objects of the chart that already exist in the cluster.
+            Only used when the release is created.
+        check: Yields more problems of the values. Those that are not warnings are rejected, unless
+            the installed release already has them.
+    """
+
+    def checked(found: Mapping[str, Any]) -> pulumi.Input[Mapping[str, Any]]:
+        """
+        Return the Helm values, or fail if they disable a security feature that the installed
+        release has enabled.
+        """
+        if kubeconfig is None or not _errors(name, found, check):
+            return found
+        # Depend on the kubeconfig only if the check needs it. The kubeconfig is unknown in a new
+        # cluster's preview, and would make the values unknown too.
+        refuse = with_run_error(partial(_refuse_new_weaknesses, name, found, check=check))
+        return pulumi.Output.from_input(kubeconfig).apply(refuse)
+
+    def before_upgrade(history: HelmHistory) -> list[str]:
+        history.share(shared_secrets)
+        return history.clear_for_upgrade(datetime.now(UTC), timedelta(seconds=timeout), end_orphans)
+
+    def hook(moment: str, clear: Callable[[HelmHistory], list[str]]) -> pulumi.ResourceHook:
+        """
+        Return a Pulumi resource hook that calls `clear` to repair the release's Helm history just
+        before an install or upgrade. The hook does not run in previews.
+        """
+
+        async def run(_args: pulumi.ResourceHookArgs) -> None:
+            text = await pulumi.Output.from_input(kubeconfig).future()
+            history = HelmHistory(KubernetesApi(str(text)), name)
+            for line in await asyncio.to_thread(clear, history):
+                pulumi.log.info(line)
+
+        return pulumi.ResourceHook(f"{logical_name}-before-{moment}", run)
+
+    own = pulumi.ResourceOptions(ignore_changes=["takeOwnership"])
+    if kubeconfig:
+        own.hooks = pulumi.ResourceHookBinding(
+            before_create=[hook("install", HelmHistory.clear_for_install)],
+            before_update=[hook("upgrade", before_upgrade)],
+        )
+    return kubernetes.helm.v3.Release(
+        logical_name,
+        name=name,
+        namespace=NAMESPACE,
+        chart=_stored(chart),
+        version=version,
+        repository_opts={"repo": _stored(repository)} if repository else None,
+        values=pulumi.Output.from_input(values).apply(checked),
+        description=pulumi.Output.from_input(_description(name, kubeconfig)),
+        timeout=timeout,
+        # Keep a failed first install in the state, so that the next `pulumi up` repairs it.
+        atomic=False,
+        skip_await=skip_await,
+        max_history=max_history,
+        take_ownership=take_ownership or None,
+        opts=pulumi.ResourceOptions.merge(opts, own),
+    )
+
+
+async def _description(release: str, kubeconfig: pulumi.Input[str] | None) -> Any:
+    """
+    Return a release description that changes whenever a refresh finds an incomplete revision.
+
+    The Kubernetes provider's refresh records the values of a pending or failed revision as applied.
+    It does not read the description, so a new description makes it upgrade the release again. The
+    resource that records such revisions is one of the kubeconfig's dependencies.
+    """
+    for one in await pulumi.Output.from_input(kubeconfig).resources():
+        if isinstance(one, KnowsReleases):
+            # A preview treats an unset output as unknown, and `future` turns that into None.
+            found = await one.incomplete_releases.future() or {}
+            if release in found:
+                return f"Applied by Pulumi. Last incomplete: {found[release]}"
+    return None
+
+
+def _stored(address: pulumi.Input[str]) -> pulumi.Input[str]:
+    """Mark a URL as secret if it contains credentials, so that the state encrypts it."""
+    if isinstance(address, str) and without_credentials(address) != address:
+        return pulumi.Output.secret(address)
+    return address
+
+
+def _errors(release: str, values: Mapping[str, Any], check: ValuesCheck) -> set[Problem]:
+    problems = (*weaknesses(release, values), *check(values))
+    return {problem for problem in problems if problem.level != WARNING}
+
+
+def _refuse_new_weaknesses(
+    release: str, values: Mapping[str, Any], kubeconfig: str, check: ValuesCheck = lambda _: ()
+) -> Mapping[str, Any]:
+    """
+    Return `values`, or raise if they disable a security feature that the installed release has
+    enabled.
+    """
+    try:
+        api = KubernetesApi(kubeconfig, timeout=LOOK_UP_TIMEOUT)
+        recorded = HelmHistory(api, release).values()
+    except OxideError:
+        # Accept the values: the settings validation has already warned about them, and an
+        # unreachable cluster cannot be upgraded anyway.
+        return values
+    if new := _errors(release, values, check) - _errors(release, recorded, check):
+        reasons = [f"{one.setting} {one.reason}; {one.fix}" for one in new]
+        raise OxideError(f"values of {release}: {'. '.join(sorted(reasons))}")
+    return values

@@ -1,0 +1,215 @@
+"""Declares a cluster's add-ons in dependency order."""
+
+from collections.abc import Mapping, Sequence
+from functools import partial
+from typing import Any
+
+import pulumi
+
+from oxide_components.clients.hetzner.account import Account
+from oxide_components.common.facts import versions
+from oxide_components.common.facts.naming import ENCRYPTION_SECRET, PASSPHRASE_KEY
+from oxide_components.engine.component import computed
+from oxide_components.engine.dependencies import waits_for
+from oxide_components.engine.properties import as_resolved, dump
+from oxide_components.engine.scope import Scope
+from oxide_components.provider.addons.addon_guard import CLOUD_CONTROLLER, CSI, ENCRYPTION
+from oxide_components.provider.addons.chart_objects import chart_objects
+from oxide_components.provider.addons.cloud_nodes import CloudNodes, CloudNodesProps
+from oxide_components.provider.addons.needed_crds import needed_crds
+from oxide_components.provider.addons.random_secrets import Passphrase, PassphraseProps
+from oxide_components.provider.addons.release_drift import ReleaseDrift, ReleaseDriftProps
+from oxide_components.provider.cluster_access import ClusterAccess
+from oxide_components.provider.nodes.node_info import NodeInfo
+from oxide_components.settings.chart_lists import storage_classes
+from oxide_components.settings.checks.helm_lists import dropped_entries
+from oxide_components.settings.checks.upgrade_steps import volumes_deadline
+from oxide_components.settings.cilium_values import merge
+from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.outputs import input_of
+from oxide_components.settings.schema.charts import (
+    SETTING_OF_RELEASE,
+    Chart,
+    CloudController,
+    CsiAddon,
+)
+
+from .certificate_approver import certificate_approver
+from .chart_values import cloud_controller_values, csi_values, metrics_server_values, with_endpoint
+from .credentials import Credentials, hcloud_credentials
+from .etcd_backup import etcd_backup
+from .helm_release import helm_release
+from .objects import fixed_secret, id_text, named, options_after
+
+
+def guarded_addons(config: ClusterConfig) -> list[str]:
+    """Return the enabled add-ons that cannot be disabled while Services or volumes use them."""
+    controller, driver = config.addons.cloud_controller, config.addons.csi
+    wanted = {
+        CLOUD_CONTROLLER: controller is not None,
+        CSI: driver is not None,
+        ENCRYPTION: driver is not None and driver.encrypted_storage_class,
+    }
+    return [name for name, is_on in wanted.items() if is_on]
+
+
+class Addons:
+    """
+    Declares a cluster's add-ons, except Cilium.
+
+    The constructor declares the cloud controller, which precedes Cilium because nodes run no
+    ordinary pods until it has initialized them. `in_cluster` holds the provider and `deleted_with`
+    for all Kubernetes resources.
+    """
+
+    credentials: Credentials | None = None
+    """The Secret with the Hetzner token. None without the cloud controller and the CSI driver."""
+
+    def __init__(
+        self,
+        config: ClusterConfig,
+        account: Account,
+        network_id: pulumi.Input[int],
+        in_cluster: pulumi.ResourceOptions,
+        kubeconfig: pulumi.Input[str],
+        scope: Scope,
+    ) -> None:
+        self._config, self._network_id, self._scope = config, network_id, scope
+        self._in_cluster, self._kubeconfig = in_cluster, kubeconfig
+        self.before_cilium: list[pulumi.Resource] = []
+        if guarded_addons(config):
+            self.credentials = hcloud_credentials(
+                scope.name("hcloud"), account, network_id, in_cluster
+            )
+        if (controller := config.addons.cloud_controller) and self.credentials:
+            values = cloud_controller_values(config, self.credentials)
+            self.before_cilium = [self._release("cloud-controller", controller, values, in_cluster)]
+
+    def release_drift(self, cilium: pulumi.Resource) -> pulumi.Resource:
+        """
+        Declare `ReleaseDrift`, which compares the Helm releases with the cluster.
+
+        Node updates wait for it, because no node becomes healthy while Cilium's objects are
+        missing.
+        """
+        addons = self._config.addons
+        charts = (self._config.cilium, addons.cloud_controller, addons.csi, addons.metrics_server)
+        enabled = [chart for chart in charts if chart]
+        values = [input_of(chart, lambda own: own.values) for chart in enabled]
+        objects = computed(partial(_objects, enabled), *values)
+        props = ReleaseDriftProps(
+            cluster_name=self._config.cluster_name,
+            releases=[type(chart).chart for chart in enabled],
+            kubeconfig=as_resolved(self._kubeconfig),
+            objects=None if self._config.backup.restore_from else self._stored(objects),
+            crds=self._stored(computed(partial(_crds, enabled), *values)),
+        )
+        opts = self._scope.options(depends_on=[cilium])
+        return ReleaseDrift(self._scope.name("release-drift"), props, opts)
+
+    def _stored(self, value: object) -> Any:
+        """Mark a value that quotes Helm values as secret if they are."""
+        is_secret = not self._config.secret_keys.isdisjoint(("addons", "cilium"))
+        return pulumi.Output.secret(value) if is_secret else value
+
+    def before_configs(self, cilium: pulumi.Resource) -> list[pulumi.Resource]:
+        """Declare the certificate approver before machine configs make the kubelets need it."""
+        if not self._config.signs_kubelet_certificates:
+            return []
+        opts = options_after(self._in_cluster, [cilium])
+        return certificate_approver(self._scope.name("certificate-approver"), opts)
+
+    def declare_late(
+        self, nodes: Sequence[NodeInfo], access: ClusterAccess, after: Sequence[pulumi.Resource]
+    ) -> list[pulumi.Resource]:
+        """Declare the add-ons that are installed after all nodes are ready."""
+        config, scope = self._config, self._scope
+        found: list[pulumi.Resource] = []
+        finished = waits_for(after)
+        if config.addons.cloud_controller:
+            known = self._cloud_nodes(nodes, access)
+            opts = scope.options(depends_on=finished)
+            found.append(CloudNodes(scope.name("cloud-nodes"), known, opts))
+            finished = [*found]
+        opts = options_after(self._in_cluster, finished)
+        if config.addons.csi and self.credentials:
+            found.append(self._storage(config.addons.csi, self.credentials, finished))
+        if metrics := config.addons.metrics_server:
+            values = metrics_server_values(schedulable_workers=config.untainted_workers)
+            found.append(self._release("metrics-server", metrics, values, opts))
+        return [*found, *etcd_backup(scope.name("etcd-backup"), config, self._kubeconfig, opts)]
+
+    def _cloud_nodes(self, nodes: Sequence[NodeInfo], access: ClusterAccess) -> CloudNodesProps:
+        skipped = self._config.rollout.skip_nodes
+        by_name = {as_resolved(node["name"]): node for node in nodes if node["name"] not in skipped}
+        return CloudNodesProps(
+            cluster_name=self._config.cluster_name,
+            nodes=list(by_name),
+            server_ids={name: node["server"].id for name, node in by_name.items()},
+            addresses={
+                name: as_resolved(node["private_address"]) for name, node in by_name.items()
+            },
+            control_planes=access.control_planes,
+            kubeconfig=as_resolved(self._kubeconfig),
+            talosconfig=access.talosconfig,
+        )
+
+    def _storage(
+        self, driver: CsiAddon, credentials: Credentials, after: list[pulumi.Input[pulumi.Resource]]
+    ) -> pulumi.Resource:
+        if end := volumes_deadline(driver.version, versions.today()):
+            pulumi.log.warn(end)
+        scope, opts = self._scope, self._in_cluster
+        if driver.encrypted_storage_class:
+            # Wait for the nodes, because this looks for an existing passphrase in the cluster.
+            passphrase = Passphrase(
+                scope.name("csi-passphrase"),
+                PassphraseProps(kubeconfig=as_resolved(self._kubeconfig)),
+                scope.options(depends_on=after),
+            )
+            name, texts = scope.name("csi-encryption"), {PASSPHRASE_KEY: passphrase.value}
+            after = [*after, fixed_secret(name, named(ENCRYPTION_SECRET), texts, opts)]
+        values = csi_values(self._config, driver, id_text(self._network_id), credentials)
+        return self._release("csi", driver, values, options_after(opts, after))
+
+    def _release(
+        self, name: str, addon: Chart, values: Mapping[str, Any], opts: pulumi.ResourceOptions
+    ) -> pulumi.Resource:
+        """Declare an add-on's Helm release, with the user's values merged over Oxide's."""
+        own: pulumi.Input[Mapping[str, Any]] = input_of(addon, lambda chart: chart.values)
+        if isinstance(addon, CsiAddon):
+            own = computed(with_endpoint, own, self.credentials)
+        if "addons" in self._config.secret_keys:
+            own = pulumi.Output.secret(own)
+        found: pulumi.Resource = helm_release(
+            self._scope.name(name),
+            # Always name the release after the official chart, even if the user has set a different
+            # chart.
+            name=type(addon).chart,
+            version=addon.version,
+            chart=self._config.stored("addons", addon.chart),
+            repository=addon.address and self._config.stored("addons", addon.address),
+            values=pulumi.Output.all(values, own).apply(lambda both: merge(*both)),
+            kubeconfig=self._kubeconfig,
+            opts=opts,
+            # Do not wait for the cloud controller: no node is Ready until the CNI is installed.
+            skip_await=isinstance(addon, CloudController),
+            take_ownership=bool(self._config.backup.restore_from),
+            check=partial(dropped_entries, addon),
+        )
+        return found
+
+
+def _objects(charts: Sequence[Chart], *user_values: Mapping[str, Any]) -> Any:
+    objects = []
+    for chart, values in zip(charts, user_values, strict=True):
+        own = {"storageClasses": storage_classes(chart)} if isinstance(chart, CsiAddon) else {}
+        objects += [*chart_objects(type(chart).chart, merge(own, values))]
+    return dump(objects)
+
+
+def _crds(charts: Sequence[Chart], *user_values: Mapping[str, Any]) -> Any:
+    crds = []
+    for chart, values in zip(charts, user_values, strict=True):
+        crds += [*needed_crds(f"{SETTING_OF_RELEASE[type(chart).chart]}.values", values)]
+    return dump(crds)

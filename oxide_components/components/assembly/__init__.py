@@ -1,0 +1,1 @@
+"""Declares a whole cluster from its components. `steps` lists the order."""

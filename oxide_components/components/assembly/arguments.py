@@ -1,0 +1,340 @@
+"""Translates a cluster's settings into the arguments of the resources that make up the cluster."""
+
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+
+import pulumi
+
+from oxide_components.clients.kubernetes.helm_history import NAMESPACE
+from oxide_components.common.facts import naming
+from oxide_components.common.facts.firewall_rules import CURRENT
+from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
+from oxide_components.components.addons.wiring import guarded_addons
+from oxide_components.components.parts.control_plane_args import ControlPlaneArgs
+from oxide_components.components.servers.cluster_args import ClusterArgs
+from oxide_components.components.servers.image_selection import image_for
+from oxide_components.components.servers.join import JoinArgs
+from oxide_components.components.servers.workers import PlannedPool, planned_workers, worker_facts
+from oxide_components.engine.component import computed, with_run_error
+from oxide_components.engine.properties import as_resolved, dump
+from oxide_components.errors import Problem
+from oxide_components.provider.addons.gateway_api import download_source
+from oxide_components.provider.backups.stored_snapshot import snapshot_file
+from oxide_components.provider.identity.cluster_identity import ClusterIdentity, ClusterIdentityArgs
+from oxide_components.provider.machine_config.config_validation import (
+    packed_profiles,
+    remaining_problems,
+)
+from oxide_components.provider.machine_config.documents import (
+    NodeFacts,
+    etcd_backup_patch,
+    facts_of,
+    with_own_patch,
+)
+from oxide_components.provider.nodes.inputs import ChangeInputs, WantedSystem
+from oxide_components.settings.checks.exposure import NO_LOAD_BALANCER
+from oxide_components.settings.checks.node_profiles import NodeProfile, Patch, node_profiles
+from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.etcd_snapshots import bucket_of
+from oxide_components.settings.outputs import hetzner_labels, input_of
+from oxide_components.settings.schema.invalid_values import Pending, known
+from oxide_components.settings.schema.settings import Settings, WorkerPoolConfig
+
+from .foundation import Foundation
+
+
+def identity(config: ClusterConfig, profiles: pulumi.Input[str]) -> ClusterIdentityArgs:
+    """Return the arguments of `ClusterIdentity`: the immutable settings and the versions."""
+    download = download_source(config.cilium.gateway_api_manifest)
+    return {
+        **config.address_plan.texts,
+        "cluster_name": config.cluster_name,
+        "network_cidr": str(config.network.cidr),
+        "network_zone": config.network_zone,
+        "routing_mode": config.cilium.routing_mode,
+        "access": "public" if config.network.public_control_planes else "private",
+        "worker_access": "public" if config.network.public_workers else "private",
+        "network_id": as_resolved(network_id(config)) or 0,
+        "talos_version": config.talos_version,
+        "kubernetes_version": config.kubernetes_version,
+        "cilium_version": config.cilium.version,
+        "untested_versions": config.rollout.untested_versions,
+        "detect_admin_cidrs": config.given("admin_cidrs") is None,
+        "allows_current": _allows_current(config),
+        "generation": generation if (generation := config.credentials.generation) > 1 else None,
+        "secrets_file": config.backup.secrets_file,
+        "fixed_addresses": _fixed_addresses(config),
+        "gateway_api": config.stored("cilium", download) if config.cilium.gateway_api else "",
+        "node_profiles": as_resolved(profiles),
+    }
+
+
+def _allows_current(config: ClusterConfig) -> bool:
+    """The identity cannot wait for `admin_cidrs`, so only a plain entry `current` counts."""
+    if isinstance(cidrs := config.given("admin_cidrs"), Pending):
+        return isinstance(cidrs.given, list) and CURRENT in cidrs.given
+    return config.allows_current
+
+
+def network_id(config: ClusterConfig) -> pulumi.Input[int | None]:
+    """Return the ID of the user's own network. None if Oxide creates the network."""
+    return input_of(config.network, lambda network: network.id)
+
+
+def profiles(config: ClusterConfig) -> pulumi.Input[str]:
+    """Return the packed profiles with which the machine configs are validated."""
+    return config.once_validated(lambda late: packed_profiles(_profiles(late)))
+
+
+def talos_problems(settings: Settings, rejected: Collection[str]) -> list[Problem]:
+    """Return talosctl's errors for settings that are invalid only because of `rejected` patches."""
+    version = settings.talos_version or DEFAULT_TALOS_VERSION
+    return remaining_problems(_profiles(settings), version, rejected)
+
+
+def empty_profiles(config: ClusterConfig) -> str:
+    """Return packed profiles that have nothing to validate, and only record the pools."""
+    pools = [naming.CONTROL_PLANE_POOL, *(pool.name for pool in config.pools if pool.most)]
+    control, worker = str(config.network.control_plane_subnet), str(config.network.worker_subnet)
+    return packed_profiles(
+        [NodeProfile(pool=pool, control_subnet=control, worker_subnet=worker) for pool in pools]
+    )
+
+
+def _profiles(config: Settings) -> list[NodeProfile]:
+    """
+    Return the config patches and firewall rules of the control planes and of each worker pool, for
+    validation.
+
+    Each profile also contains the patches that Oxide generates, with the pool's first node as the
+    example.
+    """
+    cluster, network = facts_of(config, ""), config.network
+    control_planes, *workers = node_profiles(config)
+    own = [Patch(text=text) for text in _backup_patches(config)]
+    control_planes = replace(control_planes, patches=[*own, *control_planes.patches])
+    name = naming.server_name(config.cluster_name, control_planes.pool, 1)
+    node = NodeFacts(name=name, pool=control_planes.pool, public=network.public_control_planes)
+    profiles = [with_own_patch(control_planes, cluster, node)]
+    pools = {pool.name: pool for pool in config.pools}
+    for profile in workers:
+        name = naming.server_name(config.cluster_name, profile.pool, 1)
+        node = worker_facts(
+            pools[profile.pool], name if profile.has_servers else "", network.public_workers
+        )
+        profiles.append(with_own_patch(profile, cluster, node))
+    return profiles
+
+
+def _backup_patches(config: Settings) -> list[str]:
+    return [etcd_backup_patch(NAMESPACE)] if config.backup.schedule else []
+
+
+def _fixed_addresses(config: ClusterConfig) -> dict[str, str]:
+    """Return the private IP address of each control plane and the API load balancer, by name."""
+    cluster, plan = config.cluster_name, config.address_plan
+    addresses = enumerate(plan.control_plane_addresses(config.control_planes), start=1)
+    found = {
+        naming.server_name(cluster, naming.CONTROL_PLANE_POOL, index): str(address)
+        for index, address in addresses
+    }
+    if config.api.load_balancer != NO_LOAD_BALANCER:
+        found[naming.api_load_balancer_name(cluster)] = str(plan.load_balancer_address)
+    return found
+
+
+def facts(base: Foundation) -> ClusterArgs:
+    """Return the values that the machine configs of all nodes share."""
+    config, identity = base.config, base.identity
+    hostname = input_of(config, lambda own: own.api_hostname)
+    return ClusterArgs(
+        **facts_of(config.but(api_hostname=hostname), identity.talos_version),
+        kubernetes_version=identity.kubernetes_version,
+        config_contract=identity.contract,
+        machine_secrets=base.secrets.machine_secrets,
+        uid=identity.uid,
+        ssh_key_id=base.ssh_key.key_id,
+        placement_groups=config.placement_groups,
+        # Only the patches for all nodes. Those of a role or a pool are applied after them; see
+        # `patches_of`.
+        config_patches=input_of(config.talos.patches, lambda own: own.all),
+    )
+
+
+def patches_to_preview(config: ClusterConfig) -> set[tuple[str, tuple[str, ...]]]:
+    """
+    Return the config patches that a preview validates, as pairs of a Talos machine type
+    (`controlplane` or `worker`) and its patches.
+
+    Oxide's own patches come first, because a patch may delete one of their values. Nodes without
+    patches of the user have no pair.
+    """
+    own = {
+        profile.pool: [patch.text for patch in profile.patches if not patch.setting]
+        for profile in known(lambda: _profiles(config), list[NodeProfile]())
+    }
+    groups = [("controlplane", naming.CONTROL_PLANE_POOL, config.patches_of())]
+    groups += [("worker", pool.name, config.patches_of(pool)) for pool in config.pools]
+    pairs = set()
+    for machine_type, pool, of_pool in groups:
+        if patches := (*config.talos.patches.all, *of_pool):
+            pairs.add((machine_type, (*own.get(pool, ()), *patches)))
+    return pairs
+
+
+def join(base: Foundation, facts: ClusterArgs) -> JoinArgs:
+    """
+    Return the values that the cluster's own worker pools need to create servers that join the
+    cluster.
+    """
+    return JoinArgs(
+        # mypy assumes that `facts` can have more keys than it declares.
+        **facts,  # type: ignore[typeddict-item]
+        location=base.config.location,
+        subnet_id=base.network.worker_subnet_id,
+        firewall_ids=[firewall.worker_id for firewall in base.firewalls],
+        images=base.images,
+        public=base.config.network.public_workers,
+        ipv6=base.config.network.ipv6,
+    )
+
+
+def join_of_others(base: Foundation, join: JoinArgs, rollout: ChangeInputs) -> JoinArgs:
+    """
+    Return the cluster's `join` output, which users pass to a `WorkerPool` that is declared
+    separately, for example in another stack.
+
+    Such a pool runs its own rolling update, so the result adds credentials and rollout settings to
+    the given `join`.
+    """
+    config = base.config
+    patches = input_of(config.talos.patches, lambda own: [*own.all, *own.workers])
+    if labels := hetzner_labels(config):
+        join = {**join, "hetzner_labels": labels}
+    return {
+        **join,
+        "config_patches": pulumi.Output.secret(patches),
+        "identity": base.identity.urn,
+        "control_planes": dump(rollout.control_planes),
+        "kubeconfig": rollout.kubeconfig,
+        "talosconfig": rollout.talosconfig,
+        "pools": [*{pool.name: None for pool in config.pools}],
+        "drain_timeout": config.rollout.drain_timeout,
+        "wait_for": dump(config.rollout.wait_for),
+        "node_timeout": config.rollout.node_timeout,
+        "held": held(config),
+    }
+
+
+def control_plane(base: Foundation, facts: ClusterArgs) -> ControlPlaneArgs:
+    """
+    Return the arguments of the `ControlPlane`.
+
+    They also list the desired workers. The `ControlPlane` declares the `Roster` resource, which
+    drains and removes a node when it is no longer listed.
+    """
+    config = base.config
+    return ControlPlaneArgs(
+        cluster=facts,
+        server_type=config.control_plane_server_type,
+        fallback_server_types=config.control_plane_fallback_types,
+        location=config.location,
+        locations=config.control_plane_locations,
+        image_id=image_for(base.images, config.control_plane_server_type),
+        subnet_id=base.network.control_subnet_id,
+        firewall_ids=[firewall.control_plane_id for firewall in base.firewalls],
+        public=config.network.public_control_planes,
+        ipv6=config.network.ipv6,
+        rdns=config.network.rdns,
+        load_balancer=base.balancer.access if base.balancer else None,
+        client_configuration=base.secrets.client_configuration,
+        config_patches=input_of(config, lambda own: [*_backup_patches(own), *own.patches_of()]),
+        workers=[
+            node for pool in config.pools for node in planned_workers(config.cluster_name, pool)
+        ],
+        autoscaled_pools=[pool.name for pool in config.autoscaled_pools],
+        drain_timeout=config.rollout.drain_timeout,
+        wait_for=dump(config.rollout.wait_for),
+        restore_from=config.backup.restore_from
+        and as_resolved(config.once_validated(_snapshot_file)),
+        moved_from=config.backup.moved_from,
+        addons=guarded_addons(config),
+    )
+
+
+@with_run_error
+def _snapshot_file(config: ClusterConfig) -> str | None:
+    return snapshot_file(config.backup)
+
+
+def with_all_patches(config: ClusterConfig, pool: WorkerPoolConfig) -> WorkerPoolConfig:
+    """Return a copy of a pool whose patches begin with those for all workers."""
+    shared = input_of(config.talos.patches, lambda own: own.workers)
+    own = input_of(pool, lambda one: one.config_patches)
+    return pool.but(config_patches=computed(lambda *both: (*both[0], *both[1]), shared, own))
+
+
+def worker_pool(
+    config: ClusterConfig,
+    pool: WorkerPoolConfig,
+    join: JoinArgs,
+    roster: pulumi.Resource,
+    ordered_after: Sequence[pulumi.Resource],
+) -> PlannedPool:
+    """Return the arguments for a worker pool that is defined in the cluster's settings."""
+    return PlannedPool(
+        join=join,
+        pool=with_all_patches(config, pool),
+        rdns=config.network.rdns if config.network.public_workers else None,
+        roster=roster,
+        ordered_after=ordered_after,
+    )
+
+
+def held(config: ClusterConfig, *names: pulumi.Input[str]) -> str:
+    """
+    Return the name of the setting that currently pauses an upgrade (`rollout.pause` or
+    `rollout.canary`), or "" if the upgrade can proceed.
+
+    `names` are the names of the node or pool to upgrade. `rollout.canary` pauses the upgrade unless
+    it lists one of them. Omit `names` to ask about the Kubernetes upgrade of the whole cluster.
+    """
+    if config.rollout.pause:
+        return "rollout.pause"
+    waits = config.rollout.canary and set(names).isdisjoint(config.rollout.canary)
+    return "rollout.canary" if waits else ""
+
+
+def rollout(base: Foundation) -> ChangeInputs:
+    """Return the settings that all resources of the rolling update share, without credentials."""
+    config = base.config
+    return ChangeInputs(
+        cluster_name=config.cluster_name,
+        drain_timeout=config.rollout.drain_timeout,
+        wait_for=config.rollout.wait_for,
+        max_unavailable=config.rollout.max_unavailable,
+        node_timeout=config.rollout.node_timeout,
+        skip_nodes=config.rollout.skip_nodes,
+        load_balancer=base.balancer.load_balancer_name if base.balancer else "",
+        etcd_snapshot_directory=config.backup.directory,
+        etcd_snapshot_bucket=as_resolved(
+            input_of(config, lambda own: bucket_of(own.backup.bucket, own.cluster_name))
+        ),
+    )
+
+
+def wanted_system(config: ClusterConfig, identity: ClusterIdentity) -> WantedSystem:
+    """
+    Return the desired Talos, Kubernetes and Cilium versions, and the desired Image Factory
+    schematic. They apply to all nodes.
+    """
+    return WantedSystem(
+        talos_version=as_resolved(identity.talos_version),
+        schematic_id=config.talos.schematic_id,
+        pins_schematic=not config.talos.given("image"),
+        kubernetes_version=as_resolved(identity.kubernetes_version),
+        cilium_version=as_resolved(identity.cilium_version),
+        talos_is_chosen=bool(config.talos_version),
+        kubernetes_is_chosen=bool(config.kubernetes_version),
+        held=lambda node: held(config, *((node["name"], node["pool"]) if node else ())),
+    )

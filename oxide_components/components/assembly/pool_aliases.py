@@ -1,0 +1,38 @@
+"""Passes the aliases of a `WorkerPool` on to its nodes' resources, which are not its children."""
+
+from collections.abc import Sequence
+from functools import partial
+from typing import Any
+
+import pulumi
+
+from oxide_components.engine.component import computed
+from oxide_components.provider.nodes.resources.node import Node
+from oxide_components.provider.nodes.resources.node_config import NodeConfig
+
+
+def following(pools: Sequence[Any]) -> pulumi.ResourceOptions:
+    """
+    Return options for `Operations`, whose `Node` and `NodeConfig` resources are named after pools.
+
+    Without an alias, a renamed pool would get new ones, which lack the record of what was applied.
+    """
+
+    def aliased(
+        args: pulumi.ResourceTransformationArgs,
+    ) -> pulumi.ResourceTransformationResult | None:
+        for pool in pools if args.type_ in (Node.type_token, NodeConfig.type_token) else ():
+            given = pool.options and pool.options.aliases
+            if given and any(node["resource_name"] == args.name for node in pool.nodes):
+                of_node = partial(_node_alias, pool.pulumi_resource_name, args.name)
+                own = pulumi.ResourceOptions(aliases=[computed(of_node, one) for one in given])
+                return pulumi.ResourceTransformationResult(args.props, args.opts.merge(own))
+        return None
+
+    return pulumi.ResourceOptions(transformations=[aliased])
+
+
+def _node_alias(pool: str, node: str, of_pool: str | pulumi.Alias) -> pulumi.Alias:
+    old = of_pool.split("::", 3)[-1] if isinstance(of_pool, str) else of_pool.name
+    # An alias that changes only the parent has no name.
+    return pulumi.Alias(name=old + node.removeprefix(pool) if isinstance(old, str) else node)

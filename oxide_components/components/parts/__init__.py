@@ -1,0 +1,1 @@
+"""The base class, argument types and helpers of the public components."""

@@ -1,0 +1,89 @@
+"""Rejects new machine secrets for an existing cluster, whose nodes would not accept them."""
+
+from typing import Any, Final
+
+import pulumi
+import pulumiverse_talos as talos
+
+from oxide_components.clients.hetzner.api import SERVER
+from oxide_components.common.facts.naming import LABEL_CLUSTER
+from oxide_components.common.facts.rotation import PAGE
+from oxide_components.components.servers.cluster_args import ClusterArgs
+from oxide_components.components.servers.moved import existing
+from oxide_components.engine.component import title_of
+from oxide_components.engine.recorded_state import State, alias_advice, recorded_state
+from oxide_components.provider.bootstrap.bootstrap import Bootstrap
+from oxide_components.provider.hetzner.ownership import belongs
+
+_SECRETS: Final = "talos:machine/secrets:Secrets"
+
+
+def unless_running(
+    component: pulumi.Resource, cluster_name: str, *, is_restored: bool
+) -> pulumi.ResourceHookBinding:
+    """Return a hook that stops the creation of machine secrets if their cluster already exists."""
+
+    async def check(args: pulumi.ResourceHookArgs) -> None:
+        if refusal := await _refusal(component, args.urn, cluster_name, is_restored=is_restored):
+            raise pulumi.RunError(f"{title_of(component)}: {refusal}")
+
+    name = f"{cluster_name}-{component.pulumi_resource_name}-unless-running"
+    hook = pulumi.ResourceHook(name, check, pulumi.ResourceHookOptions(on_dry_run=True))
+    return pulumi.ResourceHookBinding(before_create=[hook])
+
+
+def refuse_in_preview(plane: pulumi.Resource, cluster: ClusterArgs, *, is_restored: bool) -> None:
+    """Fail a preview that creates the secrets of an existing standalone `ControlPlane`."""
+    secrets: Any = cluster["machine_secrets"]
+
+    async def check() -> None:
+        for source in await secrets.resources():
+            if isinstance(source, talos.machine.Secrets) and not await source.id.is_known():
+                urn = str(await source.urn.future())
+                if refusal := await _refusal(plane, urn, cluster["name"], is_restored=is_restored):
+                    raise pulumi.RunError(f"TalosSecrets {source.pulumi_resource_name}: {refusal}")
+
+    if pulumi.runtime.is_dry_run() and isinstance(secrets, pulumi.Output):
+        # Pulumi awaits every output, even an unused one.
+        _: pulumi.Output[None] = pulumi.Output.from_input(check())
+
+
+async def _refusal(
+    component: pulumi.Resource, urn: str, cluster_name: str, *, is_restored: bool
+) -> str | None:
+    servers = await existing(component, "server")
+    is_new = servers is not None and not any(belongs(s.labels, cluster_name, None) for s in servers)
+    # The snapshot of a cluster that has lost all servers needs the current secrets too.
+    if is_new and not is_restored:
+        return None
+    state = await recorded_state()
+    names = [one["cluster_name"] for one in _outputs(state, Bootstrap.type_token)]
+    names += [(one.get("labels") or {}).get(LABEL_CLUSTER) for one in _outputs(state, SERVER)]
+    if cluster_name not in names:
+        return None
+    return (
+        f"this would create new CAs for the existing cluster {cluster_name}, whose nodes and etcd "
+        "snapshots work only with the current secrets. No secrets were changed. "
+        f"{_advice(state, urn, cluster_name)}"
+    )
+
+
+def _advice(state: State, urn: str, cluster_name: str) -> str:
+    if urn in state:
+        return f"Do not replace the secrets. To rotate the CAs, see {PAGE}"
+    # The cluster's resources have the Talos CA in their talosconfig, or as a rotation's old CA.
+    own = str([one for one in _outputs(state) if one.get("cluster_name") == cluster_name])
+    for old, one in state.items():
+        if (
+            one["type"] == _SECRETS
+            and one["outputs"]["clientConfiguration"]["caCertificate"] in own
+        ):
+            return alias_advice(state, old)
+    return (
+        "The current secrets are missing from the state. Restore it (docs/backups.md, 'The "
+        "state'), or finish the `pulumi destroy` that has removed them"
+    )
+
+
+def _outputs(state: State, kind: str = "") -> list[Any]:
+    return [one["outputs"] for one in state.values() if kind in ("", one["type"])]

@@ -1,0 +1,167 @@
+"""
+The base class of the components from which a cluster is composed, such as `Network`.
+
+Each of these components, except for `Image`, accepts two kinds of arguments:
+
+- A spec, such as `NetworkSpec`, makes the component part of a cluster. The constructor only stores
+  the spec. `Assembly` declares the resources later, once the specs of all components have been
+  validated together.
+- Explicit arguments, such as `NetworkArgs`, make the component standalone. The constructor declares
+  the resources immediately.
+
+Both cases share the component's `declare` method, which declares the child resources.
+"""
+
+import inspect
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, get_origin
+
+import pulumi
+
+from oxide_components.engine.component import child_options, title_of
+from oxide_components.engine.options import warn_of_ignored_options
+from oxide_components.engine.program_end import at_program_end
+from oxide_components.engine.program_end_check import require_program_end
+from oxide_components.provider.hetzner.ownership import labelled
+from oxide_components.provider.identity.cluster_identity import ClusterIdentity
+
+from .provider_modules import load_provider_modules
+from .update_warnings import with_update_warnings
+
+
+class Part(pulumi.ComponentResource):
+    """The base class of components that can be composed into a cluster."""
+
+    def __init__(
+        self,
+        type_token: str,
+        name: str,
+        opts: pulumi.ResourceOptions | None,
+        spec: Mapping[str, Any] | None = None,
+    ) -> None:
+        load_provider_modules()
+        # The attribute is private, because `pulumi.export` of a component shows its public
+        # attributes, and the arguments can contain credentials.
+        self._spec: Mapping[str, Any] | None = _copied(spec)
+        self._options = opts
+        self._identity: ClusterIdentity | None = None
+        self._labels: pulumi.Input[Mapping[str, str]] = {}
+        if spec is not None:
+            opts = pulumi.ResourceOptions.merge(opts, labelled(self._uid, lambda: self._labels))
+            opts = with_update_warnings(opts)
+            # Apply `depends_on` only to the children. A `WorkerPool` that itself waited for its
+            # `ControlPlane` would deadlock, because the control plane's `Roster` resource waits for
+            # the pool's machine configs.
+            opts.depends_on = None
+        super().__init__(type_token, name, {}, opts)
+        warn_of_ignored_options(self, opts)
+        if spec is not None:
+            self._attached = at_program_end(self._require_cluster, or_when=self._is_attached)
+
+    @property
+    def spec(self) -> Mapping[str, Any] | None:
+        """The component's arguments if it is part of a cluster. None for a standalone component."""
+        return self._spec
+
+    @property
+    def options(self) -> pulumi.ResourceOptions | None:
+        """The component's resource options. Its child resources inherit `depends_on` from them."""
+        return self._options
+
+    @property
+    def identity(self) -> ClusterIdentity | None:
+        """
+        The `ClusterIdentity` of the component's cluster. None until the cluster has been declared.
+        """
+        return self._identity
+
+    @property
+    def title(self) -> str:
+        """
+        The component's type and name, such as `Network main`. Messages about the component begin
+        with it.
+        """
+        return title_of(self)
+
+    def attach(
+        self,
+        identity: ClusterIdentity,
+        labels: pulumi.Input[Mapping[str, str]],
+        *after: pulumi.Resource,
+    ) -> None:
+        """
+        Add this component to the cluster that `identity` belongs to.
+
+        Child resources that are declared afterwards depend on `identity` and `after`, and those at
+        Hetzner get the cluster's uid and `labels` as labels.
+        """
+        self._identity, self._labels = identity, labels
+        waits = pulumi.ResourceOptions(depends_on=[identity, *after])
+        self._options = pulumi.ResourceOptions.merge(self.options, waits)
+
+    def _child(self, **options: Any) -> pulumi.ResourceOptions:
+        return child_options(self, self.options, **options)
+
+    def _uid(self) -> pulumi.Output[str]:
+        return self.identity.uid if self.identity else self._attached.apply(lambda one: one.uid)
+
+    def _is_attached(self) -> bool:
+        return self.identity is not None
+
+    def _require_cluster(self) -> ClusterIdentity:
+        """
+        Return the `ClusterIdentity`, or raise RunError if the component was never added to a
+        cluster.
+
+        A component without a cluster declares no child resources. If the run continued, Pulumi
+        would delete the children that earlier runs created.
+        """
+        if self.identity is None:
+            # An unsupported SDK leaves a composed cluster incomplete. Report that cause instead.
+            require_program_end()
+            raise pulumi.RunError(
+                f"{self.title} is not part of a complete cluster, so its resources cannot be "
+                "declared. Pass the Network, Firewall, Image and TalosSecrets to a ControlPlane. "
+                "Then declare the WorkerPools. Finally, complete the cluster with "
+                'CiliumRelease("cilium", {"control_plane": <the ControlPlane>})'
+            )
+        return self.identity
+
+    # Hide `__getattr__` from type checkers, which would otherwise accept any attribute name.
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> Any:
+            """
+            Let a program read an output attribute before the component's resources have been
+            declared.
+
+            Returns an output that resolves to the attribute's later value. Raises RunError for an
+            attribute that is not an output, because it cannot be deferred.
+            """
+            own = (one for one in type(self).__mro__ if issubclass(one, Part) and one is not Part)
+            hints = {key: hint for one in own for key, hint in inspect.get_annotations(one).items()}
+            if name not in hints or self.spec is None or self.identity:
+                raise AttributeError(f"{type(self).__name__!r} object has no attribute {name!r}")
+            if get_origin(hints[name]) is not pulumi.Output:
+                raise pulumi.RunError(
+                    f"{self.title}: `{name}` is not available yet; read it after you declare "
+                    "the CiliumRelease"
+                )
+            return self._attached.apply(lambda _: getattr(self, name))
+
+
+def _copied(value: Any, above: tuple[int, ...] = ()) -> Any:
+    """
+    Return a deep copy of the dictionaries, lists and sets in a component's arguments.
+
+    The arguments are only read when the cluster is complete, and the program may modify its own
+    objects before then. `above` has the IDs of the enclosing containers, to detect cycles.
+    """
+    # Stop at a circular reference. Validation reports it later.
+    if id(value) in above:
+        return value
+    if isinstance(value, Mapping):
+        return {key: _copied(one, (*above, id(value))) for key, one in value.items()}
+    if isinstance(value, list | tuple):
+        return [_copied(one, (*above, id(value))) for one in value]
+    return set(value) if isinstance(value, set) else value

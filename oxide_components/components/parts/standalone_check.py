@@ -1,0 +1,64 @@
+"""Declares the validation of a standalone component's machine config."""
+
+from collections.abc import Sequence
+from typing import Any
+
+import pulumi
+
+from oxide_components.common.facts.naming import CONTROL_PLANE_POOL
+from oxide_components.components.servers.cluster_args import ClusterArgs
+from oxide_components.components.servers.given_patches import GivenPatches, patch_texts
+from oxide_components.components.servers.secret_patch_gate import generate_after
+from oxide_components.engine.component import apply_all
+from oxide_components.engine.own_process import exit_on_interrupt
+from oxide_components.engine.properties import as_resolved, dump, load
+from oxide_components.provider.machine_config.config_check import ConfigCheck, ConfigCheckProps
+from oxide_components.provider.machine_config.config_validation import packed_profiles
+from oxide_components.provider.machine_config.documents import (
+    ClusterFacts,
+    NodeFacts,
+    with_own_patch,
+)
+from oxide_components.settings.checks.node_profiles import NodeProfile, named_patches
+
+
+def after_config_check(
+    component: pulumi.ComponentResource,
+    opts: pulumi.ResourceOptions | None,
+    cluster: ClusterArgs,
+    node: NodeFacts,
+    patches: Sequence[GivenPatches],
+) -> pulumi.ResourceOptions:
+    """Declare a `ConfigCheck`, and return `opts` with a dependency on it, for the servers."""
+    # Pulumi interrupts the program if the check fails.
+    exit_on_interrupt()
+    facts = {key: one for key, one in cluster.items() if key in ClusterFacts.__annotations__}
+    argument = "cluster" if node.pool == CONTROL_PLANE_POOL else "join"
+
+    def profiles(known: Any, of_node: Any, of_all: Sequence[str], own: Sequence[Any]) -> str:
+        profile = NodeProfile(
+            pool=node.pool,
+            patches=[
+                *named_patches(f"{argument}.config_patches", of_all or (), secret=True),
+                *named_patches("config_patches", patch_texts(own), secret=True),
+            ],
+            control_subnet=known["control_subnet_cidr"],
+            worker_subnet=known["worker_subnet_cidr"],
+        )
+        return packed_profiles([with_own_patch(profile, known, load(NodeFacts, of_node))])
+
+    name = component.pulumi_resource_name
+    given = facts, dump(node), cluster.get("config_patches", []), list(patches)
+    properties = ConfigCheckProps(
+        component=f"{type(component).__name__} {name}",
+        cluster_name=cluster["name"],
+        node_name=node.name,
+        node_profiles=as_resolved(apply_all(profiles, *given)),
+        talos_version=as_resolved(cluster["talos_version"]),
+        contract=as_resolved(cluster["config_contract"]),
+    )
+    check = ConfigCheck(
+        f"{name}-config-check", properties, pulumi.ResourceOptions(parent=component)
+    )
+    generate_after(component, check)
+    return pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(depends_on=[check]))

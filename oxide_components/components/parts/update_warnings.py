@@ -1,0 +1,115 @@
+"""
+Warns before an update of another provider's resource turns off a protection, or removes something
+that a user added at Hetzner.
+
+Only a hook gets a resource's old inputs. It runs only for an update, so a preview without changes
+sends no request.
+"""
+
+from collections.abc import Mapping
+from functools import partial
+from typing import Any, Final
+
+import pulumi
+
+from oxide_components.clients.hetzner.api import KINDS, SERVER
+from oxide_components.common.facts.naming import LABEL_CLUSTER
+from oxide_components.components.servers.moved import existing
+from oxide_components.engine.program_data import program_data
+from oxide_components.engine.properties import is_fully_known
+from oxide_components.engine.wording import worded
+from oxide_components.errors import Form
+from oxide_components.provider.hetzner.manual_changes import Addition, is_generated, overwritten
+from oxide_components.provider.identity import protections
+
+_OVERWRITTEN: Final = KINDS.keys() - {SERVER}
+"""The types whose labels Pulumi replaces. A server keeps the labels that a user has added."""
+
+_TYPES: Final = _OVERWRITTEN | {kind for kind in protections.TYPES if not kind.startswith("oxide:")}
+
+
+def with_update_warnings(opts: pulumi.ResourceOptions | None) -> pulumi.ResourceOptions:
+    """Return a component's options, with a transformation that adds the hook to its resources."""
+    return pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(transformations=[_add_hook]))
+
+
+def word_warnings_for(form: Form) -> None:
+    """Name the settings in the warnings as a program of this form gives them."""
+    program_data("update_warnings")["form"] = form
+
+
+def _add_hook(
+    args: pulumi.ResourceTransformationArgs,
+) -> pulumi.ResourceTransformationResult | None:
+    parent = args.opts.parent
+    if args.type_ not in _TYPES or not (
+        parent and parent.pulumi_resource_type.startswith("oxide:")
+    ):
+        return None
+    bound = (args.opts.hooks and args.opts.hooks.before_update) or ()
+    names = program_data("update_warning_hooks")
+    # Nested components each have this transformation.
+    if any(getattr(hook, "name", None) in names for hook in bound):
+        return None
+    name = f"{args.name}-{args.type_.rpartition(':')[2]}-warnings"
+    # Resources with different parents can have the same name, but hooks cannot.
+    if name in names:
+        name = f"{name}-{len(names)}"
+    names[name] = True
+    wording = program_data("update_warnings")
+
+    async def warn(update: pulumi.ResourceHookArgs) -> None:
+        await _warn(parent, wording.get("form", "cluster"), update)
+
+    hook = pulumi.ResourceHook(name, warn, pulumi.ResourceHookOptions(on_dry_run=True))
+    own = pulumi.ResourceOptions(hooks=pulumi.ResourceHookBinding(before_update=[hook]))
+    return pulumi.ResourceTransformationResult(args.props, args.opts.merge(own))
+
+
+async def _warn(parent: pulumi.Resource, form: Form, update: pulumi.ResourceHookArgs) -> None:
+    word = partial(worded, urn=update.urn, form=form)
+    both = [*(update.old_inputs or {}).items(), *(update.new_inputs or {}).items()]
+    secrets = {key for key, value in both if isinstance(value, pulumi.Output)}
+    olds, news = await _plain(update.old_inputs), await _plain(update.new_inputs)
+    for warning in protections.update_warnings(update.type, olds, news, secrets):
+        pulumi.log.warn(word(warning), parent)
+    if update.type not in _OVERWRITTEN or LABEL_CLUSTER not in (olds.get("labels") or {}):
+        return
+    kind = KINDS[update.type]
+    subject = f"the {kind} {olds.get('name')}"
+    things = await existing(parent, kind)
+    if things is None:
+        reason = "Hetzner does not answer"
+        pulumi.log.warn(f"could not check {subject} for manual changes: {reason}", parent)
+    for thing in (one for one in things or () if str(one.id) == update.id):
+        unrecorded = list(overwritten(thing, olds, news, declared=olds))
+        for one in unrecorded:
+            text = f"this update removes {one.description}, which was added to {subject} at Hetzner"
+            pulumi.log.warn(word(f"{text}; to keep it, {one.fix}"), parent)
+        for one in () if secrets else _recorded_losses(thing, olds, news, unrecorded):
+            text = f"this update removes {one.description} from {subject}"
+            pulumi.log.info(word(f"{text}; to keep it, {one.fix}"), parent)
+
+
+def _recorded_losses(
+    thing: Any, olds: Mapping[str, Any], news: Mapping[str, Any], unrecorded: list[Addition]
+) -> list[Addition]:
+    """
+    Return the rules and labels that the update removes, and that are in the state.
+
+    A refresh copies manual additions to the state. They then look like entries that were removed
+    from the settings on purpose, so they are no warning.
+    """
+    if not is_fully_known([news.get("rules"), news.get("labels")]):
+        return []
+    generated = {"rules": list(filter(is_generated, olds.get("rules") or ()))}
+    removed = overwritten(thing, olds, news, declared=generated)
+    return [one for one in removed if one not in unrecorded]
+
+
+async def _plain(inputs: Mapping[str, Any] | None) -> dict[str, Any]:
+    """A hook gets each secret input as an Output."""
+    return {
+        key: await value.future(with_unknowns=True) if isinstance(value, pulumi.Output) else value
+        for key, value in (inputs or {}).items()
+    }

@@ -1,0 +1,486 @@
+"""
+Declares the Hetzner servers of Talos nodes, with resource options that prevent Pulumi from
+replacing a server when its inputs change.
+"""
+
+import re
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+from ipaddress import IPv4Address, IPv4Network
+from typing import Any, Self
+
+import pulumi
+import pulumi_hcloud as hcloud
+
+from oxide_components.common.facts import naming
+from oxide_components.common.facts.nodes import PlannedNode
+from oxide_components.engine.component import (
+    apply_all,
+    child_options,
+    computed,
+    title_of,
+    with_run_error,
+)
+from oxide_components.engine.dependencies import waits_for, without_dependencies
+from oxide_components.engine.properties import as_resolved
+from oxide_components.provider.hetzner.attachment import ServerDrift
+from oxide_components.provider.hetzner.custom_labels import Labels, with_custom
+from oxide_components.provider.hetzner.deletion_resource import SUFFIX, Deletion, DeletionProps
+from oxide_components.provider.hetzner.ownership import with_stack, with_uid
+from oxide_components.provider.hetzner.server_types import ServerTypes, ServerTypesProps
+from oxide_components.provider.hetzner.user_data import user_data
+
+from .moved import refuse_if_moved
+from .retention import retention
+from .transformations import TransformedGroup, TransformedServer
+
+_AT_CREATION_ONLY = ["user_data", "image", "location", "ssh_keys", "server_type", "public_nets"]
+"""
+Server inputs whose changes Pulumi ignores once the server exists.
+
+The hcloud provider would replace the server if `user_data`, `image`, `location` or `ssh_keys`
+changed. It would power off the server if `server_type` or `public_nets` changed, and for
+`public_nets` also delete primary IPs. `provider/nodes` updates existing nodes instead.
+"""
+
+_LEFT_ALONE = [
+    "backups",
+    "delete_protection",
+    "rebuild_protection",
+    "placement_group_id",
+    "networks",
+    "firewall_ids",
+    "labels",
+    "name",
+]
+"""
+Server properties that users may change directly at Hetzner, and that Pulumi therefore ignores.
+
+Otherwise the hcloud provider would revert such changes after a refresh. For example, it would
+disable backups, which deletes the existing ones, or detach a server from a network that a user
+added. It would also fail if two servers had swapped names. Oxide's `Node` resource restores the
+network, firewalls, labels and name that Oxide needs, and applies the custom labels.
+"""
+
+
+@dataclass(frozen=True, kw_only=True)
+class ServerPool:
+    """Declares the servers of the control planes or of one worker pool."""
+
+    name: str
+    """
+    The Pulumi name of the `parent` component. It is the prefix of the names of all resources that
+    this class declares.
+    """
+    parent: pulumi.Resource
+    opts: pulumi.ResourceOptions | None
+    """The resource options of the `parent` component."""
+    cluster: pulumi.Input[str]
+    uid: pulumi.Input[str | None]
+    """
+    The cluster's unique ID. A transformation from the `ownership` module adds it to new servers as
+    a label.
+    """
+    labels: pulumi.Input[Labels | None] = None
+    """The pool's custom labels. The transformation that adds `uid` also adds the cluster's."""
+    ssh_key_id: pulumi.Input[str | None] = None
+    spreads: pulumi.Input[bool | None] = None
+    """
+    Whether new servers are added to spread placement groups. None means true. If false, the groups
+    are still declared, because existing servers may be in them.
+    """
+    generation: int = 1
+    server_type: pulumi.Input[str]
+    fallback_types: Sequence[str] = ()
+    """
+    The server types to try for new servers if `server_type` is sold out. Setting this field is not
+    enough: call `with_types`, and use the pool that it returns.
+    """
+    image: pulumi.Input[str]
+    subnet_id: pulumi.Input[str]
+    firewall_ids: pulumi.Input[Sequence[pulumi.Input[int]]]
+    public: pulumi.Input[bool]
+    ipv6: pulumi.Input[bool]
+    rdns: str | None
+    """The reverse DNS name, with {name} for the server's name. None keeps Hetzner's default."""
+    is_composed: bool = False
+    """
+    Whether the servers belong to a `WorkerPool` that was declared with the argument `control_plane`
+    instead of `join`. Each server's `Deletion` resource stores this value, and rejects a switch
+    between the two arguments.
+    """
+    _types: ServerTypes | None = None
+    _addresses: list[hcloud.PrimaryIp] = field(default_factory=list)
+    _groups: dict[int, tuple[hcloud.PlacementGroup, TransformedGroup]] = field(default_factory=dict)
+    _custom_labels: dict[int, pulumi.Input[Labels | None]] = field(default_factory=dict)
+    _warnings: set[str] = field(default_factory=set)
+
+    def resource_name(self, node: PlannedNode) -> str:
+        return f"{naming.generation_name(self.name, self.generation)}-{node.index}"
+
+    def with_types(self, nodes: Sequence[PlannedNode], opts: pulumi.ResourceOptions) -> Self:
+        """
+        Declare a `ServerTypes` resource, which finds a server type that is in stock for each of
+        `nodes`. Return a copy of this pool that creates its servers with the chosen types.
+
+        If the pool has no fallback types, declare nothing and return this pool unchanged.
+        """
+        if not self.fallback_types:
+            return self
+        props = ServerTypesProps(
+            cluster_name=as_resolved(self.cluster),
+            uid=as_resolved(self.uid),
+            pool=nodes[0].pool,
+            nodes=nodes,
+            server_type=as_resolved(self.server_type),
+            fallback_types=self.fallback_types,
+            ssh_key_id=as_resolved(self.ssh_key_id),
+        )
+        options = child_options(self.parent, opts, depends_on=[self._image_built()])
+        return replace(self, _types=ServerTypes(f"{self.name}-types", props, options))
+
+    def _image_built(self) -> Any:
+        """
+        Return a `depends_on` entry that waits for the Talos image. The temporary server that builds
+        it counts against the project's limits of servers and primary IPs.
+        """
+        return without_dependencies(apply_all(lambda _: None, self.image))
+
+    def primary_ip(self, node: PlannedNode, *, protect: bool, moves: bool) -> hcloud.PrimaryIp:
+        """
+        Declare a primary IP that outlives its server, so that a replaced control plane keeps its
+        public IP address.
+
+        Pass `moves=True` if the existing IP is not assigned to a server and is in a different
+        location than the node. Pulumi then replaces it with an IP in the node's location.
+        """
+        # Leave Hetzner's delete protection to the user.
+        ignored = ["delete_protection"] if moves else ["location", "delete_protection"]
+        address = hcloud.PrimaryIp(
+            f"{self.resource_name(node)}-ipv4",
+            name=f"{node.name}-ipv4",
+            type="ipv4",
+            auto_delete=False,
+            location=node.location,
+            labels=self._labels(node),
+            opts=child_options(
+                self.parent,
+                self.opts,
+                protect=protect and not moves,
+                ignore_changes=ignored,
+                # Names are unique, so the old IP must be deleted first.
+                delete_before_replace=moves or None,
+                # Create the IPs one after another. If the project's limit is reached, the
+                # lowest-numbered nodes are then the ones that have an IP.
+                depends_on=[self._image_built(), *waits_for(self._addresses[-1:])],
+            ),
+        )
+        refuse_if_moved(self.parent, address, f"{node.name}-ipv4")
+        self._addresses.append(address)
+        return address
+
+    def server(
+        self,
+        node: PlannedNode,
+        config: pulumi.Output[str],
+        primary_ip: hcloud.PrimaryIp | None,
+        opts: pulumi.ResourceOptions | None,
+    ) -> hcloud.Server:
+        """
+        Declare a server that boots with its machine config as user data.
+
+        If the server is to have a public IP address and `primary_ip` is None, Hetzner assigns one.
+        Hetzner also assigns the private IP address if `node` has no static one.
+        """
+        group, transformed_group = self._group(node)
+        own_labels = computed(with_stack, self._labels(node))
+        transformed = TransformedServer(own_labels, self._warn)
+        group_id = apply_all(
+            lambda id_, spreads: None if spreads is False else int(id_),
+            group.id,
+            without_dependencies(self.spreads),
+        )
+        deletion = DeletionProps(
+            cluster_name=as_resolved(self.cluster),
+            name=node.name,
+            labels=as_resolved(self._all_labels(node)),
+            uses_subnet=as_resolved(self.subnet_id),
+            uses_group=as_resolved(apply_all(_id_by_name, self._group_name(node), group.id)),
+            uses_others=[self._firewalls(), *([primary_ip.id] if primary_ip else [])],
+            is_composed=self.is_composed or None,
+        )
+        address = node.private_address or None
+        public_net = hcloud.ServerPublicNetArgs(
+            ipv4_enabled=self.public,
+            ipv4=primary_ip.id.apply(int) if primary_ip else None,
+            ipv6_enabled=computed(lambda public, ipv6: public and ipv6, self.public, self.ipv6),
+        )
+        declare = partial(
+            hcloud.Server,
+            name=node.name,
+            server_type=self._type_to_order(node),
+            location=node.location,
+            image=without_dependencies(self.image),
+            user_data=without_dependencies(config.apply(with_run_error(user_data))),
+            ssh_keys=computed(
+                lambda key: [key] if key else None, without_dependencies(self.ssh_key_id)
+            ),
+            # No direct dependency on the subnet and the firewalls is needed: the server's
+            # `Deletion` resource has it.
+            networks=[
+                hcloud.ServerNetworkArgs(subnet_id=without_dependencies(self.subnet_id), ip=address)
+            ],
+            public_nets=[public_net],
+            firewall_ids=without_dependencies(self._firewalls()),
+            placement_group_id=group_id,
+            # Keep the disk size on a type change: a larger disk would rule out a smaller type
+            # later.
+            keep_disk=True,
+            labels=self._with_custom(own_labels),
+        )
+        server: hcloud.Server = self._with_deletion(
+            self.resource_name(node),
+            declare,
+            deletion,
+            opts,
+            transformed.watch,
+            ignore_changes=[*_AT_CREATION_ONLY, *_LEFT_ALONE],
+            # Names and static IP addresses are unique, so the old server must be deleted first.
+            delete_before_replace=True,
+            additional_secret_outputs=["userData"],
+        )
+        apply_all(_tell_group, server, node.name, server.id, server.placement_group_id, group_id)
+        transformed.warn_of_ignored(server)
+        transformed_group.warn_of_transforms(group.labels, server.labels)
+        self._custom_labels[node.index] = transformed.custom_labels
+        return server
+
+    def custom_labels(self, node: PlannedNode) -> pulumi.Input[Labels | None]:
+        """Return the labels that the settings and transformations give a declared server."""
+        return self._custom_labels[node.index]
+
+    def private_address(self, node: PlannedNode, server: hcloud.Server) -> pulumi.Output[str]:
+        """Return a server's private IP address from the state or from Hetzner, or "" if unknown."""
+
+        def address(networks: Any, subnet_id: str, id_: str) -> Any:
+            if recorded := _address_in(networks or (), subnet_id):
+                return recorded
+            # Query Hetzner directly. If the server's state has no network, the hcloud provider
+            # never adds one to the state, not even in a refresh.
+            opts = pulumi.InvokeOptions(parent=self.parent)
+            shown = hcloud.get_server_output(id=int(id_), opts=opts).recover(
+                lambda error: _warn_if_gone(server, node.name, error)
+            )
+            return shown.apply(lambda one: _address_in(one.networks, subnet_id) if one else "")
+
+        return apply_all(address, server.networks, self.subnet_id, server.id)
+
+    def lacks(
+        self, node: PlannedNode, server: hcloud.Server, address: pulumi.Output[str]
+    ) -> pulumi.Output[ServerDrift]:
+        """
+        Compare a server's Pulumi state with the desired values, and return the network attachment,
+        firewalls, labels and name that have to be restored.
+
+        `address` is the server's private IP address. An empty string means that the server is not
+        attached to the cluster's network.
+        """
+        wanted = (self.subnet_id, self._firewalls(), self._all_labels(node), node.name)
+        return apply_all(
+            _lacking, address, server.firewall_ids, server.labels, server.name, *wanted
+        )
+
+    def reverse_dns(
+        self,
+        node: PlannedNode,
+        server: hcloud.Server,
+        primary_ip: hcloud.PrimaryIp | None,
+        opts: pulumi.ResourceOptions | None,
+    ) -> list[pulumi.Resource]:
+        """
+        Declare the reverse DNS entries of a server's public IP addresses.
+
+        Hetzner assigns each server a whole IPv6 network. The IPv6 entry is for the first address in
+        that network, which is the address that Talos uses.
+        """
+        if not self.rdns:
+            return []
+        name, text = (
+            f"{self.resource_name(node)}-rdns",
+            computed(self.rdns.replace, "{name}", node.name),
+        )
+
+        def entry(name: str, address: pulumi.Output[str], **owner: Any) -> hcloud.Rdns:
+            options = child_options(self.parent, opts)
+            return hcloud.Rdns(name, ip_address=address, dns_ptr=text, opts=options, **owner)
+
+        if primary_ip is None:
+            found = [entry(name, server.ipv4_address, server_id=server.id.apply(int))]
+        else:
+            found = [entry(name, primary_ip.ip_address, primary_ip_id=primary_ip.id.apply(int))]
+        # Skip the IPv6 entry unless `ipv6` is a plain True. It can be an unresolved output of
+        # another program.
+        if self.ipv6 is True:
+            found.append(entry(f"{name}-ipv6", server.ipv6_address, server_id=server.id.apply(int)))
+        return found
+
+    def _type_to_order(self, node: PlannedNode) -> pulumi.Input[str]:
+        if self._types is None:
+            return self.server_type
+
+        def of_node(chosen: Mapping[str, str] | None, otherwise: str) -> str:
+            return (chosen or {}).get(str(node.index), otherwise)
+
+        return apply_all(of_node, without_dependencies(self._types.chosen), self.server_type)
+
+    def _group(self, node: PlannedNode) -> tuple[hcloud.PlacementGroup, TransformedGroup]:
+        """
+        Return the spread placement group for a node, and declare the group on first use.
+
+        A group holds at most ten servers, so a larger pool has several groups.
+        """
+        number = naming.group_index(node.index)
+        if number not in self._groups:
+            name = f"{naming.generation_name(self.name, self.generation)}-group-{number}"
+            labels = computed(partial(naming.labels, role=node.role, pool=node.pool), self.cluster)
+            props = DeletionProps(
+                cluster_name=as_resolved(self.cluster),
+                kind="placement group",
+                name=as_resolved(self._group_name(node)),
+                labels=as_resolved(computed(with_uid, labels, self.uid)),
+            )
+            declare = partial(
+                hcloud.PlacementGroup,
+                name=props.name,
+                type="spread",
+                labels=self._with_custom(labels),
+            )
+            transformed = TransformedGroup(self._warn)
+            group = self._with_deletion(name, declare, props, self.opts, transformed.watch)
+            self._groups[number] = group, transformed
+        return self._groups[number]
+
+    def _with_deletion(
+        self,
+        name: str,
+        declare: Callable[..., Any],
+        props: DeletionProps,
+        opts: pulumi.ResourceOptions | None,
+        first: pulumi.ResourceTransformation,
+        **options: Any,
+    ) -> Any:
+        """Declare a `Deletion`, and then the server or placement group that it deletes."""
+        with retention() as (is_retained, watch):
+            props = replace(props, is_retained=as_resolved(is_retained))
+            deletion = Deletion(name + SUFFIX, props, child_options(self.parent, opts))
+            options |= {"deleted_with": deletion, "transformations": [first, watch]}
+            thing = declare(name, opts=child_options(self.parent, opts, **options))
+        refuse_if_moved(self.parent, thing, props.name)
+        return thing
+
+    def _group_name(self, node: PlannedNode) -> pulumi.Input[str]:
+        name = partial(naming.placement_group_name, generation=self.generation)
+        return computed(name, self.cluster, node.pool, naming.group_index(node.index))
+
+    def _labels(self, node: PlannedNode) -> pulumi.Input[Mapping[str, str]]:
+        labels = partial(naming.labels, role=node.role, pool=node.pool, index=node.index)
+        return computed(partial(labels, generation=self.generation), self.cluster)
+
+    def _with_custom(self, labels: pulumi.Input[Labels]) -> pulumi.Input[Labels]:
+        # Pass a copy, because a transformation may change the labels in place.
+        return with_custom(computed(dict, labels), without_dependencies(self.labels))
+
+    def _warn(self, text: str) -> None:
+        """Log a warning once for the whole pool."""
+        if text not in self._warnings:
+            self._warnings.add(text)
+            pulumi.log.warn(f"{title_of(self.parent)}: {text}", self.parent)
+
+    def _all_labels(self, node: PlannedNode) -> pulumi.Input[Mapping[str, str]]:
+        return computed(with_uid, computed(with_stack, self._labels(node)), self.uid)
+
+    def _firewalls(self) -> pulumi.Input[Sequence[int]]:
+        """
+        Return the IDs of the firewalls to attach to the servers.
+
+        The list is empty for servers without public IPs, because Hetzner rejects firewalls for
+        them.
+        """
+        return computed(lambda ids, ok: list(ids) if ok else [], self.firewall_ids, self.public)
+
+
+def _warn_if_gone(server: hcloud.Server, name: pulumi.Input[str], error: Exception) -> None:
+    """
+    Log a warning if `error`, from looking up a server that is in the Pulumi state, says that the
+    server does not exist at Hetzner.
+
+    Pulumi records a server as soon as Hetzner accepts the request to create it, but the creation
+    can still fail afterwards.
+    """
+    if re.search("not found|no server found", str(error), re.IGNORECASE):
+        text = (
+            "is in the state, but does not exist at Hetzner: its creation failed, or it was "
+            "deleted. Run `pulumi up --refresh`, which creates it again"
+        )
+        computed(lambda name: pulumi.log.warn(f"{name} {text}", server), name)
+
+
+def _id_by_name(name: str, id_: str) -> dict[str, str]:
+    return {name: id_}
+
+
+def _tell_group(
+    server: hcloud.Server, name: str, id_: str, there: int | None, own: int | None
+) -> None:
+    """
+    If a server is no longer in its placement group, log instructions for adding it again.
+
+    Oxide does not add the server itself: that requires powering it off, and a user may have removed
+    it from the group on purpose, so that Hetzner can place it on any host with free capacity.
+    """
+    if own and there != own:
+        pulumi.log.info(
+            f"{name} is no longer in its placement group, so it may share a host with other "
+            "nodes. To put it back, drain it, shut it down, run `hcloud server "
+            f"add-to-placement-group --placement-group {own} {id_}` and start it",
+            server,
+        )
+
+
+def _address_in(networks: Sequence[Any], subnet_id: str) -> str:
+    """
+    Return a server's IP address in the cluster's subnet, or "" if it is not attached.
+
+    `networks` are the server's network attachments, which may include other networks. An attachment
+    matches if it has the subnet's ID or an IP address in the subnet's CIDR. The second test is
+    needed because the results of `hcloud.get_server` contain no subnet IDs.
+    """
+    ip_range = subnet_id.partition("-")[2]
+    for one in networks:
+        # After a failed creation, the state has the planned attachment, without a MAC address.
+        if not one.ip or one.mac_address == "":
+            continue
+        is_own = getattr(one, "subnet_id", None) == subnet_id
+        if is_own or IPv4Address(one.ip) in IPv4Network(ip_range):
+            return str(one.ip)
+    return ""
+
+
+def _lacking(
+    address: str,
+    firewall_ids: Sequence[int] | None,
+    labels: Mapping[str, str] | None,
+    name: str,
+    subnet_id: str,
+    own_firewalls: Sequence[int],
+    own_labels: Mapping[str, str],
+    own_name: str,
+) -> ServerDrift:
+    there = labels or {}
+    return ServerDrift(
+        subnet_id="" if address else subnet_id,
+        firewall_ids=[id_ for id_ in own_firewalls if id_ not in (firewall_ids or ())],
+        labels={key: value for key, value in own_labels.items() if there.get(key) != value},
+        name="" if name == own_name else own_name,
+    )

@@ -1,0 +1,1 @@
+"""The resources and checks that prepare, repair and protect the add-ons."""

@@ -1,0 +1,93 @@
+"""Reject disabling an add-on while Services or PersistentVolumes still depend on it."""
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.errors import OxideError, listed
+from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES
+
+CLOUD_CONTROLLER = "cloudController"
+CSI = "csi"
+ENCRYPTION = "csi.encryptedStorageClass"
+
+CSI_DRIVER = "csi.hetzner.cloud"
+"""Name of Hetzner's CSI driver in PersistentVolumes."""
+
+
+class _Users(NamedTuple):
+    """
+    Describes how to find the Kubernetes objects that depend on an add-on, and the error to report
+    if the add-on is disabled while such objects exist.
+    """
+
+    kind: str
+    """The kind of the dependent objects, such as Service. It must be in the core API group."""
+    are: Callable[[Mapping[str, Any]], bool]
+    """A function that takes an object's `spec`, and returns whether it depends on the add-on."""
+    refusal: str
+    """Template of the error message, with the placeholders `{count}` and `{names}`."""
+
+
+_FREE_VOLUMES = (
+    "Delete their PVCs (kubectl get pvc -A) and wait until the volumes are gone, or keep the "
+    "setting enabled"
+)
+
+_USERS = {
+    CLOUD_CONTROLLER: _Users(
+        "Service",
+        # A Service with a loadBalancerClass belongs to a different controller.
+        lambda spec: spec.get("type") == "LoadBalancer" and not spec.get("loadBalancerClass"),
+        "{count} of type LoadBalancer would leave behind unmanaged load balancers that are still "
+        "billed ({names}). Delete these Services, change their type, or keep the setting enabled",
+    ),
+    CSI: _Users(
+        "PersistentVolume",
+        lambda spec: (spec.get("csi") or {}).get("driver") == CSI_DRIVER,
+        f"without the CSI driver, {{count}} of {CSI_DRIVER} could no longer be mounted or deleted "
+        f"({{names}}). {_FREE_VOLUMES}",
+    ),
+    ENCRYPTION: _Users(
+        "PersistentVolume",
+        lambda spec: spec.get("storageClassName") == ENCRYPTED_VOLUMES,
+        f"that would delete the encryption passphrase, so {{count}} of {ENCRYPTED_VOLUMES} could "
+        f"never be decrypted again ({{names}}). {_FREE_VOLUMES}",
+    ),
+}
+
+
+def switch_off_refusals(before: Sequence[str], after: Sequence[str], kubeconfig: str) -> list[str]:
+    """
+    Return an error message for each add-on that is being disabled but is still in use.
+
+    `before` lists the add-ons that were enabled in the last run, and `after` those that are enabled
+    now. The cluster is queried only if an add-on is being disabled.
+    """
+    gone = [name for name in before if name not in after]
+    if CSI in gone:
+        # The CSI check already covers the encrypted volumes.
+        gone = [name for name in gone if name != ENCRYPTION]
+    refusals = []
+    for name in gone:
+        users = _USERS[name]
+        path = f"/api/v1/{users.kind.lower()}s"
+        try:
+            found = KubernetesApi(kubeconfig, timeout=LOOK_UP_TIMEOUT).items(path)
+        except OxideError as error:
+            refusals.append(
+                f"oxide:addons.{name} cannot be disabled: Oxide cannot check whether it is in "
+                f"use, because the cluster does not answer: {error}. Repair the cluster first, "
+                "or keep the setting enabled"
+            )
+            continue
+        if names := [_name(one["metadata"]) for one in found if users.are(one["spec"])]:
+            count = f"{len(names)} {users.kind}{'s' if len(names) > 1 else ''}"
+            reason = users.refusal.format(count=count, names=listed(names, 5, " and "))
+            refusals.append(f"oxide:addons.{name} cannot be disabled: {reason}")
+    return refusals
+
+
+def _name(metadata: Mapping[str, Any]) -> str:
+    namespace = metadata.get("namespace")
+    return f"{namespace}/{metadata['name']}" if namespace else str(metadata["name"])

@@ -1,0 +1,138 @@
+"""The objects that the add-ons' charts create, and their conflicts with a cluster's objects."""
+
+import json
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, Final
+
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.kubernetes.helm_history import NAMESPACE, owned_by
+from oxide_components.common.formats.paths import value_at
+from oxide_components.engine.properties import record
+from oxide_components.settings.chart_lists import mappings_in
+from oxide_components.settings.schema.charts import SETTING_OF_RELEASE
+
+_RBAC: Final = "/apis/rbac.authorization.k8s.io/v1"
+_COLLECTIONS: Final = {
+    "APIService": "/apis/apiregistration.k8s.io/v1/apiservices",
+    "ClusterRole": f"{_RBAC}/clusterroles",
+    "ClusterRoleBinding": f"{_RBAC}/clusterrolebindings",
+    "CSIDriver": "/apis/storage.k8s.io/v1/csidrivers",
+    "DaemonSet": f"/apis/apps/v1/namespaces/{NAMESPACE}/daemonsets",
+    "Deployment": f"/apis/apps/v1/namespaces/{NAMESPACE}/deployments",
+    "PodDisruptionBudget": f"/apis/policy/v1/namespaces/{NAMESPACE}/poddisruptionbudgets",
+    "RoleBinding": f"{_RBAC}/namespaces/{NAMESPACE}/rolebindings",
+    "Service": f"/api/v1/namespaces/{NAMESPACE}/services",
+    "ServiceAccount": f"/api/v1/namespaces/{NAMESPACE}/serviceaccounts",
+    "StorageClass": "/apis/storage.k8s.io/v1/storageclasses",
+}
+
+_OBJECTS: Final = {
+    "hcloud-cloud-controller-manager": [
+        ("Deployment", "hcloud-cloud-controller-manager", ""),
+        ("DaemonSet", "hcloud-cloud-controller-manager", ""),
+        ("ServiceAccount", "hcloud-cloud-controller-manager", ""),
+        ("ClusterRole", "system:hcloud-cloud-controller-manager", "rbac.create"),
+        ("ClusterRoleBinding", "system:hcloud-cloud-controller-manager", "rbac.create"),
+        ("ClusterRoleBinding", "system:hcloud-cloud-controller-manager:restricted", "rbac.create"),
+    ],
+    "hcloud-csi": [
+        ("Deployment", "hcloud-csi-controller", ""),
+        ("DaemonSet", "hcloud-csi-node", ""),
+        ("CSIDriver", "csi.hetzner.cloud", ""),
+        ("Service", "hcloud-csi-controller-metrics", ""),
+        ("Service", "hcloud-csi-node-metrics", ""),
+        ("PodDisruptionBudget", "hcloud-csi-controller", "controller.podDisruptionBudget.create"),
+        ("ServiceAccount", "hcloud-csi-controller", "controller.serviceAccount.create"),
+        ("ClusterRole", "hcloud-csi-controller", "controller.rbac.create"),
+        ("ClusterRoleBinding", "hcloud-csi-controller", "controller.rbac.create"),
+    ],
+    "metrics-server": [
+        ("Deployment", "metrics-server", ""),
+        ("Service", "metrics-server", ""),
+        ("APIService", "v1beta1.metrics.k8s.io", "apiService.create"),
+        ("PodDisruptionBudget", "metrics-server", "podDisruptionBudget.enabled"),
+        ("ServiceAccount", "metrics-server", "serviceAccount.create"),
+        ("ClusterRole", "system:metrics-server", "rbac.create"),
+        ("ClusterRole", "system:metrics-server-aggregated-reader", "rbac.create"),
+        ("ClusterRoleBinding", "system:metrics-server", "rbac.create"),
+        ("ClusterRoleBinding", "metrics-server:system:auth-delegator", "rbac.create"),
+        ("RoleBinding", "metrics-server-auth-reader", "rbac.create"),
+    ],
+}
+"""The kind and name of each official chart's objects, and the value that omits one if false."""
+
+
+@record
+class ChartObject:
+    release: str
+    kind: str
+    name: str
+    immutable: str = ""
+    """The fields of a StorageClass that Kubernetes cannot update, as JSON."""
+
+    def __str__(self) -> str:
+        return f"{self.kind.lower()}/{self.name}"
+
+
+def chart_objects(release: str, values: Mapping[str, Any]) -> Iterator[ChartObject]:
+    for kind, name, switch in _OBJECTS.get(release, ()):
+        if not switch or value_at(values, switch) is not False:
+            yield ChartObject(release=release, kind=kind, name=name)
+    for entry in mappings_in(values.get("storageClasses")):
+        fields = _immutable(entry.get("reclaimPolicy"), entry.get("extraParameters"))
+        name = str(entry.get("name"))
+        yield ChartObject(release=release, kind="StorageClass", name=name, immutable=fields)
+
+
+def conflicts(api: KubernetesApi, release: str, objects: Iterable[ChartObject]) -> Iterator[str]:
+    """Yield an error for the objects in the cluster that Helm could not take over or update."""
+    setting = SETTING_OF_RELEASE[release]
+    foreign = []
+    removals = []
+    for wanted in objects:
+        live = api.call("GET", f"{_COLLECTIONS[wanted.kind]}/{wanted.name}")
+        if live is None:
+            continue
+        if not _is_owned(live["metadata"], release):
+            foreign.append(str(wanted))
+            removals.append(_uninstall_command(live["metadata"], release))
+        elif wanted.immutable not in ("", _immutable_fields_of(live)):
+            yield (
+                f"oxide:{setting}.values.storageClasses: changes the reclaimPolicy or parameters "
+                f"of the StorageClass {wanted.name}, which Kubernetes cannot update. Revert the "
+                f"change, or run `kubectl delete {wanted}`, and then `pulumi up` without --refresh. "
+                "Existing volumes keep their data and their old settings"
+            )
+    if not foreign:
+        return
+    commands = list(dict.fromkeys(filter(None, removals)))
+    if plain := [name for name, command in zip(foreign, removals, strict=True) if not command]:
+        commands.append(f"kubectl -n {NAMESPACE} delete {' '.join(plain)}")
+    yield (
+        f"oxide:{setting}: conflicts with what is already installed in the cluster, because Helm "
+        f"does not take over {', '.join(foreign)}. Revert the setting to keep these objects. To "
+        f"replace them, run `{' && '.join(commands)}`, and then `pulumi up`"
+    )
+
+
+def _is_owned(metadata: Mapping[str, Any], release: str) -> bool:
+    marks = owned_by(release).items()
+    return all(entries.items() <= (metadata.get(key) or {}).items() for key, entries in marks)
+
+
+def _uninstall_command(metadata: Mapping[str, Any], release: str) -> str | None:
+    """Return the command that removes a different Helm release that owns the object."""
+    annotations = metadata.get("annotations") or {}
+    name = annotations.get("meta.helm.sh/release-name")
+    namespace = annotations.get("meta.helm.sh/release-namespace")
+    if not (name and namespace) or (name, namespace) == (release, NAMESPACE):
+        return None
+    return f"helm -n {namespace} uninstall {name}"
+
+
+def _immutable_fields_of(storage_class: Mapping[str, Any]) -> str:
+    return _immutable(storage_class.get("reclaimPolicy"), storage_class.get("parameters"))
+
+
+def _immutable(reclaim_policy: object, parameters: object) -> str:
+    return json.dumps([reclaim_policy or "Delete", parameters or {}], sort_keys=True)

@@ -1,0 +1,169 @@
+"""
+Compare the Helm releases of Cilium and the add-ons with the cluster: report conflicts and missing
+CRDs in the preview, and recreate objects that were deleted.
+"""
+
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.clients.kubernetes.helm_history import HelmHistory
+from oxide_components.clients.kubernetes.release_objects import (
+    WORKLOADS,
+    ReleaseObject,
+    ready_pods,
+    release_objects,
+)
+from oxide_components.common.process.progress import comes_true, log_info, log_progress, log_warning
+from oxide_components.engine.life_cycle import LifeCycle
+from oxide_components.engine.properties import Properties, Secret, is_known, record
+from oxide_components.engine.resource import Resource
+from oxide_components.errors import OxideError, listed
+
+from .chart_objects import ChartObject, conflicts
+from .definitions import DEFINITIONS
+from .needed_crds import NeededCrd
+
+READY_TIMEOUT = 120.0
+"""
+Seconds to wait for the pods of recreated workloads to become ready. The timeout can be short,
+because the nodes usually still have the pods' images.
+"""
+
+
+@record
+class ReleaseDriftProps(Properties):
+    """
+    The properties of the `ReleaseDrift` resource: the Helm releases to check for deleted objects,
+    and access to their cluster.
+    """
+
+    cluster_name: str
+    releases: Sequence[str]
+    kubeconfig: Secret = ""
+    missing: Sequence[str] | None = None
+    """The objects of the Helm releases that the last refresh did not find in the cluster."""
+    objects: Sequence[ChartObject] | None = None
+    """The objects that the add-ons create. None if Helm takes over existing objects."""
+    crds: Sequence[NeededCrd] | None = None
+    """The CRDs that the user's Helm values need."""
+
+    @property
+    def id(self) -> str:
+        return self.cluster_name
+
+
+class ReleaseDriftLifeCycle(LifeCycle[ReleaseDriftProps]):
+    """
+    Implements the `ReleaseDrift` resource. A refresh records which objects of the Helm releases are
+    missing from the cluster, and the next update recreates them.
+    """
+
+    tells_changes = True
+    reads_inputs = True
+
+    def check(self, olds: ReleaseDriftProps | None, news: ReleaseDriftProps) -> Iterable[str]:
+        """Query the cluster only about the objects and CRDs that the last run did not need."""
+        crds = _new_crds(olds, news)
+        objects = _new_objects(olds, news)
+        # If a preview changes the control planes, the new kubeconfig is unknown. Use the old one.
+        kubeconfig = news.kubeconfig if is_known(news.kubeconfig) else olds and olds.kubeconfig
+        if not kubeconfig:
+            for crd in crds:
+                log_warning(news.urn, crd.warning(is_new_cluster=True))
+        elif crds or objects:
+            # An unreachable cluster must not block the update that repairs it.
+            with suppress(OxideError):
+                api = KubernetesApi(kubeconfig, LOOK_UP_TIMEOUT)
+                _warn_of_missing(api, crds, news.urn)
+                return _conflicts(api, objects, is_first_check=olds is None)
+        return []
+
+    def read(self, props: ReleaseDriftProps) -> ReleaseDriftProps:
+        try:
+            missing = _missing(KubernetesApi(props.kubeconfig, LOOK_UP_TIMEOUT), props)
+        except OxideError as error:
+            log_warning(props.urn, f"the objects of the Helm releases were not checked: {error}")
+            return props
+        return replace(props, missing=[str(one) for one in missing] or None)
+
+    def diff(self, olds: ReleaseDriftProps, news: ReleaseDriftProps) -> bool:
+        if olds.missing and news.run.has_program:
+            log_info(news.urn, f"restores deleted objects: {listed(olds.missing)}")
+        return bool(olds.missing)
+
+    def update(self, _olds: ReleaseDriftProps, news: ReleaseDriftProps) -> ReleaseDriftProps:
+        api = KubernetesApi(news.kubeconfig)
+        missing = _missing(api, news)
+        for one in missing:
+            one.restore(api)
+        if workloads := [one for one in missing if one.kind in WORKLOADS]:
+            names = listed([str(one) for one in workloads])
+            log_progress(news.urn, f"waiting for the pods of {names}")
+            # Only warn: a node that is down may be repaired later in this run.
+            if not comes_true(lambda: all(_is_ready(api, one) for one in workloads), READY_TIMEOUT):
+                log_warning(news.urn, f"not all pods of {names} are ready; see `oxide status`")
+        return news
+
+
+class ReleaseDrift(Resource[ReleaseDriftProps], life_cycle=ReleaseDriftLifeCycle):
+    """
+    A Pulumi resource that makes `pulumi up --refresh` recreate objects of Helm releases that were
+    deleted from the cluster.
+    """
+
+
+def _new_crds(olds: ReleaseDriftProps | None, news: ReleaseDriftProps) -> list[NeededCrd]:
+    if not (news.crds and is_known(news.crds)):
+        return []
+    recorded = (olds and olds.crds) or ()
+    return [crd for crd in news.crds if crd not in recorded]
+
+
+def _new_objects(olds: ReleaseDriftProps | None, news: ReleaseDriftProps) -> list[ChartObject]:
+    if not (news.objects and is_known(news.objects)):
+        return []
+    if olds is None:
+        return list(news.objects)
+    if olds.objects is None:
+        return [wanted for wanted in news.objects if wanted.release not in olds.releases]
+    return [wanted for wanted in news.objects if wanted not in olds.objects]
+
+
+def _warn_of_missing(api: KubernetesApi, crds: Sequence[NeededCrd], urn: str | None) -> None:
+    """Only warn, because the same program may install the CRD."""
+    for crd in crds:
+        if api.call("GET", f"{DEFINITIONS}/{crd.name}") is None:
+            log_warning(urn, crd.warning(is_new_cluster=False))
+
+
+def _conflicts(
+    api: KubernetesApi, objects: Sequence[ChartObject], *, is_first_check: bool
+) -> list[str]:
+    errors: list[str] = []
+    for release in dict.fromkeys(wanted.release for wanted in objects):
+        # Never reject an add-on that an earlier release of Oxide has installed.
+        if not (is_first_check and HelmHistory(api, release).revisions()):
+            errors += conflicts(api, release, (one for one in objects if one.release == release))
+    return errors
+
+
+def _missing(api: KubernetesApi, props: ReleaseDriftProps) -> list[ReleaseObject]:
+    """
+    Return the objects that belong to the Helm releases, but are missing from the cluster.
+
+    A release that was uninstalled altogether is skipped, because Pulumi's Kubernetes provider
+    handles that case.
+    """
+    objects = (one for name in props.releases for one in release_objects(api, name) or ())
+    return [one for one in objects if one.live is None]
+
+
+def _is_ready(api: KubernetesApi, workload: ReleaseObject) -> bool:
+    with suppress(OxideError):
+        live = api.call("GET", f"{workload.collection}/{workload.name}")
+        if live and (live.get("status") or {}).get("observedGeneration"):
+            ready, desired = ready_pods(live)
+            return ready >= desired
+    return False

@@ -1,0 +1,94 @@
+"""Check that the pods of an autoscaled node fit on its replacement, and wait until they run."""
+
+from collections.abc import Collection, Iterable, Mapping
+from typing import Any, Final
+
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.kubernetes.drain import pod_name
+from oxide_components.clients.kubernetes.scheduling import Place
+from oxide_components.engine.properties import is_known
+from oxide_components.errors import OxideError, listed
+from oxide_components.provider.nodes.rescheduling import Answer, Change, placement
+from oxide_components.provider.nodes.waiting import wait_for
+
+from .expected_node import ExpectedNode
+
+_LOOKS: Final = 5
+"""Consecutive polls without a pending pod. In one poll, an evicted pod may not be recreated yet."""
+
+
+class PendingPodsError(OxideError):
+    """Some evicted pods are still pending. `owners` holds the UIDs of their controllers."""
+
+    def __init__(self, reason: str, owners: Collection[str]) -> None:
+        super().__init__(reason)
+        self.owners = sorted(owners)
+
+
+def unschedulable_reason(
+    api: KubernetesApi, leaving: Collection[str], pool: str, expected: ExpectedNode | None
+) -> str | None:
+    """
+    Return why replacing the `leaving` nodes would strand pods or lose local volumes.
+
+    If the new nodes' labels and taints are unknown, as in some previews, only volumes are checked.
+    """
+    if expected is None or not is_known(expected):
+        return placement(api, leaving).erased_reason()
+    new = Place(labels=expected.labels, taints=expected.taints)
+    found = placement(api, leaving, Change(coming=[new]))
+    if found.erased or not (pods := found.pods(Answer.NEVER)):
+        return found.erased_reason() or found.not_now_reason()
+    nodes = listed(sorted({one.node for one in pods}))
+    return (
+        f"No node could run {listed([*map(str, pods)])} after replacing {nodes}, because the new "
+        f"nodes of pool {pool} have different labels or taints. Revert your change to the pool, "
+        f"or change the pods' requirements. {found.let_wait(pods)}"
+    )
+
+
+def wait_for_places(
+    api: KubernetesApi, owners: Collection[str], urn: str | None, timeout: float, waited: int = 0
+) -> None:
+    """
+    Wait until the controllers with the UIDs `owners` have at most `waited` pending pods.
+
+    `waited` is the number from before the drain. Raises PendingPodsError on timeout.
+    """
+    looks = 0
+
+    def reason() -> str | None:
+        nonlocal looks
+        waiting = sorted(waiting_pods(api, owners))
+        if len(waiting) > waited:
+            looks = 0
+            return f"no node runs {listed(waiting)}"
+        looks += 1
+        return None if looks >= _LOOKS else "checking that no more pods become pending"
+
+    if not owners:
+        return
+    try:
+        wait_for("a replacement node for the evicted pods", urn, timeout, reason)
+    except OxideError as error:
+        why = (
+            "`kubectl -n kube-system logs deployment/cluster-autoscaler` shows why no node was "
+            "added"
+        )
+        raise PendingPodsError(f"{error}; {why}", owners) from None
+
+
+def waiting_pods(api: KubernetesApi, owners: Collection[str]) -> set[str]:
+    """
+    Return the pending pods of these controllers. Other pods can be pending for unrelated reasons.
+
+    A scheduled pod counts until it runs: a Node object outlives its server by up to a minute, and a
+    restarting autoscaler removes the taint that keeps pods off it.
+    """
+    pending = api.items("/api/v1/pods?fieldSelector=status.phase%3DPending")
+    return {pod_name(pod) for pod in pending if not owners_of([pod]).isdisjoint(owners)}
+
+
+def owners_of(pods: Iterable[Mapping[str, Any]]) -> set[str]:
+    """Return the UIDs of the pods' owners, such as ReplicaSets."""
+    return {owner["uid"] for pod in pods for owner in pod["metadata"].get("ownerReferences") or []}

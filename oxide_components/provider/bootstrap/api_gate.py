@@ -1,0 +1,129 @@
+"""The `ApiGate` resource, on which resources that need the Kubernetes API depend."""
+
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+
+import pulumi
+
+from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.clients.kubernetes.helm_history import KnowsReleases, incomplete_releases
+from oxide_components.clients.talos.blocked_address import blocked_reason
+from oxide_components.clients.talos.node_api import TalosNode
+from oxide_components.clients.talos.startup import startup_obstacle
+from oxide_components.clients.talos.talosctl import Talosctl
+from oxide_components.common.facts.certificates import expiry_notice, has_expired, renewal_advice
+from oxide_components.common.process.progress import log_warning
+from oxide_components.engine.life_cycle import LifeCycle
+from oxide_components.engine.properties import is_known
+from oxide_components.engine.resource import Resource
+from oxide_components.errors import OxideError
+from oxide_components.provider.addons.addon_guard import switch_off_refusals
+from oxide_components.provider.nodes.waiting import no_server_reason, wait_for
+
+from .api_gate_props import ApiGateProps
+from .fail_over import ELECTION_TIMEOUT, first_ready, needs_selection, with_selection
+from .restored_objects import delete_stale_objects
+
+API_TIMEOUT = 900.0
+"""Seconds to wait for the Kubernetes API after the etcd bootstrap, including image pulls."""
+
+
+_CANNOT_REFRESH = (
+    "the Kubernetes API at {server} is not ready ({why}), so Helm releases and Kubernetes objects "
+    "cannot be refreshed. Do not remove them from the state. Run `oxide recover`, which refreshes "
+    "all other resources and then runs `pulumi up`"
+)
+
+
+class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
+    """Waits for the Kubernetes API, and selects the API server for Pulumi's Kubernetes provider."""
+
+    def check(self, olds: ApiGateProps | None, news: ApiGateProps) -> Iterable[str]:
+        """Reject disabling an add-on that objects in the cluster still depend on."""
+        if olds is None:
+            return []
+        _announce_renewal(olds, news)
+        # If a preview changes the control planes, the new kubeconfig is unknown. Use the old one.
+        kubeconfig = news.kubeconfig if is_known(news.kubeconfig) else olds.kubeconfig
+        return switch_off_refusals(olds.addons, news.addons, kubeconfig) if kubeconfig else []
+
+    def diff(self, olds: ApiGateProps, news: ApiGateProps) -> bool:
+        return _needs_api(olds, news) or needs_selection(olds, news)
+
+    def create(self, props: ApiGateProps) -> ApiGateProps:
+        api = KubernetesApi(props.kubeconfig)
+        # Wait for the first control plane: the providers in the user's program connect to it.
+        _wait_for_any(api, api.servers[:1], props)
+        if props.restore_from:
+            delete_stale_objects(api, props)
+        return replace(props, serving=api.servers[0])
+
+    def update(self, olds: ApiGateProps, news: ApiGateProps) -> ApiGateProps:
+        if _needs_api(olds, news):
+            api = KubernetesApi(news.kubeconfig)
+            _wait_for_any(api, api.servers, news)
+        news = replace(news, incomplete_releases=olds.incomplete_releases)
+        return with_selection(olds, news, ELECTION_TIMEOUT)
+
+    def previewed(self, olds: ApiGateProps, news: ApiGateProps) -> ApiGateProps:
+        news = replace(news, incomplete_releases=olds.incomplete_releases)
+        return with_selection(olds, news, 0) if is_known(news.kubeconfig) else news
+
+    def read(self, props: ApiGateProps) -> ApiGateProps:
+        """Record incomplete Helm revisions. Warn of expiring credentials and an unready API."""
+        if notice := expiry_notice(kubeconfig=props.kubeconfig, talosconfig=props.talosconfig):
+            log_warning(props.urn, f"the stack's {notice}; {renewal_advice(props.kubeconfig)}")
+        if has_expired(props.kubeconfig):
+            return props
+        # A refresh must succeed even with invalid credentials.
+        with suppress(OxideError, OSError):
+            api = KubernetesApi(props.kubeconfig, LOOK_UP_TIMEOUT)
+            if why := api.not_ready_reason(server := props.serving or api.servers[0]):
+                if not (props.can_fail_over and props.serving):
+                    log_warning(props.urn, _CANNOT_REFRESH.format(server=server, why=why))
+                return replace(props, was_down=True)
+            if found := incomplete_releases(KubernetesApi(props.kubeconfig)):
+                known = props.incomplete_releases or {}
+                return replace(props, incomplete_releases={**known, **found})
+        return props
+
+
+def _needs_api(olds: ApiGateProps, news: ApiGateProps) -> bool:
+    return bool(news.restore_from) or olds.addons != news.addons
+
+
+def _wait_for_any(api: KubernetesApi, servers: Sequence[str], props: ApiGateProps) -> None:
+    def reason() -> str | None:
+        why = api.not_ready_reason(servers[0])
+        return None if why is None or first_ready(api, servers[1:]) else why
+
+    what = f"the Kubernetes API at {servers[0]}"
+    wait_for(what, props.urn, API_TIMEOUT, reason, cause=partial(_obstacle, props))
+
+
+def _announce_renewal(olds: ApiGateProps, news: ApiGateProps) -> None:
+    """Warn if expiring credentials change. An update always renews them, so skip unchanged ones."""
+    old = {name: getattr(olds, name) for name in ("kubeconfig", "talosconfig")}
+    if notice := expiry_notice(**{k: v for k, v in old.items() if v != getattr(news, k)}):
+        fix = 'Afterwards, run `eval "$(oxide access)"`'
+        log_warning(news.urn, f"the stack's {notice}; this update renews them. {fix}")
+
+
+def _obstacle(props: ApiGateProps) -> str:
+    if (node := props.control_plane) is None:
+        return ""
+    if gone := no_server_reason(props.run, props.cluster_name, [node.name]):
+        return gone
+    with Talosctl(props.talosconfig) as talosctl:
+        machine = TalosNode(talosctl, node.name, node.private_address, [node])
+        blocked = blocked_reason(machine, node.public_address * node.is_public)
+        return blocked or startup_obstacle(machine, is_control_plane=True)
+
+
+class ApiGate(Resource[ApiGateProps], KnowsReleases, life_cycle=ApiGateLifeCycle):
+    """A resource whose creation waits until the Kubernetes API is ready."""
+
+    serving: pulumi.Output[str | None]
+    """URL of a control plane that was ready in this run; empty if none was."""

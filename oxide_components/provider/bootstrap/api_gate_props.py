@@ -1,0 +1,36 @@
+"""The state of `ApiGate`."""
+
+from collections.abc import Mapping, Sequence
+
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.common.facts.nodes import Endpoint
+from oxide_components.engine.properties import Properties, Secret, record
+
+
+@record
+class ApiGateProps(Properties):
+    """The credentials of a cluster's Kubernetes API, and the enabled add-ons."""
+
+    cluster_name: str
+    kubeconfig: Secret = ""
+    nodes: Sequence[str] = ()
+    """Names of all desired nodes. After a restore, other Node objects are deleted."""
+    restore_from: str | None = None
+    """The etcd snapshot from which the cluster is restored, if any."""
+    addons: Sequence[str] = ()
+    """The enabled add-ons that cannot be disabled while Kubernetes objects depend on them."""
+    control_plane: Endpoint | None = None
+    """The current context's control plane, which is queried if the API does not start."""
+    talosconfig: Secret = ""
+    can_fail_over: bool = False
+    """Whether the cluster has several control planes."""
+    serving: str | None = None
+    """URL of the API server for Pulumi's Kubernetes provider. Empty if none was ready."""
+    was_down: bool = False
+    """Whether a refresh found that the API server at the `serving` URL was not ready."""
+    incomplete_releases: Mapping[str, str] | None = None
+    """See `KnowsReleases`. Entries stay, because removing one would change the release again."""
+
+    @property
+    def id(self) -> str:
+        return KubernetesApi(self.kubeconfig).servers[0]

@@ -1,0 +1,1 @@
+"""The cluster's resources at Hetzner: their ownership, images, checks and deletion."""

@@ -1,0 +1,160 @@
+"""
+Finds Hetzner resources that cannot be deleted, because they have delete protection or are in use by
+servers that remain.
+
+These checks run before anything is deleted. Without them, Pulumi would delete the servers first,
+and only then fail on a primary IP, firewall or other resource that Hetzner refuses to delete.
+"""
+
+import shlex
+from collections.abc import Collection, Iterable, Sequence
+from typing import Any, Final
+
+from oxide_components.clients.hetzner.api import HetznerObject, Kind, noun
+from oxide_components.common.facts import naming
+
+from .project import Project
+
+_FREE: Final[dict[Kind, str]] = {
+    "primary IP": (
+        "power off {server}, unassign the IP (`hcloud primary-ip unassign {thing}`), and give the "
+        "server a different IP address"
+    ),
+    "placement group": (
+        "remove the server from the group (`hcloud server remove-from-placement-group {server}`)"
+    ),
+    "volume": "detach the volume (`hcloud volume detach {thing}`)",
+    "firewall": (
+        "without a firewall, all ports of that server would be open. Give the server its own "
+        "firewall, then detach the cluster's firewall (`hcloud firewall remove-from-resource "
+        "{thing} --type {through}`)"
+    ),
+}
+
+
+def is_protected(thing: Any) -> bool:
+    """Return whether a resource has delete protection. Firewalls and placement groups never do."""
+    return bool((getattr(thing, "protection", None) or {}).get("delete"))
+
+
+def protection(things: Iterable[HetznerObject]) -> tuple[str, str]:
+    """
+    Return two strings for an error message: the names of those `things` that have delete
+    protection, and the `hcloud` command that disables it.
+
+    Both strings are empty if no resource is protected.
+    """
+    found = [(kind, one) for kind, one in things if is_protected(one)]
+    names = (one.name if kind == "server" else f"{kind} {one.name}" for kind, one in found)
+    commands = (
+        f"hcloud {noun(kind)} disable-protection {shlex.quote(one.name)} delete"
+        # Hetzner requires a server's delete and rebuild protection to change together.
+        + (" rebuild" if kind == "server" else "")
+        for kind, one in found
+    )
+    return ", ".join(names), " && ".join(commands)
+
+
+def protection_refusal(servers: Iterable[Any], others: Iterable[HetznerObject] = ()) -> str | None:
+    """Return an error message if a server or one of `others` has delete protection, else None."""
+    things: list[HetznerObject] = [("server", one) for one in servers]
+    names, command = protection(sorted([*things, *others], key=lambda thing: str(thing[1].name)))
+    if not names:
+        return None
+    return (
+        f"{names} cannot be removed: protected against deletion at Hetzner. Nothing was changed. "
+        f"To continue, disable the protection (`{command}`), then run Pulumi again. To cancel the "
+        "removal instead, revert your change."
+    )
+
+
+def deletion_refusal(
+    project: Project,
+    nodes: Collection[str],
+    *,
+    pools: Collection[str] = (),
+    load_balancer: bool = False,
+) -> str | None:
+    """
+    Return an error message if Hetzner resources of the given nodes or autoscaled `pools` cannot be
+    deleted, because they are protected or still in use. Otherwise return None.
+
+    The check covers their servers, primary IPs and placement groups, and the API load balancer if
+    `load_balancer` is true.
+    """
+
+    def is_of_nodes(thing: Any) -> bool:
+        return naming.node_name(thing.name, thing.labels) in nodes
+
+    def is_of_pools(server: Any) -> bool:
+        labels = server.labels
+        return naming.NODE_GROUP_LABEL in labels and labels.get(naming.LABEL_POOL) in pools
+
+    all_servers = project.all("server")
+    servers = project.own_among(all_servers, nodes)
+    going = {one.id: one for one in servers if is_of_nodes(one) or is_of_pools(one)}
+    staying = {one.id for one in servers} - going.keys()
+    others = project.own("load balancer") if load_balancer else []
+    others += [thing for thing in project.own("primary IP") if is_of_nodes(thing[1])]
+    for kind, group in project.own("placement group"):
+        members = {*(group.servers or ())}
+        # A placement group is deleted with its last server.
+        if members & going.keys() and not members & staying:
+            others.append((kind, group))
+    if refusal := protection_refusal(going.values(), others):
+        return refusal
+    if used := used_by_others(others, [one for one in all_servers if one.id not in going]):
+        head = f"{', '.join(sorted(nodes))} cannot be removed yet. Nothing was changed:"
+        return "\n  ".join([head, *used])
+    return None
+
+
+def used_by_others(things: Sequence[HetznerObject], staying: Iterable[Any]) -> list[str]:
+    """
+    Return an error message with a fix for each use of `things` by one of the `staying` servers.
+
+    Take `staying` from the listing that decided which servers go. A later listing can contain a
+    server that the cluster autoscaler has just created, which would count as foreign.
+    """
+    names = {server.id: str(server.name) for server in staying}
+    uses = [
+        (kind, one, user, through)
+        for kind, one in things
+        if kind in _FREE
+        for user, through in _users(kind, one).items()
+    ]
+    return [
+        f"{kind} {one.name}: still in use by {names[user]}, which is not being deleted; "
+        + _FREE[kind].format(
+            thing=shlex.quote(one.name),
+            server=names[user],
+            through=through or f"server --server {names[user]}",
+        )
+        for kind, one, user, through in uses
+        if user in names
+    ]
+
+
+def _users(kind: Kind, thing: Any) -> dict[int, str]:
+    """
+    Return a dict whose keys are the IDs of the servers that use a volume, primary IP, placement
+    group or firewall.
+
+    The values are normally empty strings. If a firewall applies to a server through a label
+    selector, the value holds the arguments that identify this selector to
+    `hcloud firewall remove-from-resource`.
+    """
+    if kind == "primary IP":
+        return {thing.assignee_id: ""} if thing.assignee_id else {}
+    if kind == "placement group":
+        return dict.fromkeys(thing.servers or (), "")
+    if kind == "volume":
+        return {thing.server.id: ""} if thing.server else {}
+    found = {}
+    for target in thing.applied_to or ():
+        if target.server:
+            found[target.server.id] = ""
+        for one in target.applied_to_resources or ():
+            selector = shlex.quote(target.label_selector.selector)
+            found[one.server.id] = f"label_selector --label-selector {selector}"
+    return found

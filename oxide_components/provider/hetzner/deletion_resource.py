@@ -1,0 +1,341 @@
+"""
+The `Deletion` resource, which deletes a server or placement group in place of the hcloud provider.
+The provider's own deletion fails if the object is already gone.
+
+Each server and each placement group has its own `Deletion`, which is created first and is set as
+the object's `deleted_with` option. If a run deletes both the object and its `Deletion`, Pulumi only
+removes the object from the state, and the `Deletion` deletes it at Hetzner. If a run deletes only
+the object, as with `--replace` or `--target`, the hcloud provider deletes it.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from typing import Any
+
+from hcloud.servers import BoundServer
+
+from oxide_components.clients.hetzner.api import (
+    KINDS,
+    LOOKUP_TIMEOUT,
+    Kind,
+    explained,
+    noun,
+    unless_gone,
+)
+from oxide_components.clients.hetzner.client import by_id
+from oxide_components.common.facts import naming
+from oxide_components.common.process.progress import log_info, log_warning
+from oxide_components.engine.life_cycle import LifeCycle
+from oxide_components.engine.properties import Properties, is_known, record
+from oxide_components.engine.refused_destroy import engine_command
+from oxide_components.engine.resource import Resource
+from oxide_components.errors import OxideError, listed
+
+from .ownership import belongs, is_unlabelled
+from .project import REMOVAL_TIMEOUT, Project, wait_for_deletion
+
+SUFFIX = "-deletion"
+"""
+Appended to the Pulumi name of a server or placement group to form the name of its `Deletion`
+resource.
+"""
+
+_AGAIN = ". Run the same command again"
+
+
+@record
+class DeletionProps(Properties):
+    """
+    Describes the server or placement group to delete.
+
+    It has no Hetzner ID, because the `Deletion` is created before the object itself.
+    """
+
+    cluster_name: str
+    kind: Kind = "server"
+    name: str
+    """The Hetzner name with which the server or placement group is created."""
+    labels: Mapping[str, str]
+    """The Hetzner labels with which the server or placement group is created."""
+    uses_subnet: str = ""
+    uses_group: Mapping[str, str] | None = None
+    """
+    For a server: a mapping with one entry, from the name of its placement group to that group's ID.
+    """
+    uses_others: Sequence[Any] = ()
+    """
+    For a server: the IDs of its firewalls and its primary IP. Passing them makes this resource
+    depend on them, so that Pulumi deletes them only after the server is gone.
+    """
+    is_composed: bool | None = None
+    """
+    Whether the server's `WorkerPool` was declared with the argument `control_plane` instead of
+    `join`. It is stored so that a switch between the two arguments can be rejected.
+    """
+    is_retained: bool = False
+    """Whether the server or placement group has the option `retain_on_delete`."""
+    is_gone: bool | None = None
+    """Output: whether the last refresh found none of the cluster's objects at Hetzner."""
+
+    @property
+    def id(self) -> str:
+        return self.name
+
+
+class DeletionLifeCycle(LifeCycle[DeletionProps]):
+    """Deletes the server or placement group when the `Deletion` resource is deleted."""
+
+    def check(self, olds: DeletionProps | None, news: DeletionProps) -> Iterable[str]:
+        if is_known(news.cluster_name) and is_known(news.name):
+            news.run.cluster(news.cluster_name).declared.add((news.kind, news.name))
+            if is_known(news.uses_group):
+                _note_group(news)
+        if olds and olds.kind == "server" and _is_replaced_without_refresh(olds):
+            with suppress(OxideError):
+                if not _candidates(Project.of(olds.run, olds.cluster_name, LOOKUP_TIMEOUT), olds):
+                    log_warning(
+                        news.urn,
+                        f"{olds.name} has no server at Hetzner, so `--replace` will fail when it "
+                        "tries to delete the server. Run `pulumi up --refresh` instead, which "
+                        "creates a new server",
+                    )
+        refusal = olds and olds.kind == "server" and _takeover_refusal(olds, news)
+        return [refusal] if refusal else []
+
+    def read(self, props: DeletionProps) -> DeletionProps:
+        """Record whether the whole cluster is gone, which `delete` never assumes by itself."""
+        if props.kind != "server":
+            return props
+        cluster = props.run.cluster(props.cluster_name)
+        with cluster.lookup:
+            if cluster.is_unseen is None:
+                cluster.is_unseen = False
+                # A refresh must succeed even if Hetzner is unreachable.
+                with suppress(OxideError):
+                    project = Project.for_preview(props.run, props.cluster_name)
+                    cluster.is_unseen = _is_unseen(project, props)
+        return replace(props, is_gone=cluster.is_unseen or None)
+
+    def delete(self, props: DeletionProps) -> None:
+        """Delete the server or placement group. It is not an error if it is already gone."""
+        cluster = props.run.cluster(props.cluster_name)
+        if (props.kind, props.name) in cluster.declared:
+            # The program still declares the object, so keep it. Only the `Deletion` resource was
+            # renamed or replaced.
+            return
+        _note_group(props)
+        if props.is_retained:
+            log_info(props.urn, f"{props.kind} {props.name} is kept, because of retain_on_delete")
+            return
+        project = Project.of(props.run, props.cluster_name, REMOVAL_TIMEOUT)
+        with _advised(props, _AGAIN):
+            found = _find(project, props)
+            is_unseen = not (found or props.is_gone) and _is_unseen(project, props)
+        with _advised(props):
+            if is_unseen:
+                raise OxideError(_unseen_refusal(props))
+            if found and props.kind == "server":
+                # Workers that join without credentials have no `Roster`.
+                role = props.labels.get(naming.LABEL_ROLE)
+                props.run.refuse_deletion(
+                    props.name, needs_roster=role == naming.ROLE_CONTROL_PLANE
+                )
+        with _advised(props, _AGAIN):
+            if found and not _is_in_use(project, props, found):
+                _delete(props, found)
+
+
+class Deletion(Resource[DeletionProps], life_cycle=DeletionLifeCycle, keeps_dependencies=("uses",)):
+    """Deletes the server or placement group whose `deleted_with` option refers to this resource."""
+
+
+@contextmanager
+def _advised(props: DeletionProps, fix: str = "") -> Iterator[None]:
+    """Add the way back to an error: Pulumi has already removed the object from the state."""
+    try:
+        yield
+    except OxideError as error:
+        raise OxideError(
+            f"{error}{fix}. To keep {props.name} instead, revert the change that removed it and "
+            "run `oxide recover`"
+        ) from None
+
+
+def _is_unseen(project: Project, props: DeletionProps) -> bool:
+    """Return whether the project has no object of a server's cluster, as with a foreign token."""
+    if props.kind != "server" or project.network(_network_id(props)):
+        return False
+    things = (one for kind in KINDS.values() for one in project.all(kind))
+    return not any(belongs(one.labels, props.cluster_name, _uid(props)) for one in things)
+
+
+def _unseen_refusal(props: DeletionProps) -> str:
+    return (
+        f"server {props.name} was not deleted: Hetzner lists no resources of the cluster "
+        f"{props.cluster_name}, so the token may belong to a different project. Check "
+        f"{props.run.account.token_setting}, and run the same command again. If the whole cluster "
+        f"was deleted by hand, first run `pulumi refresh --exclude '{naming.KUBERNETES_OBJECTS}'`"
+    )
+
+
+def _is_in_use(project: Project, props: DeletionProps, thing: Any) -> bool:
+    """Return whether a placement group still has servers, such as retained ones. If so, warn."""
+    if props.kind == "server" or not thing.servers:
+        return False
+    servers = (one for one in project.all("server") if one.status != "deleting")
+    if names := [one.name for one in servers if one.id in thing.servers]:
+        log_warning(
+            props.urn,
+            f"placement group {thing.name} is kept, because it still contains {listed(names)}",
+        )
+    return bool(names)
+
+
+def _takeover_refusal(olds: DeletionProps, news: DeletionProps) -> str | None:
+    """
+    Return an error message if the change from `olds` to `news` would reuse an existing server for a
+    different node, else None.
+
+    That happens if a `WorkerPool` gets a new pool name, or switches between the arguments
+    `control_plane` and `join`. Pulumi would keep the server, but Oxide would consider its node
+    removed and wipe its disk.
+    """
+    fix = (
+        "Revert the change. To move the workloads, add a WorkerPool with a different component "
+        "name and pool name, then remove the old WorkerPool"
+    )
+    if olds.is_composed != news.is_composed:
+        return f"the WorkerPool of {olds.name} cannot switch between control_plane and join. {fix}"
+    if olds.cluster_name == news.cluster_name and is_known(news.name) and olds.name != news.name:
+        return (
+            f"{olds.name} cannot be renamed to {news.name}: a pool's name cannot be changed. "
+            f"{fix}. To rename only the Pulumi component, use an alias, and set the argument "
+            "`name` to the old pool name"
+        )
+    return None
+
+
+def _note_group(server: DeletionProps) -> None:
+    for name, id_ in (server.uses_group or {}).items():
+        server.run.cluster(server.cluster_name).recorded_ids["placement group", name] = id_
+
+
+def _find(project: Project, props: DeletionProps) -> Any:
+    """
+    Return the server or placement group that `props` describes, or None if it is not found.
+
+    Look it up by ID if the ID is known, and otherwise by its name and labels. A `Deletion` does not
+    store the ID. Resources that depend on the object do, and they copy the ID to the run's
+    `recorded_ids` before this function is called.
+    """
+    recorded = props.run.cluster(props.cluster_name).recorded_ids.get((props.kind, props.name))
+    client = project.client.servers if props.kind == "server" else project.client.placement_groups
+    with explained(f"{props.kind} {props.name}"):
+        if recorded and (found := by_id(client, int(recorded))):
+            return found
+    # Search by name and labels: if the creation failed or was interrupted, no ID was recorded.
+    candidates = _candidates(project, props)
+    if not (candidates or recorded) and props.kind == "placement group":
+        return _renamed_group(project, props)
+    own = [one for one in candidates if _is_own(one, props)]
+    if len(own) > 1:
+        own = [one for one in own if one.name == props.name]
+    if not candidates and recorded:
+        log_info(props.urn, f"{props.kind} {props.name} was not found at Hetzner")
+    for one in candidates:
+        if one not in own:
+            log_warning(
+                props.urn,
+                f"{props.kind} {one.name} is kept, because Oxide cannot verify that this stack "
+                "created it. If it is not needed, run "
+                f"`hcloud {noun(props.kind)} delete {one.id}`",
+            )
+    return own[0] if own else None
+
+
+def _renamed_group(project: Project, props: DeletionProps) -> Any:
+    """
+    Find the placement group that `props` describes, in case a user has renamed it.
+
+    This is the last resort when no group has the expected name and the group's ID is unknown. The
+    ID is unknown if an earlier run has deleted the group's servers. A group matches if it has the
+    expected labels, is empty and belongs to no other Pulumi resource. Return None unless exactly
+    one group matches.
+    """
+    cluster = props.run.cluster(props.cluster_name)
+    ids = {id_ for (kind, _), id_ in cluster.recorded_ids.copy().items() if kind == props.kind}
+    found = [
+        one
+        for one in project.all(props.kind)
+        if one.labels.items() >= props.labels.items()
+        and not (one.servers or str(one.id) in ids or (props.kind, one.name) in cluster.declared)
+    ]
+    return found[0] if len(found) == 1 and _uid(props) else None
+
+
+def _candidates(project: Project, props: DeletionProps) -> list[Any]:
+    """
+    Return the servers or placement groups that could be the object that `props` describes.
+
+    A candidate is named `props.name` and does not belong to another cluster. A server that a user
+    has renamed also matches, because its original name is derived from its labels.
+    """
+    return [
+        one
+        for one in project.all(props.kind)
+        if naming.node_name(one.name, one.labels) == props.name
+        # Hetzner still lists a server for some seconds after its deletion.
+        and getattr(one, "status", None) != "deleting"
+        and (is_unlabelled(one) or belongs(one.labels, props.cluster_name, _uid(props)))
+    ]
+
+
+def _is_own(thing: Any, props: DeletionProps) -> bool:
+    """
+    Return whether this stack created a Hetzner object.
+
+    A matching name is not enough: the creation may have failed because someone else's object has
+    that name.
+    """
+    if thing.labels.items() >= props.labels.items():
+        return True
+    if props.kind != "server":
+        # A placement group from an older release has no uid label.
+        return not is_unlabelled(thing) and not thing.servers
+    stack = props.labels[naming.LABEL_STACK]
+    return thing.labels.get(naming.LABEL_STACK, stack) == stack and _is_attached(thing, props)
+
+
+def _is_attached(server: BoundServer, props: DeletionProps) -> bool:
+    return any(link.network.id == _network_id(props) for link in server.private_net or ())
+
+
+def _network_id(props: DeletionProps) -> int:
+    return int(props.uses_subnet.partition("-")[0])
+
+
+def _uid(props: DeletionProps) -> str | None:
+    return props.labels.get(naming.LABEL_UID)
+
+
+def _delete(props: DeletionProps, thing: Any) -> None:
+    with explained(f"{props.kind} {props.name} cannot be deleted"), unless_gone():
+        if props.kind == "server":
+            wait_for_deletion(thing.delete())
+        else:
+            thing.delete()
+
+
+def _is_replaced_without_refresh(props: DeletionProps) -> bool:
+    """
+    Return whether the running `pulumi` command has `--replace` for this server, but not
+    `--refresh`.
+    """
+    words = engine_command()
+    server = "Server::" + (props.urn or "").rpartition("::")[2].removesuffix(SUFFIX)
+    return (
+        any(word.startswith("--replace") for word in words)
+        and any(word.endswith(server) for word in words)
+        and not {"--refresh", "--refresh=true", "-r"} & set(words)
+    )

@@ -1,0 +1,346 @@
+"""
+Builds the Hetzner snapshots from which servers boot Talos.
+
+A temporary server, the builder, boots into Hetzner's rescue system and writes the Talos image to
+its own disk. The snapshot is then taken of that disk.
+"""
+
+import shlex
+from collections.abc import Iterator, Sequence
+from functools import partial
+from typing import Any, Final
+
+from hcloud import APIException, Client
+from hcloud.actions import ActionFailedException
+from hcloud.images import BoundImage
+from hcloud.servers import BoundServer
+from hcloud.ssh_keys import BoundSSHKey
+
+from oxide_components.clients.hetzner.account import Account
+from oxide_components.clients.hetzner.api import HetznerError, cleaner, client, explained, look
+from oxide_components.clients.hetzner.client import ERRORS, by_id
+from oxide_components.common.facts import naming
+from oxide_components.common.facts.hetzner_limits import ZONES
+from oxide_components.common.facts.image_factory import SCHEMATICS, disk_image, schematic_of
+from oxide_components.common.process.progress import log_progress, log_warning
+from oxide_components.engine.properties import Properties, record
+from oxide_components.errors import OxideError
+
+from .ownership import with_uid
+from .project import Project
+from .temporary_servers import LIMIT_EXCEEDED, delete_all, is_delivered, order, wait_for_action
+
+_SNAPSHOT_TIMEOUT = 1200.0
+"""The timeout in seconds for Hetzner to create the snapshot."""
+
+_OFFERS = 5
+"""
+Limits the combinations of server type and location that are tried for the temporary server. It
+applies separately inside and outside the network zone, and to listed and sold-out offers.
+"""
+
+_MIN_MEMORY = 2
+"""
+The minimum memory in GB of the temporary server that builds a snapshot. Both the rescue system and
+the downloaded image are kept in memory.
+"""
+
+_CURL: Final = (
+    "curl --fail --silent --show-error --location --retry 5 --connect-timeout 30 "
+    # Tolerate a long stall: the Image Factory builds an image when it is first requested, and sends
+    # no data during the build.
+    "--speed-limit 10000 --speed-time 120"
+)
+
+_REGISTER: Final = """
+{curl} --output /dev/null --data-binary {schematic} {address}
+"""
+
+# Download to a file: curl restarts after a stall, which would duplicate data in a pipe.
+_WRITE: Final = """
+image=$(mktemp)
+{curl} --output "$image" {address}
+blkdiscard --force /dev/sda || true
+xz --decompress < "$image" | dd of=/dev/sda bs=4M conv=fsync status=none
+"""
+
+
+@record
+class TalosSource(Properties):
+    """The Talos version, schematic and architecture of a snapshot, and the cluster that owns it."""
+
+    cluster_name: str
+    uid: str | None = None
+    """The cluster's unique ID, or None if an older Oxide release created the snapshot."""
+    architecture: str
+    """The CPU architecture of the snapshot."""
+    talos_version: str
+    schematic_id: str
+    """The ID of the Image Factory schematic."""
+    extensions: Sequence[str] = ()
+    """
+    The Talos system extensions in the schematic. If there are any, the schematic is registered with
+    the Image Factory before the download. Empty if the Image Factory already knows the schematic.
+    """
+
+    @property
+    def name(self) -> str:
+        """
+        The Hetzner name of both the temporary server that builds the snapshot and its SSH key.
+        """
+        return f"{self.cluster_name}-{self.architecture}"
+
+    @property
+    def labels(self) -> dict[str, str]:
+        """Labels of the snapshot."""
+        return {**with_uid(naming.labels(self.cluster_name), self.uid), **self.content}
+
+    @property
+    def content(self) -> dict[str, str]:
+        """The labels that describe the snapshot's content: architecture, version and schematic."""
+        return {
+            naming.LABEL_IMAGE: self.architecture,
+            naming.LABEL_TALOS: self.talos_version,
+            # Label values are limited to 63 characters, and a schematic ID has 64.
+            naming.LABEL_SCHEMATIC: self.schematic_id[:32],
+        }
+
+    @property
+    def address(self) -> str:
+        """The download URL of the disk image."""
+        return disk_image(self.schematic_id, self.talos_version, self.architecture)
+
+    @property
+    def script(self) -> str:
+        """The shell script that writes the image to the disk from the rescue system."""
+        script = _WRITE.format(curl=_CURL, address=self.address)
+        if self.extensions:
+            schematic = shlex.quote(schematic_of(self.extensions))
+            script = _REGISTER.format(curl=_CURL, schematic=schematic, address=SCHEMATICS) + script
+        return script
+
+    def tell(self, doing: str) -> None:
+        """Log the progress of building the snapshot."""
+        log_progress(self.urn, f"building Talos {self.talos_version}: {doing}")
+
+
+def talos_snapshot(source: TalosSource, location: str, recorded: str | None = None) -> str:
+    """
+    Return the ID of the cluster's Talos snapshot for `source`, and build the snapshot if it does
+    not exist. The cluster's other snapshots of the same architecture are deleted.
+
+    `recorded` is the snapshot ID in the Pulumi state. The build uses a temporary server, in
+    `location` if possible. That server is deleted afterwards, even after an error or Ctrl-C. If its
+    deletion fails, a warning is logged and the next run deletes it.
+    """
+    hetzner, cluster = client(source.run.account), source.cluster_name
+    project = Project(cluster, hetzner, source.uid)
+    with explained(f"no Talos image for {source.architecture}"):
+        _remove_helpers(source.run.account, cluster, source.architecture, source.uid)
+        there = hetzner.images.get_all(label_selector=owned_by(cluster, source.architecture))
+        if recorded and not there and not project.namesakes():
+            raise OxideError(
+                f"no Talos image for {source.architecture} was built, because the Hetzner project "
+                f"has no resources of the cluster {cluster}. Check that the token belongs to the "
+                f"right project ({source.run.account.token_setting})"
+            )
+        # Look for a snapshot that an interrupted run created but did not record.
+        ours = project.certain(there)
+        # Snapshots from earlier releases have no uid, so only the recorded ID proves ownership.
+        unmarked = [one for one in there if naming.LABEL_UID not in one.labels]
+        candidates = [*ours, *(one for one in unmarked if str(one.id) == recorded)]
+        found = next((one for one in candidates if _is_from(one, source)), None)
+        image = found or _create(hetzner, source, location)
+        if source.uid and image in ours and image in unmarked:
+            image.update(labels=with_uid(image.labels, source.uid))
+        _remove_images([one for one in ours if one.id != image.id], source.urn)
+    return str(image.id)
+
+
+def _is_from(image: BoundImage, source: TalosSource) -> bool:
+    # Check the status here, because the hcloud client's status filter is broken: it sends the page
+    # size in place of the status (hcloud 2.27).
+    return bool(image.status == "available" and source.content.items() <= image.labels.items())
+
+
+def is_gone(account: Account, image_id: str, cluster_name: str, uid: str | None) -> bool:
+    """
+    Return whether the cluster's snapshot was deleted or belongs to another cluster.
+
+    Return false if Hetzner is unreachable. Also return false if the project has no resources of the
+    cluster at all, because the token may then belong to another project.
+    """
+    try:
+        project = Project(cluster_name, look(account), uid)
+        if image := by_id(project.client.images, image_id):
+            is_ours = image.labels.get(naming.LABEL_UID, uid) == uid
+            return not (is_ours and image.status == "available")
+        return any(project.owns(one) for _, one in project.namesakes())
+    except (*ERRORS, OxideError):
+        return False
+
+
+def remove_snapshots(
+    account: Account,
+    cluster_name: str,
+    architecture: str | None = None,
+    *,
+    uid: str | None,
+    urn: str | None,
+) -> None:
+    """
+    Delete the cluster's Talos snapshots, and any temporary servers left over from building them.
+
+    If `architecture` is None, the snapshots of all architectures are deleted. `uid` is the
+    cluster's unique ID, or None if an older Oxide release created the cluster without one.
+    """
+    try:
+        with explained(f"Talos images of {cluster_name}"):
+            _remove_helpers(account, cluster_name, architecture, uid)
+            hetzner = client(account)
+            there = hetzner.images.get_all(label_selector=owned_by(cluster_name, architecture))
+            _remove_images(Project(cluster_name, hetzner, uid).certain(there), urn)
+    except HetznerError as error:
+        raise OxideError(f"{error}; run the same command again") from None
+
+
+def owned_by(cluster_name: str, architecture: str | None) -> str:
+    """
+    Return the Hetzner label selector for the cluster's Talos snapshots, and for the temporary
+    servers and SSH keys that build them. The servers of the cluster's nodes do not match it.
+    """
+    image = f"{naming.LABEL_IMAGE}={architecture}" if architecture else naming.LABEL_IMAGE
+    return f"{naming.LABEL_CLUSTER}={cluster_name},{image}"
+
+
+def _remove_images(images: Sequence[BoundImage], urn: str | None) -> None:
+    for image in images:
+        try:
+            image.delete()
+        except APIException as error:
+            if error.code == "protected":
+                fix = f"`hcloud image disable-protection {image.id} delete` lets you delete it"
+                log_warning(
+                    urn,
+                    f"the Talos image {image.id} was not deleted, because it is protected at "
+                    f"Hetzner: {fix}",
+                )
+            elif error.code != "not_found":
+                raise
+
+
+def _remove_helpers(
+    account: Account, cluster_name: str, architecture: str | None, uid: str | None
+) -> None:
+    """
+    Delete the temporary servers and SSH keys that are used to build snapshots, including any that a
+    killed run has left behind.
+    """
+    # Use a long timeout: Hetzner locks a server while it takes the snapshot.
+    hetzner = cleaner(account, _SNAPSHOT_TIMEOUT)
+    selector = owned_by(cluster_name, architecture)
+    kinds = (hetzner.servers, hetzner.ssh_keys)
+    there = [one for kind in kinds for one in kind.get_all(label_selector=selector)]
+    delete_all(Project(cluster_name, hetzner, uid).certain(there), _SNAPSHOT_TIMEOUT)
+
+
+def _create(hetzner: Client, source: TalosSource, location: str) -> BoundImage:
+    # Import late: paramiko is slow to import, and most runs build no image.
+    import paramiko
+
+    source.tell("starting a temporary server")
+    private_key = paramiko.ECDSAKey.generate()
+    public_key = f"{private_key.get_name()} {private_key.get_base64()}"
+    try:
+        key = hetzner.ssh_keys.create(source.name, public_key, source.labels)
+        server = _small_server(hetzner, source, location, key)
+        wait_for_action(
+            server.enable_rescue("linux64", [key.id]).action, "the rescue system", source.urn
+        )
+        wait_for_action(server.power_on(), "the server to start", source.urn)
+        _write(server, private_key, source)
+        wait_for_action(server.power_off(), "the server to stop", source.urn)
+        source.tell("creating the snapshot")
+        description = f"Talos {source.talos_version} for {source.cluster_name}"
+        copied = server.create_image(description, "snapshot", source.labels)
+        # The server is locked until the snapshot is finished.
+        wait_for_action(copied.action, "the snapshot", source.urn, _SNAPSHOT_TIMEOUT)
+        return copied.image
+    finally:
+        # Always clean up: a leftover server costs money.
+        try:
+            _remove_helpers(
+                source.run.account, source.cluster_name, source.architecture, source.uid
+            )
+        except (*ERRORS, HetznerError) as error:
+            fix = f"`hcloud server delete {source.name}`"
+            log_warning(
+                source.urn, f"the temporary server {source.name} may still exist ({error}): {fix}"
+            )
+
+
+def _small_server(
+    hetzner: Client, source: TalosSource, location: str, key: BoundSSHKey
+) -> BoundServer:
+    """Create the temporary server that builds the snapshot, powered off, and return it."""
+
+    def delivered(server_type: str, at: str) -> BoundServer | None:
+        try:
+            created = order(hetzner, source.name, server_type, at, source.labels, [key])
+        except APIException as error:
+            if error.code != LIMIT_EXCEEDED:
+                raise
+            raise OxideError(
+                f"no Talos image for {source.architecture}: building it needs one more server for "
+                f"a few minutes, but the project is at a limit ({error}); request a higher limit "
+                "in Hetzner's console, or set talos.image to your own snapshot"
+            ) from None
+        return created.server if created and is_delivered(created, source.urn) else None
+
+    for offer in _offers(hetzner, source.architecture, location):
+        try:
+            server = delivered(*offer)
+        except ActionFailedException:
+            # The type is not sold out, so order it once more.
+            server = delivered(*offer)
+        if server:
+            return server
+    raise OxideError(
+        f"no Talos image for {source.architecture}: Hetzner has no small server of that "
+        "architecture right now; try again later, or set talos.image to your own snapshot"
+    )
+
+
+def _offers(hetzner: Client, architecture: str, location: str) -> Iterator[tuple[str, str]]:
+    """
+    Yield the server types and locations to try for the builder: first in the network zone of
+    `location`, and there first those that Hetzner lists as available.
+
+    Smaller disks come first, because a snapshot boots only on servers whose disk is at least as
+    large as the disk that it was taken from.
+    """
+    groups: dict[tuple[bool, bool], list[tuple[int, bool, float, str, str]]] = {}
+    for kind in hetzner.server_types.get_all():
+        fits = kind.architecture == architecture and kind.memory >= _MIN_MEMORY
+        for offer in kind.locations or ():
+            if fits and not offer.deprecation:
+                at = offer.location.name
+                group = ZONES.get(at) != ZONES.get(location), offer.available is False
+                rank = kind.disk, at != location, kind.memory, kind.name, at
+                groups.setdefault(group, []).append(rank)
+    for group in sorted(groups):
+        yield from ((name, at) for *_, name, at in sorted(groups[group])[:_OFFERS])
+
+
+def _write(server: BoundServer, private_key: Any, source: TalosSource) -> None:
+    """Write the Talos image to the server's disk."""
+    # Import late: `rescue_system` imports paramiko, which is slow to import.
+    from oxide_components.clients.hetzner.rescue_system import run_script
+
+    writes = partial(source.tell, "writing the image to the server's disk")
+    if problem := run_script(server, private_key, source.script, source.urn, writes):
+        raise OxideError(
+            f"no Talos image for {source.architecture}: downloading {source.address} and writing "
+            f"it to a disk failed ({problem}). Check talosVersion, talos.extensions and "
+            "talos.schematicId, or try again later"
+        )

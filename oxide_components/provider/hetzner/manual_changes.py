@@ -1,0 +1,127 @@
+"""
+Finds the firewall rules and labels that a user added at Hetzner, and that an update removes.
+
+Hetzner replaces all rules or all labels of a resource at once. Without a refresh, Pulumi's diff
+does not show the additions, because the state does not have them.
+"""
+
+import json
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, NamedTuple
+
+from oxide_components.common.facts.firewall_rules import (
+    FOR_ADMINISTRATORS,
+    FOR_CURRENT,
+    FOR_INGRESS,
+    normalise,
+)
+from oxide_components.common.facts.naming import LABEL_ROLE, ROLE_WORKER
+from oxide_components.common.facts.ports import KUBERNETES_API_PORT, TALOS_API_PORT
+from oxide_components.engine.properties import is_known
+from oxide_components.errors import listed
+
+from .custom_labels import without_reserved
+
+Inputs = Mapping[str, Any]
+
+Rules = Iterable[Mapping[str, Any]]
+"""Firewall rules in the form of the hcloud provider's inputs."""
+
+
+class Addition(NamedTuple):
+    description: str
+    fix: str
+    """The change of the settings that keeps the addition."""
+
+
+class _Traffic(NamedTuple):
+    direction: str
+    protocol: str
+    port: str
+
+
+def overwritten(thing: Any, olds: Inputs, news: Inputs, *, declared: Inputs) -> Iterator[Addition]:
+    """
+    Yield the rules and labels that an update removes from an object of the hcloud client, except
+    those in `declared`. The provider writes only the inputs that have changed.
+    """
+
+    def kept(key: str) -> list[Any]:
+        desired = news.get(key) if is_known(news.get(key)) else None
+        return [*(declared.get(key) or ()), *filter(is_known, desired or ())]
+
+    if olds.get("rules") != news.get("rules"):
+        yield from added_rules(thing, kept("rules"))
+    if olds.get("labels") != news.get("labels"):
+        yield from _added_labels(thing, kept("labels"))
+
+
+def added_rules(firewall: Any, declared: Rules) -> Iterator[Addition]:
+    """Yield the traffic that a firewall of the hcloud client allows, and `declared` does not."""
+    known = _cidrs(declared)
+    actual = (
+        {
+            "direction": rule.direction,
+            "protocol": rule.protocol,
+            "port": rule.port,
+            "sourceIps": rule.source_ips,
+            "destinationIps": rule.destination_ips,
+        }
+        for rule in firewall.rules
+    )
+    role = "worker" if firewall.labels.get(LABEL_ROLE) == ROLE_WORKER else "controlPlane"
+    for traffic, cidrs in _cidrs(actual).items():
+        if added := sorted(cidrs - known.get(traffic, set())):
+            yield _rule_addition(traffic, added, role)
+
+
+def _added_labels(thing: Any, declared: Iterable[str]) -> Iterator[Addition]:
+    """Yield the labels of an object of the hcloud client whose keys are not in `declared`."""
+    labels = without_reserved(thing.labels)
+    if added := {key: labels[key] for key in sorted(labels.keys() - set(declared))}:
+        names = listed([f"{key}={value}" for key, value in added.items()])
+        noun = "label" if len(added) == 1 else "labels"
+        yield Addition(f"the {noun} {names}", f"add {json.dumps(added)} to hetznerLabels")
+
+
+def is_generated(rule: Mapping[str, Any]) -> bool:
+    """Return whether a rule comes from `adminCidrs` or `firewall.workerPorts`."""
+    description = str(rule.get("description"))
+    is_for_apis = description.endswith((FOR_ADMINISTRATORS, FOR_CURRENT))
+    return is_for_apis or description.startswith(FOR_INGRESS)
+
+
+def _cidrs(rules: Rules) -> dict[_Traffic, set[str]]:
+    cidrs = defaultdict[_Traffic, set[str]](set)
+    for rule in rules:
+        traffic = _Traffic(rule["direction"], rule["protocol"], rule.get("port") or "")
+        peers = [*(rule.get("sourceIps") or ()), *(rule.get("destinationIps") or ())]
+        cidrs[traffic].update(map(_normalized, filter(is_known, peers)))
+    return cidrs
+
+
+def _normalized(cidr: str) -> str:
+    try:
+        return normalise([cidr])[0]
+    except ValueError:
+        # A transformation can set any value. The provider reports it.
+        return cidr
+
+
+def _rule_addition(traffic: _Traffic, cidrs: list[str], role: str) -> Addition:
+    is_inbound = traffic.direction == "in"
+    service = f"{traffic.protocol} {traffic.port}".rstrip()
+    description = f"the rule for {service} {'from' if is_inbound else 'to'} {listed(cidrs)}"
+    apis = (_Traffic("in", "tcp", str(port)) for port in (KUBERNETES_API_PORT, TALOS_API_PORT))
+    if traffic in apis:
+        return Addition(description, f"add {', '.join(cidrs)} to adminCidrs")
+    entry = {
+        "direction": None if is_inbound else traffic.direction,
+        "protocol": traffic.protocol,
+        "port": traffic.port and json.dumps(traffic.port),
+        "sourceCidrs" if is_inbound else "destinationCidrs": json.dumps(cidrs),
+        "role": role,
+    }
+    text = ", ".join(f"{key}: {value}" for key, value in entry.items() if value)
+    return Addition(description, f"add {{{text}}} to firewall.rules")

@@ -1,0 +1,223 @@
+"""
+The `ServerTypes` resource, which chooses a server type that is in stock for each new server of a
+pool with fallback types.
+
+The only reliable way to learn whether a type is in stock is to try to create a server, but a failed
+`hcloud.Server` cannot be retried with another type in the same run. This resource therefore first
+creates temporary trial servers, one for each new node and all at the same time, and then deletes
+them. A request that Hetzner rejects is free. Each trial server that is created is billed for one
+hour.
+"""
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+
+import pulumi
+from hcloud import APIException
+from hcloud.actions import ActionFailedException
+from hcloud.servers import BoundServer, CreateServerResponse
+from hcloud.ssh_keys import SSHKey
+
+from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT, REQUEST_TIMEOUT, cleaner, explained
+from oxide_components.clients.hetzner.client import ACTION_TIMEOUT
+from oxide_components.common.facts import naming
+from oxide_components.common.facts.nodes import PlannedNode
+from oxide_components.common.process.progress import log_progress, log_warning, stop_if_interrupted
+from oxide_components.engine.life_cycle import LifeCycle
+from oxide_components.engine.properties import Properties, record
+from oxide_components.engine.resource import Resource
+from oxide_components.errors import OxideError
+from oxide_components.settings.catalogue import catalogue_of
+
+from .ownership import with_uid
+from .project import Project
+from .temporary_servers import LIMIT_EXCEEDED, delete_all, is_delivered, order
+
+_TRIAL: Final = "trial"
+
+
+@record
+class ServerTypesProps(Properties):
+    """
+    The nodes of one worker pool or of the control plane, and the server types that they may use.
+    """
+
+    cluster_name: str
+    uid: str | None = None
+    pool: str
+    nodes: Sequence[PlannedNode] = ()
+    server_type: str
+    fallback_types: Sequence[str] = ()
+    ssh_key_id: str | None = None
+    chosen: Mapping[str, str] | None = None
+    """The server type to create each node's server with, keyed by the node's index in the pool."""
+
+    @property
+    def id(self) -> str:
+        return self.pool
+
+    @property
+    def trial_labels(self) -> dict[str, str]:
+        """
+        The labels of the temporary servers that test whether a server type is in stock.
+
+        They include the label that marks the temporary servers for building Talos images. Servers
+        with that label are not mistaken for nodes, and are deleted by a destroy.
+        """
+        labels = with_uid(naming.labels(self.cluster_name, pool=self.pool), self.uid)
+        return {**labels, naming.LABEL_IMAGE: _TRIAL}
+
+    def is_trial(self, server: BoundServer) -> bool:
+        """
+        Return whether a server was created only to find out which of this pool's server types are
+        in stock.
+        """
+        return bool(self.trial_labels.items() <= server.labels.items())
+
+    def servers(self, timeout: float) -> dict[str, BoundServer]:
+        """Return the cluster's servers by the names of their nodes."""
+        found = Project.of(self.run, self.cluster_name, timeout).servers(
+            [node.name for node in self.nodes]
+        )
+        return {naming.node_name(one.name, one.labels): one for one in found}
+
+
+class ServerTypesLifeCycle(LifeCycle[ServerTypesProps]):
+    """
+    Chooses the server types for a pool's nodes, and chooses again in every run in which a node has
+    no server. It never changes the type of an existing server.
+    """
+
+    tells_changes = True
+
+    def diff(self, olds: ServerTypesProps, news: ServerTypesProps) -> bool:
+        """
+        Return whether the nodes or types changed, a node has no server, or a trial server
+        was left behind.
+        """
+        before, after = ((one.nodes, one.server_type, one.fallback_types) for one in (olds, news))
+        if before != after:
+            return True
+        with suppress(OxideError):
+            servers = olds.servers(LOOKUP_TIMEOUT)
+            is_missing = any(node.name not in servers for node in olds.nodes)
+            return is_missing or any(map(olds.is_trial, servers.values()))
+        return False
+
+    def create(self, props: ServerTypesProps) -> ServerTypesProps:
+        """
+        Choose a server type for each node.
+
+        If a node already has a server of one of the allowed types, that type is chosen, so it stays
+        the same even if the server is recreated with `--replace`.
+        """
+        _delete_trial_servers(props)
+        servers = props.servers(REQUEST_TIMEOUT)
+        has = {name: one.server_type.name for name, one in servers.items()}
+        chosen = {name: kind for name, kind in has.items() if kind in props.fallback_types}
+        if new := [node for node in props.nodes if node.name not in servers]:
+            try:
+                with explained(f"server types of pool {props.pool}"):
+                    chosen |= _Trial(props).choose(new)
+            finally:
+                _delete_trial_servers(props)
+        types = {str(node.index): chosen.get(node.name, props.server_type) for node in props.nodes}
+        return replace(props, chosen=types)
+
+    def delete(self, props: ServerTypesProps) -> None:
+        """Delete the trial servers that a killed run has left behind."""
+        _delete_trial_servers(props)
+
+
+class ServerTypes(Resource[ServerTypesProps], life_cycle=ServerTypesLifeCycle):
+    """
+    A resource that chooses the type of each new server in a pool: the preferred type, or a fallback
+    type if the preferred one is sold out.
+    """
+
+    chosen: pulumi.Output[Mapping[str, str] | None]
+    """
+    The chosen server type for each node, keyed by the node's index in the pool. None if Pulumi has
+    skipped this resource, for example because of `--target`.
+    """
+
+
+class _Trial:
+    """
+    Tests which server types are in stock by creating temporary servers.
+
+    The servers stay powered off and have no IP address. The caller must delete them.
+    """
+
+    def __init__(self, props: ServerTypesProps) -> None:
+        self._props = props
+        self._hetzner = Project.of(props.run, props.cluster_name).client
+        self._catalogue = catalogue_of(self._hetzner.server_types.get_all())
+
+    def choose(self, nodes: Sequence[PlannedNode]) -> dict[str, str]:
+        """
+        Return the first server type that is in stock for each node, keyed by node name.
+
+        The preferred type is tested first, then the fallback types in order. The last candidate is
+        not tested: it is returned if all earlier ones are sold out.
+        """
+        props = self._props
+        left = {node: self._candidates(node.location) for node in nodes}
+        waiting = list(nodes)
+        while waiting := [node for node in waiting if len(left[node]) > 1]:
+            orders = {}
+            for node in waiting:
+                try:
+                    orders[node] = self._order(node, left[node][0])
+                except APIException as error:
+                    if error.code != LIMIT_EXCEEDED:
+                        raise
+                    # Reaching a project limit does not show whether the type is in stock, so keep
+                    # this type. The creation of the node's real server reports the limit.
+            waiting = [node for node, one in orders.items() if self._is_sold_out(node, one)]
+            for node in waiting:
+                left[node].pop(0)
+        for node, (kind, *_) in left.items():
+            if kind != props.server_type:
+                reason = f"{props.server_type} is sold out in {node.location}"
+                log_warning(props.urn, f"{node.name} is ordered as {kind}, because {reason}")
+        return {node.name: types[0] for node, types in left.items()}
+
+    def _is_sold_out(self, node: PlannedNode, created: CreateServerResponse | None) -> bool:
+        try:
+            return not (created and is_delivered(created, self._props.urn))
+        except ActionFailedException as error:
+            # Other failures do not show whether the type is in stock, and fallbacks cost more.
+            log_warning(
+                self._props.urn,
+                f"{node.name} gets no fallback type, although its trial server failed: {error}",
+            )
+            return False
+
+    def _candidates(self, location: str) -> list[str]:
+        props = self._props
+        found = self._catalogue.orderable(props.server_type, props.fallback_types, location)
+        return found or [props.server_type]
+
+    def _order(self, node: PlannedNode, server_type: str) -> CreateServerResponse | None:
+        props = self._props
+        stop_if_interrupted("ordering a trial server")
+        log_progress(props.urn, f"{node.name}: trying {server_type} in {node.location}")
+        name = f"{_TRIAL}-{node.name[-naming.MAX_HOSTNAME_LENGTH + len(_TRIAL) + 1 :]}"
+        keys = [SSHKey(id=int(props.ssh_key_id))] if props.ssh_key_id else []
+        return order(
+            self._hetzner, name, server_type, node.location, props.trial_labels, keys, public=False
+        )
+
+
+def _delete_trial_servers(props: ServerTypesProps) -> None:
+    subject = (
+        "cannot delete the temporary servers that tested which server types are in stock for pool "
+        f"{props.pool}; run the same command again"
+    )
+    with explained(subject):
+        hetzner = cleaner(props.run.account, ACTION_TIMEOUT)
+        found = hetzner.servers.get_all(label_selector=f"{naming.LABEL_IMAGE}={_TRIAL}")
+        delete_all(filter(props.is_trial, found), ACTION_TIMEOUT)

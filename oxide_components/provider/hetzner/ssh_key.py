@@ -1,0 +1,171 @@
+"""
+Manages a placeholder SSH public key, for which no private key exists.
+
+Talos has no SSH server, so the key is never used to log in. New servers get it only because Hetzner
+emails a root password for each server that is created without an SSH key.
+"""
+
+import hashlib
+import struct
+from base64 import b64encode
+from dataclasses import replace
+from typing import Final
+
+import pulumi
+from hcloud import Client
+from hcloud.ssh_keys import BoundSSHKey
+
+from oxide_components.clients.hetzner.account import Account
+from oxide_components.clients.hetzner.api import client, explained, look, unless_gone
+from oxide_components.clients.hetzner.client import ERRORS, by_id
+from oxide_components.common.facts import naming
+from oxide_components.common.process.progress import log_warning
+from oxide_components.engine.life_cycle import LifeCycle
+from oxide_components.engine.properties import Properties, record
+from oxide_components.engine.resource import Resource
+from oxide_components.errors import OxideError
+
+from .custom_labels import Labels, relabel
+from .ownership import with_uid
+from .project import Project
+
+_TYPE: Final = "ssh-ed25519"
+
+# The field prime p and the constant d of the curve edwards25519 (RFC 8032).
+_P: Final = 2**255 - 19
+_D: Final = -121665 * pow(121666, -1, _P) % _P
+
+
+def public_key(cluster_name: str, uid: str | None) -> str:
+    """
+    Return the cluster's placeholder SSH public key, in OpenSSH format.
+
+    The key is derived from a hash of the cluster's name and unique ID, so no one knows a matching
+    private key.
+    """
+    point = hashlib.sha256(f"oxide {cluster_name} {uid}".encode()).digest()
+    while not _is_on_curve(point):
+        point = hashlib.sha256(point).digest()
+    blob = b"".join(struct.pack(">I", len(part)) + part for part in (_TYPE.encode(), point))
+    return f"{_TYPE} {b64encode(blob).decode()}"
+
+
+def _is_on_curve(point: bytes) -> bool:
+    """
+    Return whether the bytes encode a point on the Ed25519 curve. Strict parsers reject a public key
+    that is not such a point.
+    """
+    y = int.from_bytes(point, "little") % 2**255
+    return y < _P and pow((y * y - 1) * (_D * y * y + 1), (_P - 1) // 2, _P) == 1
+
+
+def _find(hetzner: Client, key: str) -> BoundSSHKey | None:
+    """
+    Return the Hetzner SSH key that has the public key `key`, or None.
+
+    Unlike the name and labels, the public key cannot be edited, and it is unique in a project.
+    """
+    return next((one for one in hetzner.ssh_keys.get_all() if one.public_key.startswith(key)), None)
+
+
+def remove_ssh_key(account: Account, cluster_name: str, uid: str | None) -> None:
+    """
+    Delete the cluster's placeholder SSH key at Hetzner, if it exists. Servers that were created
+    with the key are unaffected.
+    """
+    with explained(f"SSH key of {cluster_name}"), unless_gone():
+        if key := _find(client(account), public_key(cluster_name, uid)):
+            key.delete()
+
+
+@record
+class SshKeyProps(Properties):
+    """The cluster that owns the placeholder SSH key, and the key's ID."""
+
+    cluster_name: str
+    uid: str | None = None
+    hetzner_labels: Labels | None = None
+    key_id: str = ""
+    """The key's ID at Hetzner. Empty if the key could not be created."""
+
+    @property
+    def id(self) -> str:
+        return self.cluster_name
+
+
+class SshKeyLifeCycle(LifeCycle[SshKeyProps]):
+    """
+    Creates the cluster's placeholder SSH key, and recreates it if it has been deleted at Hetzner.
+
+    Hetzner rejects a request to create a server with an SSH key that no longer exists.
+    """
+
+    def diff(self, olds: SshKeyProps, news: SshKeyProps) -> bool:
+        """
+        Return whether the custom labels changed, or the key is missing at Hetzner.
+
+        Return false if Hetzner does not answer, or if the token seems to belong to another project.
+        """
+        if not olds.key_id or (olds.hetzner_labels or {}) != (news.hetzner_labels or {}):
+            return True
+        try:
+            project = Project(olds.cluster_name, look(olds.run.account), olds.uid)
+            if by_id(project.client.ssh_keys, olds.key_id):
+                return False
+            return any(project.owns(one) for _, one in project.namesakes())
+        except (*ERRORS, OxideError):
+            return False
+
+    def previewed(self, olds: SshKeyProps, news: SshKeyProps) -> SshKeyProps:
+        """
+        In a preview, assume that the key ID stays the same, because the preview of new servers
+        needs a known ID.
+        """
+        return replace(news, key_id=olds.key_id)
+
+    def create(self, props: SshKeyProps) -> SshKeyProps:
+        """
+        Create the SSH key at Hetzner, or adopt the key if a killed run has already created it.
+
+        If that fails, log a warning and continue without a key.
+        """
+        hetzner, text = client(props.run.account), public_key(props.cluster_name, props.uid)
+        name = f"{props.cluster_name}-no-login-{props.uid or ''}".rstrip("-")
+        own = with_uid(naming.labels(props.cluster_name), props.uid)
+        labels = {**(props.hetzner_labels or {}), **own}
+        try:
+            key = _find(hetzner, text) or hetzner.ssh_keys.create(name, text, labels)
+        except ERRORS as error:
+            log_warning(
+                props.urn,
+                f"cannot create the SSH key {name}: Hetzner: {error}. Without the key, Hetzner "
+                "emails a root password for each new server. Talos ignores that password. The "
+                "next run tries to create the key again",
+            )
+            return replace(props, key_id="")
+        return replace(props, key_id=str(key.id))
+
+    def update(self, olds: SshKeyProps, news: SshKeyProps) -> SshKeyProps:
+        made = self.create(news)
+        if not made.key_id:
+            # The key may still exist, with the old labels.
+            return replace(made, hetzner_labels=olds.hetzner_labels)
+        if olds.hetzner_labels or news.hetzner_labels:
+            with explained(f"labels of the SSH key of {news.cluster_name}"):
+                key = client(news.run.account).ssh_keys.get_by_id(int(made.key_id))
+                relabel(key, olds.hetzner_labels, news.hetzner_labels)
+        return made
+
+    def delete(self, props: SshKeyProps) -> None:
+        """Delete the key."""
+        remove_ssh_key(props.run.account, props.cluster_name, props.uid)
+
+
+class SshKey(Resource[SshKeyProps], life_cycle=SshKeyLifeCycle):
+    """
+    A placeholder SSH key for a cluster's new servers. It has no private key, and only keeps Hetzner
+    from emailing a root password for each server.
+    """
+
+    key_id: pulumi.Output[str]
+    """ID of the key at Hetzner; empty if there is none."""

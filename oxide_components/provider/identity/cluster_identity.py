@@ -1,0 +1,256 @@
+"""The `ClusterIdentity` resource, which stores a cluster's immutable settings and versions."""
+
+import secrets
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from typing import NotRequired
+
+import pulumi
+
+from oxide_components.clients.talos.talosctl import client_problem
+from oxide_components.common.facts.addressing import Ranges
+from oxide_components.common.facts.versions import (
+    DEFAULT_CILIUM_VERSION,
+    DEFAULT_KUBERNETES_VERSION,
+    DEFAULT_TALOS_VERSION,
+    contract_of,
+)
+from oxide_components.common.mocked import required
+from oxide_components.common.process.progress import log_info, log_warning
+from oxide_components.engine.argument_keys import key_problems
+from oxide_components.engine.component import unknown_if_skipped, with_run_error
+from oxide_components.engine.life_cycle import LifeCycle
+from oxide_components.engine.properties import load
+from oxide_components.engine.resource import Resource
+from oxide_components.errors import refuse
+from oxide_components.provider.hetzner.image_builder import remove_snapshots
+from oxide_components.provider.hetzner.project import Project
+from oxide_components.provider.hetzner.ssh_key import remove_ssh_key
+from oxide_components.provider.machine_config.config_validation import (
+    config_refusals,
+    with_validation_state,
+)
+from oxide_components.settings.checks.upgrade_steps import (
+    VERSION_SETTINGS,
+    cilium_step_problem,
+    newer_versions,
+)
+
+from .admin_address import closed_firewall_warning, detect_admin_cidrs
+from .desired_versions import skew_refusals, too_old_refusal, version_warnings
+from .props import IdentityProps
+from .refusals import (
+    address_conflicts,
+    change_refusal,
+    lower_generation,
+    missing_download,
+    undeclared_pools,
+)
+from .taken_names import other_stack_warning, taken_refusal
+
+
+class ClusterIdentityArgs(Ranges):
+    """
+    The arguments of `ClusterIdentity`. Their values must be known in a preview, which compares them
+    with the state.
+    """
+
+    cluster_name: str
+    """Name of the cluster."""
+    network_cidr: str
+    """CIDR of the Hetzner network."""
+    network_zone: str
+    """Hetzner network zone of all nodes."""
+    routing_mode: NotRequired[str]
+    """Cilium's routing mode: `tunnel` or `native`. Default: `tunnel`."""
+    access: NotRequired[str]
+    """Whether the control planes' IP addresses are `public` or `private`. Default: `public`."""
+    worker_access: NotRequired[str]
+    """Whether the workers' IP addresses are `public` or `private`. Default: `public`."""
+    network_id: NotRequired[int]
+    """ID of an existing network that the cluster uses. Default: 0, for a new network."""
+    talos_version: NotRequired[str]
+    """Talos version of the nodes. Default: the version in the state, or Oxide's default."""
+    kubernetes_version: NotRequired[str]
+    """Kubernetes version. Default: the version in the state, or Oxide's default."""
+    cilium_version: NotRequired[str]
+    """Cilium version. Default: the version in the state, or Oxide's default."""
+    untested_versions: NotRequired[bool]
+    """
+    Whether to allow versions that are one minor release newer than the newest ones that Oxide was
+    tested with. Default: false.
+    """
+    detect_admin_cidrs: NotRequired[bool]
+    """Whether to detect the operator's public IP address and store it. Default: false."""
+    allows_current: NotRequired[bool]
+    """
+    Whether the setting `adminCidrs` has the entry `current`. That entry stands for the IP address
+    of the machine that runs Pulumi. Default: false.
+    """
+    generation: NotRequired[int | None]
+    """
+    The setting `credentials.generation`, which is raised to rotate the CAs. Set it only if it is
+    above 1. Default: None.
+    """
+    secrets_file: NotRequired[str | None]
+    """Path of the file from which the cluster's secrets are imported. Default: none."""
+    fixed_addresses: NotRequired[Mapping[str, str]]
+    """
+    Private IP address of each control plane and the API load balancer, by name. Default: none.
+    """
+    gateway_api: NotRequired[pulumi.Input[str]]
+    """
+    Source from which the Gateway API CRDs are downloaded. The preview checks that it is available.
+    Default: none.
+    """
+    node_profiles: NotRequired[str]
+    """
+    The config patches and firewall rules of each pool, serialized by `packed_profiles`. They are
+    validated before anything is changed. Default: none.
+    """
+
+
+class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
+    """
+    Rejects invalid changes of a cluster's settings in every preview.
+
+    The resource is never replaced, and is only deleted with the cluster. Other resources can
+    therefore name it in `deleted_with` to skip their own deletion in a destroy.
+    """
+
+    def filled(self, olds: IdentityProps | None, news: IdentityProps) -> IdentityProps:
+        """Fill in each unset version from the state, or with the default for a new cluster."""
+        recorded = olds.versions if olds else ("", "", "")
+        at_creation = DEFAULT_TALOS_VERSION, DEFAULT_CILIUM_VERSION, DEFAULT_KUBERNETES_VERSION
+        talos, cilium, kubernetes = (
+            new or old or default
+            for new, old, default in zip(news.versions, recorded, at_creation, strict=True)
+        )
+        chosen = zip(VERSION_SETTINGS, news.versions, (talos, cilium, kubernetes), strict=True)
+        filled = replace(
+            news,
+            unpinned={setting: used for setting, given, used in chosen if not given} or None,
+            talos_version=talos,
+            cilium_version=cilium,
+            kubernetes_version=kubernetes,
+            contract=(olds and olds.contract) or contract_of(talos),
+            first_generation=olds.first_generation if olds else news.generation,
+        )
+        return with_validation_state(olds, filled)
+
+    def check(self, olds: IdentityProps | None, news: IdentityProps) -> Iterable[str]:
+        if olds and olds.uid:
+            news.run.cluster(news.cluster_name).uid = olds.uid
+        reasons = [change_refusal(olds, news), lower_generation(olds, news)] if olds else []
+        reasons.append(undeclared_pools(olds, news))
+        if too_old := too_old_refusal(news):
+            reasons.append(too_old)
+        elif olds is None or olds.versions != news.versions:
+            # Check compatibility only for a new cluster or when a version changes, so that an
+            # existing cluster can always keep its versions.
+            reasons += skew_refusals(news)
+            if olds and (step := cilium_step_problem(olds.cilium_version, news.cilium_version)):
+                reasons.append(f"oxide:cilium.version: {step}")
+            # Check that a suitable talosctl is available before any billed server is created.
+            if not any(reasons):
+                reasons.append(client_problem(news.talos_version))
+        if not any(reasons):
+            reasons += config_refusals(olds, news)
+        if olds is None:
+            reasons.append(taken_refusal(news.run, news.cluster_name))
+        reasons += [*address_conflicts(olds, news), missing_download(olds, news)]
+        return list(filter(None, reasons))
+
+    def diff(self, olds: IdentityProps, news: IdentityProps) -> bool:
+        """Return whether to update, and log the warnings and upgrades that every preview shows."""
+        for warning in version_warnings(news):
+            log_warning(news.urn, warning)
+        if not olds.uid and (other := other_stack_warning(news.run, news.cluster_name)):
+            log_warning(news.urn, other)
+        if newer := newer_versions(*news.versions, untested=news.untested_versions):
+            log_info(news.urn, newer)
+        lacks_address = news.detect_admin_cidrs and not olds.admin_cidrs
+        # `read` gets `allows_current` from the stored outputs, which only an update changes.
+        is_toggled = olds.allows_current != news.allows_current
+        return olds.versions != news.versions or lacks_address or is_toggled or not olds.uid
+
+    def previewed(self, olds: IdentityProps, news: IdentityProps) -> IdentityProps:
+        return replace(news, admin_cidrs=olds.admin_cidrs, uid=olds.uid)
+
+    def create(self, props: IdentityProps) -> IdentityProps:
+        recorded = _recorded(props)
+        if recorded.admin_cidrs:
+            log_info(
+                props.urn,
+                f"the firewall allows your address: {', '.join(recorded.admin_cidrs)}. To allow "
+                "other addresses too, list both them and your address in adminCidrs",
+            )
+        return recorded
+
+    def read(self, props: IdentityProps) -> IdentityProps:
+        """Warn if the firewall blocks this machine, because a refresh cannot apply `current`."""
+        if props.allows_current:
+            project = Project.for_preview(props.run, props.cluster_name)
+            if warning := closed_firewall_warning(project):
+                log_warning(props.urn, warning)
+        return props
+
+    def delete(self, props: IdentityProps) -> None:
+        """Delete the snapshots and SSH key that a killed run may have left out of the state."""
+        remove_snapshots(props.run.account, props.cluster_name, uid=props.uid, urn=props.urn)
+        remove_ssh_key(props.run.account, props.cluster_name, props.uid)
+
+    def update(self, olds: IdentityProps, news: IdentityProps) -> IdentityProps:
+        """Store the new versions, and values such as the uid that an earlier release lacked."""
+        return _recorded(self.previewed(olds, news))
+
+
+class ClusterIdentity(Resource[IdentityProps], life_cycle=ClusterIdentityLifeCycle):
+    """
+    Stores a cluster's immutable settings and desired versions in the Pulumi state, and rejects
+    changes of the immutable settings.
+
+    A `Cluster` declares this resource for you, and so does a `CiliumRelease` with the argument
+    `control_plane`. Declare it yourself only if your program has neither.
+    """
+
+    contract: pulumi.Output[str]
+    """The Talos version whose config format the cluster uses. It is set at creation."""
+    talos_version: pulumi.Output[str]
+    """
+    Desired Talos version. It is known in every preview, as are the Kubernetes and Cilium versions.
+    """
+    kubernetes_version: pulumi.Output[str]
+    """Desired Kubernetes version."""
+    cilium_version: pulumi.Output[str]
+    """Desired Cilium version."""
+    admin_cidrs: pulumi.Output[list[str]]
+    """
+    The CIDRs of the operator's detected public IP addresses. Empty if they were never detected; see
+    `detect_admin_cidrs`.
+    """
+    first_generation: pulumi.Output[float | None]
+    """
+    The value of the setting `credentials.generation` when the cluster was created. None if it was
+    1.
+    """
+    uid: pulumi.Output[str]
+    """Random ID of the cluster. All of the cluster's resources at Hetzner have it as a label."""
+
+    def __init__(
+        self, name: str, args: ClusterIdentityArgs, opts: pulumi.ResourceOptions | None = None
+    ) -> None:
+        # `pools_so_far` is for Oxide's internal use, so `ClusterIdentityArgs` does not list it.
+        public = {key: one for key, one in args.items() if key != "pools_so_far"}
+        with_run_error(refuse)(f"ClusterIdentity {name}", key_problems(public, ClusterIdentityArgs))
+        super().__init__(name, load(IdentityProps, args), opts)
+        unknown_if_skipped(self, *ClusterIdentity.__annotations__)
+        self.uid = required(self.uid, "outputs for a ClusterIdentity", self.contract)
+
+
+def _recorded(props: IdentityProps) -> IdentityProps:
+    """Detect the admin CIDRs and generate the uid, once: the state then keeps both."""
+    admin_cidrs = props.admin_cidrs or (detect_admin_cidrs() if props.detect_admin_cidrs else ())
+    uid = props.uid or secrets.token_hex(8)
+    props.run.cluster(props.cluster_name).uid = uid
+    return replace(props, admin_cidrs=admin_cidrs, uid=uid)

@@ -1,0 +1,44 @@
+"""Checks the desired Talos, Kubernetes and Cilium versions of a cluster."""
+
+from collections.abc import Iterator
+
+from oxide_components.common.facts import versions
+from oxide_components.common.facts.versions import parse, parse_contract, parse_talos
+from oxide_components.errors import Problem
+from oxide_components.settings.checks.upgrade_steps import deadline
+from oxide_components.settings.checks.version_skew import UNTESTED, skew_problems
+
+from .props import IdentityProps
+
+
+def too_old_refusal(news: IdentityProps) -> str | None:
+    version, oldest = parse_talos(news.talos_version), parse_contract(news.contract)
+    if version is None or oldest is None or version.series >= oldest:
+        return None
+    return (
+        f"oxide:talosVersion: {news.talos_version} cannot read the cluster's machine configs, "
+        f"which have the format of Talos {news.contract}; use {news.contract}.0 or newer"
+    )
+
+
+def skew_refusals(news: IdentityProps) -> list[str]:
+    return [problem.text() for problem in _skew_problems(news, untested=news.untested_versions)]
+
+
+def version_warnings(news: IdentityProps) -> Iterator[str]:
+    """Yield the warnings about untested versions and the end of support."""
+    talos, cilium, kubernetes = news.versions
+    if news.untested_versions:
+        # Omit the fixes: most are downgrades, which a running cluster cannot make.
+        for problem in _skew_problems(news, untested=False):
+            text = f"oxide:{problem.setting}: {problem.value} {problem.reason}"
+            yield f"{text} ({UNTESTED} allows it)"
+    if end := deadline(
+        kubernetes, cilium, talos, versions.today(), untested=news.untested_versions
+    ):
+        yield end
+
+
+def _skew_problems(news: IdentityProps, *, untested: bool) -> list[Problem]:
+    talos, kubernetes = parse_talos(news.talos_version), parse(news.kubernetes_version)
+    return skew_problems(talos, kubernetes, parse(news.cilium_version), untested=untested)

@@ -1,0 +1,290 @@
+"""
+The protections of a cluster, and the warning for an update that turns one off.
+
+Each is read from the old and new inputs of a resource that already records it, so the warnings also
+work for stacks of earlier releases. The plugin compares the inputs of Oxide's resources, and
+`components/parts/update_warnings` those of other providers.
+"""
+
+import json
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from ipaddress import ip_network
+from typing import Any, Final
+
+from oxide_components.clients.hetzner.api import FIREWALL
+from oxide_components.common.facts.firewall_rules import FOR_ADMINISTRATORS, FOR_INGRESS
+from oxide_components.common.facts.naming import CONTROL_PLANE_POOL
+from oxide_components.common.facts.ports import KUBERNETES_API_PORT
+from oxide_components.engine.compression import unpack
+from oxide_components.engine.properties import is_fully_known
+from oxide_components.errors import SECRET_TEXT, Problem, listed
+from oxide_components.provider.addons.metadata_policy import METADATA_ADDRESS
+from oxide_components.provider.machine_config.documents import ETCD_BACKUP_ROLE
+from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES
+
+Comparison = Callable[[Any, Any], str | None]
+"""Takes an input's old and new value. Returns the value to show if the protection is lost."""
+
+
+@dataclass(frozen=True)
+class Protection:
+    setting: str
+    source: tuple[Sequence[str], str]
+    """The resource types that record the protection, and the name of the input."""
+    compare: Comparison
+    effect: str
+    fix: str = "set it to true"
+    shows_input: bool = False
+    """Whether `compare` returns a part of the input, which may be a secret."""
+
+
+def _switch(is_on: Callable[[Any], object], shown: str = "false") -> Comparison:
+    return lambda old, new: shown if is_on(old) and not is_on(new) else None
+
+
+def _config_line(line: str, shown: str = "false") -> Comparison:
+    """Detect the removal of a line from the patches that Oxide generates for control planes."""
+
+    def compare(old: str, new: str) -> str | None:
+        if old == new:
+            return None
+        # A composed cluster's identity has no patches while `ConfigCheck` has them.
+        patches = _own_patches(new)
+        return shown if patches and line not in patches and line in _own_patches(old) else None
+
+    return compare
+
+
+def _own_patches(profiles: str) -> str:
+    return "\n".join(
+        patch["text"]
+        for profile in (json.loads(unpack(profiles)) if profiles else ())
+        if profile["pool"] == CONTROL_PLANE_POOL
+        for patch in profile["patches"]
+        if not patch["setting"]
+    )
+
+
+def _encrypts_traffic(values: Any) -> bool:
+    encryption = (values or {}).get("encryption")
+    return isinstance(encryption, Mapping) and bool(encryption.get("enabled"))
+
+
+def _encrypts_by_default(values: Any) -> bool:
+    classes = (values or {}).get("storageClasses") or ()
+    return any(
+        one.get("name") == ENCRYPTED_VOLUMES and one.get("defaultStorageClass")
+        for one in classes
+        if isinstance(one, Mapping)
+    )
+
+
+def _unencrypted_uploads(old: Any, new: Any) -> str | None:
+    is_lost = old and new and old.get("age_public_key") and not new.get("age_public_key")
+    return "no value" if is_lost else None
+
+
+def _new_admin_cidrs(old: Any, new: Any) -> str | None:
+    def admins(rules: Any) -> list[Any]:
+        return [
+            ip_network(cidr, strict=False)
+            for rule in rules or ()
+            if str(rule.get("description")).endswith(FOR_ADMINISTRATORS)
+            # Only the control planes' firewall has this port, so the warning appears once.
+            and rule.get("port") == str(KUBERNETES_API_PORT)
+            for cidr in rule.get("sourceIps") or ()
+        ]
+
+    allowed = admins(old)
+    added = [
+        str(cidr)
+        for cidr in admins(new)
+        if not any(cidr.version == one.version and cidr.subnet_of(one) for one in allowed)
+    ]
+    return listed(added) or None
+
+
+def _new_public_ports(old: Any, new: Any) -> str | None:
+    def ports(rules: Any) -> set[str]:
+        own = (one for one in rules or () if str(one.get("description")).startswith(FOR_INGRESS))
+        return {rule["port"] for rule in own}
+
+    return listed(sorted(ports(new) - ports(old), key=int)) or None
+
+
+def _limits_egress(rules: Any) -> bool:
+    return any(rule.get("direction") == "out" for rule in rules or ())
+
+
+def _new_metadata_access(old: Any, new: Any) -> str | None:
+    def exempt(policy: Any) -> set[str]:
+        if not policy or policy.get("egressDeny") != [{"toCIDR": [METADATA_ADDRESS]}]:
+            return set()
+        expressions = policy["endpointSelector"].get("matchExpressions") or ()
+        return {value for one in expressions for value in one.get("values") or ()}
+
+    return listed(sorted(exempt(new) - exempt(old))) or None
+
+
+_PATCHES: Final = ("oxide:index:ClusterIdentity", "oxide:index:ConfigCheck"), "node_profiles"
+_CLEANUP: Final = ("oxide:index:CloudCleanup",)
+_UPGRADE: Final = ("oxide:index:KubernetesVersion",)
+_HELM_VALUES: Final = ("kubernetes:helm.sh/v3:Release",), "values"
+_RULES: Final = (FIREWALL,), "rules"
+_RESTORE: Final = "restore the previous value"
+
+PROTECTIONS: Final = (
+    Protection(
+        "talos.diskEncryption",
+        _PATCHES,
+        _config_line("provider: luks2"),
+        "turns off the encryption of the system disks of new and replaced nodes",
+    ),
+    Protection(
+        "talos.workloadIsolation",
+        _PATCHES,
+        _config_line("workloadIsolation: true"),
+        "turns off the isolation of pods from Talos' own services",
+    ),
+    Protection(
+        "talos.signedKubeletCertificates",
+        _PATCHES,
+        _config_line("rotate-server-certificates"),
+        "turns off the signing of kubelet certificates, so clients cannot verify the kubelets",
+    ),
+    Protection(
+        "cilium.encryption",
+        _HELM_VALUES,
+        _switch(_encrypts_traffic, "none"),
+        "turns off the encryption of pod traffic between nodes",
+        _RESTORE,
+    ),
+    Protection(
+        "addons.csi.encryptedStorageClass",
+        (_CLEANUP, "encrypted_volumes"),
+        _switch(bool),
+        "turns off the encryption of volumes, and deletes its StorageClass and passphrase",
+    ),
+    Protection(
+        "addons.csi.defaultStorageClass",
+        _HELM_VALUES,
+        _switch(_encrypts_by_default, "the new value"),
+        "turns off the default encryption of new PVCs",
+        f"set it to {ENCRYPTED_VOLUMES}",
+    ),
+    Protection(
+        "deletionProtection",
+        (_CLEANUP, "is_protected"),
+        _switch(bool),
+        "turns off the protection against `pulumi destroy`",
+    ),
+    Protection(
+        "deleteVolumes",
+        (_CLEANUP, "delete_volumes"),
+        _switch(lambda deletes: not deletes, "true"),
+        "lets `pulumi destroy` delete the volumes of all PVCs",
+        "set it to false",
+    ),
+    Protection(
+        "backup.schedule",
+        _PATCHES,
+        _config_line(ETCD_BACKUP_ROLE, "no value"),
+        "turns off the scheduled etcd backups",
+        _RESTORE,
+    ),
+    Protection(
+        "backup.bucket",
+        (_UPGRADE, "etcd_snapshot_bucket"),
+        _switch(bool, "no value"),
+        "turns off the upload of etcd snapshots",
+        _RESTORE,
+    ),
+    Protection(
+        "backup.bucket.agePublicKey",
+        (_UPGRADE, "etcd_snapshot_bucket"),
+        _unencrypted_uploads,
+        "turns off the encryption of uploaded etcd snapshots",
+        _RESTORE,
+    ),
+    Protection(
+        "backup.directory",
+        (_UPGRADE, "etcd_snapshot_directory"),
+        _switch(bool, '""'),
+        "turns off the local etcd snapshot before each upgrade",
+        _RESTORE,
+    ),
+    Protection(
+        "rollout.waitFor",
+        (_UPGRADE, "wait_for"),
+        _switch(bool, "no value"),
+        "turns off the wait for your workloads before each drain",
+        _RESTORE,
+    ),
+    Protection(
+        "adminCidrs",
+        _RULES,
+        _new_admin_cidrs,
+        "gets access to the Kubernetes and Talos APIs",
+        _RESTORE,
+        shows_input=True,
+    ),
+    Protection(
+        "api.loadBalancer",
+        (("hcloud:index/loadBalancerNetwork:LoadBalancerNetwork",), "enablePublicInterface"),
+        _switch(lambda is_public: not is_public, "public"),
+        "opens the Kubernetes API to the internet",
+        "set it to private",
+    ),
+    Protection(
+        "firewall.workerPorts",
+        _RULES,
+        _new_public_ports,
+        "will be open to the internet on the nodes that run your pods",
+        "list only the ports that you need",
+    ),
+    Protection(
+        "firewall.rules",
+        _RULES,
+        _switch(_limits_egress, "the new value"),
+        "removes the last outbound rule of a firewall, which then allows all outbound traffic",
+        _RESTORE,
+    ),
+    Protection(
+        "firewall.metadataAccess",
+        (("kubernetes:cilium.io/v2:CiliumClusterwideNetworkPolicy",), "spec"),
+        _new_metadata_access,
+        "selects more pods that can read their node's machine config, with its keys",
+        _RESTORE,
+    ),
+)
+
+TYPES: Final = frozenset(kind for one in PROTECTIONS for kind in one.source[0])
+
+_is_first_worker = _config_line("allowSchedulingOnControlPlanes: true", "the first worker")
+
+_FIRST_WORKER: Final = (
+    "takes the control planes out of load balancers and closes firewall.workerPorts on them, but "
+    "their pods do not move, so a site that they serve can become unreachable",
+    "after the update, move these pods with `kubectl rollout restart`, and point DNS records of "
+    "control planes to the workers. To keep a port open, add it to firewall.rules with the role "
+    "controlPlane",
+)
+
+
+def update_warnings(
+    kind: str, olds: Mapping[str, Any], news: Mapping[str, Any], secrets: Collection[str] = ()
+) -> Iterator[str]:
+    """Yield the warnings for a resource's change of inputs. `secrets` names the secret inputs."""
+    for protection in PROTECTIONS:
+        kinds, key = protection.source
+        if kind not in kinds or not is_fully_known(news.get(key)):
+            continue
+        if shown := protection.compare(olds.get(key), news.get(key)):
+            value = SECRET_TEXT if protection.shows_input and key in secrets else shown
+            fix = f"if that is not intended, {protection.fix}"
+            yield Problem(protection.setting, value, protection.effect, fix).text()
+    kinds, key = _PATCHES
+    is_comparable = kind in kinds and is_fully_known(news[key])
+    if is_comparable and (shown := _is_first_worker(olds[key], news[key])):
+        yield Problem("workers", shown, *_FIRST_WORKER).text()

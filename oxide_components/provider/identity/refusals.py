@@ -1,0 +1,85 @@
+"""The changes of a cluster's settings that `ClusterIdentity` rejects."""
+
+import json
+from dataclasses import fields
+
+from oxide_components.common.facts.naming import CONTROL_PLANE_POOL
+from oxide_components.common.facts.versions import gateway_api_of
+from oxide_components.engine.compression import unpack
+from oxide_components.engine.properties import is_known
+from oxide_components.errors import listed
+from oxide_components.provider.addons.gateway_api import unavailable_reason
+from oxide_components.provider.hetzner.conflicts import conflicts
+
+from .props import SETTING, IdentityProps
+
+
+def address_conflicts(olds: IdentityProps | None, news: IdentityProps) -> list[str]:
+    """Reject a new control plane or API load balancer whose name or private IP is in use."""
+    before = olds.fixed_addresses if olds else {}
+    new = dict((news.fixed_addresses or {}).items() - (before or {}).items())
+    # Earlier releases of Oxide did not store `fixed_addresses`, so existing servers look new. Skip
+    # the name check in that case, because the names may belong to this cluster.
+    return conflicts(news.run, news.cluster_name, new, news.network_id, names=before is not None)
+
+
+def missing_download(olds: IdentityProps | None, news: IdentityProps) -> str | None:
+    """Return an error if the Gateway API CRDs that this run needs cannot be downloaded."""
+    if not news.gateway_api:
+        return None
+    version = gateway_api_of(news.cilium_version)
+    # Earlier releases of Oxide did not store the source. Treat None as unchanged, because the
+    # cluster may already have the CRDs.
+    has_source = olds and olds.gateway_api in (None, news.gateway_api)
+    if olds and has_source and gateway_api_of(olds.cilium_version) == version:
+        return None
+    return unavailable_reason(version, news.gateway_api, news.urn)
+
+
+def change_refusal(olds: IdentityProps, news: IdentityProps) -> str | None:
+    """Return an error that lists the changed immutable settings."""
+    changed = [
+        f"oxide:{one.metadata[SETTING]}: {before} cannot become {_shown(after)}"
+        for one in fields(news)
+        if SETTING in one.metadata
+        and (before := getattr(olds, one.name)) != (after := getattr(news, one.name))
+    ]
+    # Reject a new secrets file, because Pulumi would replace the cluster's secrets with the file's.
+    if news.secrets_file and news.secrets_file != olds.secrets_file:
+        changed.append(f"oxide:backup.secretsFile: {news.secrets_file} is for new clusters only")
+    head = f"These settings of the cluster {olds.cluster_name} cannot be changed:"
+    fix = (
+        "Restore the old values, or create a second cluster in a new stack with a different "
+        "clusterName and move the workloads: docs/operations.md, 'Moving to a new cluster'."
+    )
+    return "\n  ".join([head, *changed, fix]) if changed else None
+
+
+def _shown(value: object) -> object:
+    return value if is_known(value) else "a value that is not known until the update"
+
+
+def undeclared_pools(olds: IdentityProps | None, news: IdentityProps) -> str | None:
+    """Return an error if a pool would be removed although the program may still declare it."""
+    if news.pools_so_far is None or not (olds and olds.node_profiles):
+        return None
+    before = {profile["pool"] for profile in json.loads(unpack(olds.node_profiles))}
+    if not (missing := sorted(before - {CONTROL_PLANE_POOL, *news.pools_so_far})):
+        return None
+    return (
+        f"The program has not declared the pool {listed(missing)}, but it is blocked in a call and "
+        "may still do so. Nothing was changed. To keep a pool, declare its WorkerPool before the "
+        "CiliumRelease. To remove it, declare it there with a count of 0 and without autoscale, "
+        "run `pulumi up`, and then delete the WorkerPool"
+    )
+
+
+def lower_generation(olds: IdentityProps, news: IdentityProps) -> str | None:
+    before, after = olds.generation or 1, news.generation or 1
+    if after >= before:
+        return None
+    return (
+        f"oxide:credentials.generation: {after} is lower than the cluster's {before}. A rotation "
+        "of the CAs cannot be undone, so you cannot lower or remove this setting. Run "
+        f"`pulumi config set --path credentials.generation {before}`"
+    )

@@ -1,0 +1,193 @@
+"""
+Provides the stack output `versions`: the versions that the cluster runs. During an upgrade, they
+lag behind the settings.
+
+`versions` waits for the update of the nodes only until Oxide has seen the cluster run the desired
+versions. It must not always wait, because Pulumi stores stack outputs only when all of them have
+resolved. A failed node update would then keep the kubeconfig from being stored too.
+
+The `RunningVersions` resource keeps the last observed versions in its inputs, because Pulumi stores
+inputs even if it does not update the resource.
+"""
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any
+
+import pulumi
+
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.kubernetes.helm_history import HelmHistory
+from oxide_components.common.facts.versions import parse
+from oxide_components.engine.dependencies import without_dependencies
+from oxide_components.engine.life_cycle import LifeCycle
+from oxide_components.engine.properties import (
+    Properties,
+    Secret,
+    as_resolved,
+    dump,
+    is_known,
+    record,
+)
+from oxide_components.engine.resource import Resource
+from oxide_components.errors import OxideError
+from oxide_components.provider.nodes.node_info import NodeInfo
+
+from .cluster_identity import ClusterIdentity
+
+_TIMEOUT = 3.0
+
+Versions = Mapping[str, str]
+"""Maps `talos`, `kubernetes` and `cilium` to their versions."""
+
+
+@record
+class RunningVersionsProps(Properties):
+    """The desired versions of a cluster, and the last observed ones."""
+
+    desired: Versions
+    nodes: Sequence[str] = ()
+    kubeconfig: Secret = ""
+    running: Versions | None = None
+
+
+class RunningVersionsLifeCycle(LifeCycle[RunningVersionsProps]):
+    """
+    Reads the running versions from the Kubernetes API. Once the cluster runs the desired versions,
+    later Pulumi runs skip this query until a desired version changes.
+    """
+
+    def __init__(self) -> None:
+        self._checked: dict[str | None, Versions] = {}
+        """
+        The versions that were running before this update, by resource URN. The method `filled`
+        writes them when Pulumi checks the resource's inputs, and the method `call` reads them.
+        """
+
+    def filled(
+        self, olds: RunningVersionsProps | None, news: RunningVersionsProps
+    ) -> RunningVersionsProps:
+        news = replace(news, running=olds.running if olds else None)
+        if not all(map(is_known, news.desired.values())):
+            return news
+        if olds is None or not olds.desired == olds.running == news.desired:
+            # The condition includes `olds.desired`, because an earlier run may have started an
+            # upgrade to other versions. Expect the previous Cilium version, because this run has
+            # not upgraded Cilium yet.
+            was_desired = replace(
+                news, desired={**news.desired, "cilium": (olds or news).desired["cilium"]}
+            )
+            news = replace(news, running=_observed(was_desired))
+        self._checked[news.urn] = news.running or news.desired
+        return news
+
+    def call(self, props: RunningVersionsProps) -> dict[str, Any]:
+        """
+        Return the running versions. This implements the provider function that
+        `RunningVersions.after` invokes.
+
+        If `props` has a kubeconfig, query the cluster now. Otherwise return the versions that were
+        running at the start of this update.
+        """
+        known = self._checked.get(props.urn)
+        if props.kubeconfig:
+            known = _observed(replace(props, running=known), is_finished=known is not None)
+        return dict(known or {})
+
+
+class RunningVersions(Resource[RunningVersionsProps], life_cycle=RunningVersionsLifeCycle):
+    """
+    Tracks the Talos, Kubernetes and Cilium versions that a cluster runs.
+
+    The resource is never updated, so its outputs are not used. `after` reads the versions with a
+    provider invoke.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        identity: ClusterIdentity,
+        nodes: Sequence[NodeInfo],
+        kubeconfig: pulumi.Output[str],
+        opts: pulumi.ResourceOptions,
+    ) -> None:
+        desired = {
+            "talos": as_resolved(identity.talos_version),
+            "kubernetes": as_resolved(identity.kubernetes_version),
+            "cilium": as_resolved(identity.cilium_version),
+        }
+        names = [as_resolved(node["name"]) for node in nodes]
+        props = RunningVersionsProps(
+            desired=desired, nodes=names, kubeconfig=as_resolved(kubeconfig)
+        )
+        super().__init__(name, props, opts)
+        self._props = props
+
+    def after(
+        self, finished: Sequence[pulumi.Resource], *, is_held: bool
+    ) -> dict[str, pulumi.Output[str]]:
+        """
+        Return one output each for `talos`, `kubernetes` and `cilium`: the version that the cluster
+        runs once the resources in `finished` are done.
+
+        `is_held` says that a setting pauses the upgrade. A preview then shows the running Talos and
+        Kubernetes versions instead of the desired ones.
+        """
+
+        def choose(both: Sequence[Versions]) -> pulumi.Input[Versions]:
+            before, desired = both
+            if pulumi.runtime.is_dry_run():
+                return {**desired, **before, "cilium": desired["cilium"]} if is_held else desired
+            if before == desired:
+                return desired
+            ended: pulumi.Output[Any] = pulumi.Output.all(*(one.urn for one in finished))
+            now: pulumi.Output[Any] = ended.apply(lambda _: self._call(self._props))
+            return now.apply(lambda seen: {**desired, **seen})
+
+        before = self._call(RunningVersionsProps(desired={}))
+        versions: pulumi.Output[Any] = pulumi.Output.all(before, self._props.desired).apply(choose)
+        return {
+            name: without_dependencies(pulumi.Output.unsecret(versions[name]))
+            for name in self._props.desired
+        }
+
+    def _call(self, props: RunningVersionsProps) -> Any:
+        options = pulumi.InvokeOutputOptions(parent=self)
+        arguments = without_dependencies({**dump(props), "urn": self.urn})
+        # Pulumi's mocks return None by default.
+        return pulumi.runtime.invoke_output(self.type_token, arguments, options).apply(
+            lambda answer: answer or {}
+        )
+
+
+def _observed(props: RunningVersionsProps, *, is_finished: bool = False) -> Versions | None:
+    """Return the running versions, or the last observed ones if the API is unreachable."""
+    desired, last = props.desired, props.running
+    if not (props.kubeconfig and is_known(props.kubeconfig)):
+        return last
+    with suppress(OxideError):
+        api = KubernetesApi(props.kubeconfig, _TIMEOUT)
+        revisions = HelmHistory(api, "cilium").revisions()
+        if not revisions and last is None:
+            # Cilium has never been installed, so the cluster is still being created.
+            return desired
+        nodes = [one for one in api.list_nodes() if one.name in props.nodes]
+        is_deployed = is_finished or any(one.status == "deployed" for one in revisions[-1:])
+        kubelets = [one.kubelet_version.removeprefix("v") for one in nodes]
+        return {
+            "talos": _behind([one.talos_version or "" for one in nodes], desired["talos"]),
+            "kubernetes": _behind(kubelets, desired["kubernetes"]),
+            "cilium": (desired if is_deployed else last or desired)["cilium"],
+        }
+    return last
+
+
+def _behind(running: Sequence[str], desired: str) -> str:
+    """
+    Return the lowest version in `running` that differs from `desired`. Return `desired` if there is
+    no such version.
+    """
+    others = {one: parse(one.removeprefix("v")) for one in running if one != desired}
+    numbers = {one: version.numbers for one, version in others.items() if version}
+    return min(numbers, key=numbers.__getitem__, default=desired)

@@ -1,0 +1,1 @@
+"""The contents of machine configs, and their validation and comparison."""

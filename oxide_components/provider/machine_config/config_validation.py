@@ -1,0 +1,516 @@
+"""
+Validate machine configs with talosctl, before any server gets them.
+
+One complete machine config is validated for each `NodeProfile`, that is, for each worker pool and
+for the control planes. The config is generated from the real patches and dummy machine secrets, so
+that validation also works in the first preview, when the real secrets do not exist yet. Only new
+and changed profiles are validated.
+"""
+
+import json
+import re
+from bisect import bisect_left
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from dataclasses import asdict, replace
+from functools import cache
+from typing import Any, Final, TypeVar
+
+from oxide_components.clients.talos.talosctl import (
+    Talosctl,
+    TalosError,
+    client_problem,
+    current_client_problem,
+)
+from oxide_components.common.facts.document_kinds import (
+    CONFLICTING_KINDS,
+    NEWER_KINDS,
+    PROVIDER_KINDS,
+)
+from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
+from oxide_components.common.facts.talosctl_versions import TALOSCTL_PAGE, talosctl_for
+from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, contract_of
+from oxide_components.common.formats import go_yaml
+from oxide_components.common.formats.newer_documents import split_patches
+from oxide_components.common.formats.patch_parts import parts_of
+from oxide_components.common.formats.secret_patches import fixed_reason, lines_of
+from oxide_components.common.process.progress import log_warning
+from oxide_components.engine.compression import pack, unpack
+from oxide_components.engine.properties import Properties, Secret, is_known, load, record
+from oxide_components.errors import (
+    ONLY_NEW,
+    SECRET_TEXT,
+    WARNING,
+    Level,
+    Problem,
+    listed,
+    on_one_line,
+    without_values,
+)
+from oxide_components.settings.checks.combined_patches import documents_of
+from oxide_components.settings.checks.machine_config_patches import documents
+from oxide_components.settings.checks.node_profiles import NodeProfile, Patch
+from oxide_components.settings.checks.profile_checks import profile_problems
+
+from .throwaway_secrets import throwaway_secrets
+
+_FOR_CONTROL_PLANES: Final = "give this patch to control planes only (talos.patches.controlPlanes)"
+
+_FIXES: Final = {
+    "etcd config is only allowed on control plane machines": _FOR_CONTROL_PLANES,
+    "Kubernetes Talos API Access can only be enabled on control plane machines": _FOR_CONTROL_PLANES,
+    ".machine.network.nameservers is already set in v1alpha1 config": (
+        "list the name servers in a ResolverConfig document instead (Oxide adds that document to "
+        "every node without a public IP address)"
+    ),
+    ".machine.features.hostDNS is already set in v1alpha1 config": (
+        "patch machine.features.hostDNS instead, which Oxide sets"
+    ),
+}
+"""
+Maps Talos error messages about common mistakes to advice on how to fix them. Each key is a part of
+the message that never varies.
+"""
+
+_NOISE: Final = re.compile(r"WARNING: .*|generating PKI.*|.*\b\d+ errors? occurred:|\|.*|")
+"""
+Matches the lines of talosctl's output that are not error messages. These include the lines that
+start with `|`, in which talosctl quotes the config.
+"""
+
+_DECODING: Final = re.compile(r"error (decoding|parsing)|failed to (generate|load)")
+_POSITION: Final = re.compile(
+    r"error parsing config JSON patch: | \(line \d+\)|line \d+: |(?<=\.\[)\d+(?=\]')"
+)
+_ABSENT: Final = re.compile(r"failed to delete path '(.*?)(\.\[\])?': lookup failed")
+_UNSEEN_BY_OXIDE: Final = re.compile(r"error decoding|lookup failed")
+"""Matches the errors that Oxide's own checks of a patch do not find."""
+
+_MAX_ATTEMPTS: Final = 30
+"""How often a config is generated again, each time without the part that has failed."""
+
+
+@record
+class ValidatedProps(Properties):
+    """Properties of a resource that validates machine configs in its `check` method."""
+
+    node_profiles: Secret = ""
+    """
+    The config patches of each worker pool and of the control planes, as a string that
+    `packed_profiles` has encoded. Empty if an older Oxide release, which did not validate configs,
+    wrote the state.
+    """
+    talos_version: str = ""
+    contract: str = ""
+    awaits_talosctl: bool | None = None
+    """
+    Whether validation was skipped because no suitable talosctl was found. If so, a later run
+    validates the machine configs.
+    """
+
+
+_P = TypeVar("_P", bound=ValidatedProps)
+
+
+def packed_profiles(profiles: Sequence[NodeProfile]) -> str:
+    """
+    Serialize and compress `NodeProfile` objects, for the property `ValidatedProps.node_profiles`.
+    """
+
+    def fields(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+        # Earlier releases did not write this field, and a changed text is validated again.
+        return dict(pair for pair in pairs if pair != ("has_secret_values", False))
+
+    return pack(json.dumps([asdict(profile, dict_factory=fields) for profile in profiles]))
+
+
+def with_validation_state(olds: ValidatedProps | None, news: _P) -> _P:
+    """
+    Return a resource's new inputs (`news`), and record in them whether validation has to be
+    postponed.
+
+    `awaits_talosctl` is set if the machine configs need validation, but no suitable talosctl is
+    installed. A later run then validates the configs.
+    """
+    if _is_due(olds, news) and client_problem(news.talos_version):
+        return replace(news, awaits_talosctl=True)
+    return news
+
+
+def config_refusals(
+    olds: ValidatedProps | None,
+    news: ValidatedProps,
+    namespace: str = "oxide",
+    *,
+    warn: bool = False,
+) -> list[str]:
+    """
+    Validate the machine configs in a resource's new inputs (`news`), and return an error message
+    for each new problem.
+
+    Problems that the previous inputs (`olds`) already had are only logged as warnings.
+
+    Besides talosctl's validation, Oxide runs its own checks of the patches. Pass `warn=True` to log
+    the warnings of these checks. Leave it False if the validation of the stack's settings has
+    already logged them.
+    """
+    if not _is_due(olds, news):
+        return []
+    refused, warnings = _own_problems(olds, news)
+    warnings = warnings if warn else []
+    if news.awaits_talosctl:
+        reason = client_problem(news.talos_version)
+        log_warning(news.urn, f"the machine configs were not validated: {reason}")
+        refused += _unvalidated_secrets(olds, news)
+    else:
+        for problem in _talos_problems(olds, news):
+            (warnings if problem.level == WARNING else refused).append(problem)
+    for text in dict.fromkeys(problem.text(namespace) for problem in warnings):
+        log_warning(news.urn, text)
+    return list(dict.fromkeys(problem.text(namespace) for problem in refused))
+
+
+def _unvalidated_secrets(olds: ValidatedProps | None, news: ValidatedProps) -> Iterator[Problem]:
+    """Yield a problem for each secret patch that no earlier update has had."""
+    if olds and not olds.node_profiles:
+        # The release that wrote this state recorded no patches, so none is known to be new.
+        return
+    recorded = {patch.text for profile in _profiles(olds) for patch in profile.patches}
+    for patch in (one for profile in _profiles(news) for one in profile.patches):
+        if (patch.is_secret or patch.has_secret_values) and patch.text not in recorded:
+            yield Problem(
+                patch.setting,
+                SECRET_TEXT,
+                "is new or changed, and talosctl has to validate it first, because Pulumi's Talos "
+                "provider prints the values of an invalid patch",
+                f"install talosctl {talosctl_for(news.talos_version)} ({TALOSCTL_PAGE})",
+            )
+
+
+def decoding_error(machine_type: str, contract: str, patches: Sequence[str]) -> str | None:
+    """Return talosctl's error, which may quote secrets, if it cannot apply patches to a config."""
+    with Talosctl("") as talosctl:
+        try:
+            _Validator(talosctl, contract).generated(patches, is_worker=machine_type == "worker")
+        except TalosError as error:
+            if not error.output:
+                raise
+            return "\n".join(_parsed(error.output)) or "talosctl gives no reason"
+    return None
+
+
+def remaining_problems(
+    profiles: Sequence[NodeProfile], talos_version: str, rejected: Collection[str]
+) -> list[Problem]:
+    """
+    Return the errors that talosctl finds, after Oxide's own checks have rejected some patches.
+
+    `rejected` has the settings of these patches.
+    """
+    if current_client_problem(talos_version):
+        return []
+    readable = [
+        replace(one, patches=[patch for patch in one.patches if documents(patch.text)])
+        for one in profiles
+    ]
+    props = ValidatedProps(
+        node_profiles=packed_profiles(readable),
+        talos_version=talos_version,
+        contract=contract_of(talos_version),
+    )
+    return _talos_problems(None, props, rejected)
+
+
+def _is_due(olds: ValidatedProps | None, news: ValidatedProps) -> bool:
+    if not all(
+        one and is_known(one) for one in (news.node_profiles, news.talos_version, news.contract)
+    ):
+        return False
+    return (
+        olds is None
+        or bool(olds.awaits_talosctl)
+        or olds.node_profiles != news.node_profiles
+        or _minor(olds.talos_version) != _minor(news.talos_version)
+    )
+
+
+def _minor(version: str) -> list[str]:
+    return version.split(".")[:2]
+
+
+def _profiles(props: ValidatedProps | None) -> list[NodeProfile]:
+    if props is None or not props.node_profiles:
+        return []
+    return [load(NodeProfile, one) for one in json.loads(unpack(props.node_profiles))]
+
+
+def _own_problems(
+    olds: ValidatedProps | None, news: ValidatedProps
+) -> tuple[list[Problem], list[Problem]]:
+    """
+    Run Oxide's own checks of the patches, without talosctl. Return the errors and the warnings.
+    """
+
+    def problems(props: ValidatedProps) -> Iterator[tuple[tuple[str, ...], Problem]]:
+        for profile in _profiles(props):
+            # To compare old and new problems, check the patches as if none were secret: a problem
+            # about a secret patch omits the value that identifies it.
+            plain = replace(
+                profile, patches=[replace(one, is_secret=False) for one in profile.patches]
+            )
+            keys = map(identity, profile_problems(plain, props.talos_version))
+            yield from zip(keys, profile_problems(profile, props.talos_version), strict=True)
+
+    def identity(problem: Problem) -> tuple[str, ...]:
+        # Ignore list indexes: an entry moves when another one is inserted before it.
+        return re.sub(r"\[\d+\]", "", problem.setting), problem.value, problem.reason
+
+    found = list(problems(news))
+    # If the state has no patches, not even Oxide's own, the running cluster may already have any of
+    # these problems. An earlier release or a different resource has validated it.
+    has_patches = any(profile.patches for profile in _profiles(olds))
+    before = [] if olds is None else problems(olds) if has_patches else found
+    known = {key for key, one in before if one.level == ONLY_NEW}
+    refused = [one for key, one in found if one.level != WARNING and key not in known]
+    return refused, [one for _, one in found if one not in refused]
+
+
+def _talos_problems(
+    olds: ValidatedProps | None, news: ValidatedProps, reported: Collection[str] = ()
+) -> list[Problem]:
+    """
+    Validate the changed machine configs with talosctl, and return a `Problem` for each error.
+
+    If several pools have the same error, a single `Problem` names all of them. `reported` has the
+    settings of the patches that Oxide has already rejected.
+    """
+    validated = _validated(olds, news)
+    changed = [
+        one
+        for one in _profiles(news)
+        if one.pool not in validated or validated[one.pool].patches != one.patches
+    ]
+    if not changed:
+        return []
+    with Talosctl("") as talosctl, ThreadPoolExecutor(4) as threads:
+        validator = _Validator(talosctl, news.contract)
+        results = zip(changed, threads.map(validator.rejections, changed), strict=True)
+        rejected = [(profile, rejections) for profile, rejections in results if rejections]
+        if not rejected:
+            return _unjudged(changed, talosctl, news.talos_version)
+        client = talosctl.client_version()
+        is_same_minor = _minor(client) == _minor(news.talos_version)
+        pools: dict[tuple[str, str, str, Level], list[NodeProfile]] = {}
+        for profile, rejections in rejected:
+            tolerated: Collection[str] = ()
+            if profile.pool in validated:
+                tolerated = [error for error, _ in validator.rejections(validated[profile.pool])]
+            elif olds and not olds.node_profiles and not (profile.has_servers and is_same_minor):
+                # An earlier Oxide release may have accepted these patches, so only warn. The
+                # exception is a config that existing nodes would have to run although their own
+                # Talos version rejects it.
+                tolerated = [error for error, _ in rejections]
+            for error, patch in rejections:
+                if patch.setting in reported and not _UNSEEN_BY_OXIDE.search(error):
+                    continue
+                level: Level = WARNING if error in tolerated else "refused"
+                reason = _shown(error, patch, profile.patches)
+                key = patch.setting, reason, _fix(patch.setting, error), level
+                pools.setdefault(key, []).append(profile)
+    note = (
+        f" (checked by talosctl {client}, which is for another Talos version; if the config is "
+        f"correct, use talosctl {news.talos_version})"
+    )
+    return [
+        Problem(
+            setting or "talos",
+            f"Talos refuses the machine config of {_nodes(profiles)}:",
+            reason,
+            fix + ("" if is_same_minor else note),
+            level=level,
+        )
+        for (setting, reason, fix, level), profiles in pools.items()
+    ]
+
+
+def _unjudged(profiles: Sequence[NodeProfile], talosctl: Talosctl, version: str) -> list[Problem]:
+    """
+    Return a problem for each config document that cannot be validated for the nodes' Talos
+    `version`.
+
+    A document cannot be validated if Oxide does not know its kind and talosctl has a different
+    minor version than the nodes. Such a talosctl may accept kinds that the nodes reject.
+    """
+    unknown = [
+        document
+        for profile in profiles
+        for document in documents_of(profile.patches)
+        if document.kind not in (None, *PROVIDER_KINDS, *NEWER_KINDS, *CONFLICTING_KINDS)
+    ]
+    if not unknown or _minor(client := talosctl.client_version()) == _minor(version):
+        return []
+    reason = (
+        f"cannot be checked for Talos {version}: Oxide does not know this kind, and talosctl "
+        f"{client} is for another Talos version"
+    )
+    return [one.problem("kind", one.kind, reason, f"use talosctl {version}") for one in unknown]
+
+
+def _validated(olds: ValidatedProps | None, news: ValidatedProps) -> dict[str, NodeProfile]:
+    """
+    Return the `NodeProfile` objects whose machine configs the previous run has validated, by pool
+    name.
+
+    The result is empty if that run skipped the validation, or used a different Talos minor version.
+    """
+    if not olds or olds.awaits_talosctl or _minor(olds.talos_version) != _minor(news.talos_version):
+        return {}
+    return {profile.pool: profile for profile in _profiles(olds)}
+
+
+def _fix(setting: str, error: str) -> str:
+    if not setting:
+        return (
+            "your config patches are not the cause, so check the nodes' labels, annotations and "
+            "taints, and the version of talosctl"
+        )
+    if _ABSENT.search(error):
+        fix = "remove the deletion, or give it only to the nodes that have this value"
+        if NOT_A_LOAD_BALANCER_TARGET in error:
+            fix += " (only control planes have this label, and without workers Oxide already deletes it)"
+        return fix
+    return next((fix for text, fix in _FIXES.items() if text in error), "correct the patch")
+
+
+def _nodes(profiles: Sequence[NodeProfile]) -> str:
+    pools = list(dict.fromkeys(one.pool for one in profiles if one.is_worker))
+    names = [] if all(one.is_worker for one in profiles) else ["the control planes"]
+    if pools:
+        names.append(f"pool{'s' * (len(pools) > 1)} {listed(pools)}")
+    return " and ".join(names)
+
+
+def _shown(error: str, patch: Patch, patches: Sequence[Patch]) -> str:
+    """Return a Talos error message without the values of secret patches."""
+    if constant := next((text for text in _FIXES if text in error), None):
+        return constant
+    if not patch.is_secret:
+        if absent := _ABSENT.search(error):
+            entry = "an entry of " if absent[2] else ""
+            error = f"the patch deletes {entry}{absent[1]}, which does not exist"
+        secrets = [one.text for one in patches if one.is_secret or one.has_secret_values]
+        # An error in decoding or applying a patch quotes no other patch.
+        if not secrets or ((_DECODING.match(error) or absent) and not patch.has_secret_values):
+            return on_one_line(error)[:400]
+        return without_values(error, go_yaml.values(*secrets))[:400]
+    words = set(re.findall(r"\w+", " ".join(go_yaml.values(patch.text))))
+    if re.fullmatch(r"[A-Za-z .,()]+", error) and words.isdisjoint(re.findall(r"\w+", error)):
+        return error
+    lines = lines_of(error, patch.text) if patch.has_lines else ""
+    return f"{lines or 'the patch'} (a secret, not shown) {fixed_reason(error)}"
+
+
+class _Validator:
+    """Generates machine configs with talosctl, and validates them."""
+
+    def __init__(self, talosctl: Talosctl, contract: str) -> None:
+        self._talosctl, self._contract = talosctl, contract
+        self._secrets = json.dumps(_as_secrets_file(throwaway_secrets()))
+
+    def rejections(self, profile: NodeProfile) -> list[tuple[str, Patch]]:
+        """
+        Validate the machine config of one pool or of the control planes, and return each error
+        message with the patch that causes it.
+
+        talosctl stops at the first patch that it cannot apply. To find the other errors, that patch
+        is replaced by its parts, and a part that fails is left out.
+        """
+        originals = {patch.setting: patch for patch in profile.patches}
+        patches = list(profile.patches)
+        rejections = []
+        for _ in range(_MAX_ATTEMPTS):
+            origins = self._origins(replace(profile, patches=patches))
+            rejections += [(error, originals[patches[at].setting]) for error, at in origins.items()]
+            failed = next((at for error, at in origins.items() if _DECODING.match(error)), None)
+            if failed is None or not (patch := patches[failed]).setting:
+                break
+            patches[failed : failed + 1] = [
+                replace(patch, text=one) for one in parts_of(patch.text)
+            ]
+        return rejections
+
+    def _origins(self, profile: NodeProfile) -> dict[str, int]:
+        """Map each error message to the index of the patch that causes it."""
+
+        @cache
+        def errors_up_to(index: int) -> list[str]:
+            return self.errors(replace(profile, patches=profile.patches[: index + 1]))
+
+        def origin(error: str) -> int:
+            return bisect_left(range(last), True, key=lambda index: error in errors_up_to(index))
+
+        last = len(profile.patches) - 1
+        return {error: origin(error) for error in errors_up_to(last)}
+
+    def errors(self, profile: NodeProfile) -> list[str]:
+        """
+        Generate and validate the machine config of one pool or of the control planes, and return
+        talosctl's error messages.
+
+        The messages may quote secrets.
+        """
+        try:
+            # Like the provider, talosctl 1.13 crashes on the deletion of an absent document.
+            older, newer = split_patches([patch.text for patch in profile.patches])
+            texts = [*older, *newer]
+            with self._talosctl.file(self.generated(texts, is_worker=profile.is_worker)) as config:
+                self._talosctl.offline("validate", "--mode=cloud", f"--config={config}")
+        except TalosError as error:
+            if not error.output:
+                raise
+            return _parsed(error.output) or ["talosctl gives no reason"]
+        return []
+
+    def generated(self, patches: Sequence[str], *, is_worker: bool) -> str:
+        role = "worker" if is_worker else "control-plane"
+        with ExitStack() as files:
+
+            def file(text: str) -> str:
+                return str(files.enter_context(self._talosctl.file(text)))
+
+            return self._talosctl.offline(
+                *("gen", "config", "preview", "https://preview:6443", "--output=-"),
+                f"--output-types={role.replace('-', '')}",
+                f"--talos-version={self._contract}",
+                # Any Kubernetes version works: it only sets image tags, which talosctl does not
+                # validate.
+                f"--kubernetes-version={DEFAULT_KUBERNETES_VERSION}",
+                f"--with-secrets={file(self._secrets)}",
+                "--with-docs=false",
+                "--with-examples=false",
+                *(f"--config-patch-{role}=@{file(patch)}" for patch in patches),
+            )
+
+
+def _parsed(output: str) -> list[str]:
+    """Return the errors in talosctl's output."""
+    if decoding := _DECODING.search(output):
+        # A decoding failure is a single error, which may list unknown keys as YAML. Remove its line
+        # numbers, because they do not refer to the user's patch.
+        return [_POSITION.sub("", output[decoding.start() :]).strip()]
+    lines = (line.strip().removeprefix("* ") for line in output.splitlines())
+    return [line.removeprefix("v1alpha1.Config: ") for line in lines if not _NOISE.fullmatch(line)]
+
+
+def _as_secrets_file(value: Any) -> Any:
+    """
+    Convert machine secrets from the format of Pulumi's Talos provider to the format of talosctl's
+    secrets.yaml. Only the key names differ.
+    """
+    if not isinstance(value, Mapping):
+        return value
+    return {
+        "crt" if key == "cert" else key.replace("_", ""): _as_secrets_file(entry)
+        for key, entry in value.items()
+    }

@@ -1,0 +1,137 @@
+"""Cordon, drain and uncordon a node. Shared by rolling updates, removals and autoscaled pools."""
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.kubernetes.drain import drain
+from oxide_components.clients.kubernetes.objects import BY_OXIDE, KubeNode
+from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
+from oxide_components.common.process.progress import log_warning, stop_if_interrupted
+from oxide_components.engine.properties import record
+from oxide_components.errors import listed
+from oxide_components.provider.cluster_access import ClusterAccess
+from oxide_components.provider.hetzner.project import Project
+from oxide_components.provider.nodes.rescheduling import Placement
+from oxide_components.settings.schema.wait_conditions import WaitCondition
+
+DRAIN_TIMEOUT = 600
+
+
+@record
+class DrainInputs(ClusterAccess):
+    drain_timeout: float = DRAIN_TIMEOUT
+    """Seconds for each node."""
+    wait_for: Sequence[WaitCondition] = ()
+    """The `rollout.waitFor` conditions that must hold before each drain."""
+    load_balancer: str = ""
+    """The name of the API load balancer, or empty if there is none."""
+
+
+class ClusterNode:
+    """Takes a node out of service and back. Each method is idempotent and needs no Node object."""
+
+    went_down = False
+    """Whether a shutdown or reboot has begun, after which a failure leaves the node cordoned."""
+
+    def __init__(self, api: KubernetesApi, cluster: DrainInputs, name: str) -> None:
+        self.api, self.cluster, self.name, self.urn = api, cluster, name, cluster.urn
+
+    @contextmanager
+    def out_of_service(self) -> Iterator[None]:
+        """Cordon the node, and uncordon it if the block raises before the node went down."""
+
+        def undo() -> None:
+            if not self.went_down:
+                self.put_back()
+
+        with back_on_failure(self.urn, self.name, undo):
+            self.cordon()
+            yield
+
+    def cordon(self) -> None:
+        """Mark the node unschedulable. If a user has already cordoned it, change nothing."""
+        node = self.api.node(self.name)
+        if node is not None and not node.is_cordoned:
+            stop_if_interrupted(f"cordoning {self.name}")
+            self.api.set_unschedulable(self.name, True)
+
+    def drain(self, found: Placement | None = None, *, comes_back: bool = False) -> bool:
+        """
+        Evict the pods, except `found.staying`, and return whether all were evicted.
+
+        The node is first excluded from the load balancers of Services, which keep a cordoned node
+        as a target. If the node `comes_back`, pods without a controller are not evicted.
+        """
+        api, name, urn = self.api, self.name, self.urn
+        found = found or Placement()
+        nodes = {node.name: node for node in api.list_nodes()}
+        if name not in nodes:
+            return True
+        targets = {n for n in nodes if NOT_A_LOAD_BALANCER_TARGET not in nodes[n].labels}
+        if staying := found.staying:
+            pods = f"no other node accepts {listed(staying)}"
+            text = f"{name} is not drained completely: {pods}. These pods stop when the node stops"
+            log_warning(urn, text)
+        elif name in targets and any(nodes[other].is_ready for other in targets - {name}):
+            stop_if_interrupted(f"draining {name}")
+            self._exclude_from_services(BY_OXIDE)
+        if comes_back and found.lone_pods:
+            alone = ", ".join(found.lone_pods)
+            log_warning(
+                urn, f"{alone} will be lost in the restart: no controller recreates these pods"
+            )
+        # If the drain fails, the remaining pods still serve traffic, so restore the targets.
+        with back_on_failure(urn, name, self._include_in_services):
+            timeout = self.cluster.drain_timeout
+            drain(api, name, timeout, urn, comes_back=comes_back, stays=found.stays)
+        return not staying
+
+    def put_back(self) -> None:
+        """Undo the cordon and the exclusion from load balancers, unless a user has set them."""
+        node = self._include_in_services()
+        if node and node.has_cordon_annotation:
+            self.api.set_unschedulable(self.name, False)
+
+    def set_balancer_target(self, *, on: bool) -> bool:
+        """Add a control plane to the API load balancer, or remove it. Return True if changed."""
+        if not self.cluster.load_balancer or (server_id := self.server_id()) is None:
+            return False
+        if not on:
+            stop_if_interrupted(f"removing {self.name} from the load balancer")
+        return self.project.set_target(self.cluster.load_balancer, server_id, on=on)
+
+    @property
+    def project(self) -> Project:
+        return Project.of(self.cluster.run, self.cluster.cluster_name)
+
+    def server_id(self) -> int | None:
+        server = self.project.by_node().get(self.name)
+        return None if server is None else int(server.id)
+
+    def _include_in_services(self) -> KubeNode | None:
+        node = self.api.node(self.name)
+        if node and node.labels.get(NOT_A_LOAD_BALANCER_TARGET) == BY_OXIDE:
+            self._exclude_from_services(None)
+        return node
+
+    def _exclude_from_services(self, by: str | None) -> None:
+        self.api.patch_node(self.name, {"metadata": {"labels": {NOT_A_LOAD_BALANCER_TARGET: by}}})
+
+
+@contextmanager
+def back_on_failure(
+    urn: str | None,
+    name: str,
+    undo: Callable[[], object],
+    after: tuple[type[Exception], ...] = (Exception,),
+) -> Iterator[None]:
+    """Call `undo` if the block raises, and raise again. A failure of `undo` is a warning."""
+    try:
+        yield
+    except after:
+        try:
+            undo()
+        except Exception as error:
+            log_warning(urn, f"{name} is not back in service yet: {error}. Run `pulumi up` again")
+        raise

@@ -1,0 +1,175 @@
+"""The executor: records an action in the journal, and carries it out. It decides nothing."""
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from functools import cached_property
+from typing import Final
+
+from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.clients.talos.talosctl import Talosctl
+from oxide_components.errors import OxideError
+from oxide_components.provider.nodes.decision import Action, announced
+from oxide_components.provider.nodes.journal import Do
+from oxide_components.provider.nodes.observer import Turn
+from oxide_components.provider.nodes.rescheduling import Change, placement
+from oxide_components.provider.nodes.steps import steps
+from oxide_components.provider.nodes.view import RESTARTS, RETURNS, Goal, NodeView, Power
+
+from . import (
+    etcd_membership,
+    machine_config,
+    public_address,
+    rebuild,
+    server_type,
+    talos_upgrade,
+    waits,
+)
+from .cluster_node import back_on_failure
+from .managed_node import ManagedNode
+from .new_authorities import follow_up
+from .removal import RemovedNode
+
+CHANGES: Final = (Do.APPLY, Do.INSTALL, *RESTARTS)
+
+
+class Executor:
+    """Carries out the actions of one turn."""
+
+    def __init__(
+        self, talosctl: Talosctl, api: KubernetesApi, turn: Turn, change: Change | None
+    ) -> None:
+        self._talosctl, self._api, self._turn, self._change = talosctl, api, turn, change
+
+    @cached_property
+    def _node(self) -> ManagedNode:
+        return ManagedNode(self._talosctl, self._api, self._turn.props)
+
+    @cached_property
+    def _removed(self) -> RemovedNode:
+        return RemovedNode(self._talosctl, self._api, self._turn.props, self._change or Change())
+
+    def execute(self, action: Action, view: NodeView) -> None:
+        if action.refusal:
+            raise OxideError(action.refusal.reason)
+        if view.goal == Goal.REMOVE:
+            node = self._removed
+            {Do.CORDON: node.cordon, Do.DRAIN: node.empty, Do.REMOVE: node.remove}[action.do]()
+            return
+        self._node.see(view, announced(view))
+        if action.do != Do.STOP:
+            _ACTIONS[action.do](self._node)
+        elif view.power != Power.GONE and "Talos" in view.silent:
+            raise self._node.silent_error(action.why)
+        else:
+            # A config that would harm the node is the better reason: no reboot can help.
+            machine_config.checked(self._node)
+            raise OxideError(action.why)
+
+    def undo(self, view: NodeView, failed: Do, error: OxideError) -> OxideError:
+        """Return a node to service if it failed before it went down. Return the error to report."""
+        node, begun = self._node, {*view.since(*RETURNS), failed}
+        if view.goal == Goal.REMOVE or node.went_down or failed in (Do.AWAIT, *RETURNS):
+            return error
+        node.see(view, announced(view))
+        if node.has_installed:
+            try:
+                talos_upgrade.reinstall(node)
+            except OxideError as second:
+                error = OxideError(f"{error}. {second}")
+        has_left_service = Do.CORDON in begun or view.is_cordoned_by_oxide or Do.APPLY in begun
+        if has_left_service and not (view.is_down and Do.CORDON not in begun):
+            with suppress(OxideError), back_on_failure(node.urn, node.name, node.put_back):
+                raise error
+        return error
+
+
+def _prepare(node: ManagedNode) -> None:
+    view, todo = node.view, steps(node.view, node.wanted)
+    if view.goal not in (Goal.REBUILD, Goal.DELETE, Goal.NEW_ADDRESS):
+        if Do.CHANGE_TYPE in todo:
+            server_type.prepare(node)
+        if view.config:
+            machine_config.checked(node)
+        if Do.INSTALL in todo:
+            talos_upgrade.prepare(node)
+    waits.for_conditions(node)
+
+
+def _cordon(node: ManagedNode) -> None:
+    node.record(Do.CORDON)
+    node.cordon()
+
+
+def _drain(node: ManagedNode) -> None:
+    change = Change(staying=node.run.staying)
+    node.drain(placement(node.api, [node.name], change, comes_back=True), comes_back=True)
+
+
+def _reboot(node: ManagedNode) -> None:
+    machine_config.stage(node)
+    node.say("rebooting")
+    node.machine.reboot()
+    node.went_down = True
+    node.wait_booted()
+
+
+def _change_type(node: ManagedNode) -> None:
+    server = server_type.checked(node)
+    if node.view.power != Power.OFF:
+        machine_config.stage(node)
+        server_type.shut_down(node, server)
+    server_type.change_and_start(node, server)
+
+
+def _start(node: ManagedNode) -> None:
+    node.record(Do.START)
+    server_type.start(node)
+
+
+def _resume(node: ManagedNode) -> None:
+    etcd_membership.clear_stale_member(node.talosctl, node.props)
+    if not node.view.is_new:
+        talos_upgrade.resume(node)
+
+
+def _revive(node: ManagedNode) -> None:
+    waits.revive(node)
+    if node.view.is_voting is False and node.view.is_registered:
+        etcd_membership.clear_stale_member(node.talosctl, node.props)
+
+
+def _finish(node: ManagedNode) -> None:
+    machine_config.set_taints(node)
+    follow_up(node)
+    waits.finish(node)
+
+
+def _keep(node: ManagedNode) -> None:
+    node.record(Do.KEEP, is_configured=True)
+    with suppress(ApiUnavailableError):
+        node.put_back()
+
+
+_ACTIONS: Final[Mapping[Do, Callable[[ManagedNode], None]]] = {
+    Do.AWAIT: waits.give_time,
+    Do.START: _start,
+    Do.RESUME: _resume,
+    Do.REVIVE: _revive,
+    Do.SET_INSTALLER: machine_config.set_installer,
+    Do.PREPARE: _prepare,
+    Do.CORDON: _cordon,
+    Do.DRAIN: _drain,
+    Do.EVICT: machine_config.evict,
+    Do.APPLY: machine_config.apply,
+    Do.INSTALL: talos_upgrade.install,
+    Do.REINSTALL: talos_upgrade.reinstall,
+    Do.REBOOT: _reboot,
+    Do.CHANGE_TYPE: _change_type,
+    Do.CHANGE_ADDRESS: public_address.change,
+    Do.UNCORDON: ManagedNode.put_back,
+    Do.RECOVER: waits.recover,
+    Do.FINISH: _finish,
+    Do.KEEP: _keep,
+    Do.REBUILD: rebuild.rebuild,
+    Do.DELETE: rebuild.delete_server,
+}

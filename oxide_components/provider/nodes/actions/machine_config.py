@@ -1,0 +1,93 @@
+"""The actions that give a node its machine config and its taints."""
+
+import time
+from functools import partial
+
+from oxide_components.clients.kubernetes.drain import drain
+from oxide_components.clients.talos.node_api import is_lost
+from oxide_components.clients.talos.talosctl import TalosError
+from oxide_components.provider.machine_config.config_diff import summary
+from oxide_components.provider.machine_config.volume_changes import for_running_node
+from oxide_components.provider.nodes import config_change, config_keys, taints
+from oxide_components.provider.nodes.journal import Do
+from oxide_components.provider.nodes.steps import config_changes, new_evicting_taints
+
+from .managed_node import ManagedNode
+
+SETTLE = 2.0
+"""Seconds for Talos to pass a new config on to its services."""
+
+
+def checked(node: ManagedNode) -> str:
+    """Return the config to send. Raise if it would harm the node."""
+    live = node.view.config or ""
+    if not config_changes(node.view, node.wanted):
+        return live
+    config = for_running_node(live, node.wanted.config)
+    config_change.refuse(node.props, live, config)
+    return config
+
+
+def set_installer(node: ManagedNode) -> None:
+    _send(node, checked(node))
+
+
+def apply(node: ManagedNode) -> None:
+    """Apply the config without a reboot. If Talos asks for one, nothing changes."""
+    config, keys = checked(node), config_changes(node.view, node.wanted)
+    node.say(f"applying {summary(keys) or 'its config'}")
+    node.record(Do.APPLY, is_configured=True)
+    set_taints(node)
+    if config_keys.restarts_api_server(keys):
+        node.leave_load_balancer()
+    if not _send(node, config):
+        return
+    time.sleep(SETTLE)
+    if config_keys.can_cut_off_kubelet(keys) or not keys:
+        before = node.view.node if config_keys.restarts_kubelet(keys) else None
+        node.sign_of_life = node.health.sign_of_life(
+            node.name, before.reported_at if before else None
+        )
+
+
+def _send(node: ManagedNode, config: str) -> bool:
+    is_applied = node.machine.apply(config)
+    node.run.attempts(node.name).asks_for_reboot = not is_applied
+    return is_applied
+
+
+def stage(node: ManagedNode) -> None:
+    """Prepare a restart. Until the next boot, the node keeps reporting its old config."""
+    view, config = node.view, checked(node)
+    has_config = bool(config) and (config != view.config or view.was_configured_in_this_boot)
+    node.record(Do.REBOOT, is_configured=has_config)
+    if config:
+        set_taints(node)
+    node.leave_load_balancer()
+    try:
+        if has_config:
+            node.machine.apply(config, staged=True)
+    except TalosError as error:
+        # The running Talos can reject documents that only the new one knows. The config is then
+        # applied after the reboot.
+        if is_lost(error) or not view.has_unbooted_talos:
+            raise
+
+
+def evict(node: ManagedNode) -> None:
+    """Also evict pods that fit nowhere else: the taints would delete them regardless of PDBs."""
+    stays = partial(taints.survives, taints=new_evicting_taints(node.view, node.wanted))
+    drain(node.api, node.name, node.props.drain_timeout, node.urn, stays=stays)
+
+
+def set_taints(node: ManagedNode) -> None:
+    """Update a worker's taints. Call this first: only the old config shows which are Oxide's."""
+    view, live = node.view, node.view.config or ""
+    if not (view.is_control_plane or node.has_taints):
+        recorded = view.recorded.config if view.recorded else ""
+        is_certain = view.journal is None
+        before, after = [live, recorded or live], node.wanted.config or live
+        taints.replace(
+            node.api, node.name, node.urn, before=before, after=after, certain=is_certain
+        )
+    node.has_taints = True

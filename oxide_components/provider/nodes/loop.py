@@ -1,0 +1,230 @@
+"""The loop that every change of a node goes through: look, decide, act, and look again."""
+
+import threading
+from collections.abc import Callable, Collection, Sequence
+from contextlib import ExitStack
+from functools import partial
+
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.talos.talosctl import Talosctl
+from oxide_components.common.process.progress import (
+    comes_true,
+    is_interrupted,
+    log_info,
+    log_warning,
+)
+from oxide_components.errors import OxideError
+
+from . import gate, unreachable
+from .actions.executor import CHANGES, Executor
+from .actions.talos_upgrade import STEP_TIMEOUT
+from .decision import Action, next_action
+from .inputs import ChangeInputs, inputs_of, inputs_of_server
+from .journal import Do
+from .observer import Observer, Turn
+from .rescheduling import Change
+from .servers import Servers
+from .view import REPAIRS, RESTARTS, ClusterView, Goal, NodeView
+from .waiting import GATE_TIMEOUT, wait_for
+
+_MOST_ROUNDS = 60
+"""A node needs a fifth of these, unless something keeps undoing the actions."""
+
+_one_cordon_at_a_time = threading.Lock()
+
+
+class Loop:
+    """Brings the nodes in `turns` to their goals. `change` lists the nodes that leave."""
+
+    def __init__(
+        self,
+        talosctl: Talosctl,
+        cluster: ChangeInputs,
+        turns: Sequence[Turn],
+        *,
+        api: KubernetesApi | None = None,
+        change: Change | None = None,
+    ) -> None:
+        self._talosctl, self._cluster = talosctl, cluster
+        self._api = api or KubernetesApi(cluster.kubeconfig)
+        self._run = cluster.run.cluster(cluster.cluster_name)
+        self._turns = {one.name: one for one in turns}
+        self._observer = Observer(talosctl, self._api, cluster)
+        self._executors = {one.name: Executor(talosctl, self._api, one, change) for one in turns}
+        self._claimed: set[str] = set()
+        self.view = ClusterView(nodes=())
+        """The last view."""
+
+    def run(self) -> None:
+        """Raise if a node cannot reach its goal. A failed repair is only a warning."""
+        with ExitStack() as claims:
+            for turn in self._turns.values():
+                if turn.goal not in REPAIRS:
+                    comes_true(partial(self._claim, turn.name, claims), float("inf"))
+                self._allow_another_try(turn)
+            for _ in range(_MOST_ROUNDS * len(self._turns) + 1):
+                if (action := self._decide()) is None:
+                    return
+                if action.node in self._claimed:
+                    self._attempt(action)
+                elif not self._claim(action.node, claims):
+                    # Another thread is changing the node.
+                    del self._turns[action.node]
+        raise OxideError(
+            f"{', '.join(self._turns)} keeps changing. `oxide diagnose` shows its state"
+        )
+
+    def await_gate(self, name: str, do: Do, timeout: float = GATE_TIMEOUT) -> None:
+        """Wait until the gate would allow an action, for a caller that checks before it begins."""
+
+        def refusal() -> gate.Refusal | None:
+            self.view = self._observer.look([*self._turns.values()], [(name, do)])
+            node = self.view.node(name)
+            if do in gate.ERASES:
+                return gate.erasure_refusal(self.view, node)
+            return gate.refusal(self.view, node, do)
+
+        if first := refusal():
+            self._wait(name, first, refusal, timeout)
+
+    def _claim(self, name: str, claims: ExitStack) -> bool:
+        if (lock := self._run.attempts(name).lock).acquire(blocking=False):
+            claims.callback(lock.release)
+            self._claimed.add(name)
+        return name in self._claimed
+
+    def _allow_another_try(self, turn: Turn) -> None:
+        """Forget a failed repair except its restarts, so that no failed action counts as done."""
+        attempts = self._run.attempts(turn.name)
+        if attempts.is_busy and turn.name not in self._claimed:
+            return
+        if attempts.server_id not in ("", turn.props.server_id):
+            # Pulumi has replaced the server since its repair.
+            attempts.tried.clear()
+            attempts.asks_for_reboot = False
+        attempts.server_id = turn.props.server_id
+        while attempts.error and attempts.tried and attempts.tried[-1] not in RESTARTS:
+            attempts.tried.pop()
+        if not attempts.tried:
+            attempts.error = ""
+        attempts.tried[:] = [one for one in attempts.tried if one != Do.REVIVE]
+
+    def _decide(self) -> Action | None:
+        self.view = self._observer.look([*self._turns.values()])
+        return next_action(self.view)
+
+    def _attempt(self, action: Action) -> None:
+        name = action.node
+        try:
+            if action.refusal:
+                self._hold(action, action.refusal)
+            elif action.do != Do.CORDON or self._turns[name].goal == Goal.REMOVE:
+                self._execute(action)
+            else:
+                # Two threads could otherwise both pass the gate, and exceed maxUnavailable.
+                with _one_cordon_at_a_time:
+                    if self._decide() == action:
+                        self._execute(action)
+        except OxideError as error:
+            failure = self._executors[name].undo(self.view.node(name), action.do, error)
+            self._run.attempts(name).error = str(failure)
+            if is_interrupted() or self._turns[name].goal not in REPAIRS:
+                raise failure from None
+            log_warning(self._cluster.urn, f"{name} was not repaired: {failure}")
+
+    def _execute(self, action: Action) -> None:
+        node, attempts = self.view.node(action.node), self._run.attempts(action.node)
+        is_first = not any(one in CHANGES for one in node.tried)
+        if node.goal in REPAIRS and node.is_down and action.do in CHANGES and is_first:
+            text = f"{node.name} is down and is updated first: {node.down_reason}"
+            log_info(self._cluster.urn, text)
+        attempts.tried.append(action.do)
+        if action.do not in (Do.PREPARE, Do.CORDON, Do.RESUME, Do.FINISH):
+            self._observer.forget(node.name)
+        self._executors[node.name].execute(action, node)
+
+    def _hold(self, action: Action, first: gate.Refusal) -> None:
+        def refusal() -> gate.Refusal | None:
+            now = self._decide()
+            return now.refusal if now and now.node == action.node else None
+
+        if first.awaited:
+            self._repair_peers(action.node)
+        self._wait(action.node, first, refusal, self._patience(self.view.node(action.node)))
+
+    def _wait(
+        self,
+        name: str,
+        first: gate.Refusal,
+        refusal: Callable[[], gate.Refusal | None],
+        timeout: float,
+    ) -> None:
+        last = first
+
+        def reason() -> str | None:
+            nonlocal last
+            if last.awaited:
+                if (found := refusal()) is None:
+                    return None
+                last = found
+            if not last.awaited:
+                raise OxideError(last.reason)
+            return last.reason
+
+        def cause() -> str:
+            blockers = [self.view.node(one) for one in last.blockers]
+            return unreachable.hint(self._talosctl, self._api, self._cluster, blockers)
+
+        urn = self._cluster.urn
+        wait_for(first.awaited, urn, timeout, reason, lambda: self._repair_peers(name), cause)
+
+    def _repair_peers(self, name: str) -> None:
+        if (turn := self._turns[name]).goal == Goal.UPDATE:
+            wanted = self._run.wanted.copy().values()
+            peers = [one.name for one in wanted if one.role == turn.props.role and one.name != name]
+            repair(self._talosctl, self._cluster, peers, Goal.UNBLOCK)
+
+    def _patience(self, node: NodeView) -> float:
+        cluster = self._cluster
+        if not node.is_control_plane and cluster.max_unavailable > 1:
+            # A worker may have to wait for another worker's whole update.
+            return GATE_TIMEOUT + STEP_TIMEOUT + cluster.drain_timeout + 2 * cluster.node_timeout
+        peers = (one for one in self.view.nodes if one.pool == node.pool and one.wanted)
+        is_growing = not node.is_down and any(one.is_registered is False for one in peers)
+        return max(GATE_TIMEOUT, cluster.node_timeout) if is_growing else GATE_TIMEOUT
+
+
+def repair(
+    talosctl: Talosctl, cluster: ChangeInputs, names: Collection[str], goal: Goal = Goal.REPAIR
+) -> ClusterView:
+    """Give a turn to those of the named nodes that are down, and return the last view."""
+    run, servers = cluster.run.cluster(cluster.cluster_name), Servers(cluster).listed()
+    turns = [
+        Turn(
+            props=inputs_of_server(cluster, wanted, server),
+            goal=goal,
+            wanted=wanted,
+            reads_schematic=wanted.pins_schematic,
+        )
+        for name in names
+        if name not in cluster.skip_nodes
+        and (wanted := run.wanted.get(name))
+        and (server := servers.get(name))
+    ]
+    loop = Loop(talosctl, cluster, turns)
+    if turns:
+        loop.run()
+    return loop.view
+
+
+def await_others(
+    talosctl: Talosctl,
+    api: KubernetesApi,
+    cluster: ChangeInputs,
+    role: str,
+    name: str = "",
+    pool: str = "",
+) -> None:
+    """Wait at the gate for an autoscaled node or, without a name, for a Kubernetes upgrade."""
+    turn = Turn(props=inputs_of(cluster, node_name=name, role=role, pool=pool), goal=None)
+    Loop(talosctl, cluster, [turn], api=api).await_gate(name, Do.APPLY)

@@ -1,0 +1,244 @@
+"""Build the view of a cluster from Hetzner, Talos, etcd and Kubernetes, with few requests."""
+
+import time
+from collections.abc import Iterable, Sequence, Set
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.talos import etcd
+from oxide_components.clients.talos.node_api import TalosNode
+from oxide_components.clients.talos.talosctl import Talosctl, TalosError
+from oxide_components.common.facts.naming import POOL_NODE_LABEL
+from oxide_components.common.facts.nodes import WantedNode
+
+from . import gate, older_releases
+from .decision import needs
+from .health import Health
+from .inputs import ChangeInputs, NodeInputs
+from .journal import Do
+from .rescheduling import Change, placement
+from .servers import Servers
+from .view import REPAIRS, RESTARTS, ClusterView, Goal, NodeView, Power
+
+_CACHED_FOR = 60.0
+"""Seconds for which the answers of a node's Talos API are reused if no action changes the node."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Turn:
+    """A caller's request to bring one node to a goal. `NodeView` describes the fields."""
+
+    props: NodeInputs
+    goal: Goal | None
+    wanted: WantedNode | None = None
+    recorded: NodeView | None = None
+    is_new: bool = False
+    reads_schematic: bool = False
+    agreed_volumes: Set[str] | None = frozenset()
+
+    @property
+    def name(self) -> str:
+        return self.props.node_name
+
+
+class Observer:
+    def __init__(self, talosctl: Talosctl, api: KubernetesApi, cluster: ChangeInputs) -> None:
+        self._talosctl, self._api, self._cluster = talosctl, api, cluster
+        self._run, self._servers = cluster.run.cluster(cluster.cluster_name), Servers(cluster)
+        self._health = Health(talosctl, api, cluster.control_planes)
+        self._talos: dict[str, tuple[float, NodeView]] = {}
+
+    def look(self, turns: Sequence[Turn], gated: Iterable[tuple[str, Do]] = ()) -> ClusterView:
+        """Return the view, with what the gate needs for the next actions and for `gated`."""
+        view = self._nodes(turns)
+        for turn in turns:
+            view = _with(view, self._examined(view, turn))
+        if any(one.is_control_plane and one.goal in REPAIRS for one in view.nodes):
+            view = replace(view, is_bootstrapped=self._may_be_bootstrapped(view))
+        if any(
+            one.journal and one.journal.action == Do.REMOVE and one.wanted for one in view.nodes
+        ):
+            view = self._with_etcd(view)
+        asked = [*gated, *((one.node, one.do) for one in needs(view))]
+        for name, do in asked:
+            if gate.is_gated(view.node(name), do):
+                view = self._for_gate(view, view.node(name), do)
+        return view
+
+    def forget(self, name: str) -> None:
+        self._talos.pop(name, None)
+
+    def _nodes(self, turns: Sequence[Turn]) -> ClusterView:
+        """Return all nodes as the settings, the cached servers and the Kubernetes API show them."""
+        cluster, wanted = self._cluster, self._run.wanted.copy()
+        objects: dict[str, KubeNode] = {}
+        silent = {}
+        try:
+            objects = {one.name: one for one in self._api.list_nodes()}
+        except ApiUnavailableError as error:
+            silent["Kubernetes"] = str(error)
+        control_planes = [one.name for one in cluster.control_planes]
+        pools = {name: one.labels.get(POOL_NODE_LABEL, "") for name, one in objects.items()}
+        pools |= {name: one.pool for name, one in wanted.items()}
+        # The servers of removed workers are deleted after the update, in service or not.
+        workers = sorted(pools.keys() - self._run.removed)
+        own = {one.name: one for one in turns}
+        servers = self._servers.by_node() if cluster.skip_nodes else {}
+        found = []
+        for name in dict.fromkeys([*own, *control_planes, *workers]):
+            turn = own.get(name)
+            node = NodeView(
+                name=name,
+                is_control_plane=turn.props.is_control_plane if turn else name in control_planes,
+                pool=turn.props.pool if turn else pools.get(name, ""),
+                wanted=turn.wanted if turn else wanted.get(name),
+                is_skipped=name in cluster.skip_nodes,
+                silent=silent,
+            )
+            if node.is_skipped and name in servers:
+                node = node.with_server(servers[name])
+            found.append(node if silent else node.with_node(objects.get(name)))
+        return ClusterView(nodes=found, max_unavailable=cluster.max_unavailable)
+
+    def _examined(self, view: ClusterView, turn: Turn) -> NodeView:
+        """Add the turn, this run's attempts, and as much detail as the node's goal needs."""
+        attempts = self._run.attempts(turn.name)
+        node = replace(
+            view.node(turn.name),
+            goal=turn.goal,
+            recorded=turn.recorded,
+            foreseen=self._run.foreseen.get(turn.name),
+            is_new=turn.is_new,
+            agreed_volumes=turn.agreed_volumes,
+            server_id=turn.props.server_id,
+            tried=tuple(attempts.tried),
+            error=attempts.error,
+            asks_for_reboot=attempts.asks_for_reboot,
+        )
+        if turn.goal in (None, Goal.REMOVE):
+            return node
+        node = self._with_server(node)
+        if node.power != Power.ON:
+            return node
+        is_repair = turn.goal in REPAIRS
+        # A control plane that is starting answers slowly, so ask only where the answer matters.
+        is_in_doubt = not node.tried or (Do.AWAIT in node.tried and Do.FINISH not in node.tried)
+        if is_repair or (is_in_doubt and not node.is_new):
+            node = self._health.added_to(node)
+        if (
+            is_repair
+            and node.is_control_plane
+            and self._has_crashed(node, "kube-controller-manager")
+        ):
+            node = replace(node, has_crashing_controller_manager=True)
+        is_suspect = node.looks_down or node.journal or node.has_crashing_controller_manager
+        if turn.goal in (Goal.UPDATE, Goal.NEW_ADDRESS) or (is_repair and is_suspect):
+            node = self._with_talos(node, turn)
+        if "Talos" not in node.silent and (node.is_new or not node.looks_down):
+            attempts.tried[:] = _after_recovery(node)
+        return replace(node, tried=tuple(attempts.tried))
+
+    def _with_server(self, node: NodeView) -> NodeView:
+        server = self._servers.by_id().get(node.server_id)
+        node = node.with_server(server or self._servers.fetched(node.name, node.server_id))
+        older = older_releases.annotated_entry(node.node, node.server_id)
+        recorded = node.recorded.journal if node.recorded else None
+        return replace(node, journal=node.journal or older or recorded)
+
+    def _with_talos(self, node: NodeView, turn: Turn) -> NodeView:
+        at, seen = self._talos.get(node.name, (float("-inf"), node))
+        if time.monotonic() - at > _CACHED_FOR:
+            seen = self._asked(node, turn)
+            self._talos[node.name] = time.monotonic(), seen
+        error = {"Talos": seen.silent["Talos"]} if "Talos" in seen.silent else {}
+        return replace(
+            node,
+            boot_id=seen.boot_id,
+            config=seen.config,
+            talos_version=seen.talos_version,
+            schematic=seen.schematic,
+            silent={**node.silent, **error},
+        )
+
+    def _asked(self, node: NodeView, turn: Turn) -> NodeView:
+        address, ways = turn.props.private_address, self._cluster.control_planes
+        machine = TalosNode(self._talosctl, node.name, address, ways)
+        reads_schematic = turn.reads_schematic or (node.journal and node.journal.replaces_talos)
+        try:
+            boot_id = machine.boot_id()
+            reported = node.node.talos_version if node.node and node.node.boot_id == boot_id else ""
+            return replace(
+                node,
+                boot_id=boot_id,
+                config=machine.config(),
+                talos_version=reported or machine.version(),
+                schematic=machine.schematic() if reads_schematic else None,
+            )
+        except TalosError as error:
+            return replace(node, silent={"Talos": str(error)})
+
+    def _has_crashed(self, node: NodeView, component: str) -> bool:
+        """Readiness would not do: a component can be Ready for many seconds before each crash."""
+        if not node.is_ready:
+            return False
+        with suppress(ApiUnavailableError):
+            pod = self._api.pod("kube-system", f"{component}-{node.name}") or {}
+            containers = pod.get("status", {}).get("containerStatuses") or ()
+            return any(one.get("restartCount") for one in containers)
+        return False
+
+    def _may_be_bootstrapped(self, view: ClusterView) -> bool:
+        if any(one.is_registered is not None or one.is_voting for one in view.control_planes):
+            return True
+        if any(one.goal and one.config is None for one in view.control_planes):
+            return True
+        return etcd.may_have_data(self._talosctl, self._cluster.control_planes)
+
+    def _with_etcd(self, view: ClusterView) -> ClusterView:
+        if view.members is not None:
+            return view
+        for node in view.control_planes:
+            view = _with(view, self._health.added_to(node))
+        ways = self._cluster.control_planes
+        with suppress(TalosError):
+            voting = [one for one in ways if view.node(one.name).is_voting]
+            members = etcd.members_of_any(self._talosctl, voting)
+            names = {etcd.member_of(members, one): one.name for one in ways}
+            named = [replace(one, name=names.get(one) or one.name or one.id) for one in members]
+            return replace(view, members=named)
+        return view
+
+    def _for_gate(self, view: ClusterView, node: NodeView, do: Do) -> ClusterView:
+        if do in gate.ERASES:
+            # Never erase on a cached power state or protection.
+            server = self._servers.listed().get(node.name)
+            node = node.with_server(server) if server else node
+        try:
+            if gate.erases(node, do) and node.agreed_volumes is not None:
+                erased = placement(self._api, [node.name]).erased
+                node = replace(node, local_volumes={"/".join(claim) for claim in erased})
+            if do == Do.CORDON and not node.is_down:
+                change = Change(staying=self._run.staying)
+                found = placement(self._api, [node.name], change, comes_back=True)
+                node = replace(node, no_room_reason=found.not_now_reason())
+        except ApiUnavailableError as error:
+            node = replace(node, no_room_reason=str(error))
+        view = _with(view, node)
+        needs_quorum = gate.erases(node, do) and node.goal != Goal.REMOVE
+        return self._with_etcd(view) if node.is_control_plane or needs_quorum else view
+
+
+def _after_recovery(node: NodeView) -> list[str]:
+    """Return the actions that still count. A node that was down was prepared with fewer checks."""
+    if Do.AWAIT not in node.tried:
+        return [*node.tried]
+    recent = node.since(*RESTARTS)
+    earlier = node.tried[: len(node.tried) - len(recent)]
+    kept = [*earlier, *(one for one in recent if one != Do.PREPARE)]
+    return [one for one in kept if one != Do.AWAIT]
+
+
+def _with(view: ClusterView, node: NodeView) -> ClusterView:
+    return replace(view, nodes=[node if one.name == node.name else one for one in view.nodes])

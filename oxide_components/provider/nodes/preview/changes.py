@@ -1,0 +1,106 @@
+"""Describe a node's planned change, from the steps that its recorded view calls for."""
+
+from collections.abc import Iterator
+
+from oxide_components.common.facts.nodes import WantedNode
+from oxide_components.common.process.progress import log_warning
+from oxide_components.engine.properties import is_known
+from oxide_components.provider.machine_config.config_diff import summary
+from oxide_components.provider.machine_config.volume_changes import (
+    encrypted_volumes,
+    for_running_node,
+)
+from oxide_components.provider.nodes.config_keys import (
+    changes_manifests,
+    is_unnoticed,
+    keys_for_reboot,
+)
+from oxide_components.provider.nodes.inputs import NodeInputs
+from oxide_components.provider.nodes.journal import Do
+from oxide_components.provider.nodes.steps import (
+    config_changes,
+    new_evicting_taints,
+    restarts,
+    steps,
+)
+from oxide_components.provider.nodes.view import NodeView
+
+from .announcement import MAY_RESTART, Effect
+
+
+def effect_of(todo: list[Do]) -> Effect:
+    if restarts(todo):
+        return Effect.REBOOTED
+    return Effect.DRAINED if Do.EVICT in todo else Effect.SERVING
+
+
+def described(node: NodeInputs, recorded: NodeView, wanted: WantedNode) -> Iterator[str]:
+    """Yield a text for each change. An empty one is applied, but not shown."""
+    todo = steps(recorded, wanted)
+    if Do.CHANGE_TYPE in todo:
+        yield (
+            f"{recorded.server_type} -> {wanted.server_type}, keeping its disk size, billed at the "
+            "new type's current price"
+        )
+    if Do.INSTALL in todo:
+        yield upgrade_text(recorded, wanted)
+    before, after = recorded.config, wanted.config
+    if after and not before:
+        yield f"its current config is not in the state, so the update checks it, and {MAY_RESTART}"
+    # Compare the strings first: they are usually equal, and parsing configs is slow.
+    elif after and before and before != after:
+        is_deferred = _warn_of_encryption(node, for_running_node(before, after), after)
+        if (keys := config_changes(recorded, wanted)) or is_deferred:
+            yield _config_text(node, recorded, wanted, keys)
+
+
+def upgrade_text(recorded: NodeView, wanted: WantedNode) -> str:
+    # The version is unknown in a preview if it comes from another stack's cluster.
+    if not is_known(wanted.talos_version):
+        return ""
+    if recorded.talos_version != wanted.talos_version:
+        return f"Talos {recorded.talos_version} -> {wanted.talos_version}"
+    is_same = recorded.schematic == wanted.schematic_id
+    return "" if is_same else f"schematic {wanted.schematic_id[:8]}..."
+
+
+def _config_text(node: NodeInputs, recorded: NodeView, wanted: WantedNode, keys: list[str]) -> str:
+    if changes_manifests(keys):
+        # Talos updates existing objects only during `talosctl upgrade-k8s`.
+        text = (
+            "the manifests have changed. Talos creates their new objects, but does not update "
+            "objects that already exist. Update those with `kubectl apply`"
+        )
+        log_warning(node.urn, text)
+    for_reboot = keys_for_reboot(keys, is_control_plane=node.is_control_plane)
+    noticed = [key for key in keys if not is_unnoticed([key])]
+    what = summary(list(dict.fromkeys([*for_reboot, *noticed]))) if noticed else ""
+    if new_taints := new_evicting_taints(recorded, wanted):
+        names = ", ".join(f"{taint['key']}:NoExecute" for taint in new_taints)
+        return f"{what}; pods that do not tolerate the taint {names} are evicted first"
+    return what
+
+
+def _warn_of_encryption(node: NodeInputs, applied: str, wanted: str) -> bool:
+    """Warn if the encryption of the system disk changes, and return whether it does."""
+    if encrypted_volumes(applied) == encrypted_volumes(wanted):
+        return False
+    log_warning(
+        node.urn,
+        f"the new encryption settings take effect only when the system disk of {node.node_name} "
+        f"is erased. To erase it, run `oxide replace {node.node_name}` after this update "
+        "(docs/talos.md, 'Encrypting the system disks')",
+    )
+    return True
+
+
+def warn_of_type_change(node: NodeInputs, config: str) -> None:
+    """Warn if the disk's key depends on the server's UUID, which may change with the type."""
+    if "nodeID" in config and encrypted_volumes(config):
+        log_warning(
+            node.urn,
+            f"{node.node_name} may be unable to unlock its disk after the type change. The disk's "
+            "key is derived from the server's UUID, and it is untested whether Hetzner keeps the "
+            "UUID. If the node does not come back, see docs/talos.md, 'Changing the type of an "
+            "encrypted node'",
+        )

@@ -1,0 +1,101 @@
+"""Report in a preview how removals would affect pods. The update checks again for each node."""
+
+import time
+from collections.abc import Collection, Iterable
+
+from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT
+from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.clients.kubernetes.scheduling import Place
+from oxide_components.clients.talos.talosctl import Talosctl
+from oxide_components.common.facts import naming
+from oxide_components.common.facts.nodes import PlannedNode
+from oxide_components.common.process.progress import log_info, log_warning
+from oxide_components.engine.properties import is_known
+from oxide_components.errors import OxideError, listed
+from oxide_components.provider.cluster_access import ClusterAccess
+from oxide_components.provider.nodes.actions.cluster_node import DrainInputs
+from oxide_components.provider.nodes.conditions import warn_of_conditions
+from oxide_components.provider.nodes.reaching import fresh_kubeconfig
+from oxide_components.provider.nodes.rescheduling import (
+    Change,
+    LeftBehindError,
+    Placement,
+    maybe_local_warning,
+    placement,
+)
+
+
+def foresee(
+    recorded: ClusterAccess,
+    leaving: Collection[str],
+    wanted: DrainInputs,
+    *,
+    coming: Iterable[PlannedNode] = (),
+    staying: Iterable[PlannedNode] = (),
+    ended_pools: Iterable[str] = (),
+    after_repairs: bool = False,
+) -> None:
+    """
+    Warn about the pods of the `leaving` nodes. Raise if they cannot move or would lose data.
+
+    Args:
+        coming: Nodes that are created or restarted before the removal.
+        ended_pools: The autoscaled pools that this run removes.
+        after_repairs: Whether the other nodes are repaired first, so that a lack of room is only a
+            warning.
+    """
+    urn, cluster = recorded.urn, recorded.cluster_name
+    change = Change(
+        coming=[
+            Place.planned(one.location if is_known(one.location) else "", one.pool)
+            for one in coming
+            # Count only workers: control planes are tainted.
+            if one.role == naming.ROLE_WORKER
+        ],
+        staying=[*staying],
+        ended_groups=[naming.node_group(cluster, pool) for pool in ended_pools],
+    )
+    end = time.monotonic() + LOOKUP_TIMEOUT
+    reason = "the state has no control planes"
+    for node in recorded.control_planes:
+        if time.monotonic() >= end:
+            break
+        try:
+            with Talosctl(recorded.talosconfig) as talosctl:
+                kubeconfig = fresh_kubeconfig(talosctl, [node], cluster, LOOK_UP_TIMEOUT)
+            api = KubernetesApi(kubeconfig, LOOK_UP_TIMEOUT)
+            found = placement(api, leaving, change)
+        except OxideError as error:
+            reason = str(error)
+        else:
+            _tell(urn, found, after_repairs=after_repairs)
+            warn_of_conditions(api, wanted)
+            return
+    log_info(
+        urn,
+        f"could not check whether the pods can be rescheduled ({reason}). The update repeats this "
+        "check before it removes a node",
+    )
+
+
+def _tell(urn: str | None, found: Placement, *, after_repairs: bool) -> None:
+    if reason := found.never_reason() or found.not_now_reason():
+        # Only warn if the replacement workers may not exist yet. Data loss is always an error.
+        if found.erased or not after_repairs:
+            raise LeftBehindError(reason)
+        log_warning(urn, reason)
+    elif found.staying:
+        log_warning(
+            urn,
+            f"No other node accepts {listed(found.staying)} yet. These pods will stop when their "
+            "nodes are removed, without a drain and regardless of PDBs",
+        )
+    if found.maybe_local:
+        log_warning(urn, maybe_local_warning(found.maybe_local))
+    if found.claims:
+        log_warning(urn, f"No remaining node can attach the volumes of PVCs {listed(found.claims)}")
+    if found.lone_pods:
+        log_warning(
+            urn,
+            f"{listed(found.lone_pods)} will be deleted: no controller recreates these pods",
+        )

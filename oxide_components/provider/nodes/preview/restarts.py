@@ -1,0 +1,101 @@
+"""Preview checks and warnings for a node that will be repaired or restarted."""
+
+from collections.abc import Collection
+
+from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.clients.kubernetes.kubeconfig import server_url
+from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.kubernetes.scheduling import CORDON
+from oxide_components.common.process.progress import log_info, log_warning
+from oxide_components.engine.properties import is_known
+from oxide_components.errors import OxideError
+from oxide_components.provider.nodes.conditions import warn_of_conditions
+from oxide_components.provider.nodes.inputs import ChangeInputs, NodeInputs
+from oxide_components.provider.nodes.rescheduling import Answer, Change, placement
+from oxide_components.provider.nodes.servers import Servers
+from oxide_components.provider.nodes.view import NodeView
+
+from .announcement import MAY_RESTART
+
+
+def foresee_repairs(cluster: ChangeInputs, names: Collection[str]) -> None:
+    """Name, once in a run, the nodes that may restart although their settings are unchanged."""
+    run = cluster.run.cluster(cluster.cluster_name)
+    if not (names := sorted({*names} - run.foreseen.keys() - {*cluster.skip_nodes})):
+        return
+    run.foreseen.update(dict.fromkeys(names))
+    if not Servers(cluster).are_known():
+        return
+    if (found := _nodes_and_failing_apis(cluster)) is None:
+        log_info(
+            cluster.urn,
+            "The preview cannot reach the Kubernetes API. The update may restart any node that it "
+            "finds down or with an unfinished change",
+        )
+        return
+    nodes, failing = found
+    servers = Servers(cluster).by_node()
+    for name in names:
+        node = NodeView(name=name, is_control_plane=False, serves_api=name not in failing)
+        node = node.with_node(nodes.get(name))
+        node = node.with_server(servers[name]) if name in servers else node
+        run.foreseen[name] = node
+        if node.looks_down:
+            text = "is down, so it is updated first and may be restarted without a drain"
+            log_warning(cluster.urn, f"{name} {text}")
+        elif node.has_unfinished_change:
+            log_info(cluster.urn, f"{name} has an unfinished change, so {MAY_RESTART}")
+
+
+def _nodes_and_failing_apis(cluster: ChangeInputs) -> tuple[dict[str, KubeNode], set[str]] | None:
+    run = cluster.run.cluster(cluster.cluster_name)
+    if not (cluster.kubeconfig and is_known(cluster.kubeconfig)) or run.is_api_silent:
+        return None
+    try:
+        api = KubernetesApi(cluster.kubeconfig, LOOK_UP_TIMEOUT)
+        nodes = {node.name: node for node in api.list_nodes()}
+    except OxideError:
+        run.is_api_silent = True
+        return None
+    ways = (one for one in cluster.control_planes if is_known(one.public_address))
+    return nodes, {one.name for one in ways if api.not_ready_reason(server_url(one.public_address))}
+
+
+def foresee_restart(node: NodeInputs) -> None:
+    """
+    Warn of pods that fit only on nodes that are unavailable now.
+
+    Raise if a user has skipped or cordoned these nodes, because no update returns them to service.
+    """
+    run = node.run.cluster(node.cluster_name)
+    if not (node.kubeconfig and is_known(node.kubeconfig)) or run.is_api_silent:
+        return
+    try:
+        api = KubernetesApi(node.kubeconfig, LOOK_UP_TIMEOUT)
+        found = placement(api, [node.node_name], Change(staying=run.staying), comes_back=True)
+        warn_of_conditions(api, node)
+        if not (reason := found.not_now_reason()):
+            return
+        others = {other.name: other for other in api.list_nodes()}
+    except OxideError:
+        # Skip the check. The update repeats it before it cordons the node.
+        run.is_api_silent = True
+        return
+    lasting = {*node.skip_nodes}
+    lasting |= {
+        name for name, one in others.items() if one.is_cordoned and not one.has_cordon_annotation
+    }
+    pods = found.pods(Answer.NOT_NOW)
+    if any(pod.blocked_by.keys() <= lasting for pod in pods):
+        raise OxideError(f"{node.node_name} cannot be drained. {reason}")
+    returning = {
+        name for name, one in others.items() if one.is_cordoned_by_oxide or _was_uncordoned(one)
+    }
+    if any(returning.isdisjoint(pod.blocked_by) for pod in pods):
+        log_warning(node.urn, f"The drain of {node.node_name} will wait. {reason}")
+
+
+def _was_uncordoned(node: KubeNode) -> bool:
+    """Kubernetes removes the taint of a cordon a moment after the cordon itself."""
+    has_taint = any(taint["key"] == CORDON["key"] for taint in node.taints)
+    return has_taint and node.is_ready and not node.is_cordoned

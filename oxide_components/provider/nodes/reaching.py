@@ -1,0 +1,83 @@
+"""Connect to a cluster with a fresh kubeconfig: the stack's may be missing or expired."""
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+
+from hcloud.servers import BoundServer
+
+from oxide_components.clients.kubernetes.api import (
+    LOOK_UP_TIMEOUT,
+    ApiUnavailableError,
+    KubernetesApi,
+)
+from oxide_components.clients.kubernetes.kubeconfig import external_kubeconfig
+from oxide_components.clients.talos.talosctl import Talosctl, TalosError, ask
+from oxide_components.common.facts.nodes import Endpoint
+from oxide_components.errors import UntouchedError
+from oxide_components.provider.cluster_access import ClusterAccess
+from oxide_components.provider.machine_config.admin_kubeconfig import admin_kubeconfig
+
+RESTORE = "restore an etcd snapshot (docs/backups.md, 'All control planes are lost')"
+DESTROY = "delete the cluster: run `pulumi state unprotect --all`, then `pulumi destroy`"
+"""Advice for a cluster that has never started."""
+NEVER_UP = f"If the cluster has never started, either restore the previous node count or {DESTROY}"
+
+
+def answering(talosctl: Talosctl, control_planes: Sequence[Endpoint]) -> tuple[list[Endpoint], str]:
+    """Return the control planes whose Talos API responds, and the errors of the others."""
+    found, reasons = [], []
+    for node in control_planes:
+        try:
+            ask(talosctl, node, "version", timeout=15)
+        except TalosError as error:
+            reasons.append(f"{node.name}: {error}")
+        else:
+            found.append(node)
+    return found, "; ".join(reasons)
+
+
+def fresh_kubeconfig(
+    talosctl: Talosctl, control_planes: Sequence[Endpoint], cluster_name: str, timeout: float
+) -> str:
+    """Fetch a kubeconfig from the first control plane, and add a context for each control plane."""
+    raw = ask(talosctl, control_planes[0], "kubeconfig", "-", timeout=timeout)
+    return _with_contexts(raw, control_planes, cluster_name)
+
+
+def fetched_kubeconfig(
+    talosctl: Talosctl, cluster: ClusterAccess, servers: Mapping[str, BoundServer]
+) -> str:
+    """Fetch a kubeconfig from any running control plane. Return "" if none answers."""
+    ways = [one for one in cluster.control_planes if one.name in servers]
+    for index, way in enumerate(ways):
+        with suppress(TalosError):
+            if servers[way.name].status != "off":
+                ordered = [*ways[index:], *ways[:index]]
+                return fresh_kubeconfig(talosctl, ordered, cluster.cluster_name, LOOK_UP_TIMEOUT)
+    return ""
+
+
+def issued_kubeconfig(config: str, control_planes: Sequence[Endpoint], cluster_name: str) -> str:
+    """Like `fresh_kubeconfig`, but use a control plane's machine config and contact no node."""
+    return _with_contexts(admin_kubeconfig(config), control_planes, cluster_name)
+
+
+def _with_contexts(raw: str, control_planes: Sequence[Endpoint], cluster_name: str) -> str:
+    hosts = [(node.name, node.public_address) for node in control_planes]
+    return external_kubeconfig(raw, cluster_name, hosts, None)
+
+
+def working_api(
+    talosctl: Talosctl, control_planes: Sequence[Endpoint], cluster_name: str, names: Sequence[str]
+) -> KubernetesApi:
+    """Return a client for a Kubernetes API that responds. `names` are the nodes to remove."""
+    try:
+        api = KubernetesApi(fresh_kubeconfig(talosctl, control_planes, cluster_name, 30))
+        api.items("/api/v1/nodes?limit=1")
+    except (ApiUnavailableError, TalosError) as error:
+        raise UntouchedError(
+            f"{', '.join(names)} cannot be removed, because the Kubernetes API does not answer: "
+            f"{error}. Nothing was touched. Check the control planes (`talosctl service`, "
+            f"`talosctl etcd status`), then run `pulumi up` again. {NEVER_UP}"
+        ) from None
+    return api

@@ -1,0 +1,520 @@
+"""
+Predict whether the pods of nodes that are removed or restarted can run on other nodes.
+
+For each pod, there are three possible results (`Answer`): it can be rescheduled now, it can be
+rescheduled once an unavailable node is back, or it fits on no other node.
+"""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from enum import Enum, auto
+from typing import Any, Final
+
+from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.clients.kubernetes.drain import (
+    has_controller,
+    is_evictable,
+    pod_name,
+    pods_on,
+)
+from oxide_components.clients.kubernetes.objects import KubeNode, claims_of
+from oxide_components.clients.kubernetes.scheduling import (
+    HOST,
+    LOCATION,
+    Place,
+    Pod,
+    Terms,
+    demands,
+    selector_terms,
+    terms_text,
+    volume_terms,
+)
+from oxide_components.common.facts.naming import (
+    CLUSTER_AUTOSCALER,
+    CONTROL_PLANE_POOL,
+    NODE_GROUP_LABEL,
+    POOL_NODE_LABEL,
+)
+from oxide_components.common.facts.nodes import PlannedNode
+from oxide_components.common.process.progress import comes_true, log_progress
+from oxide_components.errors import UntouchedError, listed
+from oxide_components.provider.addons.addon_guard import CSI_DRIVER
+
+PLACE_TIMEOUT = 60.0
+"""
+Seconds to wait before removing a node if its pods fit only on nodes that are currently unavailable.
+"""
+
+_AUTOSCALER: Final = (
+    "/apis/apps/v1/namespaces/kube-system/deployments"
+    f"?fieldSelector=metadata.name%3D{CLUSTER_AUTOSCALER}"
+)
+
+_Claim = tuple[str, str]
+"""Namespace and name of a PVC."""
+
+
+class LeftBehindError(UntouchedError):
+    """
+    Some nodes cannot be removed or restarted, because their pods could not be rescheduled or data
+    on their local volumes would be lost.
+    """
+
+
+class Answer(Enum):
+    """Whether a pod can be rescheduled on another node."""
+
+    YES = auto()
+    NOT_NOW = auto()
+    """
+    The pod fits on other nodes, but each of these is cordoned, is not Ready, or has not joined the
+    cluster yet.
+    """
+    NEVER = auto()
+    """The pod fits on no other node, even if all nodes are healthy."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Verdict:
+    """Whether one pod can be rescheduled, and if not, why."""
+
+    pod: str
+    node: str
+    answer: Answer
+    needs: str = ""
+    """
+    A description of the pod's node selectors and volume requirements that no other node meets.
+
+    It is set only if `answer` is NEVER. It is empty if the pod fits no other node only because of
+    their taints.
+    """
+    blocked_by: Mapping[str, str] = field(default_factory=dict)
+    """
+    Maps the name of each node that fits the pod to the reason why that node is unavailable. Set if
+    `answer` is NOT_NOW.
+    """
+    stays: bool = False
+    """
+    Whether a drain should skip this pod, because no other node can run it.
+
+    If the pod were evicted, its replacement would stay pending, and its PDB could block the drain
+    forever.
+    """
+
+    def __str__(self) -> str:
+        if self.answer is not Answer.NEVER or self.blocked_by:
+            return f"pod {self.pod}"
+        needs = self.needs or "every other node has a taint that it does not tolerate"
+        return f"pod {self.pod} ({needs})"
+
+
+@dataclass(frozen=True, kw_only=True)
+class Placement:
+    """The predicted effect of removing or restarting some nodes on their pods and volumes."""
+
+    verdicts: Sequence[Verdict] = ()
+    lone_pods: Sequence[str] = ()
+    """Names of the pods that have no controller, and so are not recreated after an eviction."""
+    erased: Mapping[_Claim, str] = field(default_factory=dict)
+    """
+    The PVCs whose data would be lost, because it is on the local disk of a node to be removed. Maps
+    each PVC to the name of that node.
+    """
+    unregistered: Collection[str] = ()
+    """Names of the nodes that have no Node object, which `kubectl drain` rejects."""
+    maybe_local: Sequence[str] = ()
+    """
+    Names of the other PVCs of CSI drivers that are not Hetzner's. Replicated storage such as
+    Longhorn keeps its data on the nodes' disks, and its volumes do not show on which.
+    """
+    claims: Sequence[str] = ()
+    """
+    Names of the PVCs whose volumes survive the removal of the nodes, but cannot be attached to any
+    remaining node.
+
+    A PVC is left out if `verdicts` already reports its pod as unschedulable.
+    """
+    has_other_workers: bool = False
+    """
+    Whether the cluster still has a worker in a fixed-size (not autoscaled) pool once the nodes are
+    removed. If it has none, Oxide allows ordinary pods to run on the control planes.
+    """
+
+    def pods(self, answer: Answer) -> list[Verdict]:
+        return [one for one in self.verdicts if one.answer is answer]
+
+    @property
+    def staying(self) -> list[str]:
+        """
+        Names of the pods that a drain should skip because no other node can run them. They stop
+        when their node shuts down.
+        """
+        return [one.pod for one in self.verdicts if one.stays]
+
+    def stays(self, pod: Pod) -> bool:
+        return pod_name(pod) in self.staying
+
+    def not_now_reason(self) -> str | None:
+        """
+        Return an error message if some pods fit only on nodes that are currently unavailable,
+        otherwise None.
+        """
+        if not (pods := self.pods(Answer.NOT_NOW)):
+            return None
+        problems = {name: text for one in pods for name, text in sorted(one.blocked_by.items())}
+        cordoned = " ".join(name for name, text in problems.items() if text == "is cordoned")
+        fix = (
+            f"Run `kubectl uncordon {cordoned}`"
+            if cordoned
+            else "Repair or replace one of these nodes"
+        )
+        return (
+            f"No other node can run {listed([*map(str, pods)])} (now on "
+            f"{listed(_nodes_of(pods))}), because "
+            f"{listed([f'{name} {text}' for name, text in problems.items()])}. {fix} first. "
+            f"{self.let_wait(pods)}"
+        )
+
+    def never_reason(self) -> str | None:
+        """
+        Return an error message if removing the nodes would erase data on local volumes, or if some
+        of their pods fit on no other node. Otherwise return None.
+        """
+        if self.erased:
+            return self.erased_reason()
+        # If no workers remain, ignore pods that only taints keep off the other nodes: this run
+        # makes the control planes schedulable.
+        pods = [one for one in self.pods(Answer.NEVER) if one.needs or self.has_other_workers]
+        if not pods:
+            return None
+        return (
+            f"No node could run {listed([*map(str, pods)])} after removing "
+            f"{listed(_nodes_of(pods))}. Keep a pool that fits, or move the workload first "
+            f"(docs/scaling.md, Moving a pool). {self.let_wait(pods)}"
+        )
+
+    def erased_reason(self) -> str | None:
+        """Return an error message if a removal would erase local volumes, else None."""
+        if not self.erased:
+            return None
+        nodes = sorted({*self.erased.values()})
+        names = [f"{namespace}/{name}" for namespace, name in self.erased]
+        commands = [f"`kubectl -n {space} delete pvc {name}`" for space, name in self.erased]
+        discard = listed(commands)
+        if registered := [node for node in nodes if node not in self.unregistered]:
+            discard = f"{self._drain_command(registered)}, then {discard}"
+        return (
+            f"The data of PVC {listed(names)} would be erased: it is on the local disk of "
+            f"{listed(nodes)}, regardless of the reclaim policy. To keep the data, keep the node "
+            f"or copy the data elsewhere. To discard it, run {discard}"
+        )
+
+    def let_wait(self, pods: Sequence[Verdict]) -> str:
+        """
+        Return a sentence for an error message that tells users how to proceed if they accept that
+        `pods` stay pending. It contains the `kubectl drain` command for these pods' nodes.
+        """
+        command = self._drain_command(_nodes_of(pods))
+        return f"If these pods can stay pending, drain their nodes yourself: {command}"
+
+    def _drain_command(self, nodes: Sequence[str]) -> str:
+        # Without --force, kubectl rejects a node with a pod that has no controller.
+        force = " --force" if self.lone_pods else ""
+        return (
+            f"`kubectl drain {' '.join(nodes)} --ignore-daemonsets --delete-emptydir-data{force}`"
+        )
+
+
+@dataclass(frozen=True, kw_only=True)
+class Change:
+    """
+    The nodes that the current run adds, removes or keeps. `placement` takes them into account when
+    it predicts where the pods of a drained node can be rescheduled.
+    """
+
+    coming: Sequence[Place] = ()
+    """
+    Nodes that the run creates before the drain, and that pods can therefore move to.
+
+    An entry that has the cluster autoscaler's node group label represents all future nodes of that
+    group.
+    """
+    leaving: Collection[str] = ()
+    """Names of further nodes that the run removes, and that pods therefore cannot move to."""
+    ended_groups: Collection[str] = ()
+    """Node groups of the cluster autoscaler that are removed with all their nodes."""
+    staying: Sequence[PlannedNode] = ()
+    """
+    Nodes that are meant to remain in the cluster. If one has no Node object, it counts as
+    temporarily unavailable.
+    """
+
+
+def placement(
+    api: KubernetesApi,
+    names: Collection[str],
+    change: Change | None = None,
+    *,
+    comes_back: bool = False,
+) -> Placement:
+    """
+    Predict whether the pods of the named nodes can be rescheduled if these nodes are removed.
+
+    Set `comes_back` if the nodes are only restarted. Their local volumes are then not lost, and
+    pods without a controller are not evicted.
+
+    The prediction considers taints, node selectors, node affinity and volume affinity. It ignores
+    CPU, memory and pod affinity. If a recreated pod stays pending for one of these reasons, only
+    its PDB can stop the drain.
+    """
+    change = change or Change()
+    nodes = {node.name: node for node in api.list_nodes()}
+    ended = [
+        name
+        for name, node in nodes.items()
+        if node.labels.get(NODE_GROUP_LABEL) in change.ended_groups and name not in change.leaving
+    ]
+    gone = {
+        name: Place.of(nodes[name]) if name in nodes else Place(labels={HOST: name})
+        for name in sorted({*names, *ended})
+    }
+    existing = [Place.of(nodes[n]) for n in nodes if n not in gone and n not in change.leaving]
+    others = [*existing, *change.coming, *_not_joined(change.staying, nodes)]
+    if not comes_back and any(LOCATION in place.labels for place in gone.values()):
+        others += _not_located(existing)
+    groups = {*change.ended_groups, *(one.labels.get(NODE_GROUP_LABEL) for one in change.coming)}
+    scalable = _autoscaled(api, groups)
+    volumes = _bound_volumes(api)
+    affinity = {claim: terms for claim in volumes if (terms := volume_terms(volumes[claim]))}
+
+    verdicts, lone_pods = [], []
+    erased: dict[_Claim, str] = {}
+    refused: set[_Claim] = set()
+    for name, place in gone.items():
+        pods = pods_on(api, name)
+        if not comes_back:
+            erased |= dict.fromkeys(_local_claims(place, pods, volumes, existing), name)
+        for pod in filter(_has_to_move, pods):
+            verdict = _verdict(name, pod, affinity, others, scalable)
+            if not has_controller(pod):
+                lone_pods.append(f"pod {verdict.pod}")
+                # A pod without a controller is not recreated, so it normally needs no other node.
+                # It blocks a removal only if the nodes that fit it are all unavailable.
+                if comes_back or verdict.answer is not Answer.NOT_NOW:
+                    continue
+            if comes_back and verdict.answer is Answer.NOT_NOW and _is_broken(nodes.get(name)):
+                # Do not block the restart: the node's pods are already down, and the restart may
+                # bring them back.
+                verdict = replace(verdict, answer=Answer.NEVER, stays=True)
+            verdicts.append(verdict)
+            refused |= claims_of(pod) if verdict.needs else set()
+    return Placement(
+        verdicts=verdicts,
+        lone_pods=lone_pods,
+        erased=erased,
+        unregistered=gone.keys() - nodes.keys(),
+        maybe_local=[
+            "/".join(claim)
+            for claim in sorted(volumes.keys() - erased.keys())
+            if volumes[claim]["spec"].get("csi", {}).get("driver") not in (None, CSI_DRIVER)
+        ],
+        claims=[
+            "/".join(claim)
+            for claim, terms in sorted(affinity.items())
+            if claim not in {*refused, *erased}
+            and any(place.suits(terms) for place in gone.values())
+            and not any(place.suits(terms) for place in [*others, *scalable])
+        ],
+        has_other_workers=any(map(_is_fixed_worker, existing)),
+    )
+
+
+def maybe_local_warning(claims: Sequence[str]) -> str:
+    return (
+        f"PVC {listed(claims)} does not use Hetzner's CSI driver, so its data may be on the disks "
+        "that are erased. Check that your storage system has a copy on a node that stays"
+    )
+
+
+def wait_for_removal(
+    api: KubernetesApi, names: Collection[str], change: Change, urn: str | None
+) -> Placement:
+    """Wait up to `PLACE_TIMEOUT` until the named nodes' pods can all be rescheduled.
+
+    Raises:
+        LeftBehindError: Some pods cannot be rescheduled, or local volumes would be erased.
+        ApiUnavailableError: The API did not respond in that time.
+    """
+    found = Placement()
+
+    def is_decided() -> bool:
+        nonlocal found
+        found = placement(api, names, change)
+        if found.never_reason() or not (reason := found.not_now_reason()):
+            return True
+        log_progress(urn, reason)
+        return False
+
+    comes_true(is_decided, PLACE_TIMEOUT, silence=(ApiUnavailableError,))
+    if reason := found.never_reason() or found.not_now_reason():
+        raise LeftBehindError(reason)
+    return found
+
+
+def refuse_left_behind(
+    api: KubernetesApi, names: Collection[str], change: Change, urn: str | None
+) -> None:
+    """
+    Check that the named nodes can be removed, before any of them is changed.
+
+    This waits up to `PLACE_TIMEOUT` until all their pods can be rescheduled. It raises an
+    UntouchedError if they cannot, if local volumes would be erased, or if the Kubernetes API is
+    unreachable. That error type tells the caller that nothing was changed.
+    """
+    try:
+        wait_for_removal(api, names, change, urn)
+    except LeftBehindError as error:
+        raise LeftBehindError(f"{error}. Nothing was touched") from None
+    except ApiUnavailableError as silent:
+        raise UntouchedError(
+            f"Cannot check with the Kubernetes API whether the pods of {listed(sorted(names))} "
+            f"can be rescheduled: {silent}. Nothing was touched; run `pulumi up` again"
+        ) from None
+
+
+def _verdict(
+    node: str,
+    pod: Pod,
+    affinity: Mapping[_Claim, Terms],
+    others: Sequence[Place],
+    scalable: Sequence[Place],
+) -> Verdict:
+    """
+    Decide whether one pod can be rescheduled on one of the nodes in `others` or `scalable`.
+
+    `others` holds the cluster's other nodes, and `scalable` the nodes that the cluster autoscaler
+    could create. It is not certain that the autoscaler creates a node, so `scalable` is used only
+    if the pod fits no node in `others`.
+    """
+    bonds = [(f"PVC {one[1]}", affinity[one]) for one in sorted(claims_of(pod) & affinity.keys())]
+    if terms := selector_terms(pod):
+        bonds.append(("it", terms))
+
+    def fits(place: Place) -> bool:
+        return all(place.suits(terms) for _, terms in bonds)
+
+    tolerated = [place for place in others if place.is_tolerated_by(pod)]
+    verdict = Verdict(pod=pod_name(pod), node=node, answer=Answer.YES, stays=not tolerated)
+    problems = [(place.name, place.problem_for(pod)) for place in tolerated if fits(place)]
+    if problems and all(problem for _, problem in problems):
+        return replace(verdict, answer=Answer.NOT_NOW, blocked_by=dict(reversed(problems)))
+    if problems or any(map(fits, scalable)):
+        return verdict
+    # If every node has a taint that the pod does not tolerate, check whether a node would fit
+    # without its taints.
+    places = [*(tolerated or others), *scalable]
+    # List all requirements if each matches some node, but no node matches them all.
+    unmet = [one for one in bonds if not any(place.suits(one[1]) for place in places)] or bonds
+    needs = ", ".join(f"{what} needs {terms_text(terms)}" for what, terms in unmet)
+    return replace(verdict, answer=Answer.NEVER, needs="" if any(map(fits, places)) else needs)
+
+
+def _local_claims(
+    node: Place, pods: Sequence[Pod], volumes: Mapping[_Claim, Any], others: Sequence[Place]
+) -> Iterator[_Claim]:
+    """Yield the PVCs whose data is on this node's disk and on no other node's."""
+    used = {claim for pod in pods for claim in claims_of(pod)}
+    # Exclude ephemeral PVCs: Kubernetes deletes them together with their pods.
+    ephemeral = {
+        (pod["metadata"]["namespace"], f"{pod['metadata']['name']}-{volume['name']}")
+        for pod in pods
+        for volume in pod.get("spec", {}).get("volumes") or ()
+        if "ephemeral" in volume
+    }
+    for claim in sorted(volumes.keys() - ephemeral):
+        spec, terms = volumes[claim]["spec"], volume_terms(volumes[claim])
+        # Look for the node's name in the volume's node affinity under any label key, because CSI
+        # drivers for local disks use their own labels.
+        is_named = any(
+            demand["operator"] == "In" and node.name in demand["values"]
+            for term in terms
+            for demand in demands(term)
+        )
+        is_on_disk = "local" in spec or "hostPath" in spec
+        is_here = is_named or (is_on_disk and (node.suits(terms) if terms else claim in used))
+        if is_here and not any(place.suits(terms) for place in others):
+            yield claim
+
+
+def _bound_volumes(api: KubernetesApi) -> dict[_Claim, Any]:
+    return {
+        (claim["namespace"], claim["name"]): volume
+        for volume in api.items("/api/v1/persistentvolumes")
+        if volume.get("status", {}).get("phase") == "Bound"
+        and (claim := volume["spec"].get("claimRef"))
+    }
+
+
+def _has_to_move(pod: Pod) -> bool:
+    return is_evictable(pod) and not pod["metadata"].get("deletionTimestamp")
+
+
+def _is_broken(node: KubeNode | None) -> bool:
+    return node is None or not node.is_ready or node.no_network_reason is not None
+
+
+def _is_fixed_worker(place: Place) -> bool:
+    pool = place.labels.get(POOL_NODE_LABEL, CONTROL_PLANE_POOL)
+    return pool != CONTROL_PLANE_POOL and NODE_GROUP_LABEL not in place.labels
+
+
+def _nodes_of(pods: Iterable[Verdict]) -> list[str]:
+    return sorted({one.node for one in pods})
+
+
+def _not_joined(expected: Iterable[PlannedNode], nodes: Collection[str]) -> list[Place]:
+    """
+    Return a `Place`, marked as unavailable, for each expected worker that has no Node object.
+
+    Control planes are left out, because their taints keep ordinary pods off them.
+    """
+    return [
+        replace(Place.planned(one.location, one.pool, one.name), problem="is not in the cluster")
+        for one in expected
+        if one.name not in nodes and one.pool != CONTROL_PLANE_POOL
+    ]
+
+
+def _not_located(places: Iterable[Place]) -> list[Place]:
+    """
+    Return a `Place`, marked as unavailable, for each new node that has no location label yet.
+
+    Such a `Place` matches any location. A pod that requires a location therefore counts as waiting
+    for that node, rather than as unschedulable.
+    """
+    return [
+        replace(place, is_planned=True, problem="has not reported its location")
+        for place in places
+        if LOCATION not in place.labels
+    ]
+
+
+def _autoscaled(api: KubernetesApi, ended: Collection[str | None]) -> list[Place]:
+    """
+    Return one `Place` for each node group of the cluster autoscaler, which represents the nodes
+    that the group could add. Groups in `ended` are left out, and so are the groups of their
+    fallback server types, whose names have the group's name as a prefix.
+    """
+    prefixes = tuple(f"{group}-" for group in ended if group)
+    options = [
+        word.removeprefix("--nodes=").split(":")
+        for deployment in api.items(_AUTOSCALER)
+        for container in deployment["spec"]["template"]["spec"]["containers"]
+        for word in container.get("command") or ()
+        if word.startswith("--nodes=")
+    ]
+    return [
+        Place.planned(where)
+        for _, _, _, where, group in options
+        if not f"{group}-".startswith(prefixes)
+    ]

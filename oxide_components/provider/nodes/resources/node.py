@@ -1,0 +1,359 @@
+"""The `Node` resource: keeps one node healthy, with the desired server type, Talos and config."""
+
+from collections.abc import Iterable, Iterator, Set
+from contextlib import suppress
+from dataclasses import replace
+
+import pulumi
+
+from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.clients.hetzner.api import explained
+from oxide_components.clients.hetzner.client import by_id
+from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.clients.talos.node_api import TalosNode
+from oxide_components.clients.talos.talosctl import Talosctl
+from oxide_components.common.process.progress import log_info, log_warning
+from oxide_components.engine.compression import pack, unpack
+from oxide_components.engine.life_cycle import LifeCycle
+from oxide_components.engine.properties import as_resolved, dump, is_known
+from oxide_components.engine.resource import Resource
+from oxide_components.errors import OxideError
+from oxide_components.provider.hetzner.attachment import ServerDrift
+from oxide_components.provider.hetzner.project import Project
+from oxide_components.provider.hetzner.sold_out import IGNORE_STOCK, sold_out_reason
+from oxide_components.provider.nodes import (
+    config_change,
+    departures,
+    journal,
+    older_releases,
+    server_type_checks,
+)
+from oxide_components.provider.nodes.inputs import ChangeInputs, WantedSystem, node_inputs
+from oxide_components.provider.nodes.node_info import NodeInfo
+from oxide_components.provider.nodes.preview import changes as planned
+from oxide_components.provider.nodes.preview.announcement import MAY_RESTART, Effect, announce
+from oxide_components.provider.nodes.preview.restarts import foresee_repairs, foresee_restart
+from oxide_components.provider.nodes.servers import Servers, may_replace_servers
+from oxide_components.provider.nodes.steps import config_changes, needs_type, steps
+from oxide_components.provider.nodes.view import NodeView
+from oxide_components.settings.checks.upgrade_steps import talos_step_problem
+
+from .node_labels import label_changes
+from .node_props import NodeProps
+from .node_update import take_turn
+
+_RESUMES = "resumes its unfinished change"
+
+
+class NodeLifeCycle(LifeCycle[NodeProps]):
+    """Updates a node when its settings change or its server is replaced."""
+
+    shares_credentials = True
+    tells_changes = True
+    secret_outputs = ("machine_configuration",)
+
+    def check(self, olds: NodeProps | None, news: NodeProps) -> Iterable[str]:
+        problem = server_type_checks.architecture_problem(news, news.made_as, news.server_type)
+        if problem and not news.is_skipped:
+            yield problem
+        if olds is None:
+            _warn_if_unrecorded(news)
+        if olds is None or olds.server_id != news.server_id:
+            _announce_first_update(news)
+        if olds is None and (config := news.wanted.config) and is_known(config):
+            yield from config_change.ineffective_on_new_node(news, config)
+
+    def diff(self, olds: NodeProps, news: NodeProps) -> bool:
+        """Report the node's changes in the preview. Raise if a change cannot be applied."""
+        _refuse_sold_out(olds, news)
+        if not (is_known(news.server_id) or news.kubeconfig):
+            # With `--replace`, Pulumi calls `diff` without the program's inputs before it deletes
+            # the server. Skip the checks: Pulumi calls `diff` again later, with the inputs.
+            return True
+        needs_record = bool(news.wanted.config) and not olds.machine_configuration
+        olds = _with_journal(_with_older_record(olds))
+        changes = dict(_changes(olds, news))
+        # A refresh passes no program inputs, so `kubeconfig` is empty. Skip these checks then: they
+        # could fail the refresh in `oxide recover`, which may be about to finish an upgrade.
+        if news.kubeconfig and olds.server_id == news.server_id and not news.is_skipped:
+            _warn_if_gone(news)
+            _refuse(olds, news, has_changes=bool(changes or olds.pending))
+        if olds.pending:
+            changes |= _resumption({*changes.values()})
+        touches_node = any(one != Effect.WAITING for one in changes.values())
+        changes |= dict.fromkeys(label_changes(olds, news), Effect.SERVING)
+        if not any(changes):
+            return bool(changes or needs_record) and not news.is_skipped
+        effect = next(one for one in Effect if one in changes.values())
+        what = "; ".join(filter(None, changes))
+        if news.is_skipped:
+            announce(news.urn, f"skipped (rollout.skipNodes); {what}", Effect.WAITING)
+            return False
+        if "" in changes and {changes[one] for one in changes if one} == {Effect.WAITING}:
+            announce(news.urn, what, Effect.WAITING)
+            return True
+        announce(news.urn, what, effect)
+        if touches_node and effect != Effect.CREATED:
+            _foresee(news, effect)
+        return effect != Effect.WAITING or needs_record
+
+    def create(self, props: NodeProps) -> NodeProps:
+        return take_turn(props, None)
+
+    def update(self, olds: NodeProps, news: NodeProps) -> NodeProps:
+        return take_turn(news, _with_journal(_with_older_record(olds)))
+
+    def delete(self, props: NodeProps) -> None:
+        departures.refuse_deletion(props.run, props.node_name)
+        ids = props.run.cluster(props.cluster_name).recorded_ids
+        ids["server", props.node_name] = props.server_id
+        if not props.has_deletion and _is_gone(props):
+            log_warning(
+                props.urn,
+                f"the server of {props.node_name} is gone but is still in the state, so deleting "
+                "it will fail. Run `pulumi refresh --target '**hcloud:index/**'`, then repeat "
+                "your command",
+            )
+
+    def read(self, props: NodeProps) -> NodeProps:
+        """Refresh the state from the node. Values that cannot be read stay unchanged."""
+        # Clear the recorded drift (missing labels, firewalls, network or name), because the refresh
+        # reads the server again.
+        props = replace(props, lacks=ServerDrift())
+        if props.is_skipped:
+            return props
+        observed = _observe(props)
+        if observed.is_registered is not None:
+            node = observed.node
+            if (
+                node is None
+                or node.needs_restoring
+                or older_releases.annotated_entry(node, props.server_id)
+            ):
+                props = replace(props, pending=True)
+            if node and node.talos_version:
+                props = replace(props, talos_version=node.talos_version)
+        recorded = props.reached
+        keys: list[str] = []
+        with suppress(OxideError):
+            keys = config_changes(observed, recorded)
+        if observed.config and (keys or not recorded.config):
+            props = replace(props, machine_configuration=pack(observed.config))
+        # A killed run may have made these changes. Only the Node object shows whether it finished,
+        # and only an update checks whether it has installed the image.
+        has_changed = keys or observed.server_type not in (None, props.server_type)
+        if (has_changed and observed.is_registered is None) or "machine.install.image" in keys:
+            props = replace(props, pending=True)
+        return replace(props, server_type=observed.server_type or props.server_type)
+
+
+class Node(
+    Resource[NodeProps],
+    life_cycle=NodeLifeCycle,
+    secret_outputs=NodeLifeCycle.secret_outputs,
+    keeps_dependencies=("server_id",),
+):
+    """Brings one node to its desired server type, Talos and config, and awaits its health."""
+
+    @classmethod
+    def of(
+        cls,
+        node: NodeInfo,
+        rollout: ChangeInputs,
+        system: WantedSystem,
+        opts: pulumi.ResourceOptions,
+    ) -> "Node":
+        lacks = node.get("lacks", pulumi.Output.from_input(ServerDrift()))
+        properties = NodeProps(
+            **vars(node_inputs(node, rollout)),
+            server_type=as_resolved(node["server_type"]),
+            fallback_types=node.get("fallback_types", ()),
+            made_as=as_resolved(node["server"].server_type),
+            made_from=as_resolved(node["server"].image),
+            server_urn=as_resolved(node["server"].urn),
+            has_deletion=True,
+            lacks=as_resolved(lacks.apply(dump)),
+            hetzner_labels=as_resolved(node.get("hetzner_labels")),
+            talos_version=system.talos_version,
+            schematic_id=system.schematic_id,
+            is_chosen=system.talos_is_chosen,
+            held=system.held(node),
+        )
+        return cls(node["resource_name"], properties, opts)
+
+
+def _resumption(effects: Set[Effect]) -> dict[str, Effect]:
+    """Describe an unfinished change, given the effects of the node's other changes."""
+    if effects <= {Effect.WAITING}:
+        return {_RESUMES: Effect.REBOOTED}
+    if effects & {Effect.CREATED, Effect.REBOOTED}:
+        return {}
+    return {f"{_RESUMES}, so {MAY_RESTART}": Effect.SERVING}
+
+
+def _foresee(props: NodeProps, effect: Effect) -> None:
+    if not (props.kubeconfig and is_known(props.cluster_name)):
+        return
+    run = props.run.cluster(props.cluster_name)
+    # While this node waits for the others, the update repairs them.
+    foresee_repairs(props, {props.node_name, *(run.with_server & run.wanted.copy().keys())})
+    foreseen = run.foreseen.get(props.node_name)
+    if effect.takes_out and not (foreseen and foreseen.looks_down):
+        foresee_restart(props)
+
+
+def _announce_first_update(props: NodeProps) -> None:
+    """Report a node whose server an earlier, unfinished run has created."""
+    if props.is_skipped or not (is_known(props.server_id) and is_known(props.cluster_name)):
+        return
+    if props.node_name not in props.run.cluster(props.cluster_name).new_servers:
+        log_info(props.urn, f"finishes the creation of {props.node_name}, so {MAY_RESTART}")
+
+
+def _refuse_sold_out(olds: NodeProps, news: NodeProps) -> None:
+    """Reject `pulumi up --replace` before it deletes a server whose type is sold out."""
+    if is_known(news.server_id):
+        return
+    reason = None
+    # Ignore errors: if Hetzner is unreachable, Pulumi cannot delete the server either.
+    with suppress(OxideError), explained(olds.node_name):
+        project = Project.for_preview(olds.run, olds.cluster_name)
+        if server := by_id(project.client.servers, olds.server_id or None):
+            is_new_type = is_known(news.server_type) and needs_type(olds.view, news.wanted)
+            ordered = news.server_type if is_new_type else olds.server_type
+            reason = sold_out_reason(project, server.location.name, ordered)
+    if reason:
+        command = f"oxide replace {olds.node_name}"
+        raise OxideError(
+            f"{reason}, so {olds.node_name} may not get a new server. Oxide has therefore kept "
+            f"the current server. To reinstall that server, run `{command}`. To get a new server "
+            f"that can also be one of the fallbackServerTypes, run `{command} --new-server`. To "
+            f"skip this check, set {IGNORE_STOCK}=true in the environment"
+        )
+
+
+def _warn_if_gone(props: NodeProps) -> None:
+    """Warn if the run's list of servers lacks the node's server. This sends no request."""
+    existing = is_known(props.cluster_name) and props.run.cluster(props.cluster_name).server_ids
+    if existing and props.server_id not in existing:
+        log_warning(
+            props.urn,
+            f"the server of {props.node_name} is gone: `pulumi up --refresh` creates a new one",
+        )
+
+
+def _warn_if_unrecorded(props: NodeProps) -> None:
+    """Warn if Pulumi plans to create a server that already exists. This sends no request."""
+    if is_known(props.server_id) or not all(map(is_known, (props.cluster_name, props.node_name))):
+        return
+    has_server = props.node_name in props.run.cluster(props.cluster_name).with_server
+    if has_server and not may_replace_servers():
+        log_warning(
+            props.urn,
+            f"{props.node_name} has a server that is not in the state, so creating one will fail. "
+            "Run `oxide recover`, which adds the server to the state",
+        )
+
+
+def _is_gone(props: NodeProps) -> bool:
+    """Return whether the node's server was deleted. False if Hetzner is unreachable."""
+    with suppress(OxideError), hetzner_api.explained(props.node_name):
+        client = hetzner_api.client(props.run.account, hetzner_api.LOOKUP_TIMEOUT)
+        return by_id(client.servers, props.server_id or None) is None
+    return False
+
+
+def _with_older_record(olds: NodeProps) -> NodeProps:
+    """Oxide 0.3 and older recorded the applied machine config in the `NodeConfig` resource."""
+    if olds.machine_configuration:
+        return olds
+    config, pending = olds.run.cluster(olds.cluster_name).older_records.get(
+        olds.node_name, ("", False)
+    )
+    return replace(olds, machine_configuration=config, pending=olds.pending or pending)
+
+
+def _with_journal(olds: NodeProps) -> NodeProps:
+    """An entry shows that a repair, `oxide replace` or a killed run may have changed the node."""
+    servers = Servers(olds)
+    # While the servers are unknown, `Roster` is updated, and fails unless it can list them.
+    if not (olds.run.has_program and servers.are_known()):
+        return olds
+    has_entry = journal.entry_of(servers.by_id().get(olds.server_id))
+    return replace(olds, pending=True) if has_entry else olds
+
+
+def _observe(props: NodeProps) -> NodeView:
+    """Query a node for a refresh. Ignore errors, so that it succeeds on a broken cluster."""
+    found = NodeView(name=props.node_name, is_control_plane=props.is_control_plane)
+    with suppress(Exception):
+        found = found.with_node(KubernetesApi(props.kubeconfig, LOOK_UP_TIMEOUT).node(found.name))
+    with suppress(Exception):
+        client = hetzner_api.client(props.run.account, server_type_checks.PREVIEW_TIMEOUT)
+        found = found.with_server(client.servers.get_by_id(int(props.server_id)))
+    # A request to a node that is not Ready would time out through each control plane.
+    ways = props.control_planes if found.is_ready else []
+    # Always ask a control plane: its config may be the reason why the Kubernetes API is down.
+    if ways := ways or [one for one in props.control_planes if one.name == props.node_name]:
+        with suppress(Exception), Talosctl(props.talosconfig) as talosctl:
+            machine = TalosNode(talosctl, props.node_name, props.private_address, ways)
+            found = replace(found, config=machine.config(LOOK_UP_TIMEOUT))
+    return found
+
+
+def _refuse(olds: NodeProps, news: NodeProps, *, has_changes: bool) -> None:
+    """Reject an impossible change. `check` cannot, because Pulumi passes it no outputs."""
+    _check_step(olds.talos_version, news)
+    if needs_type(olds.view, news.wanted) and is_known(news.server_type):
+        client = hetzner_api.client(news.run.account, server_type_checks.PREVIEW_TIMEOUT)
+        server_type_checks.preview(client, news, news.server_type)
+        # Skip the warnings after a failed update. The user is then probably going back to the old
+        # server type, which is the fix.
+        if olds.server_type and not olds.pending:
+            server_type_checks.warn_of_firmware(news, olds.server_type, news.server_type)
+            planned.warn_of_type_change(news, unpack(olds.machine_configuration))
+    before, after = unpack(olds.machine_configuration), news.wanted.config
+    if has_changes and before and after:
+        # If the new config is unknown, check the recorded one, which has the same secrets.
+        config_change.foresee_secrets(news, olds, after if is_known(after) else before)
+        if is_known(after) and before != after:
+            config_change.refuse_fixed_changes(news, before, after)
+            if news.held and is_known(news.held):
+                config_change.refuse_unreadable(news, after, olds.talos_version, news.held)
+
+
+def _check_step(before: str, news: NodeProps) -> None:
+    after = news.talos_version
+    if before == after or not is_known(after):
+        return
+    if not news.is_chosen:
+        raise OxideError(
+            f"talosVersion is not set, but an upgrade to {after} is unfinished: {news.node_name} "
+            f"runs {before}. To return all nodes to {before}, run `pulumi config set talosVersion "
+            f"{before}`. To continue the upgrade, set it to {after}"
+        )
+    if problem := talos_step_problem(before, after, runs_etcd=news.is_control_plane):
+        raise OxideError(f"talosVersion: {news.node_name}: {problem}")
+
+
+def _changes(olds: NodeProps, news: NodeProps) -> Iterator[tuple[str, Effect]]:
+    """Yield each change with its effect. A change with an empty text is applied, but not shown."""
+    if olds.server_id != news.server_id:
+        yield "a new server replaces the old one", Effect.CREATED
+        return
+    # Report only drift that differs from the last run's. Drift that an update has already repaired
+    # stays in the state until the next refresh.
+    if is_known(news.lacks) and news.lacks and news.lacks != olds.lacks:
+        yield f"restores missing settings of its server: {news.lacks}", Effect.SERVING
+    recorded, wanted = replace(olds.view, journal=None), news.wanted
+    if wanted.is_held and (upgrade := planned.upgrade_text(recorded, wanted)):
+        yield f"waits ({news.held}): {upgrade}", Effect.WAITING
+    if not is_known(wanted.talos_version):
+        wanted = replace(wanted, is_held=True)
+    is_config_known = is_known(wanted.config)
+    wanted = wanted if is_config_known else replace(wanted, config="")
+    for text in planned.described(news, recorded, wanted):
+        yield text, planned.effect_of(steps(recorded, wanted)) if text else Effect.SERVING
+    if not is_config_known:
+        text = "its config depends on values that are not known until the update"
+        yield f"{text}, and {MAY_RESTART}", Effect.SERVING

@@ -1,0 +1,83 @@
+"""The properties of the `Node` resource: a node's desired and last observed state."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import field, replace
+
+from oxide_components.common.facts.nodes import WantedNode
+from oxide_components.engine.compression import unpack
+from oxide_components.engine.properties import Secret, is_known, record
+from oxide_components.provider.hetzner.attachment import ServerDrift
+from oxide_components.provider.nodes.inputs import NodeInputs
+from oxide_components.provider.nodes.journal import Entry
+from oxide_components.provider.nodes.older_releases import UNKNOWN_CHANGE
+from oxide_components.provider.nodes.view import NodeView, Power
+
+
+@record
+class NodeProps(NodeInputs):
+    """Properties of one node. Inputs hold the desired state, outputs the last observed state."""
+
+    server_type: str
+    fallback_types: Sequence[str] = ()
+    made_as: str = ""
+    """Server type with which the server was created."""
+    made_from: str = ""
+    """ID of the image from which the server was created."""
+    server_urn: str = ""
+    has_deletion: bool = False
+    """Whether a `Deletion` resource deletes the server. False in a state of Oxide 0.3 or older."""
+    lacks: ServerDrift = field(default_factory=ServerDrift)
+    """The settings that the server is missing according to the state. An update restores them."""
+    hetzner_labels: Mapping[str, str] | None = None
+    """The server's custom labels."""
+    talos_version: str
+    schematic_id: str = ""
+    is_chosen: bool = True
+    """Whether the user set the Talos version."""
+    held: str = ""
+    """Name of the setting that pauses this node's Talos upgrade. Empty if not paused."""
+    machine_configuration: Secret = ""
+    """Output: the last applied config, compressed. `NodeConfig` has the desired config."""
+    pending: bool | None = None
+    """Output: whether the other outputs are in doubt, after a failed update or a refresh."""
+
+    @property
+    def wanted(self) -> WantedNode:
+        """The machine config is empty if the run excludes `NodeConfig`, as `--target` can."""
+        own = WantedNode(
+            name=self.node_name,
+            role=self.role,
+            pool=self.pool,
+            server_type=self.server_type,
+            fallback_types=self.fallback_types,
+            talos_version=self.talos_version,
+            schematic_id=self.schematic_id,
+            is_held=bool(self.held) and is_known(self.held),
+        )
+        if not (is_known(self.cluster_name) and is_known(self.node_name)):
+            return own
+        if (declared := self.run.cluster(self.cluster_name).wanted.get(self.node_name)) is None:
+            return own
+        image, pins = declared.image_id, declared.pins_schematic
+        return replace(own, image_id=image, pins_schematic=pins, config=declared.config)
+
+    @property
+    def reached(self) -> WantedNode:
+        """The state that the outputs record."""
+        return replace(self.wanted, config=unpack(self.machine_configuration))
+
+    @property
+    def view(self) -> NodeView:
+        """The view that the outputs record."""
+        is_older = self.node_name in self.run.cluster(self.cluster_name).older_records
+        entry = UNKNOWN_CHANGE if is_older else Entry()
+        return NodeView(
+            name=self.node_name,
+            is_control_plane=self.is_control_plane,
+            power=Power.ON,
+            server_type=self.server_type,
+            config=unpack(self.machine_configuration),
+            talos_version=self.talos_version,
+            schematic=self.schematic_id,
+            journal=entry if self.pending else None,
+        )

@@ -1,0 +1,135 @@
+"""Give a `Node` resource's node its turn, and compute the outputs to save in the state."""
+
+from dataclasses import replace
+from functools import partial
+
+from oxide_components.common.process.progress import log_warning
+from oxide_components.engine.compression import pack, unpack
+from oxide_components.engine.life_cycle import UnfinishedError
+from oxide_components.errors import OxideError
+from oxide_components.provider.hetzner.attachment import restore_missing
+from oxide_components.provider.hetzner.project import Project
+from oxide_components.provider.nodes.actions.executor import CHANGES
+from oxide_components.provider.nodes.decision import announced
+from oxide_components.provider.nodes.inputs import failure
+from oxide_components.provider.nodes.journal import Entry
+from oxide_components.provider.nodes.loop import Loop
+from oxide_components.provider.nodes.observer import Turn
+from oxide_components.provider.nodes.servers import Servers
+from oxide_components.provider.nodes.steps import needs_type, steps
+from oxide_components.provider.nodes.view import Goal, NodeView
+
+from .node_labels import apply_labels, journal_locked
+from .node_props import NodeProps
+
+
+def take_turn(news: NodeProps, olds: NodeProps | None) -> NodeProps:
+    had = olds if olds and olds.server_id == news.server_id else None
+    if news.is_skipped:
+        return replace(_unfinished(news, olds), hetzner_labels=(had or news).hetzner_labels)
+    # A failure here must leave the state as it is: an unfinished change may restart the node.
+    apply_labels(news, had)
+    try:
+        if news.lacks:
+            project, say = Project.of(news.run, news.cluster_name), partial(log_warning, news.urn)
+            with journal_locked(news):
+                address = restore_missing(
+                    project, news.server_id, news.lacks, news.private_address, say
+                )
+            news = replace(news, private_address=address)
+        if had and not _concerns_node(had, news):
+            return _recorded(news, had, None)
+        servers = Servers(news)
+        if had:
+            servers.fetched(news.node_name, news.server_id)
+        elif news.server_id not in servers.by_id():
+            # One list serves all new nodes.
+            servers.listed()
+        with news.locked() as talosctl:
+            loop = Loop(talosctl, news, [_turn(news, olds, had)])
+            loop.run()
+        servers.close_journal(news.node_name, news.server_id)
+    except OxideError as error:
+        raise UnfinishedError(failure(error), _unfinished(news, olds)) from None
+    return _recorded(news, had, loop.view.node(news.node_name))
+
+
+def _concerns_node(had: NodeProps, news: NodeProps) -> bool:
+    """Return False if only the state, or the server's labels, name or firewalls change."""
+    if had.pending or (news.lacks and news.lacks.subnet_id):
+        return True
+    is_unrecorded = bool(news.wanted.config) and not had.machine_configuration
+    return is_unrecorded or bool(steps(had.view, news.wanted))
+
+
+def _turn(news: NodeProps, olds: NodeProps | None, had: NodeProps | None) -> Turn:
+    if had:
+        recorded: NodeView | None = had.view
+        reads_schematic = had.schematic_id != news.schematic_id
+        reads_schematic |= bool(had.pending) and news.wanted.pins_schematic
+    else:
+        # The Node object keeps the taints of the previous server's config.
+        recorded = replace(olds.view, journal=Entry()) if olds else None
+        reads_schematic = _may_have_older_image(news)
+    return Turn(
+        props=news,
+        goal=Goal.UPDATE,
+        wanted=replace(news.wanted, is_held=bool(had and news.held)),
+        recorded=recorded,
+        is_new=had is None,
+        reads_schematic=reads_schematic,
+    )
+
+
+def _may_have_older_image(news: NodeProps) -> bool:
+    """A failed run may have created the server before the user changed the system extensions."""
+    is_old = news.run.cluster(news.cluster_name).has_old_image
+    return is_old or news.made_from not in ("", news.wanted.image_id)
+
+
+def _recorded(news: NodeProps, had: NodeProps | None, seen: NodeView | None) -> NodeProps:
+    """Return the properties after a successful update. A paused upgrade stays to be done."""
+    before, config = had or news, news.wanted.config
+    is_held = seen is None or announced(seen).is_held
+    if seen:
+        _warn_of_changes_by_hand(news, seen)
+    return replace(
+        news,
+        server_type=(seen and seen.server_type) or before.server_type,
+        talos_version=(seen and seen.talos_version) or before.talos_version,
+        schematic_id=before.schematic_id if is_held else news.schematic_id,
+        machine_configuration=pack(config) if config else before.machine_configuration,
+        pending=False,
+    )
+
+
+def _warn_of_changes_by_hand(news: NodeProps, seen: NodeView) -> None:
+    differences = []
+    if needs_type(seen, news.wanted):
+        differences.append(f"has the server type {seen.server_type}, not {news.server_type}")
+    if seen.talos_version not in (None, news.talos_version) and not news.held:
+        differences.append(f"runs Talos {seen.talos_version}, not {news.talos_version}")
+    if differences:
+        fix = (
+            "It was changed outside Oxide. To keep the change, update your settings to match. To "
+            "revert it, run `pulumi up` again"
+        )
+        log_warning(news.urn, f"{news.node_name} {', and '.join(differences)}. {fix}")
+
+
+def _unfinished(news: NodeProps, olds: NodeProps | None) -> NodeProps:
+    """Return the properties to record for a node whose update failed or was skipped."""
+    had = olds if olds and olds.server_id == news.server_id else news
+    # Keep the old config until the node is changed: it shows which taints are Oxide's.
+    config = olds.machine_configuration if olds else ""
+    tried = news.run.cluster(news.cluster_name).attempts(news.node_name).tried
+    if news.wanted.config and (not unpack(config) or any(one in CHANGES for one in tried)):
+        config = pack(news.wanted.config)
+    return replace(
+        news,
+        server_type=had.server_type,
+        talos_version=had.talos_version,
+        schematic_id="" if had is news and _may_have_older_image(news) else had.schematic_id,
+        machine_configuration=config,
+        pending=True,
+    )

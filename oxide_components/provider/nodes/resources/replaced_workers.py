@@ -1,0 +1,104 @@
+"""The `ReplacedWorkers` resource, which removes old workers once the new workers are Ready."""
+
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+
+from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.common.facts.naming import NODE_GROUP_LABEL, POOL_NODE_LABEL, ROLE_WORKER
+from oxide_components.common.facts.nodes import PlannedNode
+from oxide_components.common.process.progress import log_info, log_warning
+from oxide_components.engine.life_cycle import LifeCycle
+from oxide_components.engine.properties import is_known, record
+from oxide_components.engine.resource import Resource
+from oxide_components.errors import OxideError, UntouchedError
+from oxide_components.provider.hetzner.project import Project
+from oxide_components.provider.nodes import departures
+from oxide_components.provider.nodes.actions.cluster_node import DrainInputs
+from oxide_components.provider.nodes.conditions import OF_REMOVED_POOL, UnmetConditionError
+from oxide_components.provider.nodes.leaving import ProtectedError, remove_nodes
+from oxide_components.provider.nodes.preview.removals import foresee
+from oxide_components.provider.nodes.rescheduling import LeftBehindError
+
+
+@record
+class ReplacedWorkersProps(DrainInputs):
+    """A refresh of the `Node` resources, which store no credentials, uses the ones stored here."""
+
+    nodes: Sequence[PlannedNode] = ()
+    """The old workers to remove: the `superseded` output of `Roster`."""
+    pool: Sequence[PlannedNode] = ()
+    """All workers of a standalone `WorkerPool`. Deleting this resource removes them."""
+
+
+class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
+    tells_changes = True
+
+    def check(
+        self, _olds: ReplacedWorkersProps | None, news: ReplacedWorkersProps
+    ) -> Iterable[str]:
+        """Announce the removals, which `Roster` does only if the desired nodes change."""
+        for node in news.nodes if news.nodes and is_known(news.nodes) else ():
+            if departures.is_blocked(news.run, [node.name]):
+                log_info(news.urn, f"{node.name} will be removed: drained, reset and deleted")
+        return ()
+
+    def diff(self, olds: ReplacedWorkersProps, news: ReplacedWorkersProps) -> bool:
+        names = {node.name for node in news.nodes} if is_known(news.nodes) else set()
+        # An unchanged list does not prove that there is nothing to do: workers with the same names
+        # can be added back and replaced again. In that case, `Roster` has blocked the deletion of
+        # their servers in this run.
+        if news.nodes == olds.nodes and not departures.is_blocked(news.run, names):
+            departures.allow_deletion(news.run, names)
+            return olds.pool != news.pool
+        if names:
+            foresee(olds, names, news, after_repairs=True)
+        return True
+
+    def create(self, props: ReplacedWorkersProps) -> ReplacedWorkersProps:
+        remove_nodes(props.nodes, props, recorded=props.control_planes)
+        return props
+
+    def delete(self, props: ReplacedWorkersProps) -> None:
+        """
+        Remove the workers of a `WorkerPool` that is deleted without its cluster.
+
+        An unreachable cluster is an error, except in a destroy or if no control plane is running.
+        """
+        if not props.pool:
+            return
+        pool = _whole_pool(props)
+        try:
+            remove_nodes(pool, props, recorded=props.control_planes)
+        except (ProtectedError, LeftBehindError):
+            raise
+        except UnmetConditionError as error:
+            raise OxideError(f"{error}. {OF_REMOVED_POOL}") from None
+        except UntouchedError as error:
+            if props.run.has_program and _has_running_control_plane(props):
+                # Fail: the cluster may be healthy, and only unreachable from this machine.
+                raise
+            departures.allow_deletion(props.run, (node.name for node in pool))
+            log_warning(props.urn, f"deleting the pool's servers without a drain: {error}")
+
+
+def _has_running_control_plane(props: ReplacedWorkersProps) -> bool:
+    names = {node.name for node in props.control_planes}
+    servers = Project.of(props.run, props.cluster_name).by_node()
+    return any(servers[name].status != "off" for name in names & servers.keys())
+
+
+def _whole_pool(props: ReplacedWorkersProps) -> list[PlannedNode]:
+    """Also return the nodes that only have the pool's label: a failed run records none."""
+    found, pools = {node.name: node for node in props.pool}, {node.pool for node in props.pool}
+    # If the API is unreachable, use only the workers in the state.
+    with suppress(OxideError):
+        for node in KubernetesApi(props.kubeconfig, LOOK_UP_TIMEOUT).list_nodes():
+            pool = node.labels.get(POOL_NODE_LABEL, "")
+            if pool in pools and NODE_GROUP_LABEL not in node.labels:
+                worker = PlannedNode(name=node.name, role=ROLE_WORKER, pool=pool, index=0)
+                found.setdefault(node.name, worker)
+    return list(found.values())
+
+
+class ReplacedWorkers(Resource[ReplacedWorkersProps], life_cycle=ReplacedWorkersLifeCycle):
+    """A resource that removes old workers from the cluster once their replacements are Ready."""

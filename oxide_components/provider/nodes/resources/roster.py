@@ -1,0 +1,273 @@
+"""
+The `Roster` resource: the list of desired nodes.
+
+Before any server is changed, its update repairs the nodes that are down, and removes those that are
+no longer listed. Pulumi deletes their servers at the end of a successful run.
+"""
+
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any
+
+import pulumi
+
+from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT, REQUEST_TIMEOUT
+from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
+from oxide_components.common.facts.nodes import Endpoint, PlannedNode
+from oxide_components.common.process.progress import log_info
+from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
+from oxide_components.engine.properties import is_known
+from oxide_components.engine.resource import Resource
+from oxide_components.errors import OxideError, UntouchedError
+from oxide_components.provider.nodes import departures
+from oxide_components.provider.nodes.journal import Do
+from oxide_components.provider.nodes.leaving import leaving_order, remove_nodes
+from oxide_components.provider.nodes.preview.removals import foresee
+from oxide_components.provider.nodes.reaching import answering, working_api
+from oxide_components.provider.nodes.servers import Servers
+
+from . import roster_repairs
+from .roster_props import RosterProps, new_nodes
+from .roster_quota import make_room, needs_room
+from .roster_refusals import (
+    bound_to_location,
+    kind_refusal,
+    move_refusal,
+    name_refusal,
+    project_refusal,
+    protection_refusal,
+    quorum_refusal,
+    taken_refusal,
+)
+
+_STEPS = "reset and removed from Kubernetes. Then its server is deleted"
+
+
+class RosterLifeCycle(LifeCycle[RosterProps]):
+    tells_changes = True
+
+    def filled(self, _olds: RosterProps | None, news: RosterProps) -> RosterProps:
+        return replace(news, wanted=roster_repairs.wanted_digest(news, news.names))
+
+    def check(self, olds: RosterProps | None, news: RosterProps) -> Iterable[str]:
+        olds = olds or RosterProps(cluster_name=news.cluster_name, run=news.run)
+        before, after = olds.planned, news.planned
+        # Record that `Roster` is part of this run. If `--target` excludes it, this call never
+        # happens, and no server may be deleted.
+        departures.block_deletion(news.run)
+        refusal = (
+            taken_refusal(after, news.taken_pools)
+            or project_refusal(olds, news)
+            or kind_refusal(before, after, olds.autoscaled_pools, news.autoscaled_pools)
+            or quorum_refusal(before, after, olds.with_server)
+            or move_refusal(bound_to_location(olds, news), after)
+            or protection_refusal(olds, news)
+            or name_refusal(olds, news)
+        )
+        return [refusal] if refusal else []
+
+    def diff(self, olds: RosterProps, news: RosterProps) -> bool:
+        """Also announce the removals, and block the deletion of those servers."""
+        if not all(is_known(node.name) for node in news.planned):
+            # Node names are unknown if the preview does not know the cluster's name. That does not
+            # mean that any node is removed.
+            return True
+        news.run.cluster(olds.cluster_name).staying.extend(_staying(olds, news))
+        try:
+            olds = _with_restarted(olds, news, LOOKUP_TIMEOUT)
+        except OxideError:
+            # Keep the servers of removed nodes until Hetzner confirms that they are off.
+            departures.block_deletion(news.run, {n.name for n in olds.leaving or ()} - news.names)
+        # Block deletions here: Pulumi always calls `diff`, but skips `update` after an earlier
+        # failure.
+        if news.run.has_program:
+            earlier = {node.name for node in olds.with_server(olds.superseded or ())}
+            departures.block_deletion(news.run, (earlier | olds.names) - news.names)
+            recorded = olds.names.union(node.name for node in olds.superseded or ())
+            news.run.cluster(olds.cluster_name).removed.update(recorded - news.names)
+        if (
+            set(olds.planned) == set(news.planned)
+            and olds.autoscaled_pools == news.autoscaled_pools
+            and is_known(news.control_planes)
+            and set(olds.control_planes) == set(news.control_planes)
+            # Record new credentials, because removals use the ones in the state.
+            and olds.talosconfig == news.talosconfig
+            and not _readmitted(olds, news)
+            and not needs_room(olds, news)
+            and not _needs_repairs(olds, news)
+        ):
+            return False
+        # If Hetzner is unreachable, assume that all servers still exist.
+        with suppress(OxideError):
+            olds = olds.without_deleted(LOOKUP_TIMEOUT)
+        _announce(olds, news)
+        if news.run.has_program:
+            roster_repairs.foresee(olds, news, news.names)
+        return True
+
+    def previewed(self, olds: RosterProps, news: RosterProps) -> RosterProps:
+        """An unknown `superseded` would show `ReplacedWorkers` as changed with every node."""
+        is_same = olds.names == news.names and not olds.superseded
+        return replace(news, superseded=()) if is_same else news
+
+    def create(self, props: RosterProps) -> RosterProps:
+        props = _repaired(props, props.control_planes)
+        if props.run.cluster(props.cluster_name).uid:
+            make_room(props, (), props.names)
+        return replace(props, superseded=(), leaving=())
+
+    def update(self, olds: RosterProps, news: RosterProps) -> RosterProps:
+        """Repair the nodes that are down, remove those that are no longer desired, and record."""
+        if refusal := quorum_refusal(olds.planned, news.planned, olds.with_server):
+            # Check again: after a failed run, `check` gets that run's inputs as `olds`, not the
+            # existing nodes.
+            raise OxideError(refusal)
+        _require_servers(news)
+        # A node whose server is gone can still have a primary IP.
+        left = {node.name for node in olds.leaving or ()}
+        olds = _with_restarted(_without_finished(olds, news), news, REQUEST_TIMEOUT)
+        now, superseded = nodes_to_remove(olds, news)
+        began = {node.name: node for node in [*(olds.leaving or ()), *now]}.values()
+        left = left.union(node.name for node in began) - news.names
+        roster_repairs.keep(news, _readmitted(olds, news))
+        news = _repaired(news, olds.control_planes)
+        try:
+            remove_nodes(now, news, recorded=olds.control_planes, staying=_staying(olds, news))
+            if left:
+                make_room(news, left, [node.name for node in _staying(olds, news)])
+        except UntouchedError:
+            # Leave the state unchanged. No removal has started, so the user must be able to restore
+            # the previous node count even if the cluster is unreachable.
+            raise
+        except OxideError as error:
+            # Record the started removals, so that restoring the previous node count adds these
+            # nodes back. The engine would save the old bucket in plain text if `news` has none.
+            unfinished = replace(olds, leaving=tuple(began), etcd_snapshot_bucket=None)
+            raise UnfinishedError(str(error), unfinished) from None
+        leaving = tuple(node for node in began if node.name not in news.names)
+        return replace(news, superseded=tuple(superseded), leaving=leaving)
+
+
+class Roster(Resource[RosterProps], life_cycle=RosterLifeCycle):
+    """Every server depends on this resource, so nodes are removed before servers are created."""
+
+    superseded: pulumi.Output[Sequence[Any]]
+    """Old workers whose removal is deferred until the new workers that replace them are Ready."""
+
+
+def nodes_to_remove(
+    olds: RosterProps, news: RosterProps
+) -> tuple[list[PlannedNode], list[PlannedNode]]:
+    """
+    Return the nodes to remove now, and the workers that `ReplacedWorkers` removes later.
+
+    If this run adds any worker, the removal of every worker waits until the new ones are Ready.
+    """
+    wanted = news.names
+    # Keep deferring these: the run that should have created their replacements may have failed.
+    earlier = [node for node in olds.superseded or () if node.name not in wanted]
+    addresses = {node.name: node.private_address for node in olds.control_planes}
+    removed = [
+        replace(node, private_address=addresses.get(node.name, node.private_address))
+        for node in olds.planned
+        if node.name not in wanted
+    ]
+    is_relieved = any(node.role == ROLE_WORKER for node in new_nodes(olds, news))
+    superseded = [node for node in removed if is_relieved and node.role == ROLE_WORKER]
+    return [node for node in removed if node not in superseded], [*earlier, *superseded]
+
+
+def _require_servers(props: RosterProps) -> None:
+    """Without the list of servers, the `Node` resources would not see their journal entries."""
+    try:
+        Servers(props).by_id()
+    except OxideError as error:
+        raise UntouchedError(f"{error}. Nothing was touched; run Pulumi again") from None
+
+
+def _repaired(props: RosterProps, recorded: Sequence[Endpoint]) -> RosterProps:
+    is_done = roster_repairs.repair_first(props, props.names, recorded)
+    return props if is_done else replace(props, wanted="not reached")
+
+
+def _without_finished(olds: RosterProps, news: RosterProps) -> RosterProps:
+    """
+    Drop the nodes without a server from `leaving` and `superseded`.
+
+    A superseded worker stays while it has a Node object, which `ReplacedWorkers` has to delete.
+    """
+    left = olds.without_deleted(REQUEST_TIMEOUT)
+    known = news.names.union(node.name for node in left.departing)
+    if not (gone := [node for node in olds.superseded or () if node.name not in known]):
+        return left
+    with suppress(OxideError), news.locked() as talosctl:
+        if reachable := answering(talosctl, olds.control_planes)[0]:
+            api = working_api(talosctl, reachable, olds.cluster_name, [one.name for one in gone])
+            gone = [node for node in gone if api.node(node.name)]
+    return replace(left, superseded=[*(left.superseded or ()), *gone])
+
+
+def _with_restarted(olds: RosterProps, news: RosterProps, timeout: float) -> RosterProps:
+    """List removed nodes again if their servers run: they rejoin, and need another removal."""
+    listed = olds.names | news.names
+    left = [node for node in olds.leaving or () if node.name not in listed]
+    if not (left and news.run.has_program):
+        return olds
+    servers = olds.project(timeout).by_node()
+    running = {name for name, one in servers.items() if one.status not in ("off", "deleting")}
+    return replace(olds, nodes=[*olds.planned, *(node for node in left if node.name in running)])
+
+
+def _staying(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:
+    wanted = news.names
+    return [node for node in olds.planned if node.name in wanted]
+
+
+def _announce(olds: RosterProps, news: RosterProps) -> None:
+    now, superseded = nodes_to_remove(olds, news)
+    for node in leaving_order(now):
+        from_etcd = "removed from etcd, " if node.role == ROLE_CONTROL_PLANE else ""
+        log_info(news.urn, f"{node.name} will be removed: drained, {from_etcd}{_STEPS}")
+    has_journal = news.run.has_program and Servers(olds).are_known()
+    begun = roster_repairs.unfinished(olds, news.names) if has_journal else {}
+    for name in sorted({*_readmitted(olds, news), *(x for x in begun if begun[x] == Do.REMOVE)}):
+        log_info(
+            news.urn,
+            f"{name} stays in the cluster. If an earlier run has already wiped it or removed it "
+            "from etcd, its server will be rebuilt",
+        )
+    for node in leaving_order(superseded):
+        log_info(
+            news.urn,
+            f"{node.name} will be removed once the new workers are Ready: drained, {_STEPS}",
+        )
+    leaving = {node.name for node in [*now, *superseded]}
+    ended = {*olds.autoscaled_pools} - {*news.autoscaled_pools}
+    if leaving or ended:
+        readmitted = [node for node in olds.departing if node.name in news.names]
+        foresee(
+            olds,
+            leaving,
+            news,
+            coming=[*new_nodes(olds, news), *readmitted],
+            staying=_staying(olds, news),
+            ended_pools=ended,
+            # Workers that an earlier run replaced are removed only after the new ones are healthy.
+            after_repairs=not ended and leaving.isdisjoint(olds.names),
+        )
+
+
+def _readmitted(olds: RosterProps, news: RosterProps) -> list[str]:
+    """Return the names of partly or fully removed nodes that are desired again."""
+    return [node.name for node in olds.departing if node.name in news.names]
+
+
+def _needs_repairs(olds: RosterProps, news: RosterProps) -> bool:
+    if olds.wanted != news.wanted:
+        return True
+    if not news.run.has_program:
+        return False
+    # `unfinished` ignores a list that is unknown in a preview.
+    cluster = replace(olds, skip_nodes=news.skip_nodes, urn=news.urn)
+    return not Servers(cluster).are_known() or bool(roster_repairs.unfinished(cluster, news.names))

@@ -1,0 +1,165 @@
+"""Reject changes to the list of nodes before anything is changed. Each check returns a message."""
+
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+
+from oxide_components.common.facts import naming
+from oxide_components.common.facts.naming import ROLE_WORKER
+from oxide_components.common.facts.nodes import PlannedNode
+from oxide_components.engine.properties import is_known
+from oxide_components.errors import OxideError, set_command
+from oxide_components.provider.hetzner.conflicts import conflicts
+from oxide_components.provider.hetzner.deletion_refusals import deletion_refusal
+
+from .roster_props import RosterProps, new_nodes
+
+_MOST_AT_ONCE = 2
+
+
+def taken_refusal(nodes: Iterable[PlannedNode], taken_pools: Sequence[str]) -> str | None:
+    """Reject a standalone `WorkerPool` that has the name of one of the cluster's own pools."""
+    taken = taken_pools if is_known(taken_pools) else ()
+    both = sorted({node.pool for node in nodes}.intersection(taken))
+    if not both:
+        return None
+    return (
+        f"The cluster already has a pool {both[0]}, and pool names must be unique in a cluster. "
+        "Give this WorkerPool a different name."
+    )
+
+
+def kind_refusal(
+    before: Iterable[PlannedNode],
+    after: Iterable[PlannedNode],
+    scaled_before: Iterable[str],
+    scaled_after: Iterable[str],
+) -> str | None:
+    """Reject the conversion of a pool between fixed-size and autoscaled."""
+    was_fixed, is_fixed = ({node.pool for node in nodes} for nodes in (before, after))
+    changed = sorted((was_fixed & {*scaled_after}) | ({*scaled_before} & is_fixed))
+    if not changed:
+        return None
+    way = "autoscaled to fixed-size" if changed[0] in scaled_before else "fixed-size to autoscaled"
+    return (
+        f"Pool {changed[0]} cannot be converted from {way}: its nodes would be removed before new "
+        "ones exist. Add a pool with a different name, and remove the old pool once the new nodes "
+        "run pods."
+    )
+
+
+def quorum_refusal(
+    olds: Sequence[PlannedNode],
+    news: Sequence[PlannedNode],
+    with_server: Callable[[Sequence[PlannedNode]], Sequence[PlannedNode]],
+) -> str | None:
+    """
+    Reject the removal of all control planes, or of more than two in one run.
+
+    More are allowed if one has no server, as after a failed scale-up: each smaller step would need
+    all remaining servers.
+    """
+    before, after = (
+        {node.name for node in nodes if node.role == naming.ROLE_CONTROL_PLANE}
+        for nodes in (olds, news)
+    )
+    gone = before - after
+    if not gone:
+        return None
+    if not before & after:
+        return (
+            f"All {len(before)} control planes would be removed ({', '.join(sorted(gone))}), "
+            "which destroys the cluster. Keep at least one, or delete the whole cluster with "
+            "`pulumi destroy`."
+        )
+    removed = [node for node in olds if node.name in gone]
+    if len(gone) > _MOST_AT_ONCE and len(with_server(removed)) == len(removed):
+        steps = range(len(before), len(after), -_MOST_AT_ONCE)
+        way = " -> ".join(str(step) for step in [*steps, len(after)])
+        return (
+            f"{len(gone)} of {len(before)} control planes would be removed at once "
+            f"({', '.join(sorted(gone))}), which risks etcd's quorum. Scale down in steps "
+            f"({way}), with one `pulumi up` for each step."
+        )
+    return None
+
+
+def move_refusal(bound: Iterable[PlannedNode], news: Sequence[PlannedNode]) -> str | None:
+    """Reject a new location for a node that is `bound_to_location`."""
+    before = {node.name: node.location for node in bound}
+    for node in news:
+        here, there = before.get(node.name), node.location
+        if not (here and there and is_known(here) and is_known(there)) or here == there:
+            continue
+        if node.role == naming.ROLE_CONTROL_PLANE:
+            control_planes = (one for one in news if one.role == node.role)
+            kept = ",".join(str(before.get(one.name) or one.location) for one in control_planes)
+            return (
+                f"Control plane {node.name} has its server or primary IP in {here} and cannot "
+                f"move to {there}. Revert the location, or move only the nodes that have no "
+                f"server yet: {set_command('controlPlaneLocations', kept)}. To move the whole "
+                "cluster, create a new one there."
+            )
+        setting = (
+            "rollout.workersGeneration"
+            if node.pool == naming.DEFAULT_WORKER_POOL
+            else f"the generation of pool {node.pool}"
+        )
+        return (
+            f"The workers of pool {node.pool} run in {here}, and a server cannot move to {there}. "
+            f"To replace the workers, also increase {setting} by one: new workers are created in "
+            f"{there} first, then the old ones are removed. Otherwise, revert the location."
+        )
+    return None
+
+
+def bound_to_location(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:
+    """Return the nodes that would move, but have a server or primary IP in the old location."""
+    wanted = {node.name: node.location for node in news.planned}
+    moved = [
+        node
+        for node in (*olds.planned, *olds.departing)
+        if is_known(location := wanted.get(node.name, node.location)) and location != node.location
+    ]
+    endpoints = news.control_planes if is_known(news.control_planes) else olds.control_planes
+    kept = {one.name for one in olds.control_planes if one.is_public and one in endpoints}
+    with_server = olds.with_server(moved)
+    return [node for node in moved if node in with_server or node.name in kept]
+
+
+def protection_refusal(olds: RosterProps, news: RosterProps) -> str | None:
+    # Node names are unknown if the preview does not know the cluster's name. That does not mean
+    # that any node is removed.
+    if not all(map(is_known, news.names)):
+        return None
+    removed, pools = olds.names - news.names, {*olds.autoscaled_pools} - {*news.autoscaled_pools}
+    balancer_goes = bool(olds.load_balancer) and not news.load_balancer
+    if removed or pools or balancer_goes:
+        # Ignore errors. The update checks again before it removes a node.
+        with suppress(OxideError):
+            return deletion_refusal(
+                olds.project(), removed, pools=pools, load_balancer=balancer_goes
+            )
+    return None
+
+
+def project_refusal(olds: RosterProps, news: RosterProps) -> str | None:
+    """Reject a standalone `WorkerPool` whose token cannot access the cluster's network."""
+    if not (news.subnet_id and is_known(news.subnet_id) and new_nodes(olds, news)):
+        return None
+    network_id = int(news.subnet_id.partition("-")[0])
+    # Ignore errors: if Hetzner is unreachable, creating servers fails too.
+    with suppress(OxideError):
+        if news.project().network(network_id) is None:
+            return (
+                f"The network {network_id} of the cluster {news.cluster_name} is not in the "
+                "Hetzner project of this pool's API token. Use the token of the cluster's project "
+                f"({news.run.account.token_setting}), or give the pool the cluster's hcloud "
+                "provider in `opts.providers`"
+            )
+    return None
+
+
+def name_refusal(olds: RosterProps, news: RosterProps) -> str | None:
+    """Reject a new worker whose name is taken. Control planes are checked with their IPs."""
+    new = {node.name: "" for node in new_nodes(olds, news) if node.role == ROLE_WORKER}
+    return "\n  ".join(conflicts(news.run, news.cluster_name, new)) or None

@@ -1,0 +1,123 @@
+"""
+The first part of the `Roster` resource's update, which gives a turn to the nodes that are down.
+
+This lets a user revert a setting that broke a node. Removals, the Helm releases and the updates of
+the healthy nodes would all wait for that node.
+"""
+
+import hashlib
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT
+from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.clients.talos import etcd
+from oxide_components.clients.talos.talosctl import Talosctl
+from oxide_components.common.facts.nodes import Endpoint
+from oxide_components.common.process.progress import is_interrupted, log_warning
+from oxide_components.engine.properties import is_known
+from oxide_components.errors import OxideError
+from oxide_components.provider.nodes import journal, older_releases, unreachable
+from oxide_components.provider.nodes.inputs import ChangeInputs
+from oxide_components.provider.nodes.loop import repair
+from oxide_components.provider.nodes.preview.restarts import foresee_repairs
+from oxide_components.provider.nodes.reaching import fetched_kubeconfig, issued_kubeconfig
+from oxide_components.provider.nodes.servers import Servers, may_replace_servers
+
+from .node_config import is_whole
+
+
+def wanted_digest(cluster: ChangeInputs, names: Collection[str]) -> str:
+    """Hash the desired state of the named nodes. Empty if it is unknown in a preview."""
+    if not all(map(is_known, (cluster.cluster_name, *names))):
+        return ""
+    declared = cluster.run.cluster(cluster.cluster_name).wanted
+    wanted = [declared[name] for name in sorted(names) if name in declared]
+    if not all(map(is_whole, wanted)):
+        return ""
+    text = " ".join(f"{one.name} {one.server_type} {journal.digest(one)}" for one in wanted)
+    return hashlib.sha256(text.encode()).hexdigest()[:16]
+
+
+def unfinished(cluster: ChangeInputs, names: Collection[str]) -> dict[str, journal.Do]:
+    """Return the last action on each named node that has not been healthy since."""
+    skipped = cluster.skip_nodes if is_known(cluster.skip_nodes) else ()
+    entries = {name: journal.entry_of(one) for name, one in Servers(cluster).by_node().items()}
+    return {
+        name: entry.action
+        for name, entry in sorted(entries.items())
+        if entry and entry.action != journal.Do.FINISH and name in names and name not in skipped
+    }
+
+
+def foresee(recorded: ChangeInputs, news: ChangeInputs, names: Collection[str]) -> None:
+    if not Servers(recorded).are_known():
+        return
+    servers = Servers(recorded).by_node()
+    with suppress(OxideError):
+        if names := [name for name in names if name in servers]:
+            with Talosctl(recorded.talosconfig) as talosctl:
+                kubeconfig = fetched_kubeconfig(talosctl, recorded, servers)
+            skipped = news.skip_nodes if is_known(news.skip_nodes) else ()
+            cluster = replace(recorded, kubeconfig=kubeconfig, skip_nodes=skipped, urn=news.urn)
+            foresee_repairs(cluster, names)
+
+
+def keep(cluster: ChangeInputs, names: Collection[str]) -> None:
+    """Make the `Node` resources check these nodes, whose removal was planned or begun."""
+    servers = Servers(cluster)
+    for name, server in servers.listed().items() if names else ():
+        if name in names and journal.entry_of(server) is None:
+            servers.keep(str(server.id), journal.write(server, older_releases.UNKNOWN_REMOVAL))
+
+
+def repair_first(
+    cluster: ChangeInputs, names: Collection[str], recorded: Sequence[Endpoint]
+) -> bool:
+    """Repair the named nodes that are down. Return False if the next run has to try again."""
+    try:
+        servers = Servers(cluster).listed(LOOKUP_TIMEOUT)
+        cluster.run.cluster(cluster.cluster_name).new_servers.update({*names} - servers.keys())
+        # A control plane that is about to be removed still votes.
+        leaving = [one for one in recorded if one.name not in names and one.name in servers]
+        leaving = [one for one in leaving if servers[one.name].status not in ("off", "deleting")]
+        ways = {one.name: one for one in (*leaving, *cluster.control_planes) if one.name in servers}
+        if not ways or servers.keys().isdisjoint(names):
+            return True
+        is_resized = len(recorded) != len(cluster.control_planes)
+        cluster = replace(cluster, control_planes=[ways[name] for name in sorted(ways)])
+        with cluster.locked() as talosctl:
+            # Another number of control planes changes every config. The nodes of a cluster that
+            # has never started look down, but need no restart for that.
+            if is_resized and not etcd.may_have_data(talosctl, cluster.control_planes):
+                return True
+            return _repair(talosctl, cluster, names)
+    except OxideError:
+        # The `Node` resources report what is wrong.
+        if is_interrupted():
+            raise
+        return False
+
+
+def _repair(talosctl: Talosctl, cluster: ChangeInputs, names: Collection[str]) -> bool:
+    kubeconfig = fetched_kubeconfig(talosctl, cluster, Servers(cluster).by_node())
+    wanted, ways = cluster.run.cluster(cluster.cluster_name).wanted, cluster.control_planes
+    if not kubeconfig:
+        # For example, after a change to a server type that does not boot.
+        if not (
+            config := next((wanted[one.name].config for one in ways if one.name in wanted), "")
+        ):
+            return True
+        kubeconfig = issued_kubeconfig(config, ways, cluster.cluster_name)
+    cluster = replace(cluster, kubeconfig=kubeconfig)
+    view = repair(talosctl, cluster, sorted(names))
+    left = [one for one in view.nodes if one.goal and (one.looks_down or one.is_registered is None)]
+    # Give the advice now: the run may fail because of these nodes before it reaches them. With
+    # `--replace`, it could name a server that this run deletes.
+    api = KubernetesApi(kubeconfig, LOOK_UP_TIMEOUT)
+    if left and not may_replace_servers() and (fix := unreachable.advice(talosctl, api, cluster)):
+        log_warning(cluster.urn, fix)
+    # A journal entry already causes another try, and may be closed later in this run.
+    missed = (one for one in left if one.error or "Talos" in one.silent)
+    return not any(one.is_control_plane and not one.journal for one in missed)

@@ -1,0 +1,141 @@
+"""
+Determine the Kubernetes version for new servers: the one that the API servers already run.
+
+It cannot be a resource output: `KubernetesVersion` runs after the servers are created, and an
+earlier resource's output would be stale after the upgrade, so the next run would show a change.
+`RunningKubernetes` therefore never reports a diff. It stores the version in its inputs, which
+Pulumi saves in every run, and the program reads it through an invoke.
+"""
+
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any
+
+import pulumi
+from hcloud.servers import BoundServer
+
+from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT, explained
+from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT
+from oxide_components.clients.talos.node_api import TalosNode
+from oxide_components.clients.talos.talosctl import Talosctl
+from oxide_components.common.facts.naming import LABEL_KUBERNETES, LABEL_ROLE, ROLE_CONTROL_PLANE
+from oxide_components.common.facts.versions import oldest
+from oxide_components.engine.dependencies import without_dependencies
+from oxide_components.engine.life_cycle import LifeCycle
+from oxide_components.engine.properties import dump, is_known, record
+from oxide_components.engine.resource import Resource
+from oxide_components.errors import OxideError
+from oxide_components.provider.cluster_access import ClusterAccess
+from oxide_components.provider.hetzner.project import Project
+from oxide_components.provider.machine_config.config_diff import api_server_tag
+
+
+@record
+class RunningKubernetesProps(ClusterAccess):
+    """The desired Kubernetes version of a cluster, and the last observed one."""
+
+    version: str
+    """The desired Kubernetes version, without the `v` prefix."""
+    held: str = ""
+    """Name of the setting that pauses the upgrade, such as `rollout.pause`. Empty if not paused."""
+    running: str = ""
+    """The lowest version that any API server was last seen to run. Empty until it is known."""
+
+
+class RunningKubernetesLifeCycle(LifeCycle[RunningKubernetesProps]):
+    """Queries the control planes in every run, until all of them run the desired version."""
+
+    def __init__(self) -> None:
+        self._checked: dict[str | None, str] = {}
+        """The version for new servers, by URN. `filled` stores it, and `call` returns it."""
+
+    def filled(
+        self, olds: RunningKubernetesProps | None, news: RunningKubernetesProps
+    ) -> RunningKubernetesProps:
+        running = olds.running if olds else ""
+        if not is_known(news.version):
+            return replace(news, running=running)
+        if olds and olds.version == running == news.version:
+            seen: str | None = running
+        else:
+            seen = _oldest_api_server(news, is_new=not olds)
+        self._checked[news.urn] = seen or (olds and _assumed(olds, news)) or news.version
+        return replace(news, running=seen or running)
+
+    def call(self, props: RunningKubernetesProps) -> dict[str, Any]:
+        # Query the cluster if `--target` made Pulumi skip this resource's `check`.
+        version = self._checked.get(props.urn) or _oldest_api_server(props, is_new=False)
+        return {"version": version or props.version}
+
+
+class RunningKubernetes(Resource[RunningKubernetesProps], life_cycle=RunningKubernetesLifeCycle):
+    """A resource whose `for_new_servers` is the API servers' version before this update."""
+
+    def __init__(
+        self, name: str, props: RunningKubernetesProps, opts: pulumi.ResourceOptions
+    ) -> None:
+        super().__init__(name, props, opts)
+        if pulumi.runtime.is_dry_run() or not props.held:
+            # Omit these arguments: an unknown one would make all machine configs unknown.
+            props = replace(props, talosconfig="", control_planes=())
+        result = pulumi.runtime.invoke_output(
+            self.type_token,
+            without_dependencies({**dump(props), "urn": self.urn}),
+            pulumi.InvokeOutputOptions(parent=self),
+        )
+        # Fall back to the desired version: Pulumi's mocks return nothing by default.
+        version = result.apply(lambda answer: (answer or {}).get("version") or props.version)
+        self.for_new_servers: pulumi.Output[str] = without_dependencies(
+            pulumi.Output.unsecret(version)
+        )
+
+
+def _oldest_api_server(props: RunningKubernetesProps, *, is_new: bool) -> str | None:
+    """Return the reachable API servers' lowest version, or the desired one for a new cluster."""
+    if not (props.talosconfig and is_known(props.talosconfig)):
+        return None
+    names = {one.name for one in props.control_planes}
+    with suppress(OxideError):
+        names = set(Project.of(props.run, props.cluster_name, LOOKUP_TIMEOUT).with_server(names))
+    if is_new and not names:
+        return props.version
+    tags = []
+    with Talosctl(props.talosconfig) as talosctl:
+        for one in (one for one in props.control_planes if one.name in names):
+            with suppress(OxideError):
+                node = TalosNode(talosctl, one.name, one.private_address, [one])
+                tags.append(api_server_tag(node.config(LOOK_UP_TIMEOUT)))
+    return _oldest(tags)
+
+
+def _assumed(olds: RunningKubernetesProps, news: RunningKubernetesProps) -> str:
+    """Return the Kubernetes version for new servers when no control plane responds."""
+    with suppress(OxideError):
+        servers = _servers(news)
+        if not (servers or olds.held or news.held):
+            # No control plane has a server, so etcd may be restored from a snapshot. Use the last
+            # desired version, so that the API servers are not older than those that wrote the data.
+            return olds.version
+        # Prefer the servers' labels: the last run may have upgraded the cluster after it had
+        # recorded `running`.
+        return _oldest(one.labels.get(LABEL_KUBERNETES, "") for one in servers) or olds.running
+    return olds.running
+
+
+def label_upgrade(cluster: ClusterAccess, version: str) -> None:
+    """Label the control planes' servers with the version, for runs in which the cluster is down."""
+    with explained(f"label {LABEL_KUBERNETES}"):
+        for server in _servers(cluster):
+            if server.labels.get(LABEL_KUBERNETES) != version:
+                server.update(labels={**server.labels, LABEL_KUBERNETES: version})
+
+
+def _servers(cluster: ClusterAccess) -> list[BoundServer]:
+    found = Project.of(cluster.run, cluster.cluster_name, LOOKUP_TIMEOUT).by_node().values()
+    return [one for one in found if one.labels.get(LABEL_ROLE) == ROLE_CONTROL_PLANE]
+
+
+def _oldest(tags: Iterable[str]) -> str | None:
+    version = oldest(tags)
+    return str(version) if version else None

@@ -1,0 +1,82 @@
+"""A run's cache of the Hetzner servers. Hetzner allows a project only 3,600 requests an hour."""
+
+from hcloud.servers import BoundServer
+
+from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT, REQUEST_TIMEOUT, explained
+from oxide_components.clients.hetzner.client import by_id
+from oxide_components.common.process.progress import log_warning
+from oxide_components.engine.refused_destroy import engine_command
+from oxide_components.errors import OxideError
+from oxide_components.provider.cluster_access import ClusterAccess
+from oxide_components.provider.hetzner import ownership
+from oxide_components.provider.hetzner.project import Project
+
+from . import journal
+
+_UNKNOWN_JOURNAL = "Oxide cannot check the Hetzner servers for unfinished changes"
+_IF_UNFINISHED = (
+    "The update checks again, and may restart any node that has one. If an earlier run has wiped a "
+    "node that you still want, its server will be rebuilt"
+)
+
+
+def may_replace_servers() -> bool:
+    """Return whether Pulumi runs with `--replace`, which it does not tell a provider."""
+    return any(word.startswith(("--replace", "--target-replace")) for word in engine_command())
+
+
+class Servers:
+    def __init__(self, cluster: ClusterAccess) -> None:
+        self._cluster, self._name = cluster, cluster.cluster_name
+        self._run = cluster.run.cluster(self._name)
+
+    def listed(self, timeout: float = REQUEST_TIMEOUT) -> dict[str, BoundServer]:
+        """List the servers again, and return the cluster's by node name."""
+        self._list(timeout)
+        return self.by_node()
+
+    def by_node(self) -> dict[str, BoundServer]:
+        return ownership.by_node(self.by_id().values(), {self._name: self._run.uid}, {})
+
+    def by_id(self) -> dict[str, BoundServer]:
+        """Return the cached servers, or list them. Raise if Hetzner does not answer."""
+        with self._run.lookup:
+            if self._run.servers is None:
+                self._list(REQUEST_TIMEOUT)
+            return dict(self._run.servers or {})
+
+    def are_known(self) -> bool:
+        """List the servers for a preview, which only warns, once, if Hetzner does not answer."""
+        with self._run.lookup:
+            if self._run.servers is None and not self._run.is_hetzner_silent:
+                try:
+                    self._list(LOOKUP_TIMEOUT)
+                except OxideError as error:
+                    self._run.is_hetzner_silent = True
+                    log_warning(self._cluster.urn, f"{_UNKNOWN_JOURNAL}: {error}. {_IF_UNFINISHED}")
+            return self._run.servers is not None
+
+    def _list(self, timeout: float) -> None:
+        found = Project.of(self._cluster.run, self._name, timeout).all("server")
+        self._run.servers = {str(one.id): one for one in found}
+
+    def fetched(self, node: str, server_id: str) -> BoundServer | None:
+        """Fetch one server again. Return None if it does not exist."""
+        with explained(node):
+            client = Project.of(self._cluster.run, self._name).client
+            found: BoundServer | None = by_id(client.servers, server_id or None)
+        self.keep(server_id, found)
+        return found
+
+    def close_journal(self, node: str, server_id: str) -> None:
+        """Remove a server's entry. Call this once the state records what the node runs."""
+        if journal.entry_of(self.by_id().get(server_id)) and (
+            server := self.fetched(node, server_id)
+        ):
+            self.keep(server_id, journal.write(server, None))
+
+    def keep(self, server_id: str, server: BoundServer | None) -> None:
+        others = self.by_id()
+        with self._run.lookup:
+            known = {**(self._run.servers or others), server_id: server}
+            self._run.servers = {key: one for key, one in known.items() if one is not None}

@@ -1,0 +1,73 @@
+"""The steps from one node's view to its desired state, for updates, previews and `oxide status`."""
+
+from typing import Final
+
+from oxide_components.clients.kubernetes.scheduling import Taint
+from oxide_components.common.facts.nodes import WantedNode
+from oxide_components.common.formats.newer_documents import unreadable_parts
+from oxide_components.provider.machine_config.config_diff import changed_keys
+from oxide_components.provider.machine_config.volume_changes import for_running_node
+
+from . import taints
+from .config_keys import keys_for_reboot
+from .journal import Do
+from .view import RESTARTS, NodeView, Power
+
+TAKE_OUT: Final = (Do.PREPARE, Do.CORDON, Do.DRAIN)
+
+
+def steps(node: NodeView, wanted: WantedNode) -> list[Do]:
+    """Return the actions that the node needs, with at most one drain and one restart."""
+    new_type = [Do.CHANGE_TYPE] if needs_type(node, wanted) else []
+    if node.power == Power.OFF:
+        return new_type or [Do.START]
+    if node.config is None:
+        return [*TAKE_OUT, *new_type] if new_type else []
+    keys = config_changes(node, wanted)
+    needs_reboot = bool(keys_for_reboot(keys, is_control_plane=node.is_control_plane))
+    needs_reboot |= bool(keys) and node.asks_for_reboot
+    # Send even an unchanged config, to overwrite one that an unfinished change has staged.
+    apply = [Do.APPLY] if keys or node.was_configured_in_this_boot else []
+    evict = [Do.EVICT] if new_evicting_taints(node, wanted) else []
+    install = [Do.INSTALL] if needs_system(node, wanted) else []
+    reinstall = [Do.REINSTALL] if node.has_unbooted_talos and not install else []
+    if not (needs_reboot or install or new_type):
+        return [*reinstall, *([Do.PREPARE, Do.CORDON, *evict] if evict else []), *apply]
+    # The old config of a node that is down may keep it from pulling the Talos installer.
+    applies_first = node.is_down and keys and not needs_reboot
+    first = (
+        apply if applies_first and not unreadable_parts(wanted.config, node.talos_version) else []
+    )
+    return [*reinstall, *first, *TAKE_OUT, *evict, *install, *(new_type or [Do.REBOOT])]
+
+
+def restarts(actions: list[Do]) -> bool:
+    return any(one in RESTARTS for one in actions)
+
+
+def needs_type(node: NodeView, wanted: WantedNode) -> bool:
+    return node.server_type is not None and not wanted.accepts(node.server_type)
+
+
+def needs_system(node: NodeView, wanted: WantedNode) -> bool:
+    """Return whether the node needs another Talos version or schematic, and is not paused."""
+    has_version = node.talos_version in (None, wanted.talos_version)
+    return not (wanted.is_held or (has_version and node.schematic in (None, wanted.schematic_id)))
+
+
+def config_changes(node: NodeView, wanted: WantedNode) -> list[str]:
+    """Return the config keys that differ, except the Kubernetes versions."""
+    live = node.config
+    if not live or not wanted.config or live == wanted.config:
+        return []
+    return changed_keys(live, for_running_node(live, wanted.config))
+
+
+def new_evicting_taints(node: NodeView, wanted: WantedNode) -> list[Taint]:
+    """Return the NoExecute taints that the desired config adds to a node that may run pods."""
+    if node.is_registered is not None and not node.is_ready:
+        return []
+    if not (evicting := taints.evicting(wanted.config)):
+        return []
+    present = node.node.taints if node.node else taints.evicting(node.config or "")
+    return taints.added(evicting, present)

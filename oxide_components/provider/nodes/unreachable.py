@@ -1,0 +1,216 @@
+"""Advice for nodes whose Talos API is unreachable. `pulumi up` never resets or rebuilds them."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Final
+
+from hcloud.servers import BoundServer
+
+from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT
+from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.talos.node_api import TalosNode
+from oxide_components.clients.talos.talosctl import Talosctl
+from oxide_components.common.facts.naming import NODE_GROUP_LABEL, ROLE_CONTROL_PLANE
+from oxide_components.common.facts.nodes import Endpoint
+from oxide_components.errors import OxideError
+from oxide_components.provider.hetzner.project import Project
+
+from . import journal
+from .health import Health
+from .inputs import ChangeInputs, private_address
+from .reaching import DESTROY, RESTORE, answering
+from .view import NodeView
+from .waiting import no_server_reason
+
+_REVERT: Final = (
+    "If a setting is the cause and you have not reverted it yet, revert it and run `pulumi up`"
+)
+_MAYBE_LOCKED_OUT: Final = (
+    "No control plane answers this machine, so Oxide cannot tell which nodes are down. Check that "
+    "your IP address is in adminCidrs (docs/troubleshooting.md, 'Locked out')"
+)
+_NO_WAY: Final = (
+    "Oxide reaches workers through the control planes, and no control plane is healthy. Repair "
+    "them first: `oxide diagnose` shows the problem"
+)
+
+
+@dataclass(frozen=True, kw_only=True, repr=False)
+class Failed:
+    """A node that is already known to be unreachable."""
+
+    name: str
+    server: BoundServer
+    was_restarted: bool
+    """If so, its Ready condition may be from before the restart."""
+
+
+def hint(
+    talosctl: Talosctl, api: KubernetesApi, cluster: ChangeInputs, blockers: Sequence[NodeView]
+) -> str:
+    """Return what the user can do about the nodes for which the gate waits, or ""."""
+    if not blockers:
+        return ""
+    names = [one.name for one in blockers]
+    # The view omits a control plane without a server, although etcd still counts it.
+    wanted = cluster.run.cluster(cluster.cluster_name).wanted.copy().values()
+    voters = [
+        x.name for x in wanted if x.role == ROLE_CONTROL_PLANE and blockers[0].is_control_plane
+    ]
+    gone = no_server_reason(cluster.run, cluster.cluster_name, [*names, *voters])
+    if fix := gone or advice(talosctl, api, cluster):
+        return fix
+    ways, health = cluster.control_planes, Health(talosctl, api, cluster.control_planes)
+    machines = (
+        TalosNode(talosctl, x.name, x.private_address, ways) for x in ways if x.name in names
+    )
+    if cause := next(filter(None, map(health.cause, machines)), ""):
+        return cause
+    down = [x.node for x in blockers if x.node and not (x.is_control_plane or x.is_ready)]
+    return _for_not_ready(down) if down else ""
+
+
+def _for_not_ready(workers: Sequence[KubeNode]) -> str:
+    autoscaled = [one for one in workers if NODE_GROUP_LABEL in one.labels]
+    sentences = ["`oxide diagnose` shows the cause"]
+    if names := ", ".join(one.name for one in workers if one not in autoscaled):
+        sentences.append(f"To update the other nodes first, add {names} to rollout.skipNodes")
+    if autoscaled:
+        # rollout.skipNodes accepts no autoscaled node.
+        servers = (one.provider_id.removeprefix("hcloud://") or one.name for one in autoscaled)
+        command = " && ".join(f"hcloud server delete {server}" for server in servers)
+        sentences.append(
+            f"If a setting broke {', '.join(one.name for one in autoscaled)}, revert it. "
+            f"Otherwise delete the autoscaled servers, with the data on their disks: `{command}`"
+        )
+    return ". ".join(sentences)
+
+
+def advice(
+    talosctl: Talosctl, api: KubernetesApi, cluster: ChangeInputs, failed: Failed | None = None
+) -> str:
+    """Find all unreachable nodes, and return what the user can do, or "" if there are none."""
+    servers = {failed.name: failed.server} if failed else {}
+    with suppress(OxideError):
+        servers |= Project.of(cluster.run, cluster.cluster_name, LOOKUP_TIMEOUT).by_node()
+    running = {name: one for name, one in servers.items() if one.status != "off"}
+    off = servers.keys() - running.keys()
+    ways, _ = answering(talosctl, [one for one in cluster.control_planes if one.name not in off])
+    ready: set[str] | None = None
+    with suppress(ApiUnavailableError):
+        ready = {node.name for node in api.list_nodes() if node.is_ready}
+        if failed and failed.was_restarted:
+            ready.discard(failed.name)
+    survey = _Survey(talosctl, api, cluster, running, ways, ready)
+    return ". ".join(survey.sentences(failed.name if failed else ""))
+
+
+@dataclass(frozen=True, repr=False)
+class _Survey:
+    talosctl: Talosctl
+    api: KubernetesApi
+    cluster: ChangeInputs
+    running: Mapping[str, BoundServer]
+    ways: Sequence[Endpoint]
+    """The control planes whose Talos API responds."""
+    ready: set[str] | None
+    """The names of the Ready nodes. None if the Kubernetes API is unreachable."""
+
+    def sentences(self, failed: str) -> Iterator[str]:
+        health = Health(self.talosctl, self.api, self.cluster.control_planes)
+        has_quorum = any(not health.etcd_reason(one.name) for one in self.ways)
+        control_planes = [one.name for one in self.cluster.control_planes]
+        silent = self._silent(control_planes, failed)
+        alive = [name for name in silent if not health.api_reason(name)]
+        if has_quorum:
+            silent += self._silent_workers(control_planes, failed)
+        elif failed and failed not in control_planes:
+            yield _NO_WAY
+        alive += [name for name in silent if name in (self.ready or ()) and name not in alive]
+        if alive:
+            yield self._for_alive(alive)
+        if down := [name for name in silent if name not in alive]:
+            if not self.ways:
+                yield _MAYBE_LOCKED_OUT
+            yield self._for_down(down, has_quorum=has_quorum)
+
+    def _silent(self, names: Sequence[str], failed: str) -> list[str]:
+        """Return those of the named nodes that this stack updates and that do not respond."""
+        run = self.cluster.run.cluster(self.cluster.cluster_name)
+        # A node that is being updated in parallel may only be rebooting.
+        busy = {name for name in names if run.attempts(name).is_busy}
+        idle = run.wanted.keys() - busy - set(self.cluster.skip_nodes)
+        return [
+            name
+            for name in names
+            if name in self.running and (name == failed or (name in idle and self._is_silent(name)))
+        ]
+
+    def _silent_workers(self, control_planes: Sequence[str], failed: str) -> list[str]:
+        # Without the Kubernetes API, each worker would have to be queried until it times out.
+        suspects = set() if self.ready is None else self.running.keys() - self.ready
+        return self._silent(sorted({*suspects, failed} - set(control_planes)), failed)
+
+    def _is_silent(self, name: str) -> bool:
+        if any(one.name == name for one in self.ways):
+            return False
+        address = private_address(self.cluster, name, self.running[name])
+        return TalosNode(self.talosctl, name, address, self.ways[:1]).silent_reason() is not None
+
+    def _for_alive(self, names: Sequence[str]) -> str:
+        return (
+            f"The Talos API of {', '.join(names)} is unreachable, but Kubernetes does not report an "
+            "outage. Check that adminCidrs and your network allow TCP port 50000. If they do, drain "
+            f"{names[0]} and reset its server: {self._each('reset', names[:1])}"
+        )
+
+    def _for_down(self, names: Sequence[str], *, has_quorum: bool) -> str:
+        check = f"Check the Hetzner console of {', '.join(names)} for the cause. {_REVERT}"
+        if retyped := [name for name in names if self._needs_type(name)]:
+            return (
+                f"{check}. If Talos has not booted, run {self._each('poweroff', retyped)}, then "
+                "`pulumi up`, which starts a powered-off server with its new type"
+            )
+        if has_quorum:
+            last = (
+                f"erase and reinstall {'it' if len(names) == 1 else 'them'} with "
+                f"`{self._replace_command(names)}`, or add {', '.join(names)} to rollout.skipNodes"
+            )
+        elif any(self._awaits_bootstrap(name) for name in names):
+            last = DESTROY
+        else:
+            last = RESTORE
+        return (
+            f"{check}. Otherwise, if the console shows that Talos hangs, run "
+            f"{self._each('reset', names)}. If that does not help, {last}"
+        )
+
+    def _awaits_bootstrap(self, name: str) -> bool:
+        entry = journal.entry_of(self.running[name])
+        return entry is not None and entry.action == journal.Do.BOOTSTRAP
+
+    def _needs_type(self, name: str) -> bool:
+        wanted = self.cluster.run.cluster(self.cluster.cluster_name).wanted.get(name)
+        return wanted is not None and not wanted.accepts(self.running[name].server_type.name)
+
+    def _each(self, verb: str, names: Sequence[str]) -> str:
+        commands = (f"hcloud server {verb} {self.running[name].id}" for name in names)
+        return f"`{' && '.join(commands)}`"
+
+    def _replace_command(self, names: Sequence[str]) -> str:
+        servers = (self.running[name] for name in names)
+        unprotect = [
+            f"hcloud server disable-protection {one.id} delete rebuild"
+            for one in servers
+            if one.protection.get("rebuild")
+        ]
+        command = " ".join(["oxide replace", *names])
+        if self.ready is not None:
+            return " && ".join([*unprotect, command])
+        # Without the Kubernetes API, only a server that is off shows that a worker is down.
+        control_planes = {one.name for one in self.cluster.control_planes}
+        workers = (self.running[name] for name in names if name not in control_planes)
+        power_off = [f"hcloud server poweroff {one.id}" for one in workers]
+        return " && ".join([*unprotect, *power_off, f"{command} --erase-local-volumes"])

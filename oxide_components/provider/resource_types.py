@@ -1,0 +1,65 @@
+"""Lists the resource types that Oxide's provider plugin implements."""
+
+from typing import Any, Final
+
+from oxide_components.engine.life_cycle import LifeCycles
+from oxide_components.engine.resource import Resource
+
+from .addons import cloud_nodes, gateway_api, random_secrets, release_drift
+from .autoscaling import autoscaled_pool
+from .bootstrap import api_gate, bootstrap
+from .hetzner import deletion_resource as deletion
+from .hetzner import image_resource as talos_image
+from .hetzner import server_types, ssh_key
+from .identity import cluster_identity as identity
+from .identity import running_versions
+from .machine_config import config_check
+from .nodes import running_kubernetes
+from .nodes.resources import (
+    kubernetes_version,
+    node,
+    node_config,
+    replaced_workers,
+    retired,
+    roster,
+)
+from .rotation import authorities, rotation_pass
+from .teardown import cloud_cleanup, destroy_guard
+
+RESOURCES: Final[tuple[type[Resource[Any]], ...]] = (
+    api_gate.ApiGate,
+    authorities.Authorities,
+    autoscaled_pool.AutoscaledPool,
+    bootstrap.Bootstrap,
+    cloud_cleanup.CloudCleanup,
+    cloud_nodes.CloudNodes,
+    config_check.ConfigCheck,
+    deletion.Deletion,
+    destroy_guard.DestroyGuard,
+    gateway_api.GatewayApi,
+    identity.ClusterIdentity,
+    kubernetes_version.KubernetesVersion,
+    node.Node,
+    node_config.NodeConfig,
+    random_secrets.IpsecKey,
+    random_secrets.Passphrase,
+    retired.Repairs,
+    release_drift.ReleaseDrift,
+    replaced_workers.ReplacedWorkers,
+    roster.Roster,
+    rotation_pass.RotationPass,
+    server_types.ServerTypes,
+    running_kubernetes.RunningKubernetes,
+    running_versions.RunningVersions,
+    ssh_key.SshKey,
+    talos_image.TalosImage,
+)
+"""All resource types that the plugin implements."""
+
+LIFE_CYCLES: Final[LifeCycles] = {
+    resource.type_token: resource.life_cycle() for resource in RESOURCES
+}
+"""
+The handler that implements create, update, delete and the other provider operations of each
+resource type, by Pulumi type token.
+"""

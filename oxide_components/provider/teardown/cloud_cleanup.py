@@ -1,0 +1,442 @@
+"""
+The `CloudCleanup` resource, which deletes the Hetzner objects that Pulumi does not track during
+`pulumi destroy`.
+
+These are the load balancers, routes, volumes and autoscaled servers that the cluster's Kubernetes
+controllers have created.
+"""
+
+import shlex
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from functools import cache
+from ipaddress import IPv4Network, ip_address
+
+from hcloud.load_balancers import BoundLoadBalancer
+from hcloud.networks import Network, NetworkRoute
+from hcloud.servers import BoundServer
+from hcloud.volumes import BoundVolume
+
+from oxide_components.clients.hetzner.api import HetznerError, HetznerObject, noun, unless_gone
+from oxide_components.clients.hetzner.client import ERRORS
+from oxide_components.common.facts import naming
+from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
+from oxide_components.common.facts.naming import ENCRYPTION_SECRET, PASSPHRASE_KEY
+from oxide_components.common.process.progress import (
+    comes_true,
+    is_interrupted,
+    log_info,
+    log_progress,
+    log_warning,
+)
+from oxide_components.engine.life_cycle import LifeCycle
+from oxide_components.engine.properties import Properties, record
+from oxide_components.engine.refused_destroy import engine_command
+from oxide_components.engine.resource import Resource
+from oxide_components.errors import OxideError
+from oxide_components.provider.hetzner.address_swap import unfinished_swaps
+from oxide_components.provider.hetzner.deletion_refusals import is_protected
+from oxide_components.provider.hetzner.project import (
+    REMOVAL_TIMEOUT,
+    Project,
+    autoscaled,
+    remove_server,
+)
+
+from .stack_objects import read_stack_objects
+from .verify_objects import is_test_balancer, is_test_volume
+
+SAVE_PASSPHRASE = (
+    f"kubectl -n kube-system get secret {ENCRYPTION_SECRET} "
+    f"-o jsonpath='{{.data.{PASSPHRASE_KEY}}}' | base64 -d"
+)
+"""Command that prints the passphrase of encrypted volumes."""
+
+_PASSPHRASE_WARNING = (
+    "a destroy deletes the passphrase of encrypted volumes. Without it, you cannot decrypt the "
+    f"volumes that are kept. Save the passphrase first: `{SAVE_PASSPHRASE}`"
+)
+
+DETACH_TIMEOUT = 60.0
+"""Seconds to wait for Hetzner to detach a volume from a deleted server."""
+
+GONE_TIMEOUT = 30.0
+"""Seconds for which Hetzner may still list a deleted server."""
+
+
+@record
+class ClusterNetwork(Properties):
+    """A cluster's private network and subnets at Hetzner."""
+
+    cluster_name: str
+    network_id: str
+    subnets: Sequence[str]
+    """The CIDRs of the cluster's subnets."""
+
+    @property
+    def id(self) -> str:
+        return self.cluster_name
+
+    def has(self, thing: BoundServer | BoundLoadBalancer) -> bool:
+        """
+        Return whether a server or load balancer has an IP address in one of the cluster's subnets.
+
+        The network may be shared with other clusters, but each subnet belongs to only one cluster.
+        """
+        return any(
+            link.network.id == int(self.network_id) and self.has_address(link.ip)
+            for link in thing.private_net
+        )
+
+    def has_address(self, address: str) -> bool:
+        """Return whether an IP address is in one of the cluster's subnets."""
+        return any(ip_address(address) in IPv4Network(subnet) for subnet in self.subnets)
+
+    def is_of_service(self, balancer: BoundLoadBalancer, other_servers: Collection[int]) -> bool:
+        """
+        Return whether this cluster's cloud controller manager created `balancer` for a Service.
+
+        Such a load balancer has no label with the cluster's name, so it is recognized by having an
+        IP address in the cluster's subnets. In a shared network, another cluster's load balancer
+        can get an address there too. A load balancer is therefore excluded if it targets any of
+        `other_servers`, the IDs of the servers that do not belong to this cluster.
+        """
+        targets = {one.server.id for one in balancer.targets or () if one.server}
+        is_ours = self.has(balancer) and targets.isdisjoint(other_servers)
+        return SERVICE_LABEL in balancer.labels and is_ours
+
+    def in_the_way(self, things: Sequence[HetznerObject]) -> list[str]:
+        """
+        Return error messages for `things`: servers and load balancers that are attached to the
+        cluster's network, but that this stack does not manage.
+
+        Hetzner cannot delete the network while they are attached. Each message tells the user how
+        to detach or delete them.
+        """
+        joined = [
+            one.name
+            for kind, one in things
+            if kind == "server" and one.labels.get(naming.LABEL_CLUSTER) == self.cluster_name
+        ]
+        found = [
+            f"{kind} {one.name} does not belong to the cluster, but is attached to its network, "
+            "so the network cannot be deleted. "
+            f"Detach the {kind} (`hcloud {noun(kind)} detach-from-network "
+            f"{shlex.quote(one.name)} --network {self.network_id}`)"
+            for kind, one in things
+            if kind != "server" or one.name not in joined
+        ]
+        if not (names := " ".join(joined)):
+            return found
+        return [
+            f"the cluster has nodes that this stack does not manage: {names}. Run `pulumi destroy` "
+            "in the program that created them. If that program no longer exists, delete their "
+            f"servers (`hcloud server delete {names}`)",
+            *found,
+        ]
+
+
+@record
+class CloudCleanupProps(ClusterNetwork):
+    """Settings that determine which Hetzner objects a destroy cleans up."""
+
+    pod_cidr: str
+    """
+    The cluster's pod CIDR. It is used to recognize the cluster's routes in the Hetzner network:
+    only routes whose destination is inside this CIDR are considered for deletion.
+    """
+    route_prefix_length: int | None = None
+    """
+    Prefix length of each node's pod CIDR. Only network routes whose destination has this prefix
+    length are deleted. The value is 0 if the cluster does not use native routing, and None if an
+    older Oxide release wrote the state.
+    """
+    delete_volumes: bool
+    """Whether a destroy also deletes the cluster's volumes."""
+    encrypted_volumes: bool = False
+    """
+    Whether the cluster has a storage class for encrypted volumes. A destroy deletes their
+    passphrase, so the user is warned if the destroy keeps any volume.
+    """
+    is_protected: bool | None = None
+    """The setting `deletionProtection`. None if an older Oxide release wrote the state."""
+
+    @property
+    def can_lose_passphrase(self) -> bool:
+        return self.encrypted_volumes and self.is_protected is False
+
+
+class Leftovers:
+    """A cluster's load balancers, routes and volumes at Hetzner that Pulumi does not manage."""
+
+    def __init__(self, project: Project, props: CloudCleanupProps) -> None:
+        self._project, self._props, self._urn = project, props, props.urn
+        self._network = project.network(int(props.network_id))
+        others = {one.id for one in project.all("server") if not project.owns(one)}
+        balancers = project.all("load balancer", SERVICE_LABEL)
+        self._balancers = [
+            one
+            for one in balancers
+            if props.is_of_service(one, others)
+            or is_test_balancer(one, props.cluster_name, props.network_id)
+        ]
+        self._volumes = project.volumes(int(props.network_id))
+        self._kept = [
+            one
+            for one in self._volumes
+            if is_protected(one) or not (props.delete_volumes or is_test_volume(one))
+        ]
+
+    def announce(self) -> None:
+        """Log which load balancers and volumes a destroy would delete or keep."""
+        for balancer in self._balancers:
+            fate = "will be deleted with the cluster"
+            if is_protected(balancer):
+                fate = "is protected: it will be kept, and detached from the cluster's network"
+            log_info(self._urn, f"load balancer {balancer.name} {fate}")
+        why = "protected" if self._props.delete_volumes else "deleteVolumes"
+        for volume in self._volumes:
+            fate = f"kept ({why})" if volume in self._kept else "deleted"
+            log_info(self._urn, f"volume {_volume(volume)} will be {fate}")
+        if self._kept and self._props.encrypted_volumes:
+            log_warning(self._urn, _PASSPHRASE_WARNING)
+
+    def clear(self) -> list[str]:
+        """
+        Delete the cluster's load balancers, routes and volumes, and return an error message for
+        each deletion that failed.
+
+        Objects with delete protection are kept. Volumes are deleted only if `delete_volumes` is
+        set, except for the one that `oxide verify` may have left.
+        """
+        failures: list[str] = []
+        for balancer in self._balancers:
+            with _noted(failures, f"load balancer {balancer.name} of a Service"):
+                self._clear_balancer(balancer)
+        failures += self._clear_routes()
+        # An interrupted `oxide replace --new-address` leaves primary IPs that the state lacks.
+        for address in (one.address for one in unfinished_swaps(self._project)):
+            if not (address.assignee_id or is_protected(address)):
+                with _noted(failures, f"primary IP {address.name}"):
+                    address.delete()
+        for volume in self._volumes:
+            if volume not in self._kept:
+                with _noted(failures, f"volume {_volume(volume)}"):
+                    self._delete_volume(volume)
+        if self._kept:
+            self._tell_kept()
+        return failures
+
+    def _clear_balancer(self, balancer: BoundLoadBalancer) -> None:
+        name = f"load balancer {balancer.name} of a Service"
+        if is_protected(balancer):
+            network = Network(id=int(self._props.network_id))
+            balancer.detach_from_network(network).wait_until_finished()
+            log_warning(
+                self._urn,
+                f"{name} is protected against deletion: it is kept with its address "
+                f"{balancer.public_net.ipv4.ip}, and is still billed. It was detached from the "
+                "cluster's network",
+            )
+            return
+        # Wait until its IP in the subnet is released, because the subnets are deleted next.
+        balancer.delete().action.wait_until_finished()
+        log_info(self._urn, f"deleted {name}")
+
+    def _clear_routes(self) -> list[str]:
+        """Delete the routes that the cloud controller has created for native routing."""
+        props, failures = self._props, []
+        routes = [
+            one
+            for one in (self._network and self._network.routes) or ()
+            if IPv4Network(one.destination).subnet_of(IPv4Network(props.pod_cidr))
+            and props.has_address(one.gateway)
+        ]
+        if props.route_prefix_length is None and routes and not self._project.owns(self._network):
+            self._tell_kept_routes(routes)
+        # A prefix length of 0 or None matches no route, so nothing is deleted.
+        size = props.route_prefix_length
+        routes = [one for one in routes if IPv4Network(one.destination).prefixlen == size]
+        for route in routes:
+            try:
+                self._network.delete_route(route).wait_until_finished()
+            except ERRORS as error:
+                failures.append(f"route to {route.destination}: Hetzner: {error}; remove it")
+        if routes and not failures:
+            log_info(self._urn, f"deleted {len(routes)} routes to pods")
+        return failures
+
+    def _tell_kept_routes(self, routes: Sequence[NetworkRoute]) -> None:
+        commands = (
+            f"hcloud network remove-route --destination {one.destination} --gateway {one.gateway} "
+            f"{self._props.network_id}"
+            for one in routes
+        )
+        log_warning(
+            self._urn,
+            "the network's routes into podCidr are kept, because the state does not record whether "
+            "this cluster created them. If the cluster used native routing, delete the routes: "
+            f"`{' && '.join(commands)}`",
+        )
+
+    def _delete_volume(self, volume: BoundVolume) -> None:
+        log_progress(self._urn, f"waiting for volume {volume.name} to be detached")
+        volumes = self._project.client.volumes
+        # Ignore errors here: the deletion below reports them.
+        with suppress(*ERRORS):
+            comes_true(lambda: not volumes.get_by_id(volume.id).server, DETACH_TIMEOUT)
+        volume.delete()
+        log_info(self._urn, f"deleted volume {_volume(volume)}")
+
+    def _tell_kept(self) -> None:
+        names = ", ".join(map(_volume, self._kept))
+        ids = " ".join(str(volume.id) for volume in self._kept)
+        log_warning(
+            self._urn,
+            f"these volumes were kept and are still billed: {names}. Delete those that you do not "
+            f"need: hcloud volume delete {ids}",
+        )
+        if self._props.encrypted_volumes:
+            log_warning(
+                self._urn,
+                "to read a kept volume that is encrypted, you need the passphrase that was in this "
+                "stack's state. If you have not saved it, recover it from a backup of the state",
+            )
+
+
+class CloudCleanupLifeCycle(LifeCycle[CloudCleanupProps]):
+    """
+    On destroy, deletes the cluster's load balancers, its routes and, if requested, its volumes.
+
+    Objects with deletion protection are kept. Only the Hetzner API is used, so this works even if
+    the cluster is down.
+    """
+
+    def check(self, olds: CloudCleanupProps | None, news: CloudCleanupProps) -> Iterable[str]:
+        """
+        Warn in the update after which a destroy could leave volumes without their passphrase.
+
+        The destroy itself cannot warn in time, because its preview calls no provider.
+        """
+        was_warned = (
+            olds and olds.can_lose_passphrase and olds.delete_volumes <= news.delete_volumes
+        )
+        if news.can_lose_passphrase and not was_warned and _may_keep_volumes(olds, news):
+            log_warning(news.urn, _PASSPHRASE_WARNING)
+        return ()
+
+    def diff(self, olds: CloudCleanupProps, news: CloudCleanupProps) -> bool:
+        """
+        Return whether any input changed, so that Pulumi saves the new values for a later destroy.
+        """
+        # Only `check` reads `is_protected`, from the inputs, which every run saves.
+        return replace(olds, is_protected=news.is_protected) != news
+
+    def read(self, props: CloudCleanupProps) -> CloudCleanupProps:
+        """In `pulumi refresh`, log what a destroy would do with load balancers and volumes."""
+        if is_update():
+            return props
+        # A refresh must succeed even if the cluster is down.
+        with suppress(OxideError):
+            Leftovers(Project.for_preview(props.run, props.cluster_name), props).announce()
+        return props
+
+    def delete(self, props: CloudCleanupProps) -> None:
+        """Delete the autoscaled servers, then the load balancers, routes and volumes."""
+        project = Project.of(props.run, props.cluster_name, REMOVAL_TIMEOUT)
+        _remove_autoscaled(project, props)
+        try:
+            foreign = _remaining_servers(project, props)
+            leftovers = Leftovers(project, props)
+        except HetznerError as error:
+            raise OxideError(
+                f"the cluster's objects at Hetzner cannot be listed: {error}; run `pulumi "
+                "destroy` again"
+            ) from None
+        if foreign:
+            # Fail, so that this resource stays in the state. The remaining servers may still use
+            # the load balancers and volumes, and without this resource no later run could delete
+            # those.
+            reasons = "; ".join(props.in_the_way(foreign))
+            raise OxideError(f"{reasons}. Then run `pulumi destroy` again")
+        if failures := leftovers.clear():
+            raise OxideError("; ".join(failures) + "; then run `pulumi destroy` again")
+
+
+class CloudCleanup(Resource[CloudCleanupProps], life_cycle=CloudCleanupLifeCycle):
+    """
+    Deleting this resource deletes the Hetzner objects that the cluster's controllers created.
+
+    A destroy has to delete it after the servers and before the subnets. So the servers must depend
+    on this resource, and this resource on the subnets.
+    """
+
+
+def is_update() -> bool:
+    """Return whether a refresh is part of `pulumi up` or `pulumi preview`, not of a teardown."""
+    return not {"up", "update", "preview", "pre"}.isdisjoint(engine_command()[1:])
+
+
+def _may_keep_volumes(olds: CloudCleanupProps | None, news: CloudCleanupProps) -> bool:
+    if olds and news.delete_volumes:
+        # Protected volumes are kept even with `delete_volumes`.
+        with suppress(OxideError):
+            project = Project.for_preview(news.run, olds.cluster_name)
+            return any(map(is_protected, project.volumes(int(olds.network_id))))
+    return not news.delete_volumes
+
+
+def _remaining_servers(project: Project, props: ClusterNetwork) -> list[HetznerObject]:
+    """Wait until the cluster's subnets are empty, and return the servers that do not leave."""
+    stack = cache(lambda: read_stack_objects(props.urn))
+
+    def servers() -> list[HetznerObject]:
+        inside = [server for server in project.all("server") if props.has(server)]
+        # Pulumi can delete the program's other servers later, for example a bastion host whose
+        # IP address is in a firewall rule.
+        return [
+            ("server", server)
+            for server in inside
+            if project.owns(server) or not stack().will_leave("server", server)
+        ]
+
+    return [] if comes_true(lambda: not servers(), GONE_TIMEOUT, 2) else servers()
+
+
+def _remove_autoscaled(project: Project, props: ClusterNetwork) -> None:
+    """
+    Delete the servers that the cluster autoscaler created, and repeat until Hetzner lists no more.
+
+    One pass may not be enough: a server that the autoscaler has only just requested may be locked,
+    or may appear in the list later.
+    """
+    network_id, removed = int(props.network_id), set[int]()
+    # Skip deleted servers, which Hetzner still lists for a few seconds.
+    while servers := [
+        one for one in autoscaled(project.servers(), network_id) if one.id not in removed
+    ]:
+        for server in servers:
+            if is_interrupted():
+                raise OxideError(f"interrupted before {server.name} was deleted")
+            log_progress(props.urn, f"deleting {server.name}")
+            remove_server(server)
+            removed.add(server.id)
+
+
+@contextmanager
+def _noted(failures: list[str], what: str) -> Iterator[None]:
+    """
+    Catch a Hetzner error in the `with` block, and append its message to `failures`.
+
+    A "not found" error is ignored, because the object is already gone.
+    """
+    try:
+        with unless_gone():
+            yield
+    except ERRORS as error:
+        failures.append(f"{what}: Hetzner: {error}")
+
+
+def _volume(volume: BoundVolume) -> str:
+    return f"{volume.name} ({volume.size} GB)"

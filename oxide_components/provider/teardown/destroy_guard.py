@@ -1,0 +1,229 @@
+"""
+The `DestroyGuard` resource, which stops a `pulumi destroy` that would fail halfway.
+
+Pulumi deletes this resource before the cluster's other resources. Its deletion fails if any of
+those could not be deleted, so the destroy stops while the cluster is still intact.
+"""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+
+from hcloud.load_balancers import BoundLoadBalancer
+from hcloud.servers import BoundServer
+
+from oxide_components.clients.hetzner.api import HetznerObject, Kind
+from oxide_components.common.facts import naming
+from oxide_components.common.process.progress import log_info
+from oxide_components.engine.life_cycle import LifeCycle
+from oxide_components.engine.properties import record
+from oxide_components.engine.resource import Resource
+from oxide_components.errors import OxideError
+from oxide_components.provider.hetzner.deletion_refusals import (
+    is_protected,
+    protection,
+    used_by_others,
+)
+from oxide_components.provider.hetzner.ownership import belongs
+from oxide_components.provider.hetzner.project import Project
+
+from .cloud_cleanup import ClusterNetwork, is_update
+from .stack_objects import StackObjects, read_stack_objects
+
+_LABELLED: Final[tuple[Kind, ...]] = ("load balancer", "primary IP", "firewall", "placement group")
+"""
+The kinds of Hetzner objects that the stack creates besides servers and the network. They are
+identified by their labels.
+"""
+
+
+@record
+class DestroyGuardProps(ClusterNetwork):
+    """The cluster's network, and the labels that identify the stack's own objects."""
+
+    pools: Sequence[str]
+    """Names of the pools that the stack manages."""
+    stack: str
+    """Value of the Hetzner label that identifies this stack on its servers."""
+    own_network: bool = False
+    """
+    Whether Oxide created the network, so that a destroy deletes it. Older Oxide releases did not
+    record this property, so a network that is labelled with the cluster's name also counts as
+    created by Oxide.
+    """
+    delete_volumes: bool = False
+    """Whether a destroy also deletes the cluster's volumes."""
+    is_gone: bool | None = None
+    """
+    Whether the last refresh found none of the cluster's objects at Hetzner. A destroy that finds no
+    objects normally fails, because the token may belong to another project. If this is true, the
+    destroy proceeds.
+    """
+
+    def is_own(self, server: BoundServer, *, is_marked: bool) -> bool:
+        """
+        Return whether this stack or the cluster autoscaler created a server, as opposed to another
+        stack that adds workers to the same cluster.
+
+        Servers carry a label that identifies their stack. Pass `is_marked=True` if any server in
+        the network has this stack's label. With `is_marked=False`, stacks are not distinguished,
+        and every server of the cluster counts as this stack's.
+        """
+        labels = server.labels
+        return belongs(labels, self.cluster_name, self.run.cluster(self.cluster_name).uid) and (
+            not is_marked
+            or labels.get(naming.LABEL_STACK) == self.stack
+            or labels.get(naming.LABEL_POOL) in self.pools
+            or naming.NODE_GROUP_LABEL in labels
+        )
+
+
+def obstacles(project: Project, props: DestroyGuardProps) -> list[str]:
+    """Return error messages for the Hetzner objects that make a destroy impossible or unsafe."""
+    if not _obstacles(project, props, StackObjects()):
+        return []
+    # List the objects again after reading the state: the destroy deletes the program's other
+    # servers in the meantime, and removes them from the state.
+    return _obstacles(project, props, read_stack_objects(props.urn))
+
+
+def _obstacles(project: Project, props: DestroyGuardProps, stack: StackObjects) -> list[str]:
+    """
+    Return the obstacles, apart from the objects that the `stack` itself removes.
+
+    There are three kinds. The first is objects with delete protection. The second is servers and
+    load balancers that are attached to the cluster's network, but that this stack does not manage.
+    The third is objects of the cluster that other servers still use.
+
+    Other stacks can add workers to the cluster, so each server has a label that identifies its
+    stack. If no server has this stack's label, the cluster is assumed to be partly destroyed
+    already, and all its servers count as this stack's.
+    """
+    cluster, network_id = props.cluster_name, int(props.network_id)
+    network = project.network(network_id)
+    network_goes = network is not None and (
+        props.own_network or network.labels.get(naming.LABEL_CLUSTER) == cluster
+    )
+
+    def is_inside(thing: BoundServer | BoundLoadBalancer) -> bool:
+        if network_goes:
+            return any(link.network.id == network_id for link in thing.private_net or ())
+        return props.has(thing)
+
+    servers = project.all("server")
+    inside = [one for one in servers if is_inside(one)]
+    marked = [one for one in inside if one.labels.get(naming.LABEL_STACK) == props.stack]
+    known = [network, *marked] if network_goes else marked
+    uids = (one.labels.get(naming.LABEL_UID) for one in known)
+    # Read the cluster's UID from labels, because the `ClusterIdentity` resource that normally
+    # provides it does not run in a destroy. Store it for `CloudCleanup` too.
+    project.uid = props.run.cluster(cluster).uid = next(filter(None, uids), project.uid)
+    nodes = [one for one in inside if props.is_own(one, is_marked=bool(marked))]
+    foreign: list[HetznerObject] = [("server", one) for one in inside if one not in nodes]
+    others = {one.id for one in servers if not project.owns(one)}
+    foreign += [
+        ("load balancer", one)
+        for one in project.all("load balancer")
+        # Ignore load balancers of Services: `CloudCleanup` deletes them before the subnets.
+        if is_inside(one) and not project.owns(one) and not props.is_of_service(one, others)
+    ]
+    found = props.in_the_way([thing for thing in foreign if not stack.will_leave(*thing)])
+    # Include servers in no network: they are being created, or their creation failed.
+    nodes += [one for one in servers if not one.private_net and props.is_own(one, is_marked=True)]
+    things: list[HetznerObject] = [("server", one) for one in nodes]
+    if network_goes:
+        things.append(("network", network))
+    things += [
+        (kind, one)
+        for kind, one in project.own(*_LABELLED)
+        if one.labels.get(naming.LABEL_POOL) in (None, *props.pools)
+    ]
+    names, command = protection(things)
+    if names:
+        found.append(
+            f"{names}: protected against deletion. To allow the deletion, disable the protection "
+            f"(`{command}`)"
+        )
+    if props.delete_volumes:
+        # Protected volumes are kept, so they block nothing.
+        things += [("volume", one) for one in project.volumes(network_id) if not is_protected(one)]
+    going = {one.id for one in (*inside, *nodes)}
+    staying = [one for one in servers if not (one.id in going or stack.will_leave("server", one))]
+    return found + used_by_others(things, staying)
+
+
+def _is_unseen(project: Project, props: DestroyGuardProps) -> bool:
+    """
+    Return whether the Hetzner project contains none of the cluster's objects.
+
+    In that case, the API token may belong to the wrong project. A destroy with such a token would
+    remove all resources from the Pulumi state without deleting anything at Hetzner.
+    """
+    return project.network(int(props.network_id)) is None and not project.own("server", *_LABELLED)
+
+
+class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
+    """
+    Checks whether a destroy can succeed.
+
+    The check queries only the Hetzner API, not the cluster. A cluster that is down, partly created
+    or partly destroyed can therefore still be destroyed.
+    """
+
+    def diff(self, olds: DestroyGuardProps, news: DestroyGuardProps) -> bool:
+        """
+        Return whether any input changed, so that Pulumi saves the new values for a later destroy.
+        """
+        return replace(olds, is_gone=None) != news
+
+    def read(self, props: DestroyGuardProps) -> DestroyGuardProps:
+        """
+        In `pulumi refresh`, log everything that would block a destroy.
+
+        This is done here because the preview of `pulumi destroy` never calls the resource provider,
+        and so cannot report these problems.
+        """
+        # A refresh must succeed even if the cluster is down.
+        with suppress(OxideError):
+            project = Project.for_preview(props.run, props.cluster_name)
+            found = obstacles(project, props)
+            for line in () if is_update() else found:
+                log_info(props.urn, f"a destroy would be refused: {line}")
+            return replace(props, is_gone=_is_unseen(project, props) or None)
+        return props
+
+    def delete(self, props: DestroyGuardProps) -> None:
+        """Raise if anything would block the destroy, or if Hetzner is unreachable."""
+        project = Project.of(props.run, props.cluster_name)
+        try:
+            found = obstacles(project, props)
+            is_unseen = not props.is_gone and _is_unseen(project, props)
+        except OxideError as error:
+            raise OxideError(
+                f"Nothing was deleted, because a request failed: {error}. Check the connection and "
+                f"the token ({props.run.account.token_setting}), then run `pulumi destroy` again"
+            ) from None
+        if is_unseen:
+            raise OxideError(
+                f"Hetzner lists no resources of the cluster {props.cluster_name}, so the token may "
+                "belong to a different project. Nothing was deleted. Check "
+                f"{props.run.account.token_setting}. If the whole cluster was deleted by hand, "
+                f"run `pulumi refresh --exclude '{naming.KUBERNETES_OBJECTS}'`, then `pulumi "
+                "destroy` again"
+            )
+        if found:
+            # Put the reasons first, because terminals may cut off the end.
+            end = (
+                "Nothing was deleted, because the destroy would have failed halfway. Fix the "
+                "problems above, then run `pulumi destroy` again"
+            )
+            raise OxideError("\n  ".join([*found, end]))
+
+
+class DestroyGuard(Resource[DestroyGuardProps], life_cycle=DestroyGuardLifeCycle):
+    """
+    A resource that stops a destroy that would fail halfway.
+
+    It must depend on all other resources of the cluster, so that Pulumi deletes it first.
+    """

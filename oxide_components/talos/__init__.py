@@ -1,1 +1,0 @@
-"""The talosctl client, and helpers for machine configs, secrets and etcd."""
