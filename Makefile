@@ -1,6 +1,6 @@
 PYTHON3 ?= python3
 PYTHON := .venv/bin/python
-QUICK_TESTS := tests/unit tests/components tests/program
+QUICK_TESTS := tests/unit tests/repo
 # The main job from the first `up` to the last `destroy`, and what goes wrong on the way.
 MAIN_JOB := tests/lab/test_life.py tests/lab/test_errors.py
 # What `make test` runs. Its lab files use only the tools that `make up` installs.
@@ -14,7 +14,7 @@ REAL := -n 0 -m real_nodes
 EMULATED := -m "not real_nodes"
 # The soak files, and the tests that cover more cases in a soak than in `make test-all`.
 SOAK_TESTS := tests/model tests/unit $(sort $(wildcard tests/lab/soak_*.py lab/tests/soak_*.py lab/tests/test_hetzner_*.py)) \
-  $(shell grep -l -e tests.soak -e small_cluster tests/lab/test_*.py)
+  $(shell grep -l -e tests.support.soak -e small_cluster tests/lab/test_*.py)
 # The flags of the installation, so that checks find its compiled packages.
 GO := GOFLAGS="-mod=readonly -trimpath -buildvcs=false -gcflags=all=-dwarf=false" CGO_ENABLED=0 GOWORK=off go
 LOWEST ?= .lab/lowest

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 from hypothesis import HealthCheck, settings
 
-from tests.soak import SOAK
-from tests.summary import Summary
+from tests.support.soak import SOAK
+from tests.support.summary import Summary
 
 # A background job ignores SIGINT. Restore the handler, or the processes that tests interrupt would
 # inherit that.

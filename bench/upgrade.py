@@ -9,7 +9,7 @@ from lab.instance import Lab
 from tests.lab import node_events
 from tests.lab.released_state import use_release
 from tests.lab.stacks import Stack, make_stack
-from tests.released import LAST
+from tests.support.released import LAST
 
 from .slow_lab import slow_lab, times
 

@@ -9,7 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.released import WHEELS
+from tests.support.released import WHEELS
 
 
 def main(version: str) -> None:

@@ -7,7 +7,7 @@ import pytest
 
 from oxide_components import own_command
 from oxide_components.common.facts import versions
-from tests.by_text import new_run
+from tests.support.by_text import new_run
 
 
 @pytest.fixture(autouse=True)

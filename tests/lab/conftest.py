@@ -11,7 +11,7 @@ from hcloud import Client
 
 from lab import api
 from lab.instance import Lab, running
-from tests.vault import vault
+from tests.support.vault import vault
 
 from .hetzner_project import emptied
 from .stacks import Stack, make_stack

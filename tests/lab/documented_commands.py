@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.recipes import PAGES as RECIPES
+from tests.support.recipes import PAGES as RECIPES
 
 ROOT = Path(__file__).parents[2]
 

@@ -3,7 +3,7 @@ A matrix of stacks that together cover every allowed pair of setting values.
 
 The table is a covering array of strength two. It was found by simulated annealing over valid random
 rows, with as few large control planes as the four kinds of add-ons permit.
-tests/unit/test_lab_matrix.py counts its pairs.
+tests/repo/test_lab_matrix.py counts its pairs.
 """
 
 from collections.abc import Mapping

@@ -12,7 +12,7 @@ from typing import Any
 import yaml
 
 from lab.instance import Lab
-from tests.recipes import blocks
+from tests.support.recipes import blocks
 
 from .addons import objects
 from .cilium_agents import gateway_manifest

@@ -13,7 +13,7 @@ import pytest
 from lab import paths
 from lab.instance import Lab, running
 from lab.tools.real_nodes import missing
-from tests.vault import vault
+from tests.support.vault import vault
 
 from .stacks import Stack, make_stack
 from .talos_support import eventually

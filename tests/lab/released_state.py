@@ -21,9 +21,9 @@ import yaml
 from lab.instance import Lab, running
 from lab.program import copy_program
 from oxide_components.common.facts.naming import CLUSTER_AUTOSCALER
-from tests.recorded import cluster, missing, of_state
-from tests.released import LAST, MOVED_TO_NODE, WHEELS, golden
-from tests.vault import vault
+from tests.support.recorded import cluster, missing, of_state
+from tests.support.released import LAST, MOVED_TO_NODE, WHEELS, golden
+from tests.support.vault import vault
 
 from .cilium_agents import gateway_manifest
 from .node_events import last_order, of_stack

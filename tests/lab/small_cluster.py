@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.soak import SOAK
+from tests.support.soak import SOAK
 
 from .real_nodes import needs_real_nodes
 from .talos_support import NETWORK_PLUGIN, Cluster, NodeLab, eventually

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from lab.instance import Lab
-from tests import production_example
-from tests.object_storage import ACCESS_KEY, REGION, SECRET_KEY, object_storage
+from tests.support import production_example
+from tests.support.object_storage import ACCESS_KEY, REGION, SECRET_KEY, object_storage
 
 from .addons import objects
 from .examples import CHARTS, EXAMPLES, readme_commands, web_stack

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from tests.soak import SEED
+from tests.support.soak import SEED
 
 from .killed_engines import Point, assert_whole, grow_and_shrink, kill_and_recover
 from .stacks import Stack

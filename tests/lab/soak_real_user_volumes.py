@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from lab.instance import Lab
-from tests.recipes import blocks, config_of
+from tests.support.recipes import blocks, config_of
 
 from .real_nodes import make_real_stack, needs_real_nodes, real_lab
 from .stacks import Stack

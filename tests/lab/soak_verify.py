@@ -11,7 +11,13 @@ from collections.abc import Callable, Iterator
 import pyrage
 import pytest
 
-from tests.object_storage import ACCESS_KEY, REGION, SECRET_KEY, ObjectStorage, object_storage
+from tests.support.object_storage import (
+    ACCESS_KEY,
+    REGION,
+    SECRET_KEY,
+    ObjectStorage,
+    object_storage,
+)
 
 from .addons import deploy_web, switch_on
 from .rotation import SETTING, access

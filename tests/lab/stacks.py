@@ -16,7 +16,7 @@ from hcloud import Client
 from lab import orphans
 from lab.instance import Lab
 from lab.program import copy_program
-from tests import vault
+from tests.support import vault
 
 _SUMMARY = re.compile(
     r"^\s+[+~\-> ]*(\d+) (created|updated|deleted|replaced|unchanged)\b", re.MULTILINE

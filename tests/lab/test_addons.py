@@ -19,7 +19,7 @@ from hcloud.locations import Location
 
 from lab import api
 from oxide_components.clients.kubernetes.api import KubernetesApi
-from tests import recipes
+from tests.support import recipes
 
 from .addons import (
     ALL,

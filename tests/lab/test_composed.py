@@ -12,7 +12,7 @@ import pytest
 
 from lab.instance import Lab
 from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, DEFAULT_TALOS_VERSION
-from tests.soak import SOAK
+from tests.support.soak import SOAK
 
 from . import node_events
 from .examples import example_stack, virtualenv_with

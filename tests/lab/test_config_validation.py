@@ -20,10 +20,10 @@ from oxide_components.provider.identity.cluster_identity import ClusterIdentity
 from oxide_components.provider.machine_config import config_validation
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.parsing.stack_file import StackFile
-from tests.components.engine import Engine, FailedError
-from tests.recipes import blocks, settings_of
-from tests.unit.stack_values import pool, raw
-from tests.unit.test_node_profiles import (
+from tests.support.engine import Engine, FailedError
+from tests.support.recipes import blocks, settings_of
+from tests.support.stack_values import pool, raw
+from tests.unit.settings.checks.test_node_profiles import (
     TAINT,
     TAINTS,
     WEB,

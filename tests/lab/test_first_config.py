@@ -9,7 +9,12 @@ from pathlib import Path
 import pytest
 
 from oxide_components.common.formats import go_yaml
-from tests.planted_patches import OF_CONTROL_PLANES, PLANTED, STORED_AS_SECRET, WITHOUT_REBOOT
+from tests.support.planted_patches import (
+    OF_CONTROL_PLANES,
+    PLANTED,
+    STORED_AS_SECRET,
+    WITHOUT_REBOOT,
+)
 
 from .stacks import TRACEBACK, Stack
 

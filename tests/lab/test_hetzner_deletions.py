@@ -18,8 +18,8 @@ from lab.hetzner.testing import TOKEN, ask, running
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
 from oxide_components.provider.teardown.cloud_cleanup import CloudCleanupLifeCycle
-from tests.by_text import ByText
 from tests.lab.hetzner_support import client, finish, refusal
+from tests.support.by_text import ByText
 
 pytest_plugins = ["tests.lab.hetzner_fixtures"]
 

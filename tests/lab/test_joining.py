@@ -8,7 +8,7 @@ import pytest
 
 from lab.instance import Lab
 from oxide_components.commands.new.dependency import switch_to_pip
-from tests.released import LAST, WHEELS
+from tests.support.released import LAST, WHEELS
 
 from .availability import run_application
 from .examples import example_stack

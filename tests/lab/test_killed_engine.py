@@ -14,7 +14,7 @@ import pytest
 from hcloud.load_balancers import BoundLoadBalancer
 
 from lab import api
-from tests.soak import SOAK
+from tests.support.soak import SOAK
 
 from .ended_runs import UP, killed
 from .killed_engines import Point, assert_whole, grow_and_shrink

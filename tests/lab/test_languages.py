@@ -18,9 +18,9 @@ from lab.instance import Lab
 from lab.tools import stamps
 from lab.tools.build import GO_ENVIRONMENT
 from oxide_components import Cluster, WorkerPool
-from tests.components.recording import record
-from tests.planted_patches import PLANTED, STORED_AS_SECRET
-from tests.soak import only_in_soak
+from tests.support.planted_patches import PLANTED, STORED_AS_SECRET
+from tests.support.recording import record
+from tests.support.soak import only_in_soak
 
 from .packages import copied_package
 from .stacks import TRACEBACK, Stack, typed

@@ -20,7 +20,7 @@ from oxide_components.clients.kubernetes.kubeconfig import credentials
 from oxide_components.clients.kubernetes.objects import CORDONED
 from oxide_components.engine.compression import PACKED
 from oxide_components.engine.shared_credentials import CREDENTIALS
-from tests import recipes, vault
+from tests.support import recipes, vault
 
 from .documented_commands import NOT_RUN, documented, position
 from .stacks import NODE, SERVER, TRACEBACK, Stack, ready_rows, typed

@@ -13,7 +13,7 @@ import pytest
 
 from lab.api import clear_faults, plan_fault
 from oxide_components.common.formats import go_yaml
-from tests.planted_patches import PLANTED, STORED_AS_SECRET, WITHOUT_REBOOT
+from tests.support.planted_patches import PLANTED, STORED_AS_SECRET, WITHOUT_REBOOT
 
 from . import node_events
 from .availability import run_application, watched

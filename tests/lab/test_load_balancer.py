@@ -14,7 +14,7 @@ import yaml
 from lab.api import clear_faults, plan_fault
 from lab.repeating import repeated
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
-from tests.soak import SOAK
+from tests.support.soak import SOAK
 
 from . import node_events
 from .api_addresses import api_contexts, balancer_targets

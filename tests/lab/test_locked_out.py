@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
-from tests.soak import SOAK
+from tests.support.soak import SOAK
 
 from . import node_events
 from .stacks import TRACEBACK, Stack

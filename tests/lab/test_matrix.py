@@ -13,7 +13,7 @@ from hcloud.networks import NetworkRoute, NetworkSubnet
 from hcloud.servers import BoundServer
 
 from lab import vpn
-from tests.soak import SOAK
+from tests.support.soak import SOAK
 
 from . import matrix, matrix_promises
 from .addons import deploy_web, switch_on

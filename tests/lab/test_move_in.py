@@ -20,7 +20,7 @@ from hcloud.server_types import ServerType
 from hcloud.servers import ServerCreatePublicNetwork
 
 from lab.instance import Lab
-from tests.soak import SOAK
+from tests.support.soak import SOAK
 
 from .addons import switch_on
 from .availability import NAME as APPLICATION

@@ -23,8 +23,8 @@ import yaml
 
 from lab import api
 from lab.instance import Lab
-from tests.serving import serving
-from tests.soak import only_in_soak
+from tests.support.serving import serving
+from tests.support.soak import only_in_soak
 
 from .addons import deploy_web
 from .packages import ROOT, copied_package, git, git_repository, uv, wheel_of_checkout

@@ -12,8 +12,8 @@ from oxide_components.common.formats import go_yaml
 from oxide_components.common.formats.newer_documents import split_patches, with_documents
 from oxide_components.provider.machine_config import config_validation
 from oxide_components.provider.machine_config.config_diff import changed_keys
-from tests.unit.test_newer_documents import TRANSLATED
-from tests.unit.test_node_profiles import OLDER_TALOS, document, patches
+from tests.unit.common.formats.test_newer_documents import TRANSLATED
+from tests.unit.settings.checks.test_node_profiles import OLDER_TALOS, document, patches
 
 from .test_config_validation import Stack, stack
 

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from lab.instance import Lab
-from tests.soak import SOAK
+from tests.support.soak import SOAK
 
 from . import node_events
 from .examples import example_stack, virtualenv_with

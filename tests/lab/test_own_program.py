@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from lab.instance import Lab
-from tests.soak import SOAK
+from tests.support.soak import SOAK
 
 from .packages import copied_package, git_repository, wheel_of_checkout
 from .stacks import TRACEBACK, Stack, ready_rows, typed

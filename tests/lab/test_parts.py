@@ -12,8 +12,8 @@ import pytest
 
 from lab.instance import Lab
 from oxide_components.common.facts.image_factory import schematic_id, schematic_of
-from tests.released import WHEELS
-from tests.soak import SOAK
+from tests.support.released import WHEELS
+from tests.support.soak import SOAK
 
 from . import node_events
 from .examples import install, virtualenv_with

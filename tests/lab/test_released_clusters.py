@@ -13,7 +13,7 @@ import pytest
 
 from lab.instance import Lab
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
-from tests.released import VERSIONS
+from tests.support.released import VERSIONS
 
 from .node_events import last_order, of_stack
 from .released_state import WITH_OLD_FLAG, released_stack, untouched_nodes, use_checkout

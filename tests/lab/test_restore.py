@@ -18,7 +18,13 @@ import pyrage
 import pytest
 
 from oxide_components.settings.etcd_snapshots import is_copied, snapshot_problem
-from tests.object_storage import ACCESS_KEY, REGION, SECRET_KEY, ObjectStorage, object_storage
+from tests.support.object_storage import (
+    ACCESS_KEY,
+    REGION,
+    SECRET_KEY,
+    ObjectStorage,
+    object_storage,
+)
 
 from .addons import switch_on
 from .availability import NAME as APPLICATION

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from lab import paths
-from tests.components.recording import JOIN
+from tests.support.recording import JOIN
 
 from .stacks import TRACEBACK, Stack
 

@@ -21,7 +21,13 @@ from oxide_components.common.facts.versions import (
     DEFAULT_KUBERNETES_VERSION,
     DEFAULT_TALOS_VERSION,
 )
-from tests.object_storage import ACCESS_KEY, REGION, SECRET_KEY, ObjectStorage, object_storage
+from tests.support.object_storage import (
+    ACCESS_KEY,
+    REGION,
+    SECRET_KEY,
+    ObjectStorage,
+    object_storage,
+)
 
 from . import node_events
 from .availability import SPARE_POOL, run_application, watched

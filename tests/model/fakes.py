@@ -23,7 +23,7 @@ from oxide_components.provider.hetzner import image_builder
 from oxide_components.provider.machine_config import config_diff
 from oxide_components.provider.machine_config.admin_kubeconfig import admin_kubeconfig
 from oxide_components.provider.nodes.servers import may_replace_servers
-from tests.components.recording import KUBECONFIG
+from tests.support.recording import KUBECONFIG
 
 from .cloud import Client
 from .fake_kubernetes import FakeKubernetesApi

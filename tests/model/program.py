@@ -22,8 +22,8 @@ from oxide_components.components.cluster import Cluster
 from oxide_components.components.servers import server, workers
 from oxide_components.engine.compression import PACKED, pack, unpack
 from oxide_components.settings.cluster_config import ClusterConfig
-from tests.components import recording
-from tests.unit.stack_values import raw
+from tests.support import recording
+from tests.support.stack_values import raw
 
 from .machine_config_text import generated
 

@@ -8,7 +8,7 @@ from unittest.mock import patch
 
 from oxide_components.commands import __main__ as command_line
 from oxide_components.commands.replace import command as replace  # noqa: F401  the fakes reach only loaded modules
-from tests.by_text import new_run
+from tests.support.by_text import new_run
 
 from .program import Goal
 from .state import Cli, Run

@@ -9,7 +9,7 @@ import os
 
 import pytest
 
-from tests.soak import SEED, SOAK
+from tests.support.soak import SEED, SOAK
 
 from .lives import Story, story
 from .regressions import REGRESSIONS

@@ -11,7 +11,7 @@ from hcloud import APIException
 
 from oxide_components.clients.kubernetes import drain
 from oxide_components.common.process import progress
-from tests.soak import SOAK
+from tests.support.soak import SOAK
 
 from .advice import advice_in
 from .harm import ERASES

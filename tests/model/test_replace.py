@@ -8,7 +8,7 @@ import pytest
 
 from oxide_components.clients.kubernetes import drain
 from oxide_components.common.process import progress
-from tests.soak import SOAK
+from tests.support.soak import SOAK
 
 from .fake_kubernetes import FakeKubernetesApi
 from .flaws import talos_version

@@ -3,7 +3,7 @@
 import math
 from dataclasses import replace
 
-from tests.soak import SOAK
+from tests.support.soak import SOAK
 
 from . import cloud
 from .life import Life

@@ -11,11 +11,11 @@ from oxide_components.common.process.progress import log_warning, on_terminal
 from oxide_components.errors import OxideError, Problem, show
 from oxide_components.own_command import command, spelled
 from oxide_components.provider.bootstrap.api_gate import ApiGate, ApiGateLifeCycle
-from tests.certificates import kubeconfig, talosconfig
-from tests.components.engine import Engine, FailedError
+from tests.support.certificates import kubeconfig, talosconfig
+from tests.support.engine import Engine, FailedError
+from tests.support.surveyed_cluster import SurveyedCluster
 
-from .surveyed_cluster import SurveyedCluster
-from .test_status import demo as demo
+from .commands.survey.test_status import demo as demo
 
 
 def _touch(file: Path) -> None:

@@ -13,7 +13,7 @@ import (
 	"github.com/siderolabs/talos/pkg/machinery/compatibility"
 )
 
-// recorded is also read by tests/unit/test_versions.py, which compares it with oxide_components/common/facts/versions.py.
+// recorded is also read by tests/unit/settings/checks/test_upgrade_steps.py, which compares it with oxide_components/common/facts/versions.py.
 const recorded = "../../../../tests/golden/talos-compatibility.json"
 
 // The oldest minor that Oxide lists, and one that Talos and Kubernetes will not reach soon.

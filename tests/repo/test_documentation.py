@@ -1,0 +1,148 @@
+"""
+docs/configuration.md, Pulumi.yaml and the program name the same settings with the same types and
+defaults.
+"""
+
+import re
+from collections.abc import Callable
+from dataclasses import fields
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from oxide_components.commands.new.first_settings import first_settings
+from oxide_components.common.facts.versions import (
+    CILIUM_KUBERNETES,
+    DEFAULT_CILIUM_VERSION,
+    DEFAULT_KUBERNETES_VERSION,
+    DEFAULT_TALOS_VERSION,
+    MINIMUM_TALOS,
+    TALOS_KUBERNETES,
+)
+from oxide_components.errors import ConfigError
+from oxide_components.provider.identity.props import IdentityProps
+from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.schema.charts import Chart
+from oxide_components.settings.schema.declaration import SECRET, settings_of
+from oxide_components.settings.schema.settings import SETTINGS_BY_KEY, Addons, Settings
+from scripts import settings_reference
+from tests.support.recipes import ADDITION, code, config_of
+from tests.support.recipes import settings_of as settings_of_example
+
+ROOT = Path(__file__).parents[2]
+TEXT = (ROOT / "docs" / "configuration.md").read_text()
+ROWS = re.findall(r"^\| <a .*></a>`([\w\[\].]+)` \| ", TEXT, re.MULTILINE)
+
+SAID_ELSEWHERE = (
+    "workerPools[].taints[].",
+    *(
+        f"addons.{addon.key}.{setting.key}"
+        for addon in settings_of(Addons)
+        for setting in settings_of(Chart)
+        if addon.key != "csi"
+    ),
+)
+"""
+Settings without their own row: taint keys, and the chart keys that are shown for `addons.csi`.
+"""
+
+
+@pytest.mark.parametrize(
+    ("file", "renewed"),
+    [
+        (settings_reference.PROJECT, settings_reference.project_with_settings),
+        (settings_reference.DOCUMENT, settings_reference.document_with_settings),
+    ],
+    ids=["Pulumi.yaml", "configuration.md"],
+)
+def test_settings_are_described_as_they_are_declared(
+    file: Path, renewed: Callable[[str], str]
+) -> None:
+    text = file.read_text()
+    assert renewed(text) == text, "run `.venv/bin/python -m scripts.settings_reference`"
+
+
+def test_every_setting_is_documented_once_and_nothing_else() -> None:
+    declared = [path for path, *_ in settings_reference.declared_settings(Settings)]
+    wanted = [path for path in declared if not path.startswith(SAID_ELSEWHERE)]
+    assert sorted(ROWS) == sorted(wanted), (
+        "a new setting needs a row: see scripts/settings_reference.py"
+    )
+
+
+def test_what_the_identity_records_can_never_change() -> None:
+    never = set(re.findall(r"`([\w.]+)` \|[^|]*\|[^|]*\| never \|", TEXT))
+    fixed = {one.metadata.get("setting", "").partition(" ")[0] for one in fields(IdentityProps)}
+    # Its zone cannot change, and other locations of the zone are for new nodes.
+    assert fixed - {"", "location"} == never
+
+
+def test_the_section_about_secrets_names_all_that_may_be_secret() -> None:
+    said = set(re.findall(r"`(\w+)`", TEXT.partition("\n## Secrets\n")[2]))
+    assert said == {key for key, setting in SETTINGS_BY_KEY.items() if SECRET in setting.notes}
+
+
+def test_every_table_begins_with_its_head() -> None:
+    """A blank line before a row ends the table, and what follows is shown as text."""
+    assert re.findall(r"\n\n(\|.*\|)\n(?!\|---)", TEXT) == []
+
+
+@pytest.mark.parametrize("setting", SETTINGS_BY_KEY.values(), ids=lambda setting: setting.key)
+def test_an_empty_text_is_refused_exactly_where_a_default_is_documented(setting: Any) -> None:
+    text = setting.kind in ("string", "integer", "boolean")
+    refused = text and setting.default not in (None, "") and setting.key != "backup.directory"
+    if refused:
+        with pytest.raises(ConfigError):
+            ClusterConfig.parse({setting.key: ""})
+    else:
+        ClusterConfig.parse({setting.key: ""})
+
+
+def test_the_documented_version_tables_are_those_of_the_program() -> None:
+    table = {
+        **{m: k for m, k in TALOS_KUBERNETES.items() if m >= MINIMUM_TALOS},
+    }
+    for minor, kubernetes in [*table.items(), *CILIUM_KUBERNETES.items()]:
+        assert f"| {minor} | {kubernetes[0]} to {kubernetes[-1]} |" in TEXT
+
+
+SNIPPETS = [
+    pytest.param(block, id=page.name)
+    for page in (ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md")))
+    for block in code(page.read_text(), "yaml")
+    if block.startswith("config:") or ADDITION.match(block)
+]
+
+
+@pytest.mark.parametrize("block", SNIPPETS)
+def test_the_examples_are_valid_in_a_project_of_bin_new(block: str) -> None:
+    assert {key.partition(":")[0] for key in config_of(block)} == {"prod"}
+    ClusterConfig.parse(settings_of_example(block))
+
+
+@pytest.mark.parametrize("block", SNIPPETS)
+def test_a_pasted_example_keeps_what_oxide_new_wrote(block: str) -> None:
+    """A top-level key replaces the whole mapping. Only an `ADDITION` keeps the other keys."""
+    for path, written in first_settings({}).items():
+        top, *inner = path.split(".")
+        value = config_of(block).get(f"prod:{top}")
+        is_addition = ADDITION.match(block)
+        if value is None or (is_addition and inner[0] not in value):
+            continue
+        for key in inner:
+            value = value.get(key) if isinstance(value, dict) else None
+        assert str(value).lower() == written, path
+
+
+def test_the_pod_range_for_large_clusters_has_room_for_a_hundred_nodes() -> None:
+    config = ClusterConfig.parse({"workers": "97", "podCidr": "10.0.128.0/17"})
+    assert config.warnings == ()
+
+
+def test_the_versions_of_a_new_cluster_are_documented() -> None:
+    said = (
+        f"gets Talos {DEFAULT_TALOS_VERSION}, Kubernetes {DEFAULT_KUBERNETES_VERSION} and Cilium "
+        f"{DEFAULT_CILIUM_VERSION}"
+    )
+    assert said in TEXT

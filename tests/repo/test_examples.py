@@ -1,0 +1,127 @@
+"""The Python programs in examples/ under mocks. tests/lab runs them against the lab."""
+
+import json
+import re
+from pathlib import Path
+
+import pytest
+
+from oxide_components import testing
+from oxide_components.commands.new.first_settings import SECURE_SETTINGS
+from oxide_components.common.facts.versions import HCLOUD_CCM_CHART_VERSION
+from oxide_components.settings.cluster_config import ClusterConfig
+from tests.support import production_example
+from tests.support.recipes import blocks
+from tests.support.stack_values import raw
+
+ROOT = Path(__file__).parents[2]
+EXAMPLES = ROOT / "examples"
+
+SERVERS = {
+    "minimal": 2,
+    "production": 6,
+    "from-components": 5,
+    "data-disks": 5,
+    "pool-in-another-stack": 2,
+    "two-clusters": 10,
+    "web": 5,
+}
+"""How many servers each example declares with the commands of its README."""
+
+REQUIRED = {
+    "pool-in-another-stack": {"cluster": "organization/prod/prod"},
+    "two-clusters": {"secondToken": "planted"},
+    "web": {
+        "dns:token": "planted-dns-token",
+        "dns:zone": "example.com",
+        "flux:repository": "https://github.com/example/fleet.git",
+    },
+}
+
+
+def _run(example: str, **config: object) -> testing.Recorder:
+    if example == "production":
+        # The commands in its README add the bucket's keys.
+        backup = json.loads(production_example.settings()["backup"])
+        backup["bucket"]["secretKey"] = {"secure": "encrypted"}
+        config["backup"] = backup
+    return testing.run(
+        EXAMPLES / example / "__main__.py",
+        stack="prod" if example == "production" else None,
+        config={**REQUIRED.get(example, {}), **config},
+    )
+
+
+def test_no_new_cluster_depends_on_the_certificate_approver() -> None:
+    """Without approved certificates, `kubectl logs` cannot show why a first update has failed."""
+    of_new_project = raw(SECURE_SETTINGS)
+    of_example = production_example.settings()
+
+    for settings in (of_new_project, of_example):
+        assert not ClusterConfig.parse(settings, secret_keys=["backup"]).signs_kubelet_certificates
+
+
+@pytest.mark.parametrize("example", SERVERS)
+def test_an_example_declares_its_servers_without_a_warning(example: str) -> None:
+    stack = _run(example)
+
+    assert len(stack.of_type("hcloud:index/server:Server")) == SERVERS[example]
+    assert stack.warnings == []
+
+
+def test_the_gateway_and_the_dns_record_of_the_web_example_have_one_lasting_address() -> None:
+    stack = _run("web", location="hel1", workers=1, controlPlanes=1)
+    address, record = stack.named("ingress"), stack.named("wildcard")
+    gateway = stack.named("gateway", "kubernetes:gateway.networking.k8s.io/v1:Gateway")
+    controller = stack.named("cluster-cloud-controller").inputs["values"]["env"]
+
+    assert gateway.inputs["spec"]["infrastructure"]["annotations"] == {
+        "load-balancer.hetzner.cloud/public-net-ipv4": address.id
+    }
+    # The first version that knows the annotation.
+    assert [*map(int, HCLOUD_CCM_CHART_VERSION.split("."))] >= [1, 39]
+    assert record.inputs["records"] == [{"value": stack.outputs["ingressAddress"]}]
+    assert address.inputs["location"] == controller["HCLOUD_LOAD_BALANCERS_LOCATION"]["value"]
+    assert (address.protect, address.inputs["autoDelete"], address.dependencies) == (
+        True,
+        False,
+        [],
+    )
+    holders = {
+        (one.name, key in one.secret_inputs)
+        for one in stack.registrations
+        for key, value in one.inputs.items()
+        if "planted-dns-token" in str(value)
+    }
+    assert holders == {("dns", True), ("dns-token", True)}
+
+
+def test_the_python_blocks_of_the_manual_run() -> None:
+    page = (ROOT / "docs" / "components.md").read_text()
+    composed, with_outputs, joining = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
+    # The changes that the manual names for a composed cluster.
+    helpers = (
+        blocks("python")[0].values[0].replace("cluster.kubeconfig", "plane.provider_kubeconfig")
+    )
+    helpers = helpers.replace("[cluster], deleted_with=cluster", "[cilium], deleted_with=plane")
+    with_cilium = composed.replace("oxide.CiliumRelease", "cilium = oxide.CiliumRelease")
+    with_workloads = f'{with_cilium}\n{helpers}\nnamespace("shop")'
+
+    def servers(text: str) -> int:
+        config = {"app:proxy": "http://proxy.example.com"}
+        recorder = testing.run(lambda: exec(text, {}), config=config)  # noqa: S102  our own manual
+        return len(recorder.of_type("hcloud:index/server:Server"))
+
+    assert list(map(servers, [composed, with_workloads, with_outputs, joining])) == [6, 6, 6, 2]
+
+
+def test_each_python_example_is_tested_and_has_the_plugin_script_of_the_template() -> None:
+    script = (ROOT / "template" / "bin" / "pulumi-resource-oxide").read_text()
+
+    assert {one.parent.name for one in EXAMPLES.glob("*/__main__.py")} == SERVERS.keys()
+    for example in SERVERS:
+        assert (EXAMPLES / example / "bin" / "pulumi-resource-oxide").read_text() == script
+
+
+def test_the_composed_cluster_takes_at_most_30_lines() -> None:
+    assert len((EXAMPLES / "from-components" / "__main__.py").read_text().splitlines()) <= 30

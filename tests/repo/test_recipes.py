@@ -1,0 +1,40 @@
+"""The manual's recipes have valid settings, programs and manifests. tests/lab checks patches."""
+
+from typing import Any
+
+import pytest
+import yaml
+
+from oxide_components import Cluster
+from oxide_components.settings.cluster_config import ClusterConfig
+from tests.support.recipes import blocks, settings_of
+from tests.support.recording import record
+
+
+@pytest.mark.parametrize("block", blocks("yaml"))
+def test_settings_are_accepted_and_documents_are_whole(block: str) -> None:
+    if settings := settings_of(block):
+        ClusterConfig.parse(settings)
+        return
+    for document in yaml.safe_load_all(block):
+        if "jobs" not in document:  # what GitHub runs
+            assert document["apiVersion"]
+            assert document["kind"]
+            # Documents of Talos have their name at the top.
+            assert document.get("metadata", document)["name"]
+
+
+def test_the_programs_are_one_program_whose_charts_go_with_the_cluster() -> None:
+    def build() -> None:
+        scope: dict[str, Any] = {"cluster": Cluster("prod", {"admin_cidrs": ["203.0.113.7/32"]})}
+        for program in blocks("python"):
+            exec(program.values[0], scope)  # noqa: S102  the project's own documentation
+
+    charts = [
+        chart
+        for chart in record(build).of_type("kubernetes:helm.sh/v3:Release")
+        if not chart.name.startswith("prod-")
+    ]
+
+    assert len(charts) == 4
+    assert {chart.deleted_with for chart in charts} == {"prod"}

@@ -1,0 +1,228 @@
+"""
+Compatibility of the current code with the state that releases have written.
+
+The property names and types come from real states. `tests/lab/test_released_clusters.py` uses the
+releases themselves to check the effect on nodes.
+"""
+
+import json
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+import pulumi
+import pytest
+
+from oxide_components import Cluster, WorkerPool
+from oxide_components.provider.identity import cluster_identity as identity
+from oxide_components.provider.nodes.resources.roster import Roster, RosterLifeCycle
+from oxide_components.provider.nodes.resources.roster_props import RosterProps
+from oxide_components.provider.resource_types import RESOURCES
+from oxide_components.settings.etcd_snapshots import Bucket
+from tests.support import recording
+from tests.support.by_text import ByText
+from tests.support.engine import Engine
+from tests.support.leaving_cluster import leaving_cluster, roster_props, start_run
+from tests.support.recorded import cluster, merged, missing, shape
+from tests.support.recording import JOIN, Recorder, Registration, record, resolve
+from tests.support.released import MOVED_TO_NODE, VERSIONS, golden
+
+THEN: Mapping[str, dict[str, Any]] = {
+    version: json.loads(golden(version, "state").read_text()) for version in VERSIONS
+}
+"""Each release's state, by resource type."""
+
+RETIRED = frozenset({"oxide:index:Repairs"})
+"""Types that no program declares any more, so that Pulumi deletes them from a release's state."""
+
+RECORDED = [
+    (version, kind)
+    for version, then in THEN.items()
+    for kind in sorted(then.keys() - RETIRED - {"outputs"})
+]
+
+NO_LONGER = frozenset(f"oxide:index:NodeConfig.{name}" for name in MOVED_TO_NODE)
+"""
+State properties that are no longer read, as `oxide:index:Node.name`, each with its replacement.
+"""
+
+SENDS_REQUESTS = frozenset(
+    f"oxide:index:{name}" for name in ("AutoscaledPool", "RunningKubernetes", "RunningVersions")
+)
+"""Types whose preview queries Hetzner or the cluster. The lab tests cover them."""
+
+CHANGES_NODES = frozenset(
+    f"oxide:index:{name}"
+    for name in ("Bootstrap", "KubernetesVersion", "Node", "NodeConfig", "ReplacedWorkers")
+)
+"""Types whose updates reach nodes. Others may record more. `Roster` has its own test."""
+
+TYPES = {one.type_token: one for one in RESOURCES}
+
+ALONE = frozenset({"oxide:index:ClusterIdentity"})
+"""Types whose life cycle chooses values, and needs nothing but its inputs for that."""
+
+NEVER_GIVEN = frozenset(
+    f"oxide:index:{name}"
+    for name in (
+        *(f"{kind}.kubeconfig" for kind in ("Bootstrap", "Roster", "RunningKubernetes")),
+        "Node.machine_configuration",
+        "RunningVersions.running",
+    )
+)
+"""Inputs that no program sets, and that the plugin fills in. The lab tests check that they stay."""
+
+_VALUES: Mapping[str, Any] = {"boolean": False, "string": "planted", "number": 0, "null": None}
+
+
+def _then(values: Mapping[str, Any], kinds: Mapping[str, Any]) -> dict[str, Any]:
+    """
+    The properties that the release recorded. Output-only ones get an arbitrary value of their type.
+    """
+    return {
+        key: values.get(key, _VALUES.get(kind) if isinstance(kind, str) else [])
+        for key, kind in kinds.items()
+    }
+
+
+@pytest.fixture(scope="module")
+def today(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Recorder, Cluster]]:
+    """A cluster with a resource of every type."""
+    manifest = tmp_path_factory.mktemp("gateway") / "api.yaml"
+    manifest.write_text("kind: CustomResourceDefinition\n")
+    made: list[Cluster] = []
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("HCLOUD_TOKEN", "planted")
+        patch.setitem(recording.IDENTITY, "uid", "planted")
+        patch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
+        recorder = record(lambda: made.append(Cluster("full", cluster(manifest))))
+    yield recorder, made[0]
+    pulumi.runtime.set_all_config({})
+
+
+def _recorded(
+    today: tuple[Recorder, Cluster], kind: str, monkeypatch: pytest.MonkeyPatch
+) -> list[tuple[Registration, dict[str, Any], dict[str, Any]]]:
+    """Resources of a type, with the inputs and outputs that today's code records."""
+    monkeypatch.setattr(identity, "client_problem", lambda _: None)
+    monkeypatch.delenv("HCLOUD_TOKEN", raising=False)
+    found = []
+    for one in today[0].of_type(kind):
+        engine = Engine(TYPES[kind])
+        engine.recorded(one.inputs, one.outputs)
+        if kind in ALONE:
+            engine = Engine(TYPES[kind])
+            engine.up(one.inputs)
+        found.append((one, engine.inputs or {}, engine.outputs))
+    assert found, f"no program declares {kind}"
+    return found
+
+
+@pytest.mark.parametrize(("version", "kind"), RECORDED)
+def test_every_recorded_input_is_still_given_and_as_secret_as_it_was(
+    today: tuple[Recorder, Cluster], version: str, kind: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Under another name, a running cluster would seem to have changed."""
+    then = THEN[version][kind]
+    found = _recorded(today, kind, monkeypatch)
+    inputs = merged(shape(inputs) for _, inputs, _ in found)
+    gone = {f"{kind}.{name}" for name in missing(then["inputs"], inputs)}
+
+    assert gone <= NO_LONGER | NEVER_GIVEN
+    for one, _, _ in found:
+        assert then["secrets"].keys() & one.inputs.keys() <= one.secret_inputs
+
+
+@pytest.mark.parametrize(
+    ("version", "kind"), [row for row in RECORDED if row[1] not in SENDS_REQUESTS]
+)
+def test_a_preview_refuses_nothing_that_a_release_has_made_and_touches_no_node(
+    today: tuple[Recorder, Cluster], version: str, kind: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    then = THEN[version][kind]
+    for one, inputs, outputs in _recorded(today, kind, monkeypatch):
+        engine = Engine(TYPES[kind])
+        engine.recorded(_then(inputs, then["inputs"]), _then(outputs, then["outputs"]))
+
+        changes = engine.previewed(one.inputs)
+        assert not (changes and kind in CHANGES_NODES), one.name
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_the_roster_of_a_release_is_updated_once_and_touches_no_node(
+    version: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    nodes = leaving_cluster(monkeypatch, tmp_path, control_planes=3, workers=2)
+    nodes.keeps_cordons = True
+    roster, wanted = ByText(RosterLifeCycle()), roster_props(3, 2)
+    recorded = _then(wanted, THEN[version]["oxide:index:Roster"]["outputs"])
+
+    def inputs() -> Any:
+        # Any turn would change these nodes, which differ from their desired state.
+        start_run(wanted, talos_version="v1.13.10", server_type="cpx31")
+        checked = roster.check(recorded, wanted)
+        assert checked.failures == []
+        return checked.inputs
+
+    assert roster.diff("demo", recorded, inputs()).changes
+    recorded = roster.update("demo", recorded, inputs()).outs
+    assert (nodes.done, nodes.labels) == ([], {})
+
+    nodes.calls.clear()
+    assert not roster.diff("demo", recorded, inputs()).changes
+    assert nodes.calls == []
+
+
+def test_the_new_inputs_of_the_roster_keep_their_secrets() -> None:
+    keys = {"access_key": "planted-access-key", "secret_key": "planted-secret-key"}
+    bucket = Bucket(endpoint="https://s3.invalid", name="backups", region="fsn1", prefix="", **keys)
+    props = RosterProps(cluster_name="demo", talosconfig="planted", etcd_snapshot_bucket=bucket)
+
+    (made,) = record(lambda: Roster("roster", props)).of_type("oxide:index:Roster")
+
+    assert {key for key, value in made.inputs.items() if "planted" in str(value)} == {
+        *("talosconfig", "etcd_snapshot_bucket")
+    }
+    assert {"talosconfig", "etcd_snapshot_bucket"} <= made.secret_inputs
+
+
+@pytest.mark.parametrize(
+    ("version", "kind"), [(one, kind) for one in VERSIONS for kind in RETIRED & THEN[one].keys()]
+)
+def test_a_retired_resource_is_refreshed_and_deleted(
+    today: tuple[Recorder, Cluster], version: str, kind: str
+) -> None:
+    then, engine = THEN[version][kind], Engine(TYPES[kind])
+    engine.recorded(_then({}, then["inputs"]), _then({}, then["outputs"]))
+
+    engine.refresh()
+    engine.delete()
+
+    assert not today[0].of_type(kind)
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_a_stack_gives_other_programs_all_that_it_gave(
+    today: tuple[Recorder, Cluster], version: str
+) -> None:
+    outputs = {
+        name: resolve(pulumi.Output.from_input(one))[0] for name, one in today[1].outputs.items()
+    }
+
+    assert missing(THEN[version]["outputs"]["outputs"], shape(outputs)) == []
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_a_pool_joins_by_what_a_stack_of_a_release_has_exported(version: str) -> None:
+    exported = THEN[version]["outputs"]["outputs"]["join"]
+    known = {**JOIN, "network_gateway": "10.0.0.1", "pools": ["worker"]}
+    join = _then(known, exported)
+    assert missing(exported, shape(join)) == []
+
+    def build() -> None:
+        given: Any = pulumi.Output.secret(join)
+        WorkerPool("batch", {"join": given, "count": 1, "server_type": "cx33"})
+
+    made = record(build)
+
+    assert made.named("batch-1", "hcloud:index/server:Server").inputs["name"] == "demo-batch-1"

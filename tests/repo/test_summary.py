@@ -1,0 +1,68 @@
+"""The test tiers: what each one runs, and the lines that it ends with."""
+
+import os
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.support.summary import COUNTS_FILE
+
+ROOT = Path(__file__).parents[2]
+
+SAMPLE = """
+import pytest
+
+@pytest.fixture
+def broken():
+    yield
+    raise RuntimeError
+
+def test_passes(): pass
+def test_fails(): assert False
+def test_passes_until_its_teardown(broken): pass
+def test_skips(): pytest.skip("no printer")
+"""
+
+
+@pytest.mark.parametrize("workers", ["0", "2"])
+def test_a_run_ends_with_one_count_of_its_tests(tmp_path: Path, workers: str) -> None:
+    (tmp_path / "test_sample.py").write_text(SAMPLE)
+    done = subprocess.run(
+        [sys.executable, "-m", "pytest", "-p", "conftest", "--summary", "-n", workers],
+        cwd=tmp_path,
+        env={**os.environ, "PYTHONPATH": str(ROOT), COUNTS_FILE: str(tmp_path / "counts")},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+    assert done.stdout.splitlines()[-3:] == [
+        "Skipped:   no printer (1)",
+        "Not run:   real Talos nodes (make test-real)",
+        "1 passed, 2 failed, 1 skipped",
+    ], done.stdout + done.stderr
+    assert (tmp_path / "counts").read_text() == "1 passed, 2 failed, 1 skipped\n"
+
+
+def _test_files(*paths: Path) -> list[Path]:
+    return sorted(
+        file for path in paths for file in (path.rglob("test_*.py") if path.is_dir() else [path])
+    )
+
+
+def _files_of(target: str) -> list[Path]:
+    """The test files that a make target passes to pytest."""
+    recipe = subprocess.check_output(["make", "--dry-run", target], cwd=ROOT, text=True)
+    (command,) = (line for line in recipe.splitlines() if "-m pytest" in line)
+    words = shlex.split(command)
+    return _test_files(*(ROOT / word for word in words if word.startswith(("tests", "lab/"))))
+
+
+def test_ci_runs_every_test_file_once() -> None:
+    everything = _test_files(ROOT / "tests", ROOT / "lab" / "tests")
+
+    assert _files_of("test-all") == everything
+    assert sorted(_files_of("test") + _files_of("test-rest")) == everything

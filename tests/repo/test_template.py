@@ -1,0 +1,72 @@
+"""The files that `pulumi new` copies work with the release that it installs."""
+
+import re
+import shutil
+import subprocess
+import tomllib
+from pathlib import Path
+
+import pytest
+import yaml
+
+from oxide_components import plugin
+from oxide_components.settings.cluster_config import ClusterConfig
+from tests.support.released import LAST, by_number
+from tests.support.stack_values import raw
+
+ROOT = Path(__file__).parents[2]
+TEMPLATE = ROOT / "template"
+
+
+def test_the_template_and_the_documents_install_the_clone() -> None:
+    """The repository has no tags, and a clone can be newer than the last release."""
+    for file in (TEMPLATE / "pyproject.toml", ROOT / "docs" / "project.md"):
+        sources = re.findall(r'^[ "]*oxide-components @ ([^"\n]*)', file.read_text(), re.MULTILINE)
+        assert sources == ["file:///path/to/your/clone"], file.name
+
+
+def test_the_checkout_is_no_older_than_the_last_release_and_has_one_version() -> None:
+    version = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
+
+    assert version == plugin.VERSION
+    assert by_number(version) >= by_number(LAST)
+
+
+def test_the_documents_show_its_program() -> None:
+    _, _, program = (TEMPLATE / "__main__.py").read_text().partition("\n\n")
+
+    assert f"```python\n{program}```" in (ROOT / "docs" / "project.md").read_text()
+
+
+def test_the_documents_show_its_plugin_script() -> None:
+    script = (TEMPLATE / "bin" / "pulumi-resource-oxide").read_text()
+
+    assert f"```sh\n{script}```" in (ROOT / "docs" / "project.md").read_text()
+
+
+def test_its_answers_make_a_highly_available_cluster_with_load_balancers_and_volumes() -> None:
+    project = yaml.safe_load((TEMPLATE / "Pulumi.yaml").read_text())
+    questions = project["template"]["config"]
+    answers = {key: one["default"] for key, one in questions.items() if "default" in one}
+    config = ClusterConfig.parse(raw({**project["config"], **answers}))
+
+    assert questions.keys() - answers.keys() == {"hcloud:token"}
+    assert (config.control_planes, config.workers) == (3, 2)
+    assert config.addons.cloud_controller
+    assert config.addons.csi
+    assert config.warnings == ()
+
+
+@pytest.mark.parametrize("folder", [ROOT, TEMPLATE], ids=["checkout", "template"])
+def test_scripts_run_in_wsl_after_a_checkout_by_git_for_windows(
+    folder: Path, tmp_path: Path
+) -> None:
+    """A shebang line fails if it ends with a carriage return."""
+    shutil.copytree(folder / "bin", tmp_path / "bin")
+    shutil.copy(folder / ".gitattributes", tmp_path)
+    windows = ["git", "-C", tmp_path, "-c", "core.autocrlf=true", "-c", "core.eol=crlf"]
+    for command in (["init", "-q"], ["add", "."], ["checkout-index", "-a", "--prefix=out/"]):
+        subprocess.run([*windows, *command], check=True, capture_output=True)
+
+    for script in (folder / "bin").iterdir():
+        assert (tmp_path / "out" / "bin" / script.name).read_bytes() == script.read_bytes()

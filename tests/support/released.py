@@ -1,0 +1,35 @@
+"""
+The releases whose programs and stacks must keep working.
+
+`tests/releases` has each release's wheel. `tests/golden` has three files for each: its public
+surface, its parsed settings and its state. `scripts/release_golden.py` writes them.
+"""
+
+from pathlib import Path
+from typing import Final
+
+_TESTS: Final = Path(__file__).parents[1]
+
+WHEELS: Final = {wheel.name.split("-")[1]: wheel for wheel in (_TESTS / "releases").glob("*.whl")}
+
+
+def by_number(version: str) -> list[int]:
+    """A sort key that puts 0.10.0 after 0.9.0."""
+    return [int(part) for part in version.split(".")]
+
+
+VERSIONS: Final = sorted(WHEELS, key=by_number)
+
+LAST: Final = VERSIONS[-1]
+
+
+def golden(version: str, part: str) -> Path:
+    """Path of a release's golden file: `surface`, `settings` or `state`."""
+    return _TESTS / "golden" / f"released-{version}-{part}.json"
+
+
+MOVED_TO_NODE = (
+    *("control_planes", "drain_timeout", "load_balancer", "max_unavailable", "node_timeout"),
+    *("private_address", "public_address", "server_id", "skip_nodes"),
+)
+"""Inputs of `NodeConfig` until 0.3.0. `Node` has them too, and now applies the config."""

@@ -1,0 +1,213 @@
+"""A healthy cluster for the command `oxide`: Hetzner's emulator, stored objects and two scripts."""
+
+import json
+import shlex
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+from hcloud.locations import Location
+from hcloud.server_types import ServerType
+
+from lab.hetzner.testing import TOKEN, ask
+from oxide_components.clients.hetzner.api import SERVER
+from oxide_components.commands.__main__ import main
+from oxide_components.commands.survey import cluster as survey
+from oxide_components.common.facts import naming
+from oxide_components.engine.shared_credentials import CREDENTIALS
+from oxide_components.provider.machine_config.secret_drift import secrets_patch
+from tests.lab.hetzner_support import client, talos
+from tests.support.certificates import kubeconfig, talosconfig
+from tests.support.recording import FACTS
+from tests.support.stored_objects import StoredObjects
+
+TALOS, KUBERNETES = "v1.14.8", "1.36.8"
+NAMES = ["demo-cp-1", "demo-cp-2", "demo-cp-3", "demo-worker-1", "demo-worker-2"]
+SECRETS: Any = FACTS["machine_secrets"]
+
+_CILIUM = """
+apiVersion: apps/v1
+kind: DaemonSet
+metadata: {name: cilium}
+spec: {template: {spec: {containers: [{image: "quay.io/cilium/cilium:v1.20.5@sha256:1"}]}}}
+"""
+
+_PULUMI = """#!/bin/sh
+cd "$(dirname "$0")"
+case "$*" in
+    *export*) cat state.json ;;
+    *preview*--refresh*) echo '{}' ;;
+    *whoami*) cat whoami.json ;;
+    *config*) echo '{}' ;;
+    *) exit 1 ;;
+esac
+"""
+
+_TALOSCTL = """
+import json, os, sys, time
+
+folder = os.path.dirname(sys.argv[0])
+known = json.load(open(f"{folder}/talos.json"))
+addresses, words = sys.argv[2].partition("=")[2].split(","), sys.argv[4:]
+print(*words, file=open(f"{folder}/calls", "a"))
+nodes = {address: known[address] for address in addresses}
+if any(node.get("hangs") for node in nodes.values()):
+    time.sleep(60)
+for address, node in nodes.items():
+    if node.get("refuses") or (words[0] == "etcd" and "etcd" in node):
+        sys.exit("rpc error: connection refused" if node.get("refuses") else "no such file")
+    elif words[0] == "etcd":
+        row = {"NODE": address, "MEMBER": f"{int(address[-2:]):016x}", "DB SIZE": "20 MB"}
+        row |= {"IN USE": "10 MB (50.00%)", "LEADER": "a1", "LEARNER": "false", "ERRORS": ""}
+        for cells in (row, (row | node.get("status", {})).values()):
+            print("".join(f"{cell:20}" for cell in cells))
+    elif words[0] == "service":
+        state, event = ("Failed", node[words[1]]) if words[1] in node else ("Running", "ok")
+        print(f"STATE    {state}\\nEVENTS   [{state}]: {event} (2m ago)")
+    elif words[1] == "volumestatus":
+        for volume in node["volumes"]:
+            print(json.dumps({"node": address, **volume}, indent=4))
+    elif words[1] in ("version", "machineconfig"):
+        spec = {"version": node["version"]} if words[1] == "version" else node["config"]
+        print(json.dumps({"node": address, "spec": spec}, indent=4))
+"""
+
+
+class SurveyedCluster:
+    """Tests change its parts, then run a command."""
+
+    def __init__(
+        self,
+        root: str,
+        folder: Path,
+        monkeypatch: pytest.MonkeyPatch,
+        capsys: pytest.CaptureFixture[str],
+    ) -> None:
+        self._root, self._folder, self._capsys = root, folder, capsys
+        self.cloud, self.kubernetes = client(root), StoredObjects(monkeypatch)
+        self._image = talos(self.cloud)
+        self.own_address: str | None = None
+        """The IP address of this machine, if the firewall does not allow it."""
+        self.backend = "s3://state"
+        self.resources: list[dict[str, Any]] = []
+        self.pending: list[dict[str, Any]] = []
+        self.talos: dict[str, dict[str, Any]] = {}
+        self.outputs: dict[str, Any] = {"nodes": [], "adminCidrs": ["203.0.113.7/32"]}
+        versions = {"talos_version": TALOS, "kubernetes_version": KUBERNETES}
+        self.identity = self.record(
+            "ClusterIdentity", "identity", cilium_version="1.20.5", **versions
+        )
+        self.roster = self.record("Roster", "roster", nodes=[])
+        self.record("ReleaseDrift", "drift")
+        self.record("kubernetes:helm.sh/v3:Release", "cilium")["name"] = "cilium"
+        self.kubernetes.install("cilium", _CILIUM)
+        for name in NAMES:
+            self.add_node(name)
+        self.hosts = [node["publicAddress"] for node in self.outputs["nodes"][:3]]
+        self.outputs["join"] = {"machine_secrets": SECRETS, "images": {"x86": self._image.id}}
+        self.outputs |= {
+            "kubeconfig": kubeconfig(300, *self.hosts),
+            "talosconfig": talosconfig(300),
+        }
+        self.record("ApiGate", "api", **{key: self.outputs[key] for key in CREDENTIALS})
+        python = f'#!/bin/sh\nexec {shlex.quote(sys.executable)} -IS {folder}/talos.py "$@"\n'
+        for name, text in {"pulumi": _PULUMI, "talosctl": python, "talos.py": _TALOSCTL}.items():
+            (folder / name).write_text(text)
+            (folder / name).chmod(0o755)
+        monkeypatch.setenv("PATH", str(folder), prepend=":")
+        monkeypatch.setenv("HCLOUD_TOKEN", TOKEN)
+        monkeypatch.setenv("HCLOUD_ENDPOINT", f"{root}/v1")
+        monkeypatch.setenv("COLUMNS", "120")
+        monkeypatch.setenv("OXIDE_FACTS", "")
+        monkeypatch.setattr(survey, "stranger_address", lambda _: self.own_address)
+
+    def record(self, kind: str, name: str, **values: Any) -> dict[str, Any]:
+        """Add a resource to the state. Return its properties, which are inputs and outputs."""
+        kind = kind if ":" in kind else f"oxide:index:{kind}"
+        urn, values = (
+            f"urn:pulumi:s::p::oxide:index:Cluster${kind}::{name}",
+            {"cluster_name": "demo", **values},
+        )
+        self.resources.append({"urn": urn, "type": kind, "inputs": values, "outputs": values})
+        return values
+
+    def add_server(self, name: str, server_type: str = "cx33", **labels: str) -> Any:
+        _, pool, index = name.split("-")
+        labels |= naming.labels("demo", pool=pool, index=int(index))
+        where = {"location": Location("nbg1"), "labels": labels}
+        return self.cloud.servers.create(name, ServerType(server_type), self._image, **where).server
+
+    def add_node(self, name: str, server_type: str = "cx33", **wanted: Any) -> None:
+        server, address = self.add_server(name, server_type), f"10.0.0.{11 + len(self.talos)}"
+        pool = server.labels["pool"]
+        place = {"role": "control-plane" if pool == "cp" else "worker", "pool": pool}
+        config = secrets_patch(SECRETS, place["role"])
+        self.record(SERVER, name, labels=server.labels)["name"] = name
+        self.resources[-1]["id"] = str(server.id)
+        self.roster["nodes"].append({"name": name, **place})
+        wanted = {"server_type": "cx33", "machine_configuration": config, **place, **wanted}
+        wanted |= {"private_address": address, "public_address": server.public_net.ipv4.ip}
+        self.record("Node", name, node_name=name, server_id=str(server.id), **wanted)
+        addresses = {"privateAddress": address, "publicAddress": server.public_net.ipv4.ip}
+        self.outputs["nodes"].append({"name": name, **place, **addresses})
+        self.talos[address] = {"name": name, "version": TALOS, "config": config}
+        ready = {"conditions": [{"type": "Ready", "status": "True"}]}
+        status = {**ready, "nodeInfo": {"kubeletVersion": f"v{KUBERNETES}"}}
+        self.kubernetes.add("/api/v1/nodes", {"metadata": {"name": name}, "status": status})
+
+    def resource(self, kind: str, name: str) -> dict[str, Any]:
+        return next(one for one in self.resources if one["urn"].endswith(f":{kind}::{name}"))
+
+    def machine(self, name: str) -> dict[str, Any]:
+        """The responses of the node's Talos API."""
+        return next(one for one in self.talos.values() if one["name"] == name)
+
+    def node(self, name: str) -> dict[str, Any]:
+        return self.kubernetes.objects[f"/api/v1/nodes/{name}"]
+
+    def close_firewall(self, how: str = "refuses") -> None:
+        self.kubernetes.silent |= {f"https://{host}:6443" for host in self.hosts}
+        for machine in self.talos.values():
+            machine[how] = True
+
+    def fault(self, **fields: Any) -> None:
+        assert ask("POST", f"{self._root}/_lab/faults", fields)[0] < 300
+
+    def run(self, *arguments: str) -> tuple[int, str]:
+        secret = {"4dabf18193072939515e22adb298388d": "x"}
+        outputs = {
+            key: {**secret, "plaintext": json.dumps(one)} for key, one in self.outputs.items()
+        }
+        stack = {"urn": "stack", "type": "pulumi:pulumi:Stack", "outputs": outputs}
+        state = {"resources": [stack, *self.resources], "pending_operations": self.pending}
+        (self._folder / "state.json").write_text(json.dumps({"deployment": state}))
+        (self._folder / "talos.json").write_text(json.dumps(self.talos))
+        (self._folder / "whoami.json").write_text(json.dumps({"url": self.backend}))
+        code = main(arguments)
+        printed = self._capsys.readouterr()
+        assert printed.err == ""
+        assert "planted" not in printed.out
+        return code, printed.out
+
+    def status(self) -> dict[str, Any]:
+        """Run `oxide status --json`, with a timeout that suits a busy test machine."""
+        code, text = self.run("status", "--json", "--timeout=20")
+        data: dict[str, Any] = json.loads(text)
+        assert code == (data["health"] != "healthy")
+        return data
+
+    def findings(self, *options: str) -> dict[str, str]:
+        """The findings of `diagnose` by subject, with the severity and the next step."""
+        code, text = self.run("diagnose", "--json", *options)
+        found = json.loads(text)
+        assert code == any(one["severity"] != "warning" for one in found)
+        said: dict[str, str] = {}
+        for one in found:
+            line = "{severity}: {problem} -> {next_step}\n".format_map(one)
+            said[one["subject"]] = said.get(one["subject"], "") + line
+        return said
+
+    @property
+    def talos_calls(self) -> list[str]:
+        return (self._folder / "calls").read_text().splitlines()

@@ -1,0 +1,284 @@
+"""Draining: which pods are evicted, which stay, and the messages about blocked pods."""
+
+from typing import Any
+
+import pytest
+
+from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.clients.kubernetes.drain import VOLUME_TIMEOUT, drain, is_evictable
+from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.common.process import progress
+from oxide_components.errors import OxideError
+from tests.support.clock import Clock
+
+
+@pytest.fixture(autouse=True)
+def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
+    """A clock that advances only during sleeps."""
+    clock = Clock()
+    monkeypatch.setattr("time.sleep", clock.sleep)
+    monkeypatch.setattr("time.monotonic", lambda: clock.now)
+    return clock
+
+
+@pytest.fixture(autouse=True)
+def said(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """The progress messages that were shown."""
+    texts: list[str] = []
+    monkeypatch.setattr(progress, "_log", lambda _urn, text, **_: texts.append(text))
+    return texts
+
+
+def _pod(name: str, *, owner: str = "ReplicaSet", phase: str = "Running", **metadata: Any) -> Any:
+    return {
+        "metadata": {
+            "name": name,
+            "namespace": "default",
+            "ownerReferences": [{"kind": owner, "controller": True}],
+            **metadata,
+        },
+        "status": {"phase": phase},
+    }
+
+
+def _node(name: str, *, ready: bool = True, **spec: Any) -> dict[str, Any]:
+    status = "True" if ready else "Unknown"
+    return {
+        "metadata": {"name": name},
+        "spec": spec,
+        "status": {"conditions": [{"type": "Ready", "status": status}]},
+    }
+
+
+class FakeApi(KubernetesApi):
+    """Pods of one node. An evicted pod is gone in the next round, unless a PDB blocks it."""
+
+    def __init__(self, *pods: Any, held: dict[str, str] | None = None) -> None:
+        self.pods = {pod["metadata"]["name"]: pod for pod in pods}
+        self.held = held or {}
+        self.successors: list[Any] = []
+        self.evicted: list[str] = []
+        self.silent = 0
+        self.ready = True
+        self.volumes: set[str] = set()
+        self.attached: list[set[str] | None] = []
+        """The node's attached volumes at each poll. None means no response."""
+
+    def items(self, path: str) -> list[Any]:
+        if self.silent:
+            self.silent -= 1
+            raise ApiUnavailableError("https://192.0.2.1:6443: timed out")
+        assert path == "/api/v1/pods?fieldSelector=spec.nodeName%3Ddemo-worker-1"
+        for name in self.evicted:
+            if self.pods.pop(name, None) and self.successors:
+                successor = self.successors.pop()
+                self.pods[successor["metadata"]["name"]] = successor
+        return list(self.pods.values())
+
+    def node(self, name: str) -> KubeNode:
+        return KubeNode(_node(name, ready=self.ready))
+
+    def volumes_of(self, pods: list[Any]) -> set[str]:
+        return self.volumes if pods else set()
+
+    def attached_volumes(self, node: str) -> set[str]:
+        assert node == "demo-worker-1"
+        found = self.attached.pop(0) if self.attached else set()
+        if found is None:
+            raise ApiUnavailableError("https://192.0.2.1:6443: timed out")
+        return found
+
+    def evict(self, namespace: str, pod: str) -> str | None:
+        assert namespace == "default"
+        if pod in self.held:
+            return self.held[pod]
+        self.evicted.append(pod)
+        return None
+
+
+def _drain(api: FakeApi, timeout: float = 5, *, comes_back: bool = False) -> None:
+    drain(api, "demo-worker-1", timeout, None, comes_back=comes_back)
+
+
+@pytest.mark.parametrize(
+    "pod",
+    [
+        _pod("agent", owner="DaemonSet"),
+        _pod("kube-apiserver", annotations={"kubernetes.io/config.mirror": "hash"}),
+        _pod("job", owner="Job", phase="Succeeded"),
+        _pod("job", owner="Job", phase="Failed"),
+    ],
+)
+def test_pods_that_belong_to_the_node_or_are_finished_stay(pod: Any) -> None:
+    api = FakeApi(pod)
+    _drain(api)
+
+    assert api.evicted == []
+
+
+def test_a_pod_without_owner_goes_too() -> None:
+    pod = _pod("lonely")
+    del pod["metadata"]["ownerReferences"]
+
+    assert is_evictable(pod)
+
+
+def test_a_pod_without_controller_stays_where_its_node_only_restarts() -> None:
+    lone = _pod("lone")
+    del lone["metadata"]["ownerReferences"]
+    api = FakeApi(lone, _pod("web"))
+    _drain(api, comes_back=True)
+
+    assert api.evicted == ["web"]
+
+
+def test_every_other_pod_is_evicted_once_and_waited_for() -> None:
+    api = FakeApi(_pod("one"), _pod("two"))
+    _drain(api)
+
+    assert api.pods == {}
+    assert api.evicted == ["one", "two"]
+
+
+def test_a_pod_that_is_terminating_is_waited_for_and_not_evicted_again() -> None:
+    api = FakeApi(_pod("slow", deletionTimestamp="now"))
+
+    with pytest.raises(OxideError, match=r"pod default/slow \(is terminating\)"):
+        _drain(api, timeout=0)
+
+    assert api.evicted == []
+
+
+def test_a_pod_that_comes_back_because_it_tolerates_everything_is_evicted_once() -> None:
+    tolerant = [{"operator": "Exists"}]
+    api = FakeApi({**_pod("operator-1", uid="1"), "spec": {"tolerations": tolerant}})
+    api.successors = [{**_pod("operator-2", uid="2"), "spec": {"tolerations": tolerant}}]
+
+    _drain(api)
+
+    assert api.evicted == ["operator-1"]
+
+
+def test_a_late_pod_that_does_not_belong_on_a_cordoned_node_goes_too() -> None:
+    api = FakeApi(_pod("one", uid="1"))
+    api.successors = [_pod("late", uid="2")]
+
+    _drain(api)
+
+    assert api.evicted == ["one", "late"]
+
+
+def test_the_successors_of_a_pod_that_is_pinned_by_node_name_are_not_evicted_for_ever() -> None:
+    pinned = [_pod(f"pinned-{number}", uid=str(number)) for number in range(1, 50)]
+    api = FakeApi(pinned[0])
+    api.successors = pinned[:0:-1]
+
+    _drain(api)
+
+    assert api.evicted == ["pinned-1", "pinned-2"]
+
+
+def test_a_late_pod_that_a_budget_holds_is_waited_for() -> None:
+    api = FakeApi(_pod("one", uid="1"), held={"late": "budget"})
+    api.successors = [_pod("late", uid="2")]
+
+    with pytest.raises(OxideError, match=r"pod default/late \(budget\)"):
+        _drain(api)
+
+
+def test_a_pod_that_a_budget_holds_is_named_with_its_budget() -> None:
+    api = FakeApi(_pod("free"), _pod("held"), held={"held": "The disruption budget web needs 3."})
+
+    with pytest.raises(OxideError) as caught:
+        _drain(api)
+
+    assert str(caught.value) == (
+        "timed out waiting for the drain after 5 s: pod default/held (The disruption budget web needs 3). "
+        "If a PodDisruptionBudget blocks a pod, add a replica or relax the PDB. "
+        "If pods need longer to stop, increase rollout.drainTimeout"
+    )
+
+
+def test_ctrl_c_ends_a_drain_and_the_wait_after_it(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(progress, "is_interrupted", lambda: True)
+    api = FakeApi(_pod("slow"), held={"slow": "budget"})
+    with pytest.raises(OxideError, match="interrupted before evicting pod default/slow"):
+        _drain(api)
+    assert api.evicted == []
+    api = FakeApi()
+    monkeypatch.setattr(api, "volumes_of", lambda _pods: {"pv-1"})
+    api.attached = [{"pv-1"}] * 2
+    with pytest.raises(OxideError, match="interrupted"):
+        _drain(api)
+
+
+def test_a_long_list_of_pods_is_cut_and_counted() -> None:
+    held = {f"pod-{number}": "budget" for number in range(9)}
+    api = FakeApi(*(_pod(name) for name in held), held=held)
+
+    with pytest.raises(OxideError, match=r"4 more\. If"):
+        _drain(api, timeout=0)
+
+
+def test_an_api_that_is_silent_for_a_while_does_not_end_a_drain(said: list[str]) -> None:
+    api = FakeApi(_pod("one"))
+    api.silent = 2
+    _drain(api)
+
+    assert api.pods == {}
+    assert said[0] == "waiting for the drain"
+
+
+def test_volumes_of_the_pods_are_detached_before_a_drain_has_ended(said: list[str]) -> None:
+    api = FakeApi(_pod("one"))
+    api.volumes = {"pv-1", "pv-2"}
+    # The volume of a pod that stays is never detached.
+    api.attached = [{"pv-1", "pv-2", "pv-9"}, {"pv-2", "pv-9"}, {"pv-9"}, {"pv-9"}]
+    _drain(api)
+
+    assert api.attached == [{"pv-9"}]
+    assert said[-2:] == [f"waiting for {left} volumes to be detached" for left in (2, 1)]
+
+
+def test_an_api_that_does_not_answer_says_nothing_about_volumes() -> None:
+    api = FakeApi(_pod("one"))
+    api.volumes, api.attached = {"pv-1"}, [None, {"pv-1"}, None, set()]
+    _drain(api)
+
+    assert api.attached == []
+
+
+def test_a_volume_that_stays_attached_does_not_hold_a_drain_for_ever(clock: Clock) -> None:
+    api = FakeApi(_pod("one"))
+    api.volumes, api.attached = {"pv-1"}, [{"pv-1"}] * 500
+    _drain(api)
+
+    assert VOLUME_TIMEOUT <= clock.now < VOLUME_TIMEOUT + 5
+
+
+def test_pods_that_no_kubelet_ends_any_more_do_not_hold_a_drain(said: list[str]) -> None:
+    stuck = _pod("stuck", uid="u1", deletionTimestamp="now", deletionGracePeriodSeconds=30)
+    api = FakeApi(stuck)
+    api.ready = False
+    _drain(api, timeout=600)
+
+    assert said == ["waiting for the drain: pod default/stuck (is terminating)"]
+    assert api.evicted == []
+
+
+def test_pods_that_end_slowly_are_waited_for_where_the_kubelet_lives() -> None:
+    api = FakeApi(_pod("slow", uid="u1", deletionTimestamp="now", deletionGracePeriodSeconds=30))
+
+    with pytest.raises(
+        OxideError, match=r"timed out waiting for .* after 600 s: .*slow \(is terminating\)"
+    ):
+        _drain(api, timeout=600)
+
+
+def test_pods_that_are_to_stay_are_not_evicted() -> None:
+    api = FakeApi(_pod("one"), _pod("two"))
+    drain(api, "demo-worker-1", 60, None, stays=lambda pod: pod["metadata"]["name"] == "two")
+
+    assert [name.rpartition("/")[2] for name in api.evicted] == ["one"]

@@ -1,0 +1,141 @@
+"""`oxide diagnose` raises no false alarm, and starts with the mildest fix that works."""
+
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from hcloud.server_types import ServerType
+
+from oxide_components.clients.hetzner.api import FIREWALL
+from tests.support.surveyed_cluster import NAMES, SurveyedCluster
+from tests.unit.commands.survey.test_status import NOT_READY
+from tests.unit.commands.survey.test_status import demo as demo
+
+CP_1, CP_2, CP_3, WORKER_1, WORKER_2 = NAMES
+
+
+def _remove(demo: SurveyedCluster, *names: str) -> None:
+    for name in names:
+        demo.cloud.servers.get_by_name(name).delete()
+        del demo.kubernetes.objects[f"/api/v1/nodes/{name}"]
+    demo.resources[:] = [one for one in demo.resources if not one["urn"].endswith(names)]
+    demo.roster["nodes"] = [one for one in demo.roster["nodes"] if one["name"] not in names]
+
+
+def _rescale(demo: SurveyedCluster, name: str, kind: str, *, upgrade_disk: bool) -> None:
+    server = demo.cloud.servers.get_by_name(name)
+    server.power_off().wait_until_finished()
+    server.change_type(ServerType(name=kind), upgrade_disk=upgrade_disk).wait_until_finished()
+    server.power_on().wait_until_finished()
+
+
+def test_the_outputs_from_before_a_failed_run_raise_no_alarm(demo: SurveyedCluster) -> None:
+    images = demo.outputs["join"]["images"]
+    demo.outputs["join"]["name"] = "demo"
+    demo.record("TalosImage", "image", architecture="x86", image_id=str(images["x86"]))
+    images["x86"] = "404404"
+    worker = demo.outputs["nodes"][3]
+    demo.resource("Server", WORKER_1)["outputs"]["ipv4Address"] = worker["publicAddress"]
+    worker["publicAddress"] = "192.0.2.1"
+
+    assert demo.findings() == {}
+
+
+def test_an_image_that_a_failed_run_has_built_is_checked(demo: SurveyedCluster) -> None:
+    demo.record("TalosImage", "image", architecture="x86", image_id="404404")
+
+    assert "404404 is gone" in demo.findings()["Talos image for x86"]
+
+
+def test_the_firewall_of_a_failed_run_counts(demo: SurveyedCluster) -> None:
+    demo.close_firewall()
+    demo.own_address = "203.0.113.7"
+    rule = {"port": "50000", "description": "Talos API for administrators"}
+    demo.record(FIREWALL, "firewall", rules=[{**rule, "sourceIps": ["192.0.2.1/32"]}])
+
+    assert "your IP address 203.0.113.7, only 192.0.2.1/32" in demo.findings()["firewall"]
+
+
+def test_a_dead_worker_is_reset_before_it_is_erased(demo: SurveyedCluster) -> None:
+    demo.node(WORKER_1)["status"]["conditions"] = NOT_READY
+    demo.machine(WORKER_1)["refuses"] = True
+    said = demo.findings()[WORKER_1]
+
+    assert said.index(f"`hcloud server reset {WORKER_1}`") < said.index("oxide replace")
+
+
+@pytest.mark.parametrize("upgrade_disk", [False, True])
+def test_a_rescaled_server_can_keep_its_type(demo: SurveyedCluster, upgrade_disk: bool) -> None:
+    _rescale(demo, WORKER_1, "cx43", upgrade_disk=upgrade_disk)
+    said = demo.findings()[WORKER_1]
+
+    assert "-> to keep cx43, add it to fallbackServerTypes" in said
+    assert ("To restart the node as cx33" in said) != upgrade_disk
+    assert (f"`oxide replace {WORKER_1} --new-server`" in said) == upgrade_disk
+
+
+def test_the_only_control_plane_is_never_to_be_replaced(demo: SurveyedCluster) -> None:
+    _remove(demo, CP_2, CP_3)
+    _rescale(demo, CP_1, "cpx32", upgrade_disk=False)
+    inputs = demo.resource("Node", CP_1)["inputs"]
+    inputs["fallback_types"] = ["cpx32"]
+    inputs["machine_configuration"] += (
+        "\n---\n{apiVersion: v1alpha1, kind: VolumeConfig, name: STATE, encryption: {provider: luks2}}"
+    )
+    said = demo.findings()[CP_1]
+
+    assert "remove cpx32 from fallbackServerTypes and run `pulumi up`" in said
+    assert "unencrypted system disk" in said
+    assert "oxide replace" not in said
+
+
+@pytest.mark.parametrize("kinds", [(), ("Roster", "Server")])
+def test_a_first_run_that_failed(demo: SurveyedCluster, kinds: tuple[str, ...]) -> None:
+    first = demo.outputs["nodes"][0]
+    way = {"private_address": first["privateAddress"], "public_address": first["publicAddress"]}
+    demo.roster |= {"talosconfig": demo.outputs["talosconfig"]}
+    demo.roster["control_planes"] = [{"name": CP_1, **way}]
+    demo.machine(CP_1)["etcd"] = "Waiting to join the cluster"
+    for name in NAMES[bool(kinds) :]:
+        demo.cloud.servers.get_by_name(name).delete()
+    demo.resources[:] = [
+        one
+        for one in demo.resources
+        if one["type"].endswith(("ClusterIdentity", *kinds))
+        and not one["urn"].endswith(tuple(NAMES[1:]))
+    ]
+    demo.outputs.clear()
+    found = demo.findings()
+
+    assert found.pop("cluster").startswith(
+        "problem: its creation has not finished -> run `pulumi up`"
+    )
+    assert list(found) == (NAMES[1:] if kinds else [])
+    assert all("has not been created yet" in said for said in found.values())
+    assert demo.run("status", "--timeout=20")[1].startswith("Cluster demo: unhealthy")
+
+
+def test_kubelets_that_wait_for_a_certificate(demo: SurveyedCluster) -> None:
+    def request(node: str, minutes: float, **status: str) -> None:
+        created = (datetime.now(UTC) - timedelta(minutes=minutes)).isoformat()
+        metadata = {"name": f"{node}-{minutes}", "creationTimestamp": created}
+        csr = {"metadata": metadata, "spec": {"username": f"system:node:{node}"}, "status": status}
+        demo.kubernetes.add("/apis/certificates.k8s.io/v1/certificatesigningrequests", csr)
+
+    request(CP_1, 30)
+    request(CP_1, 20, certificate="issued")
+    request(CP_2, 0)
+    request(WORKER_1, 5)
+    request("demo-removed-1", 5)
+    assert demo.findings() == {}
+
+    flag = "# rotate-server-certificates\n"
+    demo.resource("Node", WORKER_1)["inputs"]["machine_configuration"] += flag
+    (said,) = demo.findings().values()
+    assert said.startswith(f"problem: the requests of {WORKER_1} are pending")
+
+    inputs = demo.resource("Node", WORKER_1)["inputs"]
+    inputs["machine_configuration"] = inputs["machine_configuration"].replace(
+        flag, "# serverTLSBootstrap\n"
+    )
+    (said,) = demo.findings().values()
+    assert "talos.signedKubeletCertificates true" in said

@@ -1,0 +1,564 @@
+"""`oxide new` with a fake `pulumi`. tests/lab/test_new_project.py runs it with the real one."""
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+from base64 import urlsafe_b64encode
+from collections.abc import Iterator
+from hashlib import sha256
+from pathlib import Path
+from typing import Any
+from zipfile import ZipFile
+
+import pytest
+
+from lab.hetzner.settings import Settings
+from lab.hetzner.testing import TOKEN, ask, running
+from oxide_components.commands.__main__ import main
+from oxide_components.commands.new import dependency, questions
+from oxide_components.commands.new.first_settings import first_settings
+from oxide_components.settings.cluster_config import ClusterConfig
+from tests.support.released import LAST, WHEELS
+from tests.support.stack_values import raw
+
+ROOT = Path(__file__).parents[4]
+OLD_WHEEL = "oxide_components-9.0.0+1-py3-none-any.whl"
+COMMIT = "c0ffee" * 6 + "c0ff"
+GIT = {"vcs_info": {"vcs": "git", "commit_id": COMMIT, "requested_revision": "main"}}
+SOLD_OUT = {"kind": "sold_out", "server_type": "cx*,cax*", "location": "nbg1,hel1"}
+
+PULUMI = """
+import json, os, shutil, sys
+words = [one for one in sys.argv[1:] if one != "--non-interactive"]
+with open(sys.argv[0] + ".calls", "a") as calls:
+    print(json.dumps(words), file=calls)
+if " ".join(words).startswith(os.environ.get("FAILS", "nothing")):
+    sys.exit("error: planted")
+file = "Pulumi.prod.yaml"
+config = json.load(open(file)) if os.path.exists(file) else {}
+match words:
+    case ["whoami", *_]:
+        print(json.dumps({"url": os.environ.get("BACKEND", "file://~")}))
+    case ["new", template, *_]:
+        shutil.copytree(template, words[words.index("--dir") + 1], dirs_exist_ok=True)
+    case ["config", "set-all", "--path", *pairs, "--stack", _]:
+        json.dump(dict(one.split("=", 2)[1:] for one in pairs), open(file, "w"))
+    case ["config", "set", flag, key, *rest]:
+        value = sys.stdin.read() if flag == "--secret" else rest[0]
+        json.dump(config | {key: value}, open(file, "w"))
+    case ["config", "--json", *_]:
+        if fallback := config.pop("fallbackServerTypes[0]", None):
+            config["fallbackServerTypes"] = json.dumps([fallback])
+        top = {k if ":" in k else f"prod:{k}": v for k, v in config.items() if "." not in k}
+        print(json.dumps({key: {"value": value} for key, value in top.items()}))
+"""
+
+UV = """
+import os, sys
+with open("uv.calls", "a") as calls:
+    print(*sys.argv[1:], file=calls)
+with open("pyproject.toml", "a") as file:
+    print("#", sys.argv[1], file=file)
+if os.environ.get("FAILS") == f"uv {sys.argv[1]}":
+    sys.exit("error: planted at https://me:s3cret@example.com")
+"""
+
+
+class User:
+    """Runs `oxide new` for one project. With answers, the user is at a terminal."""
+
+    def __init__(self, folder: Path, patch: pytest.MonkeyPatch) -> None:
+        self.folder, self.patch = folder, patch
+        self.project = folder / "my clusters" / "prod"
+        self.metadata = folder / "site" / "oxide_components-9.0.0+1.gabc.dist-info"
+        self.asked: list[str] = []
+
+    def new(self, *options: str, answers: list[Any] | None = None) -> int:
+        left = list(answers or ())
+
+        def answer(question: str) -> str:
+            self.asked.append(question)
+            if isinstance(text := left.pop(0), BaseException):
+                raise text
+            return text
+
+        self.patch.setattr(sys.stdin, "isatty", lambda: answers is not None)
+        self.patch.setattr("builtins.input", answer)
+        self.patch.setattr(questions, "getpass", answer)
+        code = main(["new", str(self.project), *options])
+        assert left == []
+        return code
+
+    def installed_from(self, url: str, **origin: object) -> None:
+        (self.metadata / "direct_url.json").write_text(json.dumps({"url": url, **origin}))
+
+    @property
+    def calls(self) -> list[str]:
+        lines = (self.folder / "pulumi.py.calls").read_text().splitlines()
+        return [" ".join(json.loads(line)) for line in lines]
+
+    @property
+    def config(self) -> dict[str, str]:
+        return json.loads((self.project / "Pulumi.prod.yaml").read_text())
+
+    @property
+    def chosen(self) -> dict[str, str]:
+        usual = {*first_settings({}), "controlPlanes", "workers", "hcloud:token"}
+        return {key: value for key, value in self.config.items() if key not in usual}
+
+    @property
+    def uv_calls(self) -> list[str]:
+        return (self.project / "uv.calls").read_text().splitlines()
+
+    @property
+    def requirements(self) -> list[str]:
+        return (self.project / "requirements.txt").read_text().splitlines()
+
+
+@pytest.fixture(scope="module")
+def hetzner() -> Iterator[str]:
+    with running(Settings(token=TOKEN)) as url:
+        ask("POST", f"{url}/_lab/faults", SOLD_OUT)
+        yield url
+
+
+@pytest.fixture
+def user(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, hetzner: str) -> User:
+    """Oxide is installed from a local directory, and only `pulumi` and `uv` are on PATH."""
+    user = User(tmp_path, monkeypatch)
+    tools = (tmp_path / "pulumi", tmp_path / "uv")
+    for file, text in {
+        **dict.fromkeys(tools, f'#!/bin/sh\nexec "{sys.executable}" -S "$0.py" "$@"\n'),
+        tmp_path / "uv.py": UV,
+        tmp_path / "pulumi.py": PULUMI,
+        tmp_path / "pulumi.py.calls": "",
+        user.metadata / "METADATA": "Name: oxide-components\nVersion: 9.0.0+1.gabc\n",
+        tmp_path / "site" / "oxide_components" / "__init__.py": "",
+        tmp_path / "site" / "oxide_components" / "__pycache__" / "__init__.pyc": "",
+    }.items():
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(text)
+    for tool in tools:
+        tool.chmod(0o755)
+    user.installed_from("file:///home/me/oxide", dir_info={})
+    monkeypatch.setattr(dependency, "SITE", tmp_path / "site")
+    monkeypatch.setattr(dependency, "FILES", ROOT)
+    monkeypatch.chdir(tmp_path)
+    for name in ("PULUMI_SKIP_CONFIRMATIONS", "PULUMI_CONFIG_PASSPHRASE_FILE", "HCLOUD_TOKEN"):
+        monkeypatch.delenv(name, raising=False)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setenv("PULUMI_CONFIG_PASSPHRASE", "secret")
+    monkeypatch.setenv("HCLOUD_ENDPOINT", f"{hetzner}/v1")
+    return user
+
+
+@pytest.fixture
+def existing(user: User) -> Path:
+    """A project of an earlier release, with a dependency of its own."""
+    user.project.mkdir(parents=True)
+    (user.project / "Pulumi.yaml").touch()
+    (user.project / OLD_WHEEL).touch()
+    (user.project / "requirements.txt").write_text(f"./{OLD_WHEEL}\npulumi-random\n")
+    return user.project
+
+
+def test_a_new_project_is_named_after_its_directory_and_locked(user: User) -> None:
+    assert user.new("--yes", "--offline") == 0
+
+    (wheel,) = user.project.glob("*.whl")
+    assert f"--dir {user.project} --name prod " in user.calls[1]
+    assert user.calls[1].endswith(" --offline")
+    assert user.calls[2] == "stack init --secrets-provider=default --stack prod"
+    assert user.calls[-1] == "install"
+    assert "toolchain: uv" in (user.project / "Pulumi.yaml").read_text()
+    assert user.uv_calls == [f"add --no-sync --constraints {ROOT}/requirements.txt ./{wheel.name}"]
+
+
+def test_without_uv_a_new_project_uses_pip(user: User, capsys: pytest.CaptureFixture[str]) -> None:
+    (user.folder / "uv").unlink()
+
+    assert user.new("--yes") == 0
+
+    (wheel,) = user.project.glob("*.whl")
+    assert "so the project uses pip" in capsys.readouterr().out
+    assert "toolchain: pip" in (user.project / "Pulumi.yaml").read_text()
+    assert not (user.project / "pyproject.toml").exists()
+    assert user.requirements == ["-c oxide-constraints.txt", f"./{wheel.name}"]
+    lock = (ROOT / "requirements.txt").read_text()
+    assert (user.project / "oxide-constraints.txt").read_text() == lock
+
+
+def test_the_copy_is_a_wheel_with_a_new_version_and_no_local_path(user: User) -> None:
+    user.new()
+
+    (wheel,) = user.project.glob("*.whl")
+    version = wheel.name.split("-")[1]
+    info = f"oxide_components-{version}.dist-info"
+    with ZipFile(wheel) as archive:
+        files = {name: archive.read(name) for name in archive.namelist()}
+    assert (version[:8], version[-5:]) == ("9.0.0+20", ".gabc")
+    assert list(files) == ["oxide_components/__init__.py", f"{info}/METADATA", f"{info}/RECORD"]
+    metadata = files[f"{info}/METADATA"]
+    assert metadata.decode() == f"Name: oxide-components\nVersion: {version}\n"
+    digest = urlsafe_b64encode(sha256(metadata).digest()).rstrip(b"=")
+    assert b"METADATA,sha256=%s,%d\n" % (digest, len(metadata)) in files[f"{info}/RECORD"]
+
+
+@pytest.mark.parametrize(
+    ("url", "origin", "source"),
+    [
+        ("https://example.com/o.git", GIT, f"git+https://example.com/o.git@{COMMIT}"),
+        ("https://me:s3cret@example.com/o", GIT, f"git+https://example.com/o@{COMMIT}"),
+        ("https://s3cret@example.com:8/o", GIT, f"git+https://example.com:8/o@{COMMIT}"),
+        ("ssh://git:s3cret@example.com/o", GIT, f"git+ssh://git@example.com/o@{COMMIT}"),
+        (
+            "https://example.com/o",
+            {**GIT, "subdirectory": "a"},
+            f"git+https://example.com/o@{COMMIT}#subdirectory=a",
+        ),
+        (
+            "https://example.com/o.whl",
+            {"archive_info": {"hashes": {"sha256": "ab"}}},
+            "https://example.com/o.whl#sha256=ab",
+        ),
+        ("https://example.com/o.whl?signature=s3cret", {"archive_info": {}}, None),
+        ("https://me:s3cret@example.com/o.whl", {"archive_info": {}}, None),
+        ("https://example.com/main.zip", {"archive_info": {}}, None),
+        ("file:///tmp/deleted.whl", {"archive_info": {}}, None),
+        ("file:///home/me/oxide", GIT, None),
+    ],
+)
+def test_a_project_gets_a_fixed_url_without_credentials_or_else_a_copy(
+    user: User, existing: Path, url: str, origin: dict[str, Any], source: str | None
+) -> None:
+    user.installed_from(url, **origin)
+
+    assert user.new() == 0
+
+    copies = [f"./{wheel.name}" for wheel in existing.glob("*.whl")]
+    assert len(copies) == (0 if source else 1)
+    line = f"oxide-components @ {source}" if source else copies[0]
+    assert user.requirements == ["-c oxide-constraints.txt", line, "pulumi-random"]
+    assert OLD_WHEEL not in line
+    assert user.calls == []
+
+
+@pytest.mark.parametrize(
+    ("host", "line"), [("oxide.invalid", None), ("example.com", "oxide-components==9.0.0")]
+)
+def test_the_name_on_pypi_is_used_only_by_a_published_oxide(
+    user: User, host: str, line: str | None
+) -> None:
+    (user.metadata / "direct_url.json").unlink()
+    metadata = f"Version: 9.0.0\nProject-URL: Repository, https://{host}/oxide\n"
+    (user.metadata / "METADATA").write_text(metadata)
+
+    assert dependency.requirement(user.metadata) == line
+
+
+@pytest.fixture
+def with_uv(existing: Path) -> Path:
+    (existing / "Pulumi.yaml").write_text("runtime: {name: python, options: {toolchain: uv}}")
+    (existing / "requirements.txt").unlink()
+    (existing / "pyproject.toml").write_text('dependencies = ["oxide-components"]\n')
+    return existing
+
+
+@pytest.mark.parametrize(
+    ("options", "lock", "uses_uv"),
+    [
+        ("toolchain: 'uv'", None, True),
+        ("# toolchain: pip", "uv.lock", True),
+        ("", "../uv.lock", True),
+        ("toolchain: pip", "uv.lock", False),
+        ("", None, False),
+    ],
+)
+def test_an_existing_project_keeps_its_toolchain(
+    user: User, existing: Path, options: str, lock: str | None, uses_uv: bool
+) -> None:
+    described = f"runtime:\n  name: python\n  options:\n    {options}\n"
+    (existing / "Pulumi.yaml").write_text(described)
+    (existing / "pyproject.toml").write_text('dependencies = ["oxide-components"]\n')
+    if lock:
+        (existing / lock).touch()
+
+    assert user.new() == 0
+
+    assert (existing / "uv.calls").exists() == uses_uv
+    assert (existing / "oxide-constraints.txt").exists() != uses_uv
+    assert (existing / "Pulumi.yaml").read_text() == described
+    assert not (existing / OLD_WHEEL).exists()
+
+
+def test_a_failed_update_with_uv_keeps_the_old_package(
+    user: User, with_uv: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    user.patch.setenv("FAILS", "uv add")
+    user.patch.setattr(dependency, "requirement", lambda _: "oxide-components==9.0.0")
+    before = (with_uv / "pyproject.toml").read_text()
+
+    assert user.new() == 1
+
+    assert user.uv_calls[0] == "remove --frozen oxide-components"
+    assert (with_uv / "pyproject.toml").read_text() == before
+    assert (with_uv / OLD_WHEEL).exists()
+    said = capsys.readouterr().err
+    assert "planted" in said
+    assert "s3cret" not in said
+
+
+def test_a_project_that_needs_uv_says_so(
+    user: User, with_uv: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    (user.folder / "uv").unlink()
+
+    assert user.new() == 1
+    assert "uses uv, which is not on PATH" in capsys.readouterr().err
+
+
+def test_force_keeps_the_users_pyproject(user: User) -> None:
+    user.project.mkdir(parents=True)
+    (user.project / "pyproject.toml").write_text("# mine\n")
+
+    assert user.new("-yf") == 0
+    assert (user.project / "pyproject.toml").read_text() == "# mine\n# add\n"
+
+
+def _scripts(project: Path) -> dict[str, bytes]:
+    return {file.name: file.read_bytes() for file in (project / "bin").iterdir()}
+
+
+@pytest.mark.parametrize("is_edited", [False, True])
+def test_an_update_replaces_the_scripts_of_the_last_release_unless_one_is_edited(
+    user: User, existing: Path, capsys: pytest.CaptureFixture[str], is_edited: bool
+) -> None:
+    (existing / "bin").mkdir()
+    with ZipFile(WHEELS[LAST]) as wheel:
+        for name in (one for one in wheel.namelist() if "/template/bin/" in one):
+            (existing / "bin" / Path(name).name).write_bytes(wheel.read(name))
+    if is_edited:
+        (existing / "bin" / "oxide").write_text("mine")
+    before = _scripts(existing)
+
+    assert user.new() == 0
+
+    assert _scripts(existing) == (before if is_edited else _scripts(ROOT / "template"))
+    assert ("oxide was edited" in capsys.readouterr().out) == is_edited
+
+
+def test_a_failed_update_keeps_the_old_package(user: User, existing: Path) -> None:
+    (existing / "requirements.new").mkdir()
+
+    assert user.new() == 1
+
+    assert user.requirements == [f"./{OLD_WHEEL}", "pulumi-random"]
+    assert (existing / OLD_WHEEL).exists()
+
+
+def test_a_project_without_oxide_is_left_alone(
+    user: User, existing: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    (existing / "requirements.txt").write_text("pulumi\n")
+
+    assert user.new() == 1
+    assert "add the line `oxide-components @ new`" in capsys.readouterr().err
+    assert [wheel.name for wheel in existing.glob("*.whl")] == [OLD_WHEEL]
+    for line in ("oxide-components @ new", "oxide-components==8.0.0"):
+        (existing / "requirements.txt").write_text(f"pulumi\n{line}\n")
+        assert user.new() == 0
+        assert user.requirements[2].startswith("./oxide_components-9.0.0+20")
+
+
+@pytest.mark.parametrize(
+    ("options", "left_out"),
+    [
+        ([], []),
+        (["-c=talos.diskEncryption=false"], []),
+        (["-c", "serviceCidr=10.0.128.0/21"], ["podCidr"]),
+        (
+            ["--config-path", "--config=prod:addons.csi=false"],
+            ["addons.csi.encryptedStorageClass", "addons.csi.defaultStorageClass"],
+        ),
+    ],
+)
+def test_the_users_settings_take_precedence(
+    user: User, options: list[str], left_out: list[str]
+) -> None:
+    user.new("--yes", *options)
+
+    assert [key for key in first_settings({}) if key not in user.config] == left_out
+    assert (user.config["talos.diskEncryption"] == "false") == ("Encryption" in str(options))
+
+
+def test_the_first_settings_have_room_for_100_nodes() -> None:
+    config = ClusterConfig.parse(raw(first_settings({"workers": "97"})))
+
+    assert config.control_planes + config.workers == 100
+    assert config.warnings == ()
+
+
+@pytest.mark.parametrize(
+    ("options", "answers", "chosen"),
+    [
+        ([], [""], {"fallbackServerTypes[0]": "cpx32"}),
+        ([], ["cpx12", "cx43", " CPX42"], {"fallbackServerTypes[0]": "cpx42"}),
+        ([], ["cpx22"], {"controlPlaneServerType": "cpx22", "workerServerType": "cpx22"}),
+        ([], ["fsn1"], {"location": "fsn1"}),
+        ([], ["cx33"], {}),
+        (["-clocation=fsn1"], [""], {"location": "fsn1"}),
+        (["-clocation=fsn1"], ["cx43"], {"location": "fsn1", "fallbackServerTypes[0]": "cx43"}),
+        (["-cfallbackServerTypes[0]=cpx32"], [], {"fallbackServerTypes[0]": "cpx32"}),
+        (
+            ["-clocation=ash"],
+            ["cpx31"],
+            {"location": "ash", "controlPlaneServerType": "cpx31", "workerServerType": "cpx31"},
+        ),
+        (
+            ["-cworkerServerType=cax21", "-clocation=hel1", "-cfallbackServerTypes[0]=cpx32"],
+            [""],
+            {"location": "fsn1", "workerServerType": "cax21", "fallbackServerTypes[0]": "cpx32"},
+        ),
+    ],
+)
+def test_the_answer_sets_a_fallback_a_different_type_or_the_location(
+    user: User, options: list[str], answers: list[str], chosen: dict[str, str]
+) -> None:
+    assert user.new(*options, answers=[TOKEN, "", "", *answers]) == 0
+
+    assert user.chosen == chosen
+
+
+def test_without_a_terminal_it_prints_the_offers_and_chooses_none(
+    user: User, capsys: pytest.CaptureFixture[str]
+) -> None:
+    user.patch.setenv("HCLOUD_TOKEN", TOKEN)
+
+    assert user.new() == 0
+
+    said = capsys.readouterr().out
+    rows = [line.split()[:7] for line in said.splitlines() if line.startswith("  c")]
+    assert rows[0] == ["cpx32", "4", "8", "GB", "35.49", "177.45", "fallback"]
+    assert ["cpx22", "2", "4", "GB", "19.49", "97.45", "replaces"] in rows
+    assert "cx33 is listed as sold out in nbg1, but is in stock in fsn1." in said
+    assert "`pulumi config set --path 'fallbackServerTypes[0]' cpx32`" in said
+    assert user.chosen == {}
+    assert "hcloud:token" not in user.config
+
+
+def test_the_token_is_asked_first_and_again_if_it_is_wrong(
+    user: User, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert user.new(answers=["x" * 64, TOKEN, "2", "1", "", TOKEN, ""]) == 0
+
+    subjects = [question.split()[0].rstrip(":") for question in user.asked]
+    assert subjects == ["Hetzner", *["Control"] * 3, "Workers", "Hetzner", "Server"]
+    assert [user.config[key] for key in ("controlPlanes", "workers")] == ["1", "2"]
+    assert user.config["hcloud:token"] == TOKEN
+    assert TOKEN not in f"{capsys.readouterr()}{user.calls}"
+
+
+@pytest.mark.parametrize(
+    "flag", [["-c", "hcloud:token="], ["--config=hcloud:token="], ["-chcloud:config:token="]]
+)
+def test_a_token_on_the_command_line_is_passed_on_as_a_secret(user: User, flag: list[str]) -> None:
+    assert user.new("--yes", *flag[:-1], flag[-1] + TOKEN) == 0
+
+    assert "config set --secret hcloud:token --stack prod" in user.calls
+    assert user.config["hcloud:token"] == TOKEN
+    assert TOKEN not in str(user.calls)
+
+
+@pytest.mark.parametrize(
+    ("backend", "answers"), [("s3://b", ["", "a", "b", "c", "c"]), ("https://b", [])]
+)
+def test_a_passphrase_is_asked_if_the_backend_needs_one(
+    user: User, capsys: pytest.CaptureFixture[str], backend: str, answers: list[str]
+) -> None:
+    user.patch.delenv("PULUMI_CONFIG_PASSPHRASE")
+    user.patch.setenv("BACKEND", backend)
+
+    assert user.new(answers=[*answers, "", "", ""]) == 0
+
+    said = capsys.readouterr().out
+    assert os.getenv("PULUMI_CONFIG_PASSPHRASE") == ("c" if answers else None)
+    assert ("export PULUMI_CONFIG_PASSPHRASE" in said) == bool(answers)
+    assert "\n    pulumi config set --secret hcloud:token\n" in said
+
+
+@pytest.mark.parametrize(
+    "failing", ["whoami", "new", "uv add", "stack init", "config set-all", "config set "]
+)
+def test_a_failure_leaves_nothing_and_keeps_an_existing_stack(
+    user: User, capsys: pytest.CaptureFixture[str], failing: str
+) -> None:
+    user.patch.setenv("FAILS", failing)
+
+    assert user.new(f"--config=hcloud:token={TOKEN}") == 1
+
+    said = capsys.readouterr().err
+    assert "planted" in said
+    assert TOKEN not in said
+    assert not user.project.exists()
+    assert ("stack rm --yes --stack prod" in user.calls) == failing.startswith("config")
+
+
+@pytest.mark.parametrize("end", [KeyboardInterrupt(), EOFError()])
+def test_ctrl_c_at_the_last_question_leaves_only_the_users_files(
+    user: User, end: BaseException
+) -> None:
+    (user.project / ".git").mkdir(parents=True)
+
+    assert user.new(answers=[TOKEN, "", "", end]) == 130
+
+    assert [one.name for one in user.project.iterdir()] == [".git"]
+    assert user.calls[-1] == "stack rm --yes --stack prod"
+
+
+def test_a_directory_with_files_needs_force(user: User) -> None:
+    user.project.mkdir(parents=True)
+    (user.project / "notes").touch()
+
+    assert user.new(answers=[]) == 1
+    assert user.new("-yf") == 0
+    assert " --force " in user.calls[1]
+
+
+def test_a_failed_installation_keeps_the_project(
+    user: User, capsys: pytest.CaptureFixture[str]
+) -> None:
+    user.patch.setenv("FAILS", "install")
+
+    assert user.new(f"-chcloud:token={TOKEN}") == 1
+
+    said = capsys.readouterr().out
+    assert "error: planted" in said
+    assert "\n    pulumi install\n    pulumi up" in said
+    assert user.config["hcloud:token"] == TOKEN
+
+
+def test_an_uninstalled_oxide_names_bin_new(user: User, capsys: pytest.CaptureFixture[str]) -> None:
+    shutil.rmtree(user.metadata)
+
+    assert user.new() == 1
+    assert "bin/new" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("arguments", [["--help"], ["prod", "-h"]])
+def test_the_help_of_bin_new_creates_nothing(tmp_path: Path, arguments: list[str]) -> None:
+    command = [sys.executable, ROOT / "bin" / "new", *arguments]
+
+    assert subprocess.check_output(command, cwd=tmp_path, text=True).startswith("usage: bin/new")
+    assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.parametrize("flag", ["--version", "--help"])
+def test_version_and_help_import_no_slow_library(flag: str) -> None:
+    command = [sys.executable, "-X", "importtime", "-m", "oxide_components.commands", flag]
+    done = subprocess.run(command, cwd=ROOT, check=True, capture_output=True, text=True)
+
+    imported = {line.rpartition("|")[2].strip() for line in done.stderr.splitlines()}
+    assert "argparse" in imported
+    assert imported & {"pulumi", "grpc", "hcloud", "requests", "cryptography", "boto3"} == set()

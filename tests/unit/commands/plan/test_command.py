@@ -1,0 +1,283 @@
+"""How `oxide plan` interprets and reports previews from real runs."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from oxide_components.commands import __main__ as command
+from oxide_components.commands.__main__ import main
+from oxide_components.commands.plan.command import Plan, as_text, plan_of
+from oxide_components.commands.plan.preview import read
+from oxide_components.commands.state.stack import PulumiCli, PulumiError
+from oxide_components.provider.nodes.preview.announcement import Effect
+from tests.support.previews import FOLDER, SETTINGS
+
+CONTROL_PLANES = ["lab-cp-1", "lab-cp-2", "lab-cp-3"]
+WORKERS = ["lab-worker-1", "lab-worker-2"]
+
+
+def _plan(name: str) -> Plan:
+    return plan_of(read((FOLDER / f"{name}.json").read_text()))
+
+
+def _rows(name: str) -> list[tuple[str, str, str, str]]:
+    """The node, effect, predecessors and etcd votes of every step."""
+    return [(one.node, one.effect, ", ".join(one.after), one.etcd) for one in _plan(name).nodes]
+
+
+def test_a_new_talos_reboots_one_node_after_another_and_etcd_keeps_its_quorum() -> None:
+    assert _rows("talos") == [
+        ("lab-cp-1", Effect.REBOOTED, "", "2 of 3"),
+        ("lab-cp-2", Effect.REBOOTED, "lab-cp-1", "2 of 3"),
+        ("lab-cp-3", Effect.REBOOTED, "lab-cp-2", "2 of 3"),
+        ("lab-worker-1", Effect.REBOOTED, "lab-cp-3", ""),
+        ("lab-worker-2", Effect.REBOOTED, "lab-worker-1", ""),
+    ]
+
+
+def test_type_talos_and_config_of_a_node_change_in_one_row() -> None:
+    (change,) = (one.change for one in _plan("together").nodes if one.node == "lab-worker-1")
+
+    assert change.startswith("cx33 -> cx43, keeping its disk size")
+    assert "; Talos v1.14.6 -> v1.14.8; machine.udev.rules" in change
+
+
+def test_the_old_generation_leaves_after_the_new_one_has_come() -> None:
+    assert _rows("generation") == [
+        ("lab-worker-g2-1", Effect.CREATED, "", ""),
+        ("lab-worker-g2-2", Effect.CREATED, "", ""),
+        ("lab-worker-2", Effect.DELETED, "lab-worker-g2-2", ""),
+        ("lab-worker-1", Effect.DELETED, "lab-worker-2", ""),
+    ]
+
+
+def test_control_planes_that_leave_are_no_members_any_more() -> None:
+    assert _rows("control-planes")[:2] == [
+        ("lab-cp-3", Effect.DELETED, "", "2 of 2"),
+        ("lab-cp-2", Effect.DELETED, "lab-cp-3", "1 of 1"),
+    ]
+
+
+def test_nodes_beside_a_canary_wait_and_hold_up_nobody() -> None:
+    rows = _rows("canary")
+
+    assert [row[0] for row in rows if row[1] == Effect.WAITING] == [*CONTROL_PLANES, WORKERS[0]]
+    assert ("lab-worker-2", Effect.REBOOTED, "", "") in rows
+
+
+def test_the_reboot_of_the_only_control_plane_takes_the_api_away() -> None:
+    text = (FOLDER / "talos.json").read_text()
+    alone = json.loads(text)
+    alone["steps"] = [s for s in alone["steps"] if not s["urn"].endswith(("-cp-2", "-cp-3"))]
+
+    (first, *_) = plan_of(read(json.dumps(alone))).nodes
+
+    assert (first.node, first.etcd) == ("lab-cp-1", "0 of 1, no Kubernetes API")
+
+
+@pytest.mark.parametrize(
+    ("name", "prices"),
+    [
+        ("label", [44.95, 44.95]),
+        ("scale", [44.95, 53.94]),
+        ("control-planes", [44.95, 26.97]),
+        ("server-type", [44.95, 59.95]),
+    ],
+)
+def test_the_price_is_that_of_all_servers_before_and_after(name: str, prices: list[float]) -> None:
+    assert _plan(name).monthly_price == prices
+
+
+@pytest.mark.parametrize(
+    ("name", "minutes"), [("label", 0), ("scale", 2), ("generation", 4), ("talos", 17)]
+)
+def test_the_time_is_that_of_the_longest_way(name: str, minutes: int) -> None:
+    assert _plan(name).minutes == minutes
+
+
+def test_a_new_cluster_takes_longer_than_new_nodes() -> None:
+    preview = json.loads((FOLDER / "scale.json").read_text())
+    for step in preview["steps"]:
+        step.pop("oldState", None)
+
+    assert plan_of(read(json.dumps(preview))).minutes == 8
+
+
+def test_nodes_that_the_cluster_has_not_counted_are_added_to_its_cost() -> None:
+    preview = json.loads((FOLDER / "scale.json").read_text())
+    cost = {"currency": "EUR", "amounts": [50, 60, 200], "nodes": [*CONTROL_PLANES, *WORKERS]}
+    fact = {"urn": "cluster", "message": f"OXIDE_FACTS {json.dumps({'cost': cost})}"}
+    preview["diagnostics"].append(fact)
+
+    text = as_text(plan_of(read(json.dumps(preview))), markdown=False)
+
+    assert "- Monthly cost: 50.00 -> 68.99 to 208.99 EUR (" in text
+
+
+def test_a_price_that_hetzner_has_not_told_is_unknown() -> None:
+    preview = json.loads((FOLDER / "scale.json").read_text())
+    preview["diagnostics"] = []
+
+    assert "Monthly cost: unknown" in as_text(plan_of(read(json.dumps(preview))), markdown=False)
+
+
+@pytest.mark.parametrize("name", SETTINGS)
+def test_the_text_alone_says_what_will_happen(name: str) -> None:
+    said = {
+        "scale": "**Nodes: 1 created**|lab-worker-3|new server: cx33",
+        "generation": "**Nodes: 2 created, 2 drained and deleted**",
+        "label": '**Nodes: 2 changed in service**|machine.nodeLabels["example.com/disk"]',
+        "talos": "**Nodes: 5 drained and rebooted**|Talos v1.14.6 -> v1.14.8",
+        "canary": "1 drained and rebooted, 4 waiting**|waits (rollout.canary)",
+        "server-type": "**Nodes: 2 drained and rebooted**|cx33 -> cx43, keeping its disk size",
+        "together": "**Nodes: 5 drained and rebooted**|Talos v1.14.6 -> v1.14.8",
+        "control-planes": "**Nodes: 2 drained and deleted, 3 changed in service**",
+        "refused": "**`pulumi up` is refused and changes nothing**|10.0.16.0/20 cannot become 10.0.64.0/20",
+    }
+    text = as_text(_plan(name), markdown=True)
+
+    for part in said[name].split("|"):
+        assert part in text
+    # Pulumi's own prefix, which precedes each error, is removed.
+    assert "has a problem" not in text
+
+
+def test_a_cell_of_markdown_ends_no_column() -> None:
+    preview = (FOLDER / "label.json").read_text().replace("example.com/disk", "a|b")
+
+    assert 'nodeLabels["a\\|b"]' in as_text(plan_of(read(preview)), markdown=True)
+
+
+class _Pulumi(PulumiCli):
+    def __init__(self, output: str, code: int) -> None:
+        self._output, self._code = output, code
+
+    def read(self, *_: str) -> str:
+        if self._code:
+            raise PulumiError("pulumi preview: no such stack", self._output)
+        return self._output
+
+
+@pytest.mark.parametrize(
+    ("name", "code", "options", "result"),
+    [
+        ("scale", 0, [], 0),
+        ("scale", 0, ["--detailed-exitcode"], 2),
+        ("refused", 255, [], 1),
+        ("refused", 255, ["--detailed-exitcode", "--json"], 1),
+        # A preview that failed without a reason is not used at all.
+        ("scale", 255, ["--json"], 1),
+        ("", 255, [], 1),
+    ],
+)
+def test_exit_codes_are_those_that_pipelines_know(
+    name: str,
+    code: int,
+    options: list[str],
+    result: int,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    output = Path(FOLDER, f"{name}.json").read_text() if name else ""
+    monkeypatch.setattr(command, "PulumiCli", lambda *_: _Pulumi(output, code))
+    monkeypatch.setenv("OXIDE_FACTS", "")
+
+    assert main(["plan", *options]) == result
+    printed = capsys.readouterr()
+    if name != "refused" and code:
+        assert (printed.out, printed.err) == ("", "oxide: pulumi preview: no such stack\n")
+
+
+def test_a_stack_without_changes_and_one_without_a_cluster_have_a_plan() -> None:
+    preview = json.loads((FOLDER / "label.json").read_text())
+    still = [{**one, "op": "same"} for one in preview["steps"]]
+
+    unchanged = plan_of(read(json.dumps({"steps": still})))
+    empty = plan_of(read("{}"))
+
+    assert (unchanged.nodes, unchanged.has_changes) == ([], False)
+    assert as_text(empty, markdown=False) == "Nodes: no changes\n"
+
+
+def test_a_drain_without_a_restart_is_shown() -> None:
+    preview = (FOLDER / "label.json").read_text().replace(Effect.SERVING, Effect.DRAINED)
+
+    assert "**Nodes: 2 drained**" in as_text(plan_of(read(preview)), markdown=True)
+
+
+def test_other_changes_have_the_names_that_users_know() -> None:
+    def step(
+        kind: str, logical: str, parent: str = "oxide:index:Cluster$", **inputs: object
+    ) -> dict:
+        state = {"type": kind, "custom": True, "inputs": inputs}
+        return {
+            "op": "update",
+            "urn": f"urn:pulumi:s::p::{parent}{kind}::{logical}",
+            "newState": state,
+        }
+
+    def text(*steps: dict) -> str:
+        return as_text(plan_of(read(json.dumps({"steps": steps}))), markdown=True)
+
+    inner = step("oxide:index:CloudNodes", "cluster-cloud-nodes")
+    steps = (
+        inner,
+        step("hcloud:index/loadBalancer:LoadBalancer", "cluster-api", name="prod-api"),
+        step("kubernetes:helm.sh/v3:Release", "cluster-csi", name="hcloud-csi"),
+        step("kubernetes:core/v1:Secret", "cluster-token", metadata={"name": "hcloud"}),
+        step("aws:s3/bucket:Bucket", "backups", parent=""),
+    )
+
+    assert text(*steps).endswith(
+        "- Other changes: update load balancer prod-api, update Helm release hcloud-csi, "
+        "update Secret hcloud, update Bucket backups"
+    )
+    assert text(inner).endswith("- The update only saves changed settings in the Pulumi state")
+    # For example, a new label or firewall. The node itself does not change.
+    server = step("hcloud:index/server:Server", "cluster-cp-1", name="prod-cp-1")
+    assert text(server).endswith("- Other changes: update server prod-cp-1")
+
+
+def test_a_node_whose_server_exists_gets_no_new_server() -> None:
+    """A failed run has created the server, or the `Node` resource has a new name."""
+    preview = json.loads((FOLDER / "label.json").read_text())
+    preview["diagnostics"] = []
+    (node,) = (one for one in preview["steps"] if one["urn"].endswith(":Node::cluster-worker-2"))
+    node["op"] = "create"
+    del node["oldState"]
+
+    (row,) = plan_of(read(json.dumps(preview))).nodes
+
+    assert (row.node, row.effect) == ("lab-worker-2", Effect.SERVING)
+    assert row.change == "finishes its creation, so it may be drained and rebooted"
+
+
+def test_the_price_is_known_after_the_servers_were_renamed() -> None:
+    preview = json.loads((FOLDER / "label.json").read_text())
+    for step in preview["steps"]:
+        if "server_urn" in (recorded := step.get("oldState", {}).get("outputs", {})):
+            recorded["server_urn"] += "-old"
+
+    assert plan_of(read(json.dumps(preview))).monthly_price == [44.95, 44.95]
+
+
+def test_many_new_resources_are_counted_and_hide_no_other_change(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setenv("COLUMNS", "80")
+    new = [f"create primary IP prod-cp-{index}" for index in range(22)]
+    others = [
+        "delete firewall prod-edge",
+        *new,
+        "restore etcd from the snapshot if etcd has no data",
+    ]
+
+    def lines(*others: str) -> list[str]:
+        return as_text(Plan((), others=others), markdown=False).splitlines()[2:]
+
+    assert lines(*others) == [
+        "- Other changes: delete firewall prod-edge, restore etcd from the snapshot if",
+        "  etcd has no data, create 22 resources",
+    ]
+    assert lines(*new[:2]) == [f"- Other changes: {new[0]}, {new[1]}"]

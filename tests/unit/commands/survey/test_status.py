@@ -1,0 +1,533 @@
+"""`oxide status`, and how `diagnose` and `plan --refresh` use the same survey."""
+
+import json
+import time
+from collections.abc import Iterator
+from datetime import date
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+from hcloud.firewalls import FirewallRule
+
+from lab.hetzner.settings import Settings
+from lab.hetzner.testing import TOKEN, running
+from oxide_components.clients.hetzner.api import FIREWALL
+from oxide_components.commands.survey.workloads import backups_of
+from oxide_components.common.facts import versions
+from oxide_components.common.facts.firewall_rules import FOR_CURRENT
+from oxide_components.common.facts.naming import NODE_GROUP_LABEL
+from oxide_components.common.facts.versions import TALOS_ENDS, TALOS_PLANNED_END, TALOS_RELEASES
+from tests.support.certificates import day, kubeconfig, talosconfig
+from tests.support.stored_objects import APPS
+from tests.support.surveyed_cluster import NAMES, SECRETS, SurveyedCluster
+
+CP_1, CP_2, CP_3, WORKER_1, WORKER_2 = NAMES
+NOT_READY = [{"type": "Ready", "status": "Unknown", "message": "no status"}]
+NO_IMAGE = "Failed to run pre stage: no image"
+
+
+@pytest.fixture
+def demo(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> Iterator[SurveyedCluster]:
+    _set_date(monkeypatch, date(2026, 12, 1))
+    with running(Settings(token=TOKEN, action_seconds=0)) as root:
+        yield SurveyedCluster(root, tmp_path, monkeypatch, capsys)
+
+
+def _set_date(monkeypatch: pytest.MonkeyPatch, today: date) -> None:
+    """Set the date with which the ends of support are compared."""
+    monkeypatch.setattr(versions, "today", lambda: today)
+
+
+def _row(text: str, name: str) -> str:
+    return next(" ".join(line.split()[1:]) for line in text.splitlines() if line.startswith(name))
+
+
+def test_a_healthy_cluster(demo: SurveyedCluster) -> None:
+    code, text = demo.run("status", "--timeout=20")
+
+    assert code == 0, text
+    assert text.startswith("Cluster demo: healthy\n")
+    assert _row(text, CP_1) == "cx33 nbg1 v1.14.8 v1.36.8 Ready healthy none"
+    assert _row(text, WORKER_2) == "cx33 nbg1 v1.14.8 v1.36.8 Ready - none"
+    assert _row(text, "cilium") == "DaemonSet v1.20.5 2/2"
+    assert f"kubeconfig until {day(300)}, talosconfig until {day(300)}, CAs until" in text
+    assert "44.95 EUR at list prices without VAT (servers 42.45, IPv4 addresses 2.50)" in text
+    assert demo.talos_calls.count("get machineconfig v1alpha1 -o json") == 1
+    code, text = demo.run("diagnose")
+    assert (code, text.partition(", ")[0]) == (0, "No problems found.\n\nChecked: stack state")
+    assert demo.run("plan", "--refresh", "--detailed-exitcode") == (0, "Nodes: no changes\n\n")
+
+
+def test_a_failed_run_with_old_workers_and_removed_servers(demo: SurveyedCluster) -> None:
+    demo.identity["talos_version"] = "v1.14.9"
+    demo.add_node("demo-old-1")
+    demo.roster["nodes"].pop()
+    for name in (CP_1, CP_2, CP_3):
+        demo.machine(name)["version"] = "v1.14.9"
+    demo.resource("Node", WORKER_1)["initErrors"] = ["the installer\nis not found " + "x" * 200]
+    code, text = demo.run("status", "--timeout=20")
+
+    assert code == 1
+    assert _row(text, WORKER_1) == "cx33 nbg1 v1.14.8 v1.36.8 Ready - Talos"
+    assert _row(text, "demo-old-1").endswith("(removed)")
+    assert "- demo-worker-1..2: has Talos v1.14.8 instead of v1.14.9" in text
+    assert "- demo-old-1: was removed from the settings, but its server still exists" in text
+    assert f"- last update: failed at {WORKER_1}: the installer is not found" in text
+    assert max(map(len, text.splitlines())) <= 120
+
+
+def test_a_disk_that_predates_its_encryption_gets_a_warning(demo: SurveyedCluster) -> None:
+    volume = (
+        "{apiVersion: v1alpha1, kind: VolumeConfig, name: STATE, encryption: {provider: luks2}}"
+    )
+    inputs = demo.resource("Node", WORKER_1)["inputs"]
+    inputs["machine_configuration"] = f"{demo.machine(WORKER_1)['config']}\n---\n{volume}\n"
+
+    assert demo.findings() == {
+        WORKER_1: "warning: has an unencrypted system disk, unlike its settings -> run "
+        f"`oxide replace {WORKER_1}`, which erases the disk\n"
+    }
+
+
+def _with_volume(demo: SurveyedCluster, name: str, **spec: str) -> None:
+    """Give a node the user volume `data`, beside a system volume that is never ready."""
+    document = "---\n{apiVersion: v1alpha1, kind: UserVolumeConfig, name: data}\n"
+    machine, labels = demo.machine(name), {"talos.dev/user-volume": ""}
+    machine["config"] += document
+    demo.resource("Node", name)["inputs"]["machine_configuration"] = machine["config"]
+    machine["volumes"] = [
+        {"metadata": {"id": "IMAGECACHE"}, "spec": {"phase": "missing"}},
+        {"metadata": {"id": "u-data", "labels": labels}, "spec": spec},
+    ]
+
+
+def test_user_volumes_cost_one_call_and_only_if_there_are_any(demo: SurveyedCluster) -> None:
+    call = "get volumestatus -o json"
+    assert demo.status()["health"] == "healthy"
+    assert call not in demo.talos_calls
+
+    for name in (WORKER_1, WORKER_2):
+        _with_volume(demo, name, phase="ready")
+    assert demo.status()["health"] == "healthy"
+    assert demo.talos_calls.count(call) == 1
+
+
+def test_a_user_volume_that_is_not_ready_is_a_problem(demo: SurveyedCluster) -> None:
+    no_disk = "no disks matched selector for volume"
+    formatted = "no disks matched for volume (1 matched selector): 1 have wrong format"
+    _with_volume(demo, CP_1, phase="waiting")
+    _with_volume(demo, WORKER_1, phase="failed", errorMessage=no_disk)
+    _with_volume(demo, WORKER_2, phase="failed", errorMessage=formatted)
+    found, problem = demo.findings(), "problem: the user volume data is not ready"
+
+    assert found[CP_1].startswith(f"{problem}: its phase is waiting -> look at `talosctl -n 10.")
+    assert found[WORKER_1].startswith(f"{problem}: {no_disk} -> attach its Hetzner volume")
+    assert found[WORKER_2].startswith(f"{problem}: {formatted} -> Talos needs a disk without a")
+
+
+def test_a_node_whose_volumes_are_unreadable_is_not_healthy(demo: SurveyedCluster) -> None:
+    _with_volume(demo, WORKER_1)
+
+    assert demo.status()["health"] == "unknown"
+
+
+def test_drift_by_hand_is_a_problem_and_a_paused_upgrade_is_not(demo: SurveyedCluster) -> None:
+    demo.machine(CP_1)["config"] += "debug: true\n"
+    demo.machine(CP_2)["config"] = demo.machine(CP_2)["config"].replace(
+        SECRETS["cluster"]["secret"], "x"
+    )
+    demo.node(CP_3)["status"]["nodeInfo"]["kubeletVersion"] = "v1.35.1"
+    demo.resource("Node", WORKER_1)["inputs"]["server_type"] = "cx43"
+    demo.resource("Node", WORKER_2)["inputs"]["held"] = "rollout.pause"
+    demo.machine(WORKER_2)["version"] = "v1.14.6"
+    found = demo.findings("--stack", "prod")
+
+    fix = "run `pulumi up --stack prod --refresh`"
+    assert found[CP_1] == f"problem: has a different machine config (debug) -> {fix}\n"
+    assert "different secrets than the stack's state: cluster.secret" in found[CP_2]
+    assert "--refresh" not in found[CP_2]
+    assert "Kubernetes v1.35.1 instead of v1.36.8" in found[CP_3]
+    assert "server type cx33 instead of cx43" in found[WORKER_1]
+    assert found[WORKER_2].startswith(
+        "warning: has Talos v1.14.6 instead of v1.14.8, because of rollout.pause"
+    )
+
+
+def test_kubernetes_that_was_upgraded_by_hand_needs_the_setting(demo):
+    for name in (CP_1, CP_2, CP_3):
+        demo.node(name)["status"]["nodeInfo"]["kubeletVersion"] = "v1.37.1"
+        config = yaml.safe_load(demo.machine(name)["config"])
+        config["cluster"]["apiServer"] = {"image": "registry.k8s.io/kube-apiserver:v1.37.1"}
+        demo.machine(name)["config"] = yaml.safe_dump(config)
+
+    assert "`pulumi config set kubernetesVersion 1.37.1`, then" in demo.findings()[CP_1]
+
+
+@pytest.mark.parametrize(
+    ("running", "is_chosen", "way_back"),
+    [
+        ("v1.14.9", True, "-> run `pulumi up --refresh`"),
+        ("v1.14.9", False, "set talosVersion to v1.14.8 instead"),
+        ("v1.16.0", True, f"replace {WORKER_1}`, which erases the disk"),
+    ],
+)
+def test_talos_that_was_changed_by_hand_gets_advice_that_the_preview_accepts(
+    demo, running, is_chosen, way_back
+):
+    demo.machine(WORKER_1)["version"] = running
+    demo.resource("Node", WORKER_1)["inputs"]["is_chosen"] = is_chosen
+
+    assert way_back in demo.findings()[WORKER_1]
+
+
+def test_a_deleted_daemon_set_and_a_killed_run(demo: SurveyedCluster) -> None:
+    del demo.kubernetes.objects[f"{APPS}/daemonsets/cilium"]
+    demo.pending.append({"resource": demo.resource("Node", CP_2)})
+    found = demo.findings()
+
+    assert (
+        "is missing from the Helm release cilium -> run `pulumi up --refresh`"
+        in found["DaemonSet cilium"]
+    )
+    assert f"is changing {CP_2}, or was killed" in found["last update"]
+
+
+def test_an_enabled_add_on_that_helm_has_rejected_is_a_problem(demo: SurveyedCluster) -> None:
+    demo.resource("ReleaseDrift", "drift")["inputs"]["releases"] = ["cilium", "metrics-server"]
+    demo.resource("ApiGate", "api")["inputs"]["addons"] = ["cloudController"]
+
+    found = demo.findings()
+
+    assert [*found] == [
+        "Helm release hcloud-cloud-controller-manager",
+        "Helm release metrics-server",
+    ]
+    assert all(text.startswith("problem: is enabled in the settings") for text in found.values())
+
+
+def test_a_node_with_the_provider_id_of_another_server_is_a_problem(demo: SurveyedCluster) -> None:
+    server_id = demo.cloud.servers.get_by_name(WORKER_1).id
+    for name in (WORKER_1, WORKER_2):
+        demo.node(name)["spec"]["providerID"] = f"hcloud://{server_id}"
+
+    ((subject, said),) = demo.findings().items()
+
+    assert subject == WORKER_2
+    assert said.startswith("problem: its Node has the provider ID of an earlier server")
+
+
+@pytest.mark.parametrize("status", ["pending-upgrade", "failed"])
+def test_a_release_that_is_not_deployed_is_a_problem(demo: SurveyedCluster, status: str) -> None:
+    demo.kubernetes.add_revision("cilium", 2, status)
+    demo.kubernetes.add_revision("not-of-this-stack", 1, status)
+
+    ((subject, said),) = demo.findings().items()
+    assert subject == "Helm release cilium"
+    assert said.startswith("problem: its revision 2 ")
+    assert "`pulumi up --refresh`" in said
+
+
+@pytest.mark.parametrize("balancer", [(), ("192.0.2.9",)])
+def test_behind_a_closed_firewall_everything_is_unknown_soon(
+    demo: SurveyedCluster, balancer: tuple[str, ...]
+) -> None:
+    """Hetzner drops the packets. A load balancer still forwards requests to the Kubernetes API."""
+    demo.outputs["kubeconfig"] = kubeconfig(300, *balancer, *demo.hosts)
+    demo.close_firewall("hangs")
+    demo.own_address = "198.51.100.9"
+    start = time.monotonic()
+    code, text = demo.run("status", "--json", "--timeout=1")
+    data = json.loads(text)
+
+    assert time.monotonic() - start < 8
+    assert (code, data["health"]) == (1, "unknown")
+    assert {(one["drift"], one["is_etcd_healthy"]) for one in data["nodes"]} == {(None, None)}
+    (found,) = (one for one in data["findings"] if one["subject"] != "Hetzner")
+    assert found["problem"] == "does not allow your IP address 198.51.100.9, only 203.0.113.7/32"
+
+
+def test_the_fix_for_a_closed_firewall_depends_on_its_rules(demo: SurveyedCluster) -> None:
+    demo.close_firewall()
+    demo.own_address = "198.51.100.9"
+    rule = {"port": "50000", "sourceIps": ["203.0.113.7/32"], "description": f"Talos{FOR_CURRENT}"}
+    rule |= {"direction": "in", "protocol": "tcp"}
+    demo.record(FIREWALL, "firewall", rules=[rule])["name"] = "demo-control-plane"
+    assert demo.findings()["firewall"].endswith("-> run `pulumi up --target '**Firewall**'`\n")
+
+    demo.cloud.firewalls.create("demo-control-plane", labels={"cluster": "demo"})
+    said = demo.findings()["firewall"]
+    assert (
+        "no longer allows 203.0.113.7/32 to reach the Talos API -> run `pulumi up --refresh" in said
+    )
+
+
+def test_a_plan_does_not_call_a_silent_node_unchanged(demo: SurveyedCluster) -> None:
+    demo.machine(WORKER_1)["refuses"] = True
+    # A program need not export its cluster.
+    demo.outputs.clear()
+    code, text = demo.run("plan", "--refresh", "--detailed-exitcode")
+
+    assert (code, text.splitlines()[0]) == (1, "Nodes: drift unknown")
+    assert f"no answer from {WORKER_1}\n" in text
+    data = demo.status()
+    assert data["health"] == "unknown"
+    assert [one["drift"] for one in data["nodes"]] == [{}, {}, {}, None, {}]
+
+
+def test_expired_credentials_are_the_only_finding(demo: SurveyedCluster) -> None:
+    demo.outputs["talosconfig"] = talosconfig(3)
+    assert demo.findings()["credentials"].startswith(
+        f"warning: talosconfig will expire on {day(3)}"
+    )
+
+    demo.outputs |= {"talosconfig": talosconfig(-1), "kubeconfig": kubeconfig(-1, *demo.hosts)}
+    demo.close_firewall()
+    (found,) = demo.findings().values()
+    assert found.startswith(
+        f"problem: kubeconfig and talosconfig expired on {day(-1)} -> run `pulumi up`"
+    )
+
+
+@pytest.mark.parametrize(
+    ("talos", "kubernetes", "fix"),
+    [
+        ("v1.13.9", "1.36.8", "`pulumi config set talosVersion v1.14.9` and `pulumi up`"),
+        ("v1.13.0", "1.36.8", "`pulumi config set talosVersion v1.13.14`, then `pulumi"),
+        ("v1.13.14", "1.31.9", "kubernetesVersion 1.32.13`, then"),
+    ],
+)
+def test_an_unsupported_talos_gets_a_warning_and_a_possible_upgrade(
+    demo: SurveyedCluster, talos: str, kubernetes: str, fix: str
+) -> None:
+    demo.identity |= {"talos_version": talos, "kubernetes_version": kubernetes}
+    if kubernetes == "1.31.9":
+        demo.identity["cilium_version"] = "1.18.17"
+    for name in NAMES:
+        demo.machine(name)["version"] = talos
+        demo.node(name)["status"]["nodeInfo"]["kubeletVersion"] = f"v{kubernetes}"
+    data = demo.status()
+    found = data["findings"][-1]
+
+    assert data["health"] == "healthy"
+    assert data["talos_support"] == {"version": "1.13", "ends": "2026-09-03"}
+    assert found["problem"] == "Talos 1.13 reached the end of its community support on 3 Sep 2026"
+    assert fix in found["next_step"]
+
+
+def test_the_newest_talos_gets_a_warning_when_its_successor_is_overdue(
+    demo: SurveyedCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    _set_date(monkeypatch, date(2027, 3, 26))
+    text = demo.run("status", "--timeout=20")[1]
+    assert "Kubernetes 1.36 until 2027-06-28, Talos 1.14 until its next minor release\n" in text
+    assert "warning" not in text
+
+    _set_date(monkeypatch, date(2027, 3, 27))
+    warning = demo.findings()["support"]
+    assert "1.15, which was expected in Dec 2026 -> " in warning
+    assert "untestedVersions' true`, then " in warning
+    assert "`pulumi config set talosVersion v1.15.0`" in warning
+
+
+def test_every_known_talos_version_has_an_end_of_support() -> None:
+    assert [*TALOS_ENDS, TALOS_PLANNED_END[0]] == sorted(TALOS_RELEASES)
+
+
+def test_sold_out_types_and_their_return(demo: SurveyedCluster) -> None:
+    demo.add_node("demo-web-1", "cpx32", fallback_types=["cpx32"])
+    found = demo.findings()
+    assert list(found) == ["demo-web-1"]
+    assert "cx33 (8.49 EUR a month instead of 35.49) is available again" in found["demo-web-1"]
+
+    demo.fault(kind="sold_out", server_type="cx*,cax*")
+    (found_text,) = demo.findings().values()
+    without, with_fallback = found_text.splitlines()
+    price = "(35.49 EUR a month instead of 8.49)"
+    assert without.startswith(
+        "warning: is listed as sold out in nbg1 (pool cp, worker), and no fallback type is available"
+    )
+    assert f"(pool web); new servers get cpx32 {price}" in with_fallback
+
+
+@pytest.mark.parametrize(("lost", "subjects"), [([CP_1], [CP_1]), ([CP_1, CP_3], ["etcd"])])
+def test_control_planes_are_created_again_only_while_etcd_has_its_quorum(
+    demo: SurveyedCluster, lost: list[str], subjects: list[str]
+) -> None:
+    for name in lost:
+        server = demo.cloud.servers.get_by_name(name)
+        demo.kubernetes.silent.add(f"https://{server.public_net.ipv4.ip}:6443")
+        demo.machine(name)["refuses"] = True
+        server.delete()
+    found = demo.findings()
+
+    assert list(found) == subjects
+    assert ("--refresh" in found[subjects[0]]) == (len(lost) == 1)
+
+
+def test_what_differs_at_hetzner(demo: SurveyedCluster) -> None:
+    demo.cloud.servers.get_by_name(WORKER_1).power_off()
+    for node in (demo.outputs["nodes"][1], demo.outputs["nodes"][4]):
+        node["publicAddress"] = "192.0.2.1"
+    demo.outputs["join"]["images"]["arm"] = "404404"
+    demo.add_server("demo-worker-3")
+    demo.add_server("demo-batch-1")
+    demo.add_server("demo-auto-1", config="old", **{NODE_GROUP_LABEL: "g"})
+    demo.record("AutoscaledPool", "auto", pool="auto", config="new", option="0:2:cx33:nbg1:g")
+    demo.roster["nodes"].append({"name": "demo-worker-4", "role": "worker", "pool": "worker"})
+    found = demo.findings()
+
+    assert f"its server is off -> start it: `hcloud server poweron {WORKER_1}`" in found[WORKER_1]
+    assert "instead of 192.0.2.1 -> run `oxide recover`" in found[CP_2]
+    assert "instead of 192.0.2.1 -> run `pulumi up --refresh`" in found[WORKER_2]
+    assert "404404 is gone" in found["Talos image for arm"]
+    assert "its server is not in the stack's state" in found["demo-worker-3"]
+    assert "has not been created yet" in found["demo-worker-4"]
+    assert "outdated config" in found["demo-auto-1"]
+    # A pool of another stack.
+    assert "demo-batch-1" not in found
+
+
+def test_the_token_of_another_project_is_the_only_finding(demo: SurveyedCluster) -> None:
+    for server in demo.cloud.servers.get_all():
+        server.delete()
+    demo.add_server(CP_1)
+
+    assert list(demo.findings()) == ["Hetzner"]
+    assert demo.status()["nodes"][0]["server"] is None
+
+
+def test_nodes_and_services_that_are_down(demo: SurveyedCluster) -> None:
+    demo.machine(CP_1)["etcd"] = NO_IMAGE
+    demo.kubernetes.silent.add(f"https://{demo.hosts[1]}:6443")
+    demo.outputs["kubeconfig"] = kubeconfig(300, "api.example.com", *demo.hosts)
+    demo.kubernetes.silent.add("https://api.example.com:6443")
+    demo.node(CP_3)["spec"]["unschedulable"] = True
+    demo.node(WORKER_1)["status"]["conditions"] = NOT_READY
+    demo.machine(WORKER_1)["kubelet"] = NO_IMAGE
+    del demo.kubernetes.objects[f"/api/v1/nodes/{WORKER_2}"]
+    found = demo.findings()
+
+    assert (
+        f"Talos has stopped retrying etcd: {NO_IMAGE} -> run `talosctl -n 10.0.0.11 reboot`"
+        in found[CP_1]
+    )
+    assert f"the Kubernetes API does not answer at {demo.hosts[1]}" in found[CP_2]
+    assert "check its DNS record" in found["api.example.com"]
+    assert f"`kubectl uncordon {CP_3}`" in found[CP_3]
+    assert "`talosctl -n 10.0.0.14 service kubelet start`" in found[WORKER_1]
+    assert "`talosctl -n 10.0.0.15 service kubelet restart`" in found[WORKER_2]
+
+
+def test_only_the_healthy_budget_of_an_operator_is_no_problem(demo: SurveyedCluster) -> None:
+    cnpg = {"labels": {"cnpg.io/cluster": "pg"}}
+    owned = {"ownerReferences": [{"kind": "Kafka"}]}
+    budgets = {"pg": (cnpg, 1), "kafka": (owned, 1), "sick": (cnpg, 0), "own": ({}, 1)}
+    for name, (metadata, healthy) in budgets.items():
+        status = {"expectedPods": 1, "currentHealthy": healthy, "desiredHealthy": 1}
+        budget = {"metadata": {"name": name, "namespace": "db", **metadata}, "status": status}
+        demo.kubernetes.add("/apis/policy/v1/poddisruptionbudgets", budget)
+
+    severities = [text.partition(":")[0] for text in demo.findings().values()]
+    assert severities == ["warning", "warning", "problem", "problem"]
+
+
+def test_a_condition_that_would_hold_up_a_drain(demo: SurveyedCluster) -> None:
+    agents = {"resource": "daemonsets.apps", "namespace": "kube-system"}
+    demo.roster["wait_for"] = [
+        {**agents, "json_path": ".status.numberReady", "value": value} for value in "23"
+    ]
+    demo.kubernetes.objects["/apis"] = {
+        "groups": [
+            {
+                "name": "apps",
+                "preferredVersion": {"groupVersion": "apps/v1"},
+                "versions": [{"groupVersion": "apps/v1"}],
+            }
+        ]
+    }
+
+    ((subject, said),) = demo.findings().items()
+    assert subject == "rollout.waitFor[1]"
+    assert "is not 3: cilium has 2" in said
+
+
+def test_a_suspended_backup_is_named_with_the_last_good_one(demo: SurveyedCluster) -> None:
+    status = {"lastSuccessfulTime": f"{day(-5)}T00:00:00Z"}
+    schedule = {"metadata": {"name": "etcd-backup"}, "spec": {"suspend": True}, "status": status}
+    demo.kubernetes.add("/apis/batch/v1/namespaces/kube-system/cronjobs", schedule)
+    _, text = demo.run("status", "--timeout=20")
+
+    assert f"Last backup:  {day(-5)} 00:00 UTC, " in text
+    assert "- backups: the CronJob is suspended" in text
+
+
+class _Backups:
+    """A cluster with backup jobs, and the last job's pod."""
+
+    def __init__(self, *statuses: dict[str, Any], message: str = "") -> None:
+        jobs = [
+            {"metadata": {"name": f"job-{n}", "creationTimestamp": f"2026-11-2{n}"}, "status": one}
+            for n, one in enumerate(statuses)
+        ]
+        owner = {"ownerReferences": [{"name": f"job-{len(statuses) - 1}"}]}
+        state = {"terminated": {"exitCode": 1, "message": message}}
+        self.found = {
+            "cronjobs": [{"spec": {}, "status": {"lastSuccessfulTime": "2026"}}],
+            "jobs": jobs,
+            "pods": [{"metadata": owner, "status": {"containerStatuses": [{"state": state}]}}],
+        }
+
+    def items(self, path: str) -> list[dict[str, Any]]:
+        return self.found[path.partition("?")[0].rpartition("/")[2]]
+
+
+@pytest.mark.parametrize(
+    ("cluster", "reason"),
+    [
+        (_Backups(), None),
+        (_Backups({"failed": 2}, {"succeeded": 1, "failed": 1}), None),
+        (_Backups({"failed": 2}, {"active": 1}), None),
+        (_Backups({"succeeded": 1}, {"failed": 1}, message="uploads\nno bucket\n"), "no bucket"),
+        (_Backups({"conditions": [{"message": "was too long active"}]}), "was too long active"),
+        (_Backups({"failed": 1}), "the cause is unknown"),
+    ],
+)
+def test_the_reason_of_a_failed_backup(cluster: Any, reason: str | None) -> None:
+    backups = backups_of(cluster)
+
+    assert backups is not None
+    assert (backups.failure or None) == reason
+
+
+def test_a_pod_of_backups_that_has_no_owner_is_passed_over() -> None:
+    """`kubectl delete job --cascade=orphan` leaves one."""
+    cluster: Any = _Backups({"failed": 1}, message="no bucket")
+    cluster.found["pods"].append({"metadata": {}, "status": {}})
+
+    backups = backups_of(cluster)
+    assert backups is not None
+    assert backups.failure == "no bucket"
+
+
+def test_a_firewall_rule_from_the_console_is_a_warning(demo: SurveyedCluster) -> None:
+    own = {"direction": "in", "protocol": "tcp", "port": "443"}
+    demo.record(FIREWALL, "firewall", rules=[{**own, "sourceIps": ["::/0"]}])["name"] = (
+        "demo-worker"
+    )
+    rules = [FirewallRule(**own, source_ips=["::/0"])]
+    labels = {"cluster": "demo", "role": "worker"}
+    firewall = demo.cloud.firewalls.create("demo-worker", rules, labels).firewall
+    assert demo.findings() == {}
+
+    firewall.set_rules([*rules, FirewallRule("in", "tcp", ["0.0.0.0/0"], "8883")])
+
+    (finding,) = demo.status()["findings"]
+    assert (finding["subject"], finding["severity"]) == ("firewall demo-worker", "warning")
+    assert finding["problem"].startswith(
+        "the rule for tcp 8883 from 0.0.0.0/0 was added at Hetzner"
+    )
+    assert 'sourceCidrs: ["0.0.0.0/0"], role: worker} to firewall.rules' in finding["next_step"]

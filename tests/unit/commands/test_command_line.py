@@ -1,0 +1,153 @@
+"""
+The command `oxide` before it reaches a cluster: cluster selection, and shell output on failure.
+"""
+
+import os
+import shutil
+import subprocess
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from oxide_components.commands.__main__ import main
+from oxide_components.commands.state.stack import PulumiCli, for_stack, outputs_of
+from oxide_components.errors import OxideError
+
+ROOT = Path(__file__).parents[3]
+NEEDED = ("kubeconfig", "talosconfig")
+
+
+def _cluster(name: str) -> dict[str, Any]:
+    return {"kubeconfig": f"k-{name}", "talosconfig": "t", "join": {"name": name}}
+
+
+BLUE, GREEN = _cluster("prod-blue"), _cluster("prod-green")
+
+
+@pytest.mark.parametrize(
+    ("exported", "cluster", "found"),
+    [
+        (BLUE, None, BLUE),
+        (BLUE, "prod-blue", BLUE),
+        ({"blue": BLUE, "address": "x"}, None, BLUE),
+        ({"blue": BLUE, "green": GREEN}, "green", GREEN),
+        ({"blue": BLUE, "green": GREEN}, "prod-green", GREEN),
+        ({**BLUE, "green": GREEN}, "green", GREEN),
+        ({**BLUE, "green": GREEN}, "prod-blue", {**BLUE, "green": GREEN}),
+        ({**BLUE, "green": GREEN}, None, {**BLUE, "green": GREEN}),
+    ],
+)
+def test_a_cluster_is_found_however_its_outputs_are_exported(
+    exported: dict[str, Any], cluster: str | None, found: dict[str, Any]
+) -> None:
+    assert outputs_of(exported, cluster, NEEDED) == found
+
+
+@pytest.mark.parametrize(
+    ("exported", "cluster", "said"),
+    [
+        ({}, None, "no output kubeconfig; run `pulumi up`"),
+        ({"blue": BLUE, "green": GREEN}, None, "select one: --cluster blue, --cluster green"),
+        ({"blue": BLUE}, "red", "no cluster red; select one: --cluster blue"),
+        (BLUE, "red", '`pulumi.export("red", red.outputs)`'),
+    ],
+)
+def test_a_cluster_that_cannot_be_told_is_refused_with_the_fix(
+    exported: dict[str, Any], cluster: str | None, said: str
+) -> None:
+    with pytest.raises(OxideError) as raised:
+        outputs_of(exported, cluster, NEEDED)
+    assert said in str(raised.value)
+
+
+@pytest.mark.parametrize("arguments", ["access", "access --stak prod"])
+def test_a_shell_fails_with_the_access_that_it_evaluates(arguments: str, tmp_path: Path) -> None:
+    script = f'eval "$("{ROOT}/bin/oxide" {arguments})"; echo "$? $KUBECONFIG $TALOSCONFIG"'
+    # pulumi is not on PATH.
+    environment = {"PATH": "/usr/bin:/bin", "HOME": str(tmp_path), "KUBECONFIG": "of-yesterday"}
+    done = subprocess.run(
+        ["sh", "-c", script], env=environment, cwd=tmp_path, capture_output=True, text=True
+    )
+
+    assert done.stdout == "1 /dev/null /dev/null\n"
+    assert "oxide" in done.stderr
+
+
+@pytest.mark.parametrize("source", ["bin", "template/bin"])
+def test_a_shell_fails_where_nothing_is_installed(source: str, tmp_path: Path) -> None:
+    shutil.copytree(ROOT / source, tmp_path / "bin")
+    done = subprocess.run(
+        ["sh", "-c", 'eval "$(bin/oxide access)"; echo "$? $KUBECONFIG"'],
+        cwd=tmp_path,
+        capture_output=True,
+        text=True,
+    )
+
+    assert done.stdout == "1 /dev/null\n"
+    assert "run `pulumi install`" in done.stderr
+
+
+def test_the_command_works_where_cd_prints_its_way() -> None:
+    done = subprocess.run(
+        ["bin/oxide", "--version"],
+        env={**os.environ, "CDPATH": str(ROOT)},
+        cwd=ROOT,
+        capture_output=True,
+        text=True,
+    )
+
+    assert done.stdout.startswith("oxide ")
+
+
+def test_recovery_looks_for_the_project_before_it_asks(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], tmp_path: Path
+) -> None:
+    pulumi = tmp_path / "pulumi"
+    pulumi.write_text("#!/bin/sh\necho 'error: no Pulumi.yaml project file found' >&2\nexit 255\n")
+    pulumi.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+
+    assert main(["recover"]) == 1
+    said = capsys.readouterr()
+    assert "no Pulumi.yaml project file found" in said.err
+    assert said.out == ""
+
+
+@pytest.mark.parametrize("command", ["access", "secrets"])
+def test_an_error_names_the_given_stack_in_its_fix(
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+    tmp_path: Path,
+    command: str,
+) -> None:
+    pulumi = tmp_path / "pulumi"
+    pulumi.write_text("#!/bin/sh\necho '{}'\n")
+    pulumi.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+
+    assert main([command, "--stack", "staging"]) == 1
+    assert "run `pulumi up --stack staging`" in capsys.readouterr().err
+
+
+def test_the_stack_is_added_once_to_each_command_that_changes_it() -> None:
+    advice = "Set `pulumi config set --secret hcloud:token`, or run `pulumi refresh`"
+    expected = (
+        "Set `pulumi config set --stack staging --secret hcloud:token`, or run "
+        "`pulumi refresh --stack staging`"
+    )
+
+    assert for_stack(advice, None) == advice
+    assert for_stack(advice, "staging") == for_stack(expected, "staging") == expected
+
+
+def test_after_ctrl_c_pulumi_ends_by_itself(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """If it were killed, it would leave the stack locked."""
+    pulumi = tmp_path / "pulumi"
+    pulumi.write_text("#!/bin/sh\nkill -INT $PPID\nsleep 0.5\nexit 7\n")
+    pulumi.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+
+    assert PulumiCli(None).show("up") == 7

@@ -1,0 +1,287 @@
+"""Documents of Talos 1.14: those that bypass the provider, and those that are translated."""
+
+import json
+import re
+from typing import Any
+
+import pytest
+
+from oxide_components.common.formats import go_yaml
+from oxide_components.common.formats.newer_documents import (
+    newer_parts,
+    split_patches,
+    with_documents,
+)
+from oxide_components.errors import ConfigError
+from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.parsing.stack_file import StackFile
+from tests.support.stack_values import raw
+from tests.unit.settings.checks.test_node_profiles import OLDER_TALOS, document, patches
+
+MAIN = "version: v1alpha1\nmachine:\n    type: worker\n"
+SYSCTLS = "apiVersion: v1alpha1\nkind: SysctlConfig\nparams:\n  a.b: 1.10 # as typed\n"
+LINK = "apiVersion: v1alpha1\nkind: LinkConfig\nname: eth2\n"
+CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
+
+TRANSLATED: list[tuple[dict[str, Any], dict[str, Any]]] = [
+    (
+        document("KubeletConfig", config={"maxPods": 90}, extraArgs={"v": "4"}),
+        {"machine": {"kubelet": {"extraConfig": {"maxPods": 90}, "extraArgs": {"v": "4"}}}},
+    ),
+    (
+        document("KubeNodeConfig", labels={CONTROL_PLANE: "", "a": "b"}, annotations={"c": "d"}),
+        {"machine": {"nodeLabels": {"a": "b"}, "nodeAnnotations": {"c": "d"}}},
+    ),
+    (
+        document("KubeNodeConfig", taints={CONTROL_PLANE: {"$patch": "delete"}}),
+        {"cluster": {"allowSchedulingOnControlPlanes": True}},
+    ),
+    (
+        document("KubeAPIServerConfig", certExtraSANs=["k.example.com"], env={"A": "b"}),
+        {"cluster": {"apiServer": {"certSANs": ["k.example.com"], "env": {"A": "b"}}}},
+    ),
+    (
+        document("KubeSchedulerConfig", enabled=False, extraArgs={"v": "2"}),
+        {
+            "machine": {"controlPlane": {"scheduler": {"disabled": True}}},
+            "cluster": {"scheduler": {"extraArgs": {"v": "2"}}},
+        },
+    ),
+    (
+        document("KubeControllerManagerConfig", resources={"requests": {"cpu": "1"}}),
+        {"cluster": {"controllerManager": {"resources": {"requests": {"cpu": "1"}}}}},
+    ),
+    (
+        document("KubeAdmissionControlConfig", name="PodSecurity", **{"$patch": "delete"}),
+        {
+            "cluster": {
+                "apiServer": {"admissionControl": [{"name": "PodSecurity", "$patch": "delete"}]}
+            }
+        },
+    ),
+    (
+        document(
+            "KubeAdmissionControlConfig",
+            name="PodSecurity",
+            configuration={"exemptions": {"namespaces": ["kube-system", "storage"]}},
+        ),
+        {
+            "cluster": {
+                "apiServer": {
+                    "admissionControl": [
+                        {
+                            "name": "PodSecurity",
+                            "configuration": {"exemptions": {"namespaces": ["storage"]}},
+                        }
+                    ]
+                }
+            }
+        },
+    ),
+    (
+        document("KubeAuthorizerConfig", name="nodes", type="Node"),
+        {"cluster": {"apiServer": {"authorizationConfig": [{"name": "nodes", "type": "Node"}]}}},
+    ),
+    (
+        document("KubeAuditPolicyConfig", configuration={"kind": "Policy"}),
+        {"cluster": {"apiServer": {"auditPolicy": {"kind": "Policy"}}}},
+    ),
+    (
+        document("KubeCredentialProviderConfig", configuration={"providers": []}),
+        {"machine": {"kubelet": {"credentialProviderConfig": {"providers": []}}}},
+    ),
+    (
+        document("KubeNetworkConfig", dnsDomain="prod.local"),
+        {"cluster": {"network": {"dnsDomain": "prod.local"}}},
+    ),
+    (
+        document("KubeTalosAPIAccessConfig", allowedRoles=["os:reader"]),
+        {
+            "machine": {
+                "features": {
+                    "kubernetesTalosAPIAccess": {"enabled": True, "allowedRoles": ["os:reader"]}
+                }
+            }
+        },
+    ),
+    (
+        document("DiscoveryServiceConfig", name="own", endpoint="https://d.example.com/"),
+        {
+            "cluster": {
+                "discovery": {"registries": {"service": {"endpoint": "https://d.example.com/"}}}
+            }
+        },
+    ),
+    (
+        document("DiscoveryServiceConfig", name="default", **{"$patch": "delete"}),
+        {"cluster": {"discovery": {"enabled": False}}},
+    ),
+    (
+        document("ResolverConfig", hostDNS={"resolveMemberNames": True}),
+        {"machine": {"features": {"hostDNS": {"resolveMemberNames": True}}}},
+    ),
+]
+"""Conflicting documents for control planes, each with the patch that its rejection prints."""
+
+
+def problems(settings: dict[str, Any], **options: Any) -> tuple[str, ...]:
+    try:
+        ClusterConfig.parse(raw({"adminCidrs": ["203.0.113.7/32"], **settings}), **options)
+    except ConfigError as error:
+        return error.problems
+    return ()
+
+
+def printed_patches(patch: Any) -> list[Any]:
+    """The documents that the rejection of a patch for control planes prints."""
+    (line,) = problems(patches(patch, place="controlPlanes"))
+    printed = line.partition(" instead: ")[2]
+    return [json.loads(one) for one in re.split(r"(?<=}) and (?={)", printed)]
+
+
+def test_patches_that_the_provider_reads_reach_it_unchanged() -> None:
+    texts = [f"# kind\nmachine: {{}}\n---\n{LINK}", "not: [yaml, kind", ""]
+
+    assert split_patches(texts) == (texts, [])
+    assert with_documents(MAIN, []) is MAIN
+
+
+def test_a_newer_document_bypasses_the_provider_and_keeps_its_text() -> None:
+    older, newer = split_patches([f"# a\n---\n{SYSCTLS}---\n{LINK}", "--- \n" + SYSCTLS.strip()])
+
+    assert older == [f"---\n{LINK}"]
+    assert with_documents(MAIN, newer[:1]) == f"{MAIN}---\n{SYSCTLS}"
+    assert len(go_yaml.load_all(with_documents(MAIN, newer))) == 2
+
+
+def test_later_patches_of_a_document_follow_one_with_a_newer_key() -> None:
+    size, trim, other = (
+        go_yaml.dump(document("VolumeConfig", name=name, **fields))
+        for name, fields in (
+            ("EPHEMERAL", {"provisioning": {"maxSize": "20GB"}}),
+            ("EPHEMERAL", {"trim": {"enabled": False}}),
+            ("STATE", {}),
+        )
+    )
+
+    assert split_patches([size, trim, size, other]) == ([size, other], [trim, size])
+
+
+@pytest.mark.parametrize(
+    ("fields", "parts"),
+    [
+        (document("ResolverConfig", nameservers=[{"address": "192.0.2.1"}]), []),
+        (
+            document("ResolverConfig", nameservers=[{}, {"protocol": "DoT"}]),
+            ["ResolverConfig.nameservers.protocol"],
+        ),
+        (document("UserVolumeConfig", name="a", filesystem={"type": "ext4"}), []),
+        (
+            document("UserVolumeConfig", name="a", filesystem={"type": "btrfs"}),
+            ["UserVolumeConfig.filesystem.type=btrfs"],
+        ),
+        (document("KindOfTalos115"), ["KindOfTalos115"]),
+    ],
+)
+def test_newer_keys_and_values_are_recognized(fields: dict[str, Any], parts: list[str]) -> None:
+    assert newer_parts(go_yaml.dump(fields)) == parts
+
+
+@pytest.mark.parametrize(("given", "expected"), TRANSLATED)
+def test_a_conflicting_document_is_rejected_with_a_patch_that_is_accepted(
+    given: dict[str, Any], expected: dict[str, Any]
+) -> None:
+    assert printed_patches(given) == [expected]
+    assert problems(patches(expected, place="controlPlanes")) == ()
+
+
+def test_the_printed_patch_includes_the_main_document_and_the_rest_of_a_resolver() -> None:
+    servers = {"nameservers": [{"address": "192.0.2.53"}]}
+    given = [
+        {"machine": {"kubelet": {"clusterDNS": ["10.0.8.10"]}}},
+        document("KubeletConfig", clusterDNS=["10.0.8.11"]),
+        document("ResolverConfig", hostDNS={"enabled": True}, **servers),
+    ]
+    kubelet = {"clusterDNS": ["10.0.8.10", "10.0.8.11"]}
+
+    assert printed_patches(go_yaml.dump_all(given)) == [
+        {"machine": {"kubelet": kubelet, "features": {"hostDNS": {"enabled": True}}}},
+        document("ResolverConfig", **servers),
+    ]
+
+
+@pytest.mark.parametrize("is_text", [True, False])
+def test_a_secret_patch_is_never_printed(is_text: bool) -> None:
+    given = document("KubeletConfig", extraArgs={"planted-key": "planted-value"})
+    file = StackFile(mappings=set() if is_text else {"talos.patches.all[0]"})
+
+    (line,) = problems(
+        patches(go_yaml.dump(given) if is_text else given), secret_keys=["talos"], file=file
+    )
+
+    assert "planted" not in line
+    assert line.endswith("set machine.kubelet.extraArgs in a document without a kind instead")
+
+
+@pytest.mark.parametrize(
+    ("given", "message"),
+    [
+        (document("KubeletConfig", image="kubelet:v1"), "use kubernetesVersion"),
+        (document("KubeletConfig", extraArgs={"node-labels": "k8s.io/c=d"}), "k8s.io"),
+        (document("KubeNodeConfig", taints={"a": "b:NoSchedule"}), "all labels of workers"),
+        (document("KubeNodeConfig", labels={"node-role.kubernetes.io/db": ""}), "kubernetes.io"),
+        (document("KubeNodeConfig", nodeIP={"validSubnets": ["10.1.0.0/16"]}), "workerSubnet"),
+        (document("KubeNodeConfig", nodeIP={}), "changes nothing"),
+        (document("KubeNetworkConfig", podSubnets=["10.1.0.0/16"]), "use podCidr"),
+        (document("KubeProxyConfig", enabled=True), "Cilium replaces kube-proxy"),
+        (document("KubeAPIServerCAConfig", issuingCA={"key": "planted"}), "cluster's secrets"),
+        (document("KubeEtcdEncryptionConfig", config={"secret": "planted"}), "cluster's secrets"),
+        (document("KubeAuthenticationConfig", configuration={}), "is ignored by Talos"),
+        (document("KubeAPIServerConfig", startupProbes=False), "has no equivalent"),
+        (document("UnattendedInstallConfig", reboot=True), "boot from an installed image"),
+        (document("SysctlConfig", params={"vm": {"swappiness": "1"}}), 'params["vm.swappiness"]'),
+    ],
+)
+def test_the_guards_cover_the_new_kinds(given: dict[str, Any], message: str) -> None:
+    (line,) = problems(patches(given))
+
+    assert message in line
+    assert "planted" not in line
+
+
+def test_talos_1_13_gets_no_newer_document() -> None:
+    assert problems(patches(SYSCTLS)) == ()
+    assert problems(patches(SYSCTLS) | OLDER_TALOS) == (
+        "oxide:talos.patches.all[0] kind: SysctlConfig needs Talos 1.14 or newer, and talosVersion "
+        "is 1.13; remove it, or use Talos 1.14",
+    )
+
+
+@pytest.mark.parametrize(
+    ("match", "warnings"),
+    [("!system_disk", 1), ("'/dev/disk/by-id/scsi-0HC_Volume_1' in disk.symlinks", 0)],
+)
+def test_a_volume_group_that_may_take_the_disk_of_a_pvc_gets_a_warning(
+    match: str, warnings: int
+) -> None:
+    group = document(
+        "LVMVolumeGroupConfig", name="a", provisioning={"volumeSelector": {"match": match}}
+    )
+    config = ClusterConfig.parse(raw(patches(group)))
+
+    assert sum("volume of a PVC" in line for line in config.warnings) == warnings
+
+
+def test_workload_isolation_with_iscsi_gets_a_warning() -> None:
+    settings = {"talos.workloadIsolation": True, "talos.extensions": ["siderolabs/iscsi-tools"]}
+
+    assert any("iscsid" in line for line in ClusterConfig.parse(raw(settings)).warnings)
+
+
+def test_disk_encryption_comes_from_the_setting_or_from_a_patch() -> None:
+    own = document("VolumeConfig", name="EPHEMERAL", encryption={"keys": [{"slot": 1, "kms": {}}]})
+
+    (line,) = problems(patches(own) | {"talos.diskEncryption": True})
+
+    assert line.endswith("`pulumi config set --path 'talos.diskEncryption' false`")
+    assert problems(patches(own) | {"talos.diskEncryption": False}) == ()

@@ -1,0 +1,102 @@
+"""
+The checks before a Helm operation: values that disable a protection, and externally written
+Secrets.
+"""
+
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+import pulumi
+import pytest
+
+from oxide_components.components.addons import helm_release
+from oxide_components.components.addons.helm_release import _refuse_new_weaknesses
+from oxide_components.components.cilium_release import CiliumRelease, CiliumReleaseArgs
+from oxide_components.errors import OxideError
+from tests.support.recording import record, resolve
+from tests.unit.clients.kubernetes.test_helm_history import Storage
+
+AUDITED: dict[str, Any] = {"policyAuditMode": True}
+
+
+def _checked(monkeypatch: pytest.MonkeyPatch, storage: Storage, values: dict[str, Any]) -> Any:
+    monkeypatch.setattr(helm_release, "KubernetesApi", lambda *_, **__: storage)
+    return _refuse_new_weaknesses("cilium", values, "kubeconfig")
+
+
+def test_a_value_that_newly_undoes_a_protection_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    for storage in (Storage("deployed", config={"debug": {"enabled": True}}), Storage()):
+        with pytest.raises(OxideError, match="values of cilium: policyAuditMode would disable"):
+            _checked(monkeypatch, storage, AUDITED)
+
+
+def test_a_value_that_the_release_has_since_earlier_is_not(monkeypatch: pytest.MonkeyPatch) -> None:
+    storage = Storage("deployed", config=AUDITED)
+
+    assert _checked(monkeypatch, storage, {**AUDITED, "debug": {}}) == {**AUDITED, "debug": {}}
+    with pytest.raises(OxideError, match="policyEnforcementMode") as raised:
+        _checked(monkeypatch, storage, {**AUDITED, "policyEnforcementMode": "never"})
+    assert "policyAuditMode" not in str(raised.value)
+
+
+def test_a_cluster_that_does_not_answer_refuses_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+    storage = Storage("deployed")
+    storage.secrets["sh.helm.release.v1.cilium.v1"]["data"]["release"] = "unreadable"
+
+    assert _checked(monkeypatch, storage, AUDITED) == AUDITED
+
+
+def _upgrades(monkeypatch: pytest.MonkeyPatch, storage: Storage) -> None:
+    """The hook that the engine calls before Helm upgrades Cilium."""
+    hooks = {}
+
+    class Hook(pulumi.ResourceHook):
+        def __init__(self, name: str, run: Any) -> None:
+            super().__init__(name, run)
+            hooks[name] = run
+
+    monkeypatch.setattr(pulumi, "ResourceHook", Hook)
+    monkeypatch.setattr(helm_release, "KubernetesApi", lambda *_, **__: storage)
+    monkeypatch.setattr(helm_release, "end_orphans", lambda: None)
+    args: CiliumReleaseArgs = {"version": "1.19.6", "values": {}, "kubeconfig": "kubeconfig"}
+    record(lambda: CiliumRelease("x", args) and None)
+    resolve(pulumi.Output.from_input(hooks["x-before-upgrade"](None)))
+
+
+def test_secrets_that_a_job_renews_are_helms_and_outlast_the_chart(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    storage = Storage("deployed")
+    storage.secrets["hubble-server-certs"] = {
+        "metadata": {"resourceVersion": "1", "labels": {}, "annotations": {}},
+        "data": {},
+    }
+
+    _upgrades(monkeypatch, storage)
+
+    shared = storage.secrets["hubble-server-certs"]["metadata"]
+    assert shared["labels"] == {"app.kubernetes.io/managed-by": "Helm"}
+    assert shared["annotations"] == {
+        "meta.helm.sh/release-name": "cilium",
+        "meta.helm.sh/release-namespace": "kube-system",
+        "helm.sh/resource-policy": "keep",
+    }
+    assert "hubble-relay-client-certs" not in storage.secrets
+
+
+def test_an_operation_of_somebody_else_has_as_much_time_as_helm(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    storage = Storage("deployed", "pending-upgrade", ours=False)
+
+    def began(minutes: int) -> None:
+        moment = datetime.now(UTC) - timedelta(minutes=minutes)
+        for secret in storage.secrets.values():
+            secret["metadata"]["creationTimestamp"] = moment.isoformat()
+
+    began(14)
+    with pytest.raises(OxideError, match="revision 2"):
+        _upgrades(monkeypatch, storage)
+    began(16)
+    _upgrades(monkeypatch, storage)
+    assert storage.statuses() == ["superseded", "deployed"]

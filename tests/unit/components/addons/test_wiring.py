@@ -1,0 +1,284 @@
+"""The resources that a cluster declares for its add-ons."""
+
+import json
+from collections.abc import Iterator
+from typing import Any
+
+import pulumi
+import pytest
+import yaml
+
+from oxide_components import Cluster
+from oxide_components.clients.hetzner.account import Account
+from oxide_components.components.addons.credentials import hcloud_credentials
+from tests.support.recording import Recorder, record, resolve
+
+RELEASE = "kubernetes:helm.sh/v3:Release"
+SECRET = "kubernetes:core/v1:Secret"
+TOKEN = "planted-token-of-many-characters"
+
+
+@pytest.fixture(autouse=True)
+def _token(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    monkeypatch.setenv("HCLOUD_TOKEN", TOKEN)
+    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
+    yield
+    pulumi.runtime.set_all_config({})
+
+
+def _made(**addons: Any) -> Recorder:
+    args = {"admin_cidrs": ["203.0.113.7/32"], "location": "fsn1", "addons": addons}
+    return record(lambda: Cluster("x", args) and None)
+
+
+def test_the_token_is_in_one_secret_and_nowhere_in_plain_text() -> None:
+    recorder = _made(csi=True)
+    secret = recorder.named("x-hcloud", SECRET)
+
+    assert secret.inputs["metadata"] == {"name": "hcloud", "namespace": "kube-system"}
+    assert secret.inputs["stringData"]["token"] == TOKEN
+    assert "stringData" in secret.secret_inputs
+    others = [r.inputs for r in recorder.registrations if r.name not in ("x-hcloud", "x-oxide")]
+    assert TOKEN not in str(others)
+
+
+def test_another_token_has_another_fingerprint_that_tells_nothing_of_it() -> None:
+    found = []
+
+    def build() -> None:
+        found.append(hcloud_credentials("one", Account(), 4711, pulumi.ResourceOptions()))
+
+    record(build)
+    fingerprint, hidden = resolve(found[0].fingerprint)
+
+    assert not hidden
+    assert len(fingerprint) == 16
+    assert fingerprint not in TOKEN
+
+
+def test_the_controller_is_not_waited_for_and_reads_the_token_from_the_secret() -> None:
+    values = {"env": {"HCLOUD_LOAD_BALANCERS_TYPE": {"value": "lb21"}}}
+    release = _made(cloud_controller={"values": values}).named("x-cloud-controller", RELEASE)
+
+    assert release.inputs["skipAwait"] is True
+    assert release.inputs["namespace"] == "kube-system"
+    assert release.inputs["repositoryOpts"] == {"repo": "https://charts.hetzner.cloud"}
+    environment = release.inputs["values"]["env"]
+    assert environment["HCLOUD_TOKEN"]["valueFrom"]["secretKeyRef"]["name"] == "hcloud"
+    assert environment["HCLOUD_LOAD_BALANCERS_TYPE"] == {"value": "lb21"}
+    assert environment["HCLOUD_LOAD_BALANCERS_LOCATION"] == {"value": "fsn1"}
+
+
+def test_the_driver_is_waited_for_and_has_no_passphrase_unless_it_encrypts() -> None:
+    recorder = _made(csi={"chart": "./charts/hcloud-csi"})
+    release = recorder.named("x-csi", RELEASE)
+
+    assert release.inputs["skipAwait"] is False
+    # A chart with a path has no repository.
+    assert "repositoryOpts" not in release.inputs
+    assert [r.name for r in recorder.of_type(SECRET)] == ["x-hcloud"]
+
+
+def test_an_encrypted_class_comes_after_its_passphrase() -> None:
+    recorder = _made(csi={"encrypted_storage_class": True})
+    secret = recorder.named("x-csi-encryption", SECRET)
+
+    assert "x-csi-encryption" in recorder.named("x-csi", RELEASE).dependencies
+    assert "x-csi-passphrase" in secret.dependencies
+    assert secret.inputs["metadata"]["name"] == "hcloud-csi-encryption"
+    assert "kubeconfig" in recorder.named("x-csi-passphrase").secret_inputs
+    # Disabling it is rejected while volumes need it.
+    guarded = recorder.named("x-cp-api").inputs["addons"]
+    assert guarded == ["csi", "csi.encryptedStorageClass"]
+
+
+def test_objects_that_a_snapshot_has_brought_are_taken_over() -> None:
+    provider = _made().named("x-kubernetes")
+
+    assert (provider.inputs["upsertExistingObjects"], provider.inputs["enablePatchForce"]) == (
+        "true",
+        "true",
+    )
+
+
+def test_the_approver_lets_nobody_become_a_node() -> None:
+    recorder = _made(metrics_server=True)
+    role = recorder.named("x-certificate-approver-clusterrole")
+
+    (signers,) = (rule for rule in role.inputs["rules"] if rule["resources"] == ["signers"])
+    assert signers["resourceNames"] == ["kubernetes.io/kubelet-serving"]
+    assert recorder.named("x-metrics-server", RELEASE).inputs["name"] == "metrics-server"
+
+
+def test_the_approver_runs_before_the_cloud_controller_has_initialized_a_node() -> None:
+    deployment = _made(metrics_server=True).named("x-certificate-approver-deployment")
+
+    tolerated = {one["key"] for one in deployment.inputs["spec"]["template"]["spec"]["tolerations"]}
+    assert "node.cloudprovider.kubernetes.io/uninitialized" in tolerated
+
+
+def _scaled(**settings: Any) -> Recorder:
+    pool = {"name": "batch", "autoscale": {"min": 1, "max": 5}, "server_type": "cax21"}
+    args = {
+        "admin_cidrs": ["203.0.113.7/32"],
+        "addons": {"cloud_controller": True},
+        "worker_pools": [{**pool, "taints": [{"key": "batch", "effect": "NoSchedule"}]}],
+        **settings,
+    }
+    return record(lambda: Cluster("x", args) and None)
+
+
+def test_the_autoscaler_learns_how_servers_are_made_from_a_secret_alone() -> None:
+    recorder = _scaled()
+    secret, deployment = (
+        recorder.named("x-autoscaler-config", SECRET),
+        recorder.named("x-autoscaler"),
+    )
+    (group, config), *others = json.loads(secret.inputs["stringData"]["cluster.json"])[
+        "nodeConfigs"
+    ].items()
+
+    assert others == []
+    assert "stringData" in secret.secret_inputs
+    # Select the image by label: a Talos upgrade deletes the snapshot that an ID would refer to.
+    assert config["imagesForArch"] == {"arm64": "cluster=x,talos-image=arm"}
+    assert config["taints"] == [{"key": "batch", "value": "", "effect": "NoSchedule"}]
+    assert config["serverLabels"].items() >= {"cluster": "x", "pool": "batch"}.items()
+    (container,) = deployment.inputs["spec"]["template"]["spec"]["containers"]
+    assert f"--nodes=1:5:cax21:nbg1:{group}" in container["command"]
+    assert {"name": "HCLOUD_SSH_KEY", "value": "77"} in container["env"]
+    assert "planted" not in str(deployment.inputs)
+
+
+def test_the_autoscaler_gets_a_group_of_lower_priority_for_each_fallback_type() -> None:
+    recorder = _scaled(fallback_server_types=["cpx32", "cax31"])
+    secret = recorder.named("x-autoscaler-config", SECRET)
+    configs = json.loads(secret.inputs["stringData"]["cluster.json"])["nodeConfigs"]
+    first, second = sorted(configs)
+    (container,) = recorder.named("x-autoscaler").inputs["spec"]["template"]["spec"]["containers"]
+    priorities = recorder.named("x-autoscaler-priorities").inputs
+
+    assert container["command"][-3:] == [
+        "--expander=priority,least-waste",
+        f"--nodes=1:5:cax21:nbg1:{first}",
+        f"--nodes=0:5:cax31:nbg1:{second}",
+    ]
+    assert priorities["metadata"]["name"] == "cluster-autoscaler-priority-expander"
+    assert yaml.safe_load(priorities["data"]["priorities"]) == {
+        100: [f"^{first}$"],
+        99: [f"^{second}$"],
+    }
+    assert configs[second]["labels"]["node.kubernetes.io/instance-type"] == "cax31"
+    assert configs[second]["serverLabels"] == configs[first]["serverLabels"]
+    assert recorder.named("x-batch-nodes").inputs["fallback_options"] == [
+        f"0:5:cax31:nbg1:{second}"
+    ]
+
+
+def test_the_autoscaler_knows_every_label_and_taint_before_there_is_a_node() -> None:
+    """It scales up an empty pool only for pods that would fit its nodes."""
+    register = {"register-with-taints": "gpu=:NoSchedule", "node-labels": "rack=r1,kind=none"}
+    patches = [
+        {"machine": {"nodeLabels": {"disk": "ssd", "kind": "all"}}},
+        {"machine": {"nodeLabels": {"kind": "worker"}, "kubelet": {"extraArgs": register}}},
+    ]
+    secret = _scaled(
+        talos={
+            "patches": {"all": [json.dumps(patches[0])], "workers": [json.dumps(patches[1])]},
+            "extensions": ["siderolabs/gvisor"],
+        }
+    ).named("x-autoscaler-config", SECRET)
+    ((group, config),) = json.loads(secret.inputs["stringData"]["cluster.json"])[
+        "nodeConfigs"
+    ].items()
+
+    assert config["labels"] == {
+        "beta.kubernetes.io/arch": "arm64",
+        "beta.kubernetes.io/instance-type": "cax21",
+        "beta.kubernetes.io/os": "linux",
+        "csi.hetzner.cloud/location": "nbg1",
+        "disk": "ssd",
+        "extensions.talos.dev/gvisor": "",
+        "failure-domain.beta.kubernetes.io/region": "nbg1",
+        "failure-domain.beta.kubernetes.io/zone": "nbg1-dc3",
+        "hcloud/node-group": group,
+        "instance.hetzner.cloud/provided-by": "cloud",
+        "kind": "none",
+        "kubernetes.io/arch": "arm64",
+        "kubernetes.io/os": "linux",
+        "node.kubernetes.io/instance-type": "cax21",
+        "oxide/pool": "batch",
+        "rack": "r1",
+        "topology.kubernetes.io/region": "nbg1",
+        "topology.kubernetes.io/zone": "nbg1-dc3",
+    }
+    assert config["taints"] == [{"key": "gpu", "value": "", "effect": "NoSchedule"}]
+
+
+def test_the_autoscaler_expects_no_zone_where_the_cloud_controller_gives_none() -> None:
+    switch = {"HCLOUD_INSTANCES_ZONE_LABEL_ENABLED": {"value": "false"}}
+    controller = {"values": {"env": switch}}
+    secret = _scaled(addons={"cloud_controller": controller}).named("x-autoscaler-config", SECRET)
+    (config,) = json.loads(secret.inputs["stringData"]["cluster.json"])["nodeConfigs"].values()
+
+    assert "topology.kubernetes.io/region" in config["labels"]
+    assert not [key for key in config["labels"] if key.endswith("/zone")]
+
+
+def test_the_autoscaler_gets_the_id_of_an_image_that_the_user_has_made() -> None:
+    arm = {"control_plane_server_type": "cax21", "worker_server_type": "cax21"}
+    secret = _scaled(talos={"image": "815"}, **arm).named("x-autoscaler-config", SECRET)
+    (config,) = json.loads(secret.inputs["stringData"]["cluster.json"])["nodeConfigs"].values()
+
+    assert config["imagesForArch"] == {"arm64": "815"}
+
+
+def test_the_nodes_of_an_autoscaled_pool_wait_for_the_autoscaler_and_go_with_the_cluster() -> None:
+    recorder = _scaled()
+    nodes = recorder.named("x-batch-nodes")
+    secret = recorder.named("x-autoscaler-config", SECRET)
+    group = json.loads(secret.inputs["stringData"]["cluster.json"])["nodeConfigs"].popitem()[1]
+
+    assert nodes.type == "oxide:index:AutoscaledPool"
+    assert nodes.inputs["config"] == group["serverLabels"]["config"]
+    assert "x-autoscaler" in nodes.dependencies
+    assert nodes.deleted_with == "x-identity"
+
+
+@pytest.mark.parametrize(
+    ("rollout", "held"),
+    [
+        ({}, ""),
+        ({"canary": ["batch"]}, ""),
+        ({"canary": ["cp"]}, "rollout.canary"),
+        ({"pause": True, "canary": ["batch"]}, "rollout.pause"),
+    ],
+)
+def test_a_pause_holds_the_nodes_of_an_autoscaled_pool_also_where_it_is_the_canary(
+    rollout: dict[str, Any], held: str
+) -> None:
+    assert _scaled(rollout=rollout).named("x-batch-nodes").inputs["held"] == held
+
+
+def test_what_changes_nodes_gets_the_times_that_the_settings_give() -> None:
+    times = {"drain_timeout": 111, "node_timeout": 222, "max_unavailable": 3}
+    made = _scaled(rollout=times).registrations
+    for key, value in times.items():
+        found = {one.type: one.inputs[key] for one in made if key in one.inputs}
+
+        assert set(found.values()) == {value}
+        assert found.keys() >= {"oxide:index:AutoscaledPool", "oxide:index:Node"}
+
+
+def test_private_workers_of_the_autoscaler_have_no_firewall() -> None:
+    settings = {"network": {"public_nodes": "controlPlanes", "nat_gateway": "10.0.2.2"}}
+    (container,) = (
+        _scaled(**settings).named("x-autoscaler").inputs["spec"]["template"]["spec"]["containers"]
+    )
+    environment = {one["name"]: one.get("value") for one in container["env"]}
+
+    assert "HCLOUD_FIREWALL" not in environment
+    assert (environment["HCLOUD_PUBLIC_IPV4"], environment["HCLOUD_PUBLIC_IPV6"]) == (
+        "false",
+        "false",
+    )

@@ -1,0 +1,544 @@
+"""A cluster that is composed of the components: its wiring, and the arguments that it rejects."""
+
+import asyncio
+import logging
+import re
+from collections import Counter
+from collections.abc import Callable, Iterator
+from functools import partial
+from itertools import permutations
+from typing import Any
+
+import pulumi
+import pulumi_hcloud as hcloud
+import pulumi_kubernetes as kubernetes
+import pytest
+from pulumi.runtime.stack import massage
+
+import oxide_components as oxide
+from oxide_components.engine.properties import load
+from oxide_components.provider.hetzner.deletion_resource import DeletionLifeCycle, DeletionProps
+from oxide_components.settings.component_arguments import POOL_SETTINGS, all_arguments
+from oxide_components.settings.schema.declaration import settings_of
+from oxide_components.settings.schema.settings import Settings
+from scripts import spec_types
+from tests.support import recording
+from tests.support.recording import (
+    CLIENT_CONFIGURATION,
+    FACTS,
+    JOIN,
+    Recorder,
+    record,
+    resolve,
+    snake,
+)
+
+ADMINS = ["203.0.113.7/32"]
+PATCH = "machine: {sysctls: {vm.swappiness: '1'}}"
+SERVER = "hcloud:index/server:Server"
+
+# As in Pulumi's host: after a program has failed, each of its outputs would log the error.
+logging.getLogger("asyncio").setLevel(logging.CRITICAL)
+
+
+@pytest.fixture(autouse=True)
+def _offline(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    monkeypatch.setenv("HCLOUD_TOKEN", "planted")
+    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
+    yield
+    pulumi.runtime.set_all_config({})
+
+
+def _plane(name: str = "c", **specs: Any) -> oxide.ControlPlane:
+    """Name the components as a `Cluster` with this name does."""
+    parts: Any = {
+        "network": oxide.Network(f"{name}-network", specs.get("network", {})),
+        "firewall": oxide.Firewall(
+            f"{name}-firewall", {"admin_cidrs": ADMINS, **specs.get("firewall", {})}
+        ),
+        "image": oxide.Image(specs.get("image_name", f"{name}-image"), specs.get("image", {})),
+        "secrets": oxide.TalosSecrets(f"{name}-secrets", specs.get("secrets", {})),
+        "cluster_name": name,
+        "count": 1,
+    }
+    return oxide.ControlPlane(f"{name}-cp", parts | specs.get("plane", {}))
+
+
+def _compose(name: str = "c", **specs: Any) -> oxide.ControlPlane:
+    plane = _plane(name, **specs)
+    for pool, spec in specs.get("pools", {"worker": {"count": 1}}).items():
+        oxide.WorkerPool(f"{name}-{pool}", {"control_plane": plane, "name": pool, **spec})
+    oxide.CiliumRelease(f"{name}-cilium", {"control_plane": plane, **specs.get("cilium", {})})
+    return plane
+
+
+def _failure(program: Callable[[], object]) -> tuple[list[str], list[str]]:
+    """Return the lines of the program's error, and the resources that it has created."""
+    recorder = recording.prepare()
+    with pytest.raises(pulumi.RunError) as failure:
+        pulumi.runtime.test(lambda: program() and None)()
+    # Open requests must end here: they could still create resources, or fail the next test.
+    loop = recording._loop()
+    while tasks := asyncio.all_tasks(loop):
+        assert loop.run_until_complete(asyncio.wait(tasks, timeout=30))[0]
+    created = [one for one in recorder.registrations if one.custom]
+    names = [one.name for one in created if not one.type.startswith("pulumi:providers:")]
+    return str(failure.value).split("\n  "), names
+
+
+def _comparable(recorder: Recorder) -> Counter[str]:
+    """Return each custom resource with its options and inputs, without the ids of the mocks."""
+    # A resource that `Cluster` names `c-x` is named `c-cp-x` in a composed cluster.
+    shared = {one.name for one in recorder.registrations if "Operations$" in one.urn}
+    shared = {name for name in shared if not re.fullmatch(r"c-\w+-\d", name)} | {"c-cp-oxide"}
+
+    def name(text: str) -> str:
+        return text.replace("c-cp-", "c-") if text in shared else text
+
+    def text(one: recording.Registration) -> str:
+        options = one.protect, one.ignore_changes, name(one.deleted_with), one.secret_inputs
+        differ = ("server_urn", "is_composed", "settings_form")
+        inputs = {key: value for key, value in sorted(one.inputs.items()) if key not in differ}
+        needs = sorted(map(name, one.dependencies))
+        if "c-network-worker" in needs:
+            # The network implies it.
+            needs = [other for other in needs if other != "c-identity"]
+        return f"{one.type} {name(one.name)} {options[:3]} {sorted(options[3])} {needs} {inputs}"
+
+    return Counter(text(one) for one in recorder.registrations if one.custom)
+
+
+def test_a_composed_cluster_has_the_resources_inputs_and_order_of_a_cluster() -> None:
+    pool = {"count": 1, "server_type": "cax21", "labels": {"tier": "db"}}
+    shared = {"addons": {"cloud_controller": True}, "rollout": {"max_unavailable": 2}}
+    whole: Any = {
+        **shared,
+        "admin_cidrs": ADMINS,
+        "workers": 2,
+        "worker_pools": [{"name": "db", **pool}],
+        "control_plane_server_type": "cx43",
+        "talos_version": "v1.13.9",
+        "kubernetes_version": "1.35.4",
+        "network": {"ipv6": False},
+        "firewall": {"worker_ports": [443]},
+        "talos": {"extensions": ["siderolabs/iscsi-tools"], "patches": {"all": [PATCH]}},
+        "cilium": {"encryption": "ipsec"},
+    }
+    specs = {
+        "network": {"ipv6": False},
+        "firewall": {"worker_ingress_ports": [443]},
+        "image": {"talos_version": "v1.13.9", "extensions": ["siderolabs/iscsi-tools"]},
+        "plane": {
+            **shared,
+            "count": 3,
+            "server_type": "cx43",
+            "kubernetes_version": "1.35.4",
+            "cluster_config_patches": [PATCH],
+        },
+        "pools": {"worker": {"count": 2}, "db": pool},
+        "cilium": {"encryption": "ipsec"},
+    }
+    expected = _comparable(record(lambda: oxide.Cluster("c", whole) and None))
+    composed = _comparable(record(lambda: _compose(**specs) and None))
+
+    assert len(expected) > 60
+    assert sorted(composed - expected) == sorted(expected - composed) == []
+
+
+def test_every_setting_is_an_argument_of_one_component() -> None:
+    def leaves(kind: Any, above: str) -> Iterator[str]:
+        for one in settings_of(kind):
+            path = f"{above}{one.key}"
+            yield from leaves(one.type, f"{path}.") if one.members else [path]
+
+    paths = [*POOL_SETTINGS, *(one.path for one in all_arguments())]
+    names = [(one.component, one.name) for one in all_arguments()]
+    lost = [one for one in leaves(Settings, "") if not any(map(f"{one}.".startswith, paths))]
+
+    assert lost == []
+    assert len(names) == len(set(names))
+    assert spec_types.spec_types() == spec_types.MODULE.read_text(), (
+        "run `.venv/bin/python -m scripts.settings_reference`"
+    )
+
+
+def test_one_message_names_the_problems_of_all_components() -> None:
+    (head, *problems), created = _failure(
+        lambda: _compose(
+            network={"pod_cidr": "pods"},
+            firewall={"admin_cidrs": ["0.0.0.0/0"]},
+            secrets={"contract": "v1.13"},
+            plane={"count": 2, "talos_version": "v1.14.8", "image": None},
+            pools={"worker": {"cout": 2}, "db": {"count": pulumi.Output.from_input(1)}},
+            cilium={"hubble": "all"},
+        )
+    )
+    text = "\n".join(problems)
+
+    assert head == f"The configuration has {len(problems)} problems:"
+    for expected in (
+        "Network c-network:pod_cidr: pods ",
+        "Firewall c-firewall:admin_cidrs: 0.0.0.0/0 .*Firewall's allow_public_api",
+        "TalosSecrets c-secrets:contract: the argument does not exist; use .*secrets_file",
+        "ControlPlane c-cp:count: 2 is even",
+        "ControlPlane c-cp:talos_version: .* pass it to the Image",
+        "ControlPlane c-cp:image: the argument is missing",
+        "WorkerPool c-worker:cout: .* did you mean count",
+        "WorkerPool c-db:count: an Output is not supported here",
+        "CiliumRelease c-cilium:hubble: all ",
+    ):
+        assert re.search(f"^{expected}", text, re.MULTILINE), f"{expected}\n{text}"
+    assert created == []
+
+
+@pytest.mark.parametrize(
+    ("specs", "problem"),
+    [
+        ({"plane": {"firewall": None}}, "ControlPlane c-cp:firewall: the argument is missing"),
+        ({"plane": {"network": "10.0.0.0/8"}}, "c-cp:network: the argument has the type str"),
+        ({"plane": {"backup": 3}, "secrets": {"secrets_file": "x"}}, "c-cp:backup: 3 "),
+        ({"plane": {"rollout": {"workers_generation": 2}}}, "set generation in the WorkerPool"),
+        ({"plane": {"backup": {"secrets_file": "x"}}}, "set secrets_file in the TalosSecrets"),
+        ({"secrets": {"config_contract": "v1.13"}}, "secrets: the argument is a standalone"),
+        ({"plane": {"talos": {"extensions": []}}}, "pass it to the Image as extensions"),
+        ({"plane": {"api": {"allow_public": True}}}, "pass it to the Firewall as allow_public_api"),
+        ({"plane": {"api": "public"}}, "c-cp:api: the argument is not a plain mapping"),
+        ({"plane": {"api": {"load_balancer": "x"}}}, "c-cp:api.load_balancer: x is not a"),
+        (
+            {"plane": {"talos": {"disk_encrytion": True}}},
+            "did you mean ControlPlane's disk_encryption",
+        ),
+        (
+            {"plane": {"talos": {"patches": {"all": []}}, "cluster_config_patches": []}},
+            "c-cp:talos.patches.all: the argument is also given as cluster_config_patches",
+        ),
+        (
+            {"pools": {"db": {"count": 1, "skip_nodes": []}}},
+            "pass it to the ControlPlane, in rollout",
+        ),
+        ({"pools": {"cp": {"count": 1}}}, "WorkerPool c-cp:name: cp is reserved"),
+        (
+            {"pools": {"worker": {"count": 1}, "b": {"count": 1, "name": "worker"}}},
+            "WorkerPool c-b:name: worker ",
+        ),
+        (
+            {"network": {"public_nodes": "none", "nat_gateway": "10.0.0.2"}},
+            "firewall: the argument has no effect",
+        ),
+    ],
+)
+def test_an_argument_that_cannot_work_is_rejected(specs: dict[str, Any], problem: str) -> None:
+    lines, _ = _failure(lambda: _compose(**specs))
+
+    assert problem in "\n".join(lines)
+
+
+@pytest.mark.parametrize(
+    ("specs", "problem"),
+    [
+        ({"network": {"cluster_name": "c"}}, "Network c-network:cluster_name: .* ControlPlane$"),
+        (
+            {"network": {"cluster_name": "c", "pod_cidr": "10.8.0.0/16"}},
+            "Network c-network:cluster_name: .* ControlPlane$",
+        ),
+        ({"firewall": {"cluster_name": "c"}}, r".* remove cluster_name \(an .* ControlPlane\)"),
+        (
+            {"secrets": {"cluster_name": "c"}},
+            "TalosSecrets c-secrets:cluster_name: .* ControlPlane$",
+        ),
+        ({"plane": {"subnet_id": "1"}}, "ControlPlane c-cp:subnet_id: .* standalone"),
+        ({"cilium": {"kubeconfig": "x"}}, "CiliumRelease c-cilium:kubeconfig: .* standalone"),
+    ],
+)
+def test_a_key_of_the_standalone_form_is_one_problem(specs: dict[str, Any], problem: str) -> None:
+    (_, line), _ = _failure(lambda: _compose(**specs))
+
+    assert re.match(problem, line), line
+
+
+def test_a_key_of_the_composed_form_is_one_problem() -> None:
+    subnets = {"control_subnet_cidr": "10.0.0.0/24", "worker_subnet_cidr": "10.0.1.0/24"}
+    args: Any = {
+        "cluster_name": "c",
+        "cidr": "10.0.0.0/21",
+        "network_zone": "eu-central",
+        **subnets,
+    }
+    (_, line), _ = _failure(lambda: oxide.Network("n", {**args, "ipv6": False}))
+
+    assert line.startswith("Network n:ipv6: the argument is not supported by a standalone")
+
+
+def test_talos_and_api_can_be_nested() -> None:
+    flat = {"disk_encryption": True, "config_patches": [PATCH], "load_balancer": "private"}
+    nested = {
+        "talos": {"disk_encryption": True, "patches": {"control_planes": [PATCH]}},
+        "api": {"load_balancer": "private"},
+    }
+    plain, one, other = (
+        _comparable(record(lambda: _compose(plane=args) and None))  # noqa: B023
+        for args in ({}, flat, nested)
+    )
+
+    assert plain != one == other
+
+
+def test_all_components_need_the_same_hetzner_project() -> None:
+    def program() -> None:
+        plane, other = _plane(), pulumi.ResourceOptions(providers=[hcloud.Provider("other")])
+        oxide.WorkerPool("far", {"control_plane": plane, "count": 1}, other)
+        oxide.CiliumRelease("cilium", {"control_plane": plane})
+
+    (_, line), _ = _failure(program)
+
+    assert "the hcloud provider differs from that of WorkerPool far" in line
+
+
+def test_an_incomplete_cluster_fails_the_program_and_creates_nothing() -> None:
+    (line,), created = _failure(_plane)
+
+    assert "is not part of a complete cluster" in line
+    assert created == []
+
+
+def test_the_error_of_a_program_that_fails_midway_is_not_hidden() -> None:
+    def program() -> None:
+        hcloud.Volume("data", size=_plane().endpoint.apply(len))
+        raise pulumi.RunError("the user's own error")
+
+    assert _failure(program) == (["the user's own error"], [])
+
+
+@pytest.mark.parametrize("blocks", [False, True], ids=["directly", "after a blocking call"])
+def test_a_pool_after_cilium_stops_the_update_before_the_roster_removes_its_workers(
+    blocks: bool,
+) -> None:
+    def program() -> None:
+        plane = _compose()
+        if blocks:
+            hcloud.get_images(with_selector="os=talos")
+        oxide.WorkerPool("late", {"control_plane": plane, "count": 1})
+
+    (line,), created = _failure(program)
+
+    assert line.startswith("WorkerPool late is declared after the CiliumRelease")
+    assert created == []
+
+
+def test_a_program_can_reuse_its_arguments_for_the_next_pool() -> None:
+    def program() -> None:
+        plane = _plane()
+        args: Any = {"control_plane": plane, "count": 2, "without": []}
+        oxide.WorkerPool("db", args)
+        args["count"] = 3
+        args["without"].append(1)
+        oxide.WorkerPool("web", args)
+        oxide.CiliumRelease("cilium", {"control_plane": plane})
+
+    servers = sorted(one.inputs["name"] for one in record(program).of_type(SERVER))
+
+    assert servers == ["c-cp-1", "c-db-1", "c-db-2", "c-web-2", "c-web-3"]
+
+
+def test_renaming_cilium_or_the_image_deletes_nothing() -> None:
+    """A new resource would adopt the release or snapshot, and the old one would then delete it."""
+
+    def resources(name: str) -> dict[str, recording.Registration]:
+        access: Any = {"metadata_access": [{"namespace": "csi", "labels": {"app": "csi"}}]}
+
+        def program() -> None:
+            plane = _plane(image_name=name)
+            oxide.CiliumRelease(name, {"control_plane": plane, **access})
+
+        return {one.urn: one for one in record(program).registrations if one.custom}
+
+    before = resources("old")
+
+    assert before.keys() == resources("new").keys()
+    # A new parent changes the URNs.
+    retained = sorted(one.name for one in before.values() if one.is_retained)
+    assert retained == ["c-cilium", "c-cilium-metadata-policy"]
+
+
+def test_a_pool_cannot_switch_between_control_plane_and_join() -> None:
+    """Its servers would stay, while the roster of the old form wipes them."""
+
+    def joined() -> None:
+        oxide.WorkerPool("c-db", {"join": _compose(pools={}).join, "name": "db", "count": 1})
+
+    one, other = (
+        record(program).named("c-db-1-deletion")
+        for program in (joined, lambda: _compose(pools={"db": {"count": 1}}) and None)
+    )
+
+    assert one.urn == other.urn
+    for olds, news in permutations((one, other)):
+        (refusal,) = _refusals(olds, news)
+        assert "cannot switch between control_plane and join" in refusal
+    assert _refusals(one, one) == _refusals(other, other) == []
+
+
+def test_a_pool_cannot_get_a_new_name() -> None:
+    """Its servers would stay, and be wiped as those of the old pool."""
+    olds, news = (
+        record(partial(_named_pool, name)).named("c-db-1-deletion") for name in ("db", "data")
+    )
+    (refusal,) = _refusals(olds, news)
+
+    assert "c-db-1 cannot be renamed to c-data-1" in refusal
+
+
+def _named_pool(name: str) -> None:
+    _compose(pools={"db": {"name": name, "count": 1}})
+
+
+def _refusals(*deletions: recording.Registration) -> list[str]:
+    olds, news = (load(DeletionProps, one.inputs) for one in deletions)
+    return list(DeletionLifeCycle().check(olds, news))
+
+
+@pytest.mark.parametrize(
+    "kubeconfig_of",
+    [
+        lambda plane: plane.kubeconfig,
+        lambda plane: plane.provider_kubeconfig,
+        lambda plane: pulumi.Output.secret(plane.kubeconfig),
+    ],
+    ids=["kubeconfig", "provider_kubeconfig", "derived"],
+)
+@pytest.mark.parametrize("is_early", [False, True], ids=["after Cilium", "before Cilium"])
+def test_a_provider_that_new_cas_would_replace_is_rejected(
+    kubeconfig_of: Callable[[oxide.ControlPlane], pulumi.Output[str]], is_early: bool
+) -> None:
+    def program() -> None:
+        plane = _plane(plane={"credentials": {"generation": 2}})
+        steps = [
+            lambda: oxide.CiliumRelease("cilium", {"control_plane": plane}),
+            lambda: kubernetes.Provider("apps", kubeconfig=kubeconfig_of(plane)),
+        ]
+        for step in reversed(steps) if is_early else steps:
+            step()
+
+    (line,), _ = _failure(program)
+
+    assert "apps has no cluster_identifier" in line
+
+
+def test_a_provider_of_a_different_cluster_needs_no_identifier() -> None:
+    def program() -> None:
+        _compose("a", plane={"credentials": {"generation": 2}})
+        other = _compose("b", plane={"credentials": {"generation": 1}})
+        kubernetes.Provider("apps", kubeconfig=other.kubeconfig)
+
+    provider = record(program).named("apps")
+
+    assert provider.secret_inputs == {"kubeconfig"}
+    assert "b-cp-api" in provider.dependencies
+
+
+def test_outputs_and_dependencies_work_before_the_cluster_is_complete() -> None:
+    early: list[pulumi.Output[str]] = []
+
+    def program() -> None:
+        plane = _plane()
+        early.append(plane.provider_kubeconfig)
+        after = pulumi.ResourceOptions(depends_on=[plane])
+        pool = oxide.WorkerPool("worker", {"control_plane": plane, "count": 1}, after)
+        hcloud.Volume("data", size=10, server_id=pool.server_ids[0].apply(int))
+        # A blocking call runs the event loop in the middle of the program.
+        hcloud.get_images(with_selector="os=talos")
+        with pytest.raises(pulumi.RunError, match="read it after you declare the CiliumRelease"):
+            _ = plane.outputs
+        oxide.CiliumRelease("cilium", {"control_plane": plane}, after)
+
+    recorder = record(program)
+    kubeconfig, is_secret = resolve(early[0])
+
+    assert "admin@c" in kubeconfig
+    assert is_secret
+    assert recorder.named("data").dependencies == ["worker-1"]
+    assert "c-cp-api" in recorder.named("worker-1", SERVER).dependencies
+
+
+def test_an_exported_component_does_not_show_its_arguments() -> None:
+    planes: list[oxide.ControlPlane] = []
+    patches = ["machine: {env: {TOKEN: planted-in-a-patch}}"]
+    record(lambda: planes.append(_compose(plane={"config_patches": patches})))
+
+    assert "planted-in-a-patch" not in str(massage(planes[0], []))
+
+
+def test_two_composed_clusters_share_a_program_but_no_component() -> None:
+    recorder = record(lambda: _compose("a") and _compose("b", pools={}) and None)
+    servers = sorted(one.inputs["name"] for one in recorder.of_type(SERVER))
+
+    assert servers == ["a-cp-1", "a-worker-1", "b-cp-1"]
+    assert len({one.urn for one in recorder.registrations}) == len(recorder.registrations)
+
+    def sharing() -> None:
+        spec: Any = _compose("a").spec
+        _compose("b", plane={"secrets": spec["secrets"]})
+
+    (_, line), _ = _failure(sharing)
+    assert "secrets: the argument is part of a different cluster" in line
+
+
+def test_two_composed_clusters_cannot_both_have_the_name_of_the_stack() -> None:
+    unnamed = {"cluster_name": None}
+    (line,), _ = _failure(lambda: _compose("a", plane=unnamed) and _compose("b", plane=unnamed))
+
+    assert line.startswith("ControlPlane b-cp:cluster_name: test is also the name of the cluster")
+
+
+@pytest.mark.parametrize(
+    "name",
+    ["Network", "Firewall", "Image", "TalosSecrets", "ControlPlane", "WorkerPool", "CiliumRelease"],
+)
+def test_options_in_place_of_the_arguments_are_rejected(name: str) -> None:
+    (line,), _ = _failure(lambda: getattr(oxide, name)("one", pulumi.ResourceOptions()))
+
+    assert line.startswith(f"{name} one: `args` has the type ResourceOptions")
+
+
+@pytest.mark.parametrize(
+    ("component", "args", "problems"),
+    [
+        (oxide.Network, {"cluster_name": "c", "network_zone": "z", "cdir": "10.0.0.0/8"}, 4),
+        (oxide.Firewall, {"cluster_name": "c", "admin_cidrs": [], "extra_rules": [{"port": 1}]}, 1),
+        (oxide.TalosSecrets, {"config_contract": "v1.13", "file": "x"}, 1),
+        (oxide.ControlPlane, {"cluster": {**FACTS, "name": None}, "subnet_id": "1"}, 6),
+        (oxide.WorkerPool, {"cout": 1}, 2),
+        (oxide.WorkerPool, {"join": {"name": "c"}, "count": -1}, 16),
+        (oxide.CiliumRelease, {"hubble": "ui"}, 3),
+        (oxide.ApiLoadBalancer, {"cluster_name": "c"}, 4),
+        (oxide.ClusterIdentity, {"cluster_name": "c"}, 7),
+    ],
+)
+def test_wrong_explicit_arguments_get_one_message(component: Any, args: Any, problems: int) -> None:
+    (_, *lines), created = _failure(lambda: component("one", args))
+
+    assert len(lines) == problems, lines
+    assert all(line.startswith(f"{component.__name__} one:") for line in lines)
+    assert created == []
+
+
+def test_standalone_components_update_control_planes_then_workers_then_kubernetes() -> None:
+    def program() -> None:
+        args: Any = {
+            "cluster": FACTS,
+            "server_type": "cx33",
+            "location": "nbg1",
+            "image_id": "4711",
+            "subnet_id": "1-10.0.0.0/24",
+            "firewall_ids": [78],
+            "client_configuration": snake(CLIENT_CONFIGURATION),
+        }
+        after = pulumi.ResourceOptions(depends_on=[oxide.ControlPlane("cp", args)])
+        hcloud.get_images(with_selector="os=talos")
+        join: Any = JOIN
+        oxide.WorkerPool("worker", {"join": join, "count": 1}, after)
+
+    steps = ("oxide:index:Node", "oxide:index:KubernetesVersion")
+    order = [one.name for one in record(program).registrations if one.type in steps]
+
+    assert order == ["cp-1", "cp-2", "cp-3", "worker-1", "cp-kubernetes-version"]

@@ -1,0 +1,45 @@
+"""Every form of a `ControlPlane`'s alias also moves the cluster-wide resources."""
+
+from collections.abc import Callable
+from typing import Any
+
+import pulumi
+import pytest
+
+from oxide_components.components.parts import operations
+from oxide_components.components.parts.part import Part
+from tests.support.recording import Recorder, record
+
+OLD = "urn:pulumi:test::oxide::own:index:Platform$oxide:index:{}::old"
+
+
+@pytest.mark.parametrize(
+    "alias",
+    [
+        lambda: OLD.format("ControlPlane"),
+        lambda: pulumi.Output.from_input(OLD.format("ControlPlane")),
+        lambda: pulumi.Alias(name="old", type_="oxide:index:ControlPlane"),
+        lambda: pulumi.Alias(name="old"),
+    ],
+    ids=["URN", "output", "type and name", "name"],
+)
+def test_operations_gets_the_alias(
+    alias: Callable[[], Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sent, register = {}, Recorder.RegisterResource
+
+    def noting(self: Recorder, request: Any) -> Any:
+        sent[request.type] = request
+        return register(self, request)
+
+    def program() -> None:
+        opts = pulumi.ResourceOptions(aliases=[alias()])
+        operations.Operations(Part("oxide:index:ControlPlane", "new", opts))
+
+    monkeypatch.setattr(Recorder, "RegisterResource", noting)
+    record(program)
+    request = sent["oxide:index:Operations"]
+    (found,) = [*request.aliasURNs, *map(str, request.aliases)]
+
+    assert "old" in found
+    assert "ControlPlane" not in found

@@ -1,0 +1,58 @@
+"""A program sends its configs to `oxide config`. test_first_config.py has the real engine."""
+
+from collections.abc import Callable
+
+import pulumi
+import pytest
+
+from oxide_components import Cluster, WorkerPool
+from oxide_components.components.servers import dry_run
+from tests.support.planted_patches import STORED_AS_SECRET
+from tests.support.recording import record, resolve
+
+SETTINGS = {"control_planes": 1, "workers": 1, "admin_cidrs": ["203.0.113.0/24"]}
+
+
+def _received(build: Callable[[], None], monkeypatch: pytest.MonkeyPatch) -> dry_run.Received:
+    monkeypatch.setattr(dry_run, "is_requested", lambda: True)
+    with dry_run.receiving() as received:
+        record(build)
+    return received
+
+
+def test_the_reported_configs_are_those_of_the_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("HCLOUD_TOKEN", "t" * 64)
+    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
+    clusters = []
+    pools = [{"name": "burst", "autoscale": {"max": 2}}]
+    settings = {**SETTINGS, "worker_pools": pools, "addons": {"cloud_controller": True}}
+
+    received = _received(lambda: clusters.append(Cluster("prod", settings)), monkeypatch)
+
+    texts = {one.name: one.text for one in received.configs}
+    assert "oxide/pool: burst" in texts.pop("prod-burst")
+    assert {name: (text, True) for name, text in texts.items()} == {
+        node["name"]: resolve(node["machine_configuration"]) for node in clusters[0].nodes
+    }
+    assert received.secrets == set()
+
+
+def test_secret_outputs_are_reported_for_masking(monkeypatch: pytest.MonkeyPatch) -> None:
+    def build() -> None:
+        join = Cluster("prod", SETTINGS).join
+        join = {**join, "config_patches": pulumi.Output.secret([STORED_AS_SECRET])}
+        WorkerPool("batch", {"join": join, "count": 1})
+
+    received = _received(build, monkeypatch)
+
+    (batch,) = (one for one in received.configs if one.pool == "batch")
+    assert (batch.cluster, batch.node) == ("prod", "prod-batch-1")
+    assert "planted-annotation" in batch.text
+    assert received.secrets == {STORED_AS_SECRET}
+
+
+def test_an_update_sends_nothing() -> None:
+    with dry_run.receiving() as received:
+        record(lambda: Cluster("prod", SETTINGS))
+
+    assert received.configs == []

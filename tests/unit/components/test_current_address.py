@@ -1,0 +1,128 @@
+"""`current` in adminCidrs. The look-up of the address is faked."""
+
+import json
+from collections.abc import Iterator
+from typing import Any
+
+import pulumi
+import pytest
+from hcloud.firewalls import FirewallRule
+
+from lab.hetzner.settings import Settings
+from lab.hetzner.testing import TOKEN, running
+from oxide_components import Cluster
+from oxide_components.clients.hetzner.account import Account
+from oxide_components.clients.hetzner.api import FIREWALL
+from oxide_components.commands.plan.preview import read
+from oxide_components.errors import ConfigError
+from oxide_components.provider.identity import admin_address
+from oxide_components.provider.identity import cluster_identity as identity
+from oxide_components.settings.cluster_config import ClusterConfig
+from tests.lab.hetzner_support import client
+from tests.support.by_text import ByText, this_run
+from tests.support.recording import Recorder, record
+from tests.support.stack_values import raw
+
+HOME, HOTEL, OFFICE = "93.184.216.34", "93.184.217.9", "203.0.113.7/32"
+
+
+@pytest.fixture(autouse=True)
+def _offline(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
+    monkeypatch.setattr(admin_address, "_fetch", lambda _url: HOME)
+    yield
+    pulumi.runtime.set_all_config({})
+
+
+def _program(*admin_cidrs: str) -> Recorder:
+    settings = {"admin_cidrs": admin_cidrs, "control_planes": 1, "workers": 0}
+    return record(lambda: Cluster("demo", settings))
+
+
+def _firewall(*admin_cidrs: str) -> dict[str, Any]:
+    return dict(_program(*admin_cidrs).named("demo-firewall-control-plane", FIREWALL).inputs)
+
+
+@pytest.mark.parametrize(
+    ("entries", "sources"),
+    [
+        (["current"], [[f"{HOME}/32"]]),
+        (["Current", OFFICE], [[OFFICE], [f"{HOME}/32"]]),
+        (["2001:db8::/64", "current"], [["2001:db8::/64"], [f"{HOME}/32"]]),
+        # Hetzner rejects duplicate rules.
+        ([HOME, "current"], [[f"{HOME}/32"]]),
+    ],
+)
+def test_the_firewall_allows_the_address_of_this_run(
+    entries: list[str], sources: list[list[str]]
+) -> None:
+    rules = _firewall(*entries)["rules"]
+
+    for port in ("6443", "50000"):
+        assert [rule["sourceIps"] for rule in rules if rule["port"] == port] == sources
+
+
+@pytest.mark.parametrize("answer", ["<html>", "10.0.0.1", "2606:2800:220:1::5"])
+def test_a_failed_look_up_ends_the_run(monkeypatch: pytest.MonkeyPatch, answer: str) -> None:
+    monkeypatch.setattr(admin_address, "_fetch", lambda _url: answer)
+
+    with pytest.raises(Exception, match=r"adminCidrs: current: .* replace current with"):
+        _program("current")
+
+
+@pytest.mark.parametrize(
+    ("settings", "message"),
+    [
+        ({"adminCidrs": ["curent"]}, "or current for your own public IP address"),
+        ({"adminCidrs": ["current", "203.0.113.7/24"]}, r"adminCidrs\[1\].*has host bits set"),
+        (
+            {"adminCidrs": ["current", "0.0.0.0/0"]},
+            r"0\.0\.0\.0/0, current.* to the whole internet",
+        ),
+        (
+            {"firewall.rules": [{"protocol": "tcp", "port": 22, "sourceCidrs": ["current"]}]},
+            "is not a valid CIDR",
+        ),
+    ],
+)
+def test_bad_settings_are_rejected(settings: dict[str, Any], message: str) -> None:
+    with pytest.raises(ConfigError, match=message):
+        ClusterConfig.parse(raw(settings))
+
+
+@pytest.mark.parametrize(
+    ("before", "op"),
+    [([OFFICE, "current"], "same"), ([OFFICE], "same"), (["198.51.100.1", "current"], "update")],
+)
+def test_a_new_address_alone_is_no_change_in_a_plan(
+    monkeypatch: pytest.MonkeyPatch, before: list[str], op: str
+) -> None:
+    old = _firewall(*before)
+    monkeypatch.setattr(admin_address, "_fetch", lambda _url: HOTEL)
+    state = {"type": FIREWALL, "custom": True}
+    outputs = {"rules": [{**rule, "destinationIps": []} for rule in reversed(old["rules"])]}
+    step = {
+        "urn": "firewall",
+        "op": "update",
+        "oldState": {**state, "inputs": old, "outputs": outputs},
+        "newState": {**state, "inputs": _firewall(OFFICE, "current")},
+    }
+
+    assert read(json.dumps({"steps": [step]})).steps["firewall"].op == op
+
+
+@pytest.mark.parametrize(("address", "warns"), [(HOME, False), (HOTEL, True)])
+def test_a_refresh_from_a_new_address_names_the_command_that_opens_the_firewall(
+    monkeypatch: pytest.MonkeyPatch, address: str, warns: bool
+) -> None:
+    said: list[str] = []
+    monkeypatch.setattr(admin_address, "_fetch", lambda _url: address)
+    monkeypatch.setattr(identity, "log_warning", lambda _urn, text: said.append(text))
+    inputs = _program("current").named("demo-identity").inputs
+    with running(Settings(token=TOKEN, action_seconds=0)) as root:
+        this_run().account = Account(token=TOKEN, endpoint=f"{root}/v1")
+        rule = FirewallRule("in", "tcp", source_ips=[f"{HOME}/32"], port="50000")
+        client(root).firewalls.create("demo-control-plane", rules=[rule])
+        ByText(identity.ClusterIdentityLifeCycle()).read("demo", inputs)
+
+    assert ["pulumi up --target '**Firewall**'" in one for one in said] == [True] * warns

@@ -1,0 +1,293 @@
+"""Custom Hetzner labels: which resources get them, and how they change on existing ones."""
+
+import json
+import threading
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import pulumi
+import pulumi_hcloud as hcloud
+import pytest
+from pulumi.output import Unknown
+
+import oxide_components as oxide
+from lab.hetzner.testing import TOKEN
+from oxide_components.clients.hetzner.api import KINDS, PLACEMENT_GROUP, SERVER
+from oxide_components.errors import OxideError
+from oxide_components.provider.hetzner.ownership import labelled
+from oxide_components.provider.nodes import journal
+from oxide_components.settings.cluster_config import ClusterConfig
+from tests.support import recording
+from tests.support.by_text import this_run
+from tests.support.fake_hetzner import refused
+from tests.support.living import Living, Owner
+from tests.support.recording import JOIN, Recorder
+
+NODE, WORKER = "oxide:index:Node", "demo-worker-1"
+SHOP = {"cost-center": "shop", "team": "web"}
+DATA = {"cost-center": "shop", "team": "data"}
+SMALL: Any = {"control_planes": 1, "workers": 1}
+
+
+@pytest.fixture
+def warnings(monkeypatch: pytest.MonkeyPatch) -> Iterator[list[str]]:
+    said: list[str] = []
+    monkeypatch.setattr(pulumi.log, "warn", lambda text, *_, **__: said.append(text))
+    yield said
+    # Forget the test's stack transformations.
+    pulumi.runtime.settings.set_root_resource(None)
+
+
+def _custom(made: Recorder) -> dict[str, dict[str, str]]:
+    """The labels with the keys of `SHOP`, by type and name of each resource that can have some."""
+    own = (NODE, "oxide:index:SshKey", "oxide:index:TalosImage", "oxide:index:AutoscaledPool")
+    found = {
+        f"{one.type} {one.name}": one.inputs.get("hetzner_labels" if one.type in own else "labels")
+        for one in made.registrations
+        if one.type in (*KINDS, *own)
+    }
+    return {
+        name: {k: v for k, v in (one or {}).items() if k in SHOP} for name, one in found.items()
+    }
+
+
+def _cluster() -> None:
+    pool = {"name": "db", "count": 1, "hetzner_labels": {"team": "data"}}
+    args = {"api": {"load_balancer": "private"}, "worker_pools": [pool], "hetzner_labels": SHOP}
+    oxide.Cluster("demo", SMALL | args)
+
+
+def _with_outputs() -> None:
+    pool = {"name": "db", "count": 1}
+    args = {"api": {"load_balancer": "private"}, "worker_pools": [pool]}
+    config = ClusterConfig.of("demo", SMALL | args)
+    own = config.worker_pools[0].but(hetzner_labels=pulumi.Output.from_input({"team": "data"}))
+    oxide.Cluster(
+        "demo", config.but(hetzner_labels=pulumi.Output.from_input(SHOP), worker_pools=(own,))
+    )
+
+
+def _composed() -> None:
+    parts: Any = {
+        "network": oxide.Network("network", {}),
+        "firewall": oxide.Firewall("firewall", {}),
+        "image": oxide.Image("image", {}),
+        "secrets": oxide.TalosSecrets("secrets", {}),
+    }
+    args = {"count": 1, "load_balancer": "private", "hetzner_labels": SHOP}
+    plane = oxide.ControlPlane("cp", parts | args)
+    oxide.WorkerPool("db", {"control_plane": plane, "count": 1, "hetzner_labels": {"team": "data"}})
+    oxide.CiliumRelease("cilium", {"control_plane": plane})
+
+
+def _joined() -> None:
+    args = {"api": {"load_balancer": "private"}, "hetzner_labels": SHOP}
+    join = pulumi.Output.from_input(oxide.Cluster("demo", SMALL | args).join)
+    oxide.WorkerPool("db", {"join": join, "count": 1, "hetzner_labels": {"team": "data"}})
+
+
+@pytest.mark.parametrize("program", [_cluster, _with_outputs, _composed, _joined])
+def test_all_resources_get_the_labels_and_those_of_a_pool_win(program: Callable[[], None]) -> None:
+    found = _custom(recording.record(program))
+
+    assert {name.split()[0] for name in found} > {*KINDS, NODE}
+    assert sum("db-" in name for name in found) == 3
+    assert found == {name: DATA if "db-" in name else SHOP for name in found}
+
+
+def test_without_the_setting_no_resource_and_no_join_mentions_it(warnings: list[str]) -> None:
+    joins = []
+    made = recording.record(lambda: joins.append(oxide.Cluster("demo", SMALL).join))
+
+    assert not [one.name for one in made.registrations if "hetzner_labels" in one.inputs]
+    assert "hetzner_labels" not in joins[0]
+    assert not [text for text in warnings if "transform" in text]
+
+
+def test_labels_can_be_an_output_and_never_replace_oxides() -> None:
+    labels = pulumi.Output.from_input
+
+    def program() -> None:
+        join = {**JOIN, "hetzner_labels": labels({**SHOP, "role": "x", journal.LABEL: "remove"})}
+        oxide.WorkerPool("db", {"join": join, "count": 1})
+        options = labelled(lambda: "own", lambda: labels(SHOP))
+        parent = pulumi.ComponentResource("test:index:Part", "part", None, options)
+        hcloud.Firewall("wall", labels={}, opts=pulumi.ResourceOptions(parent=parent))
+
+    made = recording.record(program)
+
+    assert [*_custom(made).values()] == [SHOP] * 4
+    (server,) = made.of_type(SERVER)
+    assert server.inputs["labels"]["role"] == "worker"
+    assert journal.LABEL not in server.inputs["labels"]
+
+
+def test_the_autoscaler_gets_the_labels_and_its_nodes_stay_up_to_date(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setenv("HCLOUD_TOKEN", TOKEN)
+    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
+
+    def declared(**labels: str) -> tuple[dict[str, Any], dict[str, str]]:
+        pool = {"name": "burst", "autoscale": {"max": 2}, "hetzner_labels": labels}
+        args = {"worker_pools": [pool], "addons": {"cloud_controller": True}}
+        made = recording.record(lambda: oxide.Cluster("demo", SMALL | args) and None)
+        file = made.named("demo-autoscaler-config").inputs["stringData"]["cluster.json"]
+        (group,) = json.loads(file)["nodeConfigs"].values()
+        return made.named("demo-burst-nodes").inputs, group["serverLabels"]
+
+    (before, own), (after, labels) = declared(), declared(**SHOP)
+
+    assert after == {**before, "hetzner_labels": SHOP}
+    assert labels == {**own, **SHOP}
+
+
+# Transformations
+
+
+def _transformed(
+    change: Callable[[dict[str, Any]], dict[str, Any]], kind: str = SERVER
+) -> Recorder:
+    def transformation(args: Any) -> pulumi.ResourceTransformationResult | None:
+        if args.type_ != kind:
+            return None
+        return pulumi.ResourceTransformationResult({**args.props, **change(args.props)}, args.opts)
+
+    def program() -> None:
+        pulumi.runtime.register_stack_transformation(transformation)
+        oxide.Cluster("demo", SMALL | {"workers": 2})
+
+    return recording.record(program)
+
+
+def _existing(monkeypatch: pytest.MonkeyPatch, kind: str, **outputs: Any) -> None:
+    """Give all resources of a type these outputs, whatever their inputs are."""
+    mocked = recording._ProviderMocks.new_resource
+
+    def new_resource(self: Any, args: Any) -> tuple[str, dict[str, Any]]:
+        id_, found = mocked(self, args)
+        return id_, found | outputs if args.typ == kind else found
+
+    monkeypatch.setattr(recording._ProviderMocks, "new_resource", new_resource)
+
+
+@pytest.mark.parametrize(
+    "labels",
+    [
+        lambda old: {**old, **SHOP},
+        lambda old: pulumi.Output.from_input(old).apply(lambda known: {**known, **SHOP}),
+        lambda _: SHOP,
+    ],
+)
+def test_labels_of_a_transformation_reach_the_node(labels: Any, warnings: list[str]) -> None:
+    made = _transformed(lambda props: {"labels": labels(props["labels"])})
+
+    assert [one.inputs["hetzner_labels"] for one in made.of_type(NODE)] == [SHOP] * 3
+    assert {one.inputs["labels"]["cluster"] for one in made.of_type(SERVER)} == {"demo"}
+    assert not [text for text in warnings if "transform" in text]
+
+
+def test_a_transformation_cannot_set_reserved_labels(warnings: list[str]) -> None:
+    reserved = {"managed-by": "pulumi", journal.LABEL: "remove"}
+    made = _transformed(lambda props: {"labels": {**props["labels"], **reserved}})
+
+    for server in made.of_type(SERVER):
+        assert server.inputs["labels"]["managed-by"] == "oxide"
+        assert journal.LABEL not in server.inputs["labels"]
+    assert sum("reserves: managed-by, oxide/change" in text for text in warnings) == 2
+
+
+@pytest.mark.parametrize(
+    ("change", "state", "named"),
+    [
+        (lambda _: {"backups": True}, {"backups": False}, "backups"),
+        (lambda _: {"backups": True}, {}, None),
+        (lambda _: {"deleteProtection": True}, {"deleteProtection": False}, "delete_protection"),
+        (lambda _: {"firewall_ids": [5]}, {"firewallIds": [4]}, "firewall_ids"),
+        (lambda _: {"firewall_ids": [5]}, {"firewallIds": [4, 5]}, None),
+        (
+            lambda _: {"public_nets": [hcloud.ServerPublicNetArgs(ipv6_enabled=False)]},
+            {"publicNets": [{"ipv4Enabled": True, "ipv6Enabled": True}]},
+            "public_nets",
+        ),
+        (lambda props: {"networks": [*props["networks"], {"network_id": 9}]}, {}, None),
+        (lambda _: {"server_type": "cx53"}, {}, "server_type"),
+        (lambda _: {"shutdown_before_deletion": True}, {"shutdownBeforeDeletion": False}, None),
+    ],
+)
+def test_other_inputs_that_servers_do_not_get_are_named_once_per_pool(
+    monkeypatch: pytest.MonkeyPatch, warnings: list[str], change: Any, state: Any, named: str | None
+) -> None:
+    _existing(monkeypatch, SERVER, **state)
+    _transformed(change)
+
+    found = [text.split("`")[1] for text in warnings if "transform" in text]
+    assert found == ([named] * 2 if named else [])
+
+
+def test_a_transformation_of_placement_groups_is_not_taken_for_a_transform(
+    warnings: list[str],
+) -> None:
+    _transformed(lambda props: {"labels": {**props["labels"], **SHOP}}, PLACEMENT_GROUP)
+
+    assert not [text for text in warnings if "transform" in text]
+
+
+# Existing servers
+
+
+def _change(living: Living, **changes: Any) -> tuple[dict[str, Any], dict[str, Any]]:
+    """The old and new properties of a node whose labels change from `SHOP`."""
+    living.server.labels = {**SHOP, "by": "hand"}
+    olds = living.props(WORKER, hetzner_labels=SHOP)
+    return olds, {**olds, "hetzner_labels": {"team": "data"}, **changes}
+
+
+def test_a_change_of_labels_asks_no_node(living: Living) -> None:
+    olds, news = _change(living)
+
+    assert living.preview(Owner(), olds, news)
+    recorded = Owner().update(WORKER, olds, news).outs
+
+    assert living.said == ["changes the Hetzner labels of its server (changed in service)"]
+    assert living.server.labels == {"team": "data", "by": "hand"}
+    assert living.cluster.calls == []
+    assert not living.preview(Owner(), recorded, news)
+
+
+def test_unknown_labels_are_a_change(living: Living) -> None:
+    assert living.preview(Owner(), *_change(living, hetzner_labels=Unknown()))
+    assert "are not known until the update" in living.said[0]
+
+
+def test_a_failed_change_of_labels_is_not_an_unfinished_change_of_the_node(
+    living: Living, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail(**_labels: Any) -> None:
+        raise refused()
+
+    monkeypatch.setattr(living.server, "update", fail)
+    with pytest.raises(OxideError, match=f"labels of {WORKER}: Hetzner"):
+        Owner().update(WORKER, *_change(living))
+
+    assert living.recorded == []
+
+
+def test_a_skipped_node_remembers_which_labels_to_remove(living: Living) -> None:
+    olds, news = _change(living, skip_nodes=[WORKER])
+
+    assert not living.preview(Owner(), olds, news)
+    assert Owner().update(WORKER, olds, news).outs["hetzner_labels"] == SHOP
+
+
+def test_labels_wait_for_a_repair_and_keep_its_journal(living: Living) -> None:
+    update = threading.Thread(target=Owner().update, args=(WORKER, *_change(living)))
+
+    with this_run().cluster("demo").attempts(WORKER).lock:
+        update.start()
+        update.join(0.5)
+        assert living.server.labels["team"] == "web"
+        journal.write(living.server, journal.Entry(action=journal.Do.REBOOT))
+    update.join()
+
+    assert living.server.labels == {"team": "data", "by": "hand", journal.LABEL: "reboot"}

@@ -1,0 +1,52 @@
+"""Pulumi interrupts a program whenever a resource fails. That must not print a traceback."""
+
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+import oxide_components as oxide
+from oxide_components.engine import own_process
+from tests.support.recording import record
+
+from .assembly.test_composition import _compose
+
+
+@pytest.mark.parametrize("owns_process", [True, False])
+@pytest.mark.parametrize(
+    "build", [_compose, lambda: oxide.Cluster("c", {"admin_cidrs": ["203.0.113.7"]})]
+)
+def test_a_cluster_handles_the_signal_only_in_a_process_that_pulumi_started(
+    build, owns_process, monkeypatch
+):
+    handled = []
+    monkeypatch.setenv("HCLOUD_TOKEN", "planted")
+    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
+    monkeypatch.setattr(own_process, "owns_process", lambda: owns_process)
+    monkeypatch.setattr(signal, "signal", lambda number, _: handled.append(number))
+
+    record(lambda: build() and None)
+
+    assert handled == ([signal.SIGINT] if owns_process else [])
+
+
+@pytest.mark.parametrize(
+    ("first", "code"), [("", 32), ("signal.signal(signal.SIGINT, lambda *_: sys.exit(7))", 7)]
+)
+def test_load_config_handles_the_signal_unless_the_program_does(tmp_path, first, code):
+    host = tmp_path / "pulumi-language-python-exec"
+    lines = [
+        "import signal, sys",
+        f"sys.path.insert(0, {str(Path(__file__).parents[3])!r})",
+        "import oxide_components as oxide",
+        first,
+        "oxide.load_config()",
+        "signal.raise_signal(signal.SIGINT)",
+    ]
+    host.write_text("\n".join(lines))
+
+    done = subprocess.run([sys.executable, host], capture_output=True, text=True)
+
+    assert (done.returncode, done.stderr) == (code, "")

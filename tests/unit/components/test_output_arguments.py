@@ -1,0 +1,320 @@
+"""Pulumi Outputs as arguments: what reaches the resources, and what is rejected."""
+
+import asyncio
+import json
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import pulumi
+import pulumi_hcloud as hcloud
+import pytest
+
+import oxide_components as oxide
+from oxide_components.provider.machine_config import config_check
+from oxide_components.provider.machine_config.config_check import (
+    ConfigCheckLifeCycle,
+    ConfigCheckProps,
+)
+from oxide_components.provider.machine_config.config_validation import config_refusals
+from oxide_components.settings import outputs
+from oxide_components.settings.parsing.report import Report
+from oxide_components.settings.schema.declaration import INPUT, settings_of
+from oxide_components.settings.schema.settings import Settings
+from tests.support import recording
+from tests.support.recording import JOIN, Recorder, record
+
+from .assembly.test_composition import _compose, _failure
+
+PATCH = "machine: {sysctls: {vm.swappiness: '1'}}"
+AGE_KEY = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
+SERVER, FIREWALL = "hcloud:index/server:Server", "hcloud:index/firewall:Firewall"
+PLANTED = "planted-output-secret"
+
+Wrap = Callable[[Any], Any]
+output, secret = pulumi.Output.from_input, pulumi.Output.secret
+
+
+@pytest.fixture(autouse=True)
+def _offline(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    monkeypatch.setenv("HCLOUD_TOKEN", "planted")
+    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
+    yield
+    pulumi.runtime.set_all_config({})
+
+
+def everything(wrap: Wrap) -> dict[str, Any]:
+    """Arguments in which each setting that may be an Output has been passed through `wrap`."""
+    values = {"values": {"podLabels": {"team": wrap("a")}}}
+    pool = {
+        "labels": {"tier": wrap("db")},
+        "hetzner_labels": {"team": wrap("data")},
+        "annotations": wrap({"note": "x"}),
+        "config_patches": [wrap("machine: {sysctls: {fs.file-max: '9'}}")],
+    }
+    bucket = {
+        "endpoint": "https://fsn1.your-objectstorage.com",
+        "bucket": "backups",
+        "region": "fsn1",
+        "prefix": "prod",
+        "access_key": "key",
+        "secret_key": "planted-s3-key",
+        "age_public_key": AGE_KEY,
+    }
+    rules = [
+        {"protocol": "tcp", "port": 22, "source_cidrs": [wrap("198.51.100.9")]},
+        {
+            "protocol": "tcp",
+            "port": "any",
+            "direction": "out",
+            "destination_cidrs": wrap(["0.0.0.0/0"]),
+        },
+        {"protocol": "udp", "port": "any", "direction": "out", "destination_cidrs": ["0.0.0.0/0"]},
+    ]
+    return {
+        "control_planes": 1,
+        "workers": 1,
+        "admin_cidrs": ["198.51.100.0/24", wrap("203.0.113.7")],
+        "hetzner_labels": wrap({"cost-center": "shop"}),
+        "api_hostname": wrap("API.example.com"),
+        "network": {"id": wrap("12")},
+        "firewall": {"rules": rules},
+        "talos": {
+            "image": wrap("os=talos"),
+            "patches": {
+                "all": wrap([PATCH]),
+                "control_planes": [{"machine": {"env": {"A": wrap("b")}}}],
+                "workers": [wrap({"machine": {"env": {"C": "d"}}})],
+            },
+        },
+        "worker_pools": [
+            {"name": "db", "count": 1, **pool},
+            {"name": "auto", "autoscale": {"max": 2}, **pool},
+        ],
+        "cilium": values,
+        "addons": {"cloud_controller": values, "csi": values, "metrics_server": values},
+        "backup": {"schedule": "0 3 * * *", "bucket": {k: wrap(v) for k, v in bucket.items()}},
+    }
+
+
+def cluster(args: Callable[[], dict[str, Any]]) -> Recorder:
+    return record(lambda: oxide.Cluster("c", args()) and None)
+
+
+def inputs(recorder: Recorder) -> dict[str, Any]:
+    return {one.urn: (one.inputs, one.secret_inputs) for one in recorder.registrations}
+
+
+def test_outputs_give_the_same_resources_as_plain_values() -> None:
+    plain = inputs(cluster(lambda: everything(lambda value: value)))
+
+    assert len(plain) > 50
+    assert inputs(cluster(lambda: everything(output))) == plain
+
+
+def test_that_test_covers_every_setting_that_may_be_an_output() -> None:
+    def missing(kind: Any, given: list[dict[str, Any]], above: str) -> Iterator[str]:
+        for one in settings_of(kind):
+            values = [entry[one.name] for entry in given if one.name in entry]
+            if INPUT in one.notes and "wrapped" not in json.dumps(values):
+                yield f"{above}{one.name}"
+            elif one.members:
+                yield from missing(one.type, values, f"{above}{one.name}.")
+            elif one.kind == "array" and one.entry.members:
+                entries = [entry for value in values for entry in value]
+                yield from missing(one.entry.type, entries, f"{above}{one.name}.")
+
+    assert list(missing(Settings, [everything(lambda _: "wrapped")], "")) == []
+
+
+def test_a_secret_stays_secret_and_hides_nothing_else() -> None:
+    def args() -> dict[str, Any]:
+        given = everything(output)
+        given["talos"]["patches"]["all"] = [{"machine": {"env": {"TOKEN": secret(PLANTED)}}}]
+        given["cilium"] = {"values": {"podLabels": {"token": secret(PLANTED)}}}
+        given["worker_pools"][0]["annotations"] = {"token": secret(PLANTED)}
+        given["backup"]["bucket"]["prefix"] = secret(PLANTED)
+        return given
+
+    found = cluster(args)
+    holders = [
+        (one, key)
+        for one in found.registrations
+        for key, value in one.inputs.items()
+        if PLANTED in json.dumps(value)
+    ]
+
+    assert {one.type.rpartition(":")[2] for one, _ in holders} >= {"Server", "Release", "CronJob"}
+    assert [(one.name, key) for one, key in holders if key not in one.secret_inputs] == []
+    assert [one.secret_inputs for one in found.of_type(FIREWALL)] == [set(), set()]
+
+
+def test_only_the_identity_depends_on_the_resources_of_the_outputs() -> None:
+    """Pulumi deletes a server before it replaces a resource that one of its inputs came from."""
+
+    def args() -> dict[str, Any]:
+        own = hcloud.Volume("own", size=10).id
+        return everything(lambda value: own.apply(lambda _: value))
+
+    found = cluster(args)
+
+    assert [one.name for one in found.registrations if "own" in one.dependencies] == ["c-identity"]
+
+
+@pytest.mark.parametrize(
+    ("args", "problem"),
+    [
+        (
+            lambda: {"admin_cidrs": [output("bastion")]},
+            "admin_cidrs[0]: bastion is not a valid CIDR",
+        ),
+        (lambda: {"admin_cidrs": output(["0.0.0.0/0"])}, "admin_cidrs: 0.0.0.0/0 "),
+        (lambda: {"network": {"id": output("x")}}, "network.id: x is not a whole number"),
+        (lambda: {"network": {"id": output("")}}, "network.id: an Output has resolved to no"),
+        (
+            lambda: {"talos": {"patches": {"all": output(None)}}},
+            "all: an Output has resolved to no",
+        ),
+        (
+            lambda: {"cilium": {"values": {"a": output(None)}}},
+            "values: an Output has resolved to no",
+        ),
+        (lambda: {"api_hostname": secret(PLANTED)}, "api_hostname: [secret] cannot be kept secret"),
+        (lambda: {"talos": {"patches": {"all": [secret(PLANTED)]}}}, "talos.patches.all[0]: "),
+        (
+            lambda: {"backup": {"bucket": {"bucket": "abc", "endpoint": secret(PLANTED)}}},
+            "endpoint: [secret] ",
+        ),
+        (lambda: {"workers": output(3)}, "workers: an Output is not supported here"),
+        (lambda: {"talos": output({})}, "talos: an Output is not supported here"),
+        (lambda: {"talos": {"extensions": [output("a/b")]}}, "extensions[0]: an Output is not"),
+        (lambda: {"worker_pools": output([])}, "worker_pools: an Output is not supported"),
+    ],
+)
+def test_a_bad_value_fails_before_any_resource(args: Any, problem: str) -> None:
+    lines, created = _failure(lambda: oxide.Cluster("c", args()))
+
+    assert problem in "\n".join(lines)
+    assert PLANTED not in "\n".join(lines)
+    assert created == []
+
+
+def test_the_constructor_rejects_a_bad_plain_entry_beside_an_output() -> None:
+    def program() -> None:
+        with pytest.raises(pulumi.RunError, match=r"admin_cidrs\[0\]: office is not a valid"):
+            oxide.Cluster("c", {"admin_cidrs": ["office", output("203.0.113.7")]})
+
+    record(program)
+
+
+def test_a_warning_about_an_output_is_logged_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    def warnings(wrap: Wrap) -> list[str]:
+        logged: list[str] = []
+        monkeypatch.setattr(pulumi.log, "warn", lambda text, *_: logged.append(text))
+        cluster(
+            lambda: {"admin_cidrs": [wrap("0.0.0.0/1")], "network": {"node_cidr_mask_size": 26}}
+        )
+        return logged
+
+    assert len(warnings(str)) == 2
+    assert warnings(output) == warnings(str)
+
+
+def test_current_is_recorded_beside_an_output(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(
+        "oxide_components.components.assembly.foundation.current_cidr", lambda: "192.0.2.9/32"
+    )
+    found = cluster(lambda: {"admin_cidrs": ["current", output("203.0.113.7")]})
+
+    assert found.named("c-identity").inputs["allows_current"] is True
+    assert "192.0.2.9/32" in json.dumps(found.named("c-firewall-worker").inputs["rules"])
+
+
+def test_a_running_cluster_keeps_a_tolerated_rule_when_it_gets_or_loses_an_output(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    rule = {"protocol": "tcp", "port": 443, "direction": "out", "destination_cidrs": ["0.0.0.0/0"]}
+    validated = {"talos_version": "v1.14.9", "contract": "v1.13", "awaits_talosctl": True}
+
+    def props(wrap: Wrap, name: str) -> ConfigCheckProps:
+        firewall = {"admin_cidrs": [wrap("203.0.113.7")], "extra_rules": [rule]}
+        found = record(lambda: _compose(firewall=firewall) and None).named(name)
+        return ConfigCheckProps(node_profiles=found.inputs["node_profiles"], **validated)
+
+    # As in a cluster whose servers exist, the settings' own validation only warns.
+    monkeypatch.setattr(Report, "problems", lambda *_, **__: ([], []))
+    plain, emptied = props(str, "c-cp-identity"), props(output, "c-cp-identity")
+    check = props(output, "c-cp-config-check")
+    refusals = {}
+    for has_server in (True, False):
+        monkeypatch.setattr(config_check, "_may_have_server", lambda _: has_server)  # noqa: B023
+        refusals[has_server] = len(list(ConfigCheckLifeCycle().check(None, check)))
+
+    assert refusals == {True: 0, False: 1}
+    assert config_refusals(emptied, plain) == []
+
+
+def with_bastion(address: Callable[[hcloud.Server], Any]) -> None:
+    """A composed cluster whose firewall and patch depend on a server in its own network."""
+    network = oxide.Network("c-network", {})
+    bastion = hcloud.Server(
+        "bastion", server_type="cx23", networks=[{"network_id": network.network_id}]
+    )
+    patch = {"machine": {"env": {"PROXY": bastion.ipv4_address}}}
+    firewall = oxide.Firewall("fw", {"admin_cidrs": [address(bastion)]})
+    parts = {"image": oxide.Image("image", {}), "secrets": oxide.TalosSecrets("secrets", {})}
+    own = {"cluster_name": "c", "count": 1, "cluster_config_patches": [patch]}
+    plane = oxide.ControlPlane("cp", {"network": network, "firewall": firewall, **parts, **own})
+    oxide.WorkerPool("worker", {"control_plane": plane, "count": 1})
+    oxide.CiliumRelease("cilium", {"control_plane": plane})
+
+
+def test_an_output_can_depend_on_the_network_of_its_own_cluster() -> None:
+    found = record(lambda: with_bastion(lambda server: server.ipv4_address))
+    address = found.named("bastion").outputs["ipv4Address"]
+
+    assert f"{address}/32" in found.named("fw-worker").inputs["rules"][0]["sourceIps"]
+    assert address in found.named("worker-1", SERVER).inputs["userData"]
+    assert "bastion" in found.named("cp-config-check").dependencies
+
+
+def test_a_bad_output_stops_a_composed_cluster_after_its_network() -> None:
+    lines, created = _failure(lambda: with_bastion(lambda server: server.server_type))
+
+    assert lines[1].startswith("Firewall fw:admin_cidrs[0]: cx23 is not a valid CIDR")
+    assert {one for one in created if not one.startswith("c-network")} == {"cp-identity", "bastion"}
+
+
+def test_a_composed_cluster_without_outputs_has_no_additional_resource() -> None:
+    assert record(lambda: _compose() and None).of_type("oxide:index:ConfigCheck") == []
+
+
+def test_a_pool_with_join_accepts_and_validates_outputs() -> None:
+    def pool(wrap: Wrap, tier: str = "db", count: int = 1) -> None:
+        own = {"labels": {"tier": wrap(tier)}, "config_patches": wrap([PATCH])}
+        # Pools of one cluster wait for each other, also across tests.
+        join = {**JOIN, "name": "outputs"}
+        oxide.WorkerPool("batch", {"join": join, "count": count, **own})
+
+    assert inputs(record(lambda: pool(output))) == inputs(record(lambda: pool(lambda one: one)))
+    for count in (0, 1):
+        lines, created = _failure(lambda: pool(output, "a b", count))  # noqa: B023
+        assert lines[1].startswith('WorkerPool batch:labels.tier: "a b" is not a label value')
+        assert created == []
+
+
+def test_a_preview_names_the_output_that_it_waits_for(monkeypatch: pytest.MonkeyPatch) -> None:
+    logged: list[str] = []
+    monkeypatch.setattr(outputs, "HINT_AFTER", 0.01)
+    monkeypatch.setattr(pulumi.log, "warn", lambda text, *_: logged.append(text))
+
+    async def slow() -> str:
+        while not logged:
+            await asyncio.sleep(0.01)
+        return "203.0.113.7"
+
+    recording.prepare()
+    monkeypatch.setattr(pulumi.runtime, "is_dry_run", lambda: True)
+    args = {"admin_cidrs": [slow()], "network": {"id": output(12)}}
+    pulumi.runtime.test(lambda: oxide.ClusterConfig.of("c", args).late)()
+
+    assert logged[0].startswith("Cluster c still waits for the Output in adminCidrs. ")

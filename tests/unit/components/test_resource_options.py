@@ -1,0 +1,118 @@
+"""Pulumi's resource options on the public components."""
+
+from collections.abc import Callable
+from typing import Any
+
+import pulumi
+import pytest
+
+import oxide_components as oxide
+from tests.support.recording import JOIN, record
+
+from .assembly.test_composition import ADMINS, _offline  # noqa: F401  `_offline` is a fixture
+
+PARTS = ["network", "firewall", "image", "secrets", "cp", "worker", "cilium"]
+OPEN = {"deletion_protection": False, "credentials": {"generation": 2}}
+
+
+def _composed(name: str, **options: Any) -> None:
+    """Declare a composed cluster in which the component `name` has the options."""
+    opts = dict.fromkeys(PARTS) | {name: pulumi.ResourceOptions(**options)}
+    parts = {
+        "network": oxide.Network("network", {}, opts["network"]),
+        "firewall": oxide.Firewall("firewall", {"admin_cidrs": ADMINS}, opts["firewall"]),
+        "image": oxide.Image("image", {}, opts["image"]),
+        "secrets": oxide.TalosSecrets("secrets", {}, opts["secrets"]),
+    }
+    plane = oxide.ControlPlane("cp", {**parts, **OPEN, "count": 3}, opts["cp"])
+    oxide.WorkerPool("worker", {"control_plane": plane, "count": 1}, opts["worker"])
+    oxide.CiliumRelease("cilium", {"control_plane": plane}, opts["cilium"])
+
+
+def _whole(name: str, **options: Any) -> None:
+    oxide.Cluster(name, {**OPEN, "admin_cidrs": ADMINS}, pulumi.ResourceOptions(**options))
+
+
+def _joined(name: str, **options: Any) -> None:
+    join = {**JOIN, "name": "options"}
+    oxide.WorkerPool(name, {"join": join, "count": 1}, pulumi.ResourceOptions(**options))
+
+
+def _secrets(name: str, **options: Any) -> None:
+    oxide.TalosSecrets(name, {"config_contract": "v1.13"}, pulumi.ResourceOptions(**options))
+
+
+def _balancer(name: str, **options: Any) -> None:
+    args = {
+        "cluster_name": "c",
+        "location": "nbg1",
+        "subnet_id": "1-10.0.0.0/24",
+        "private_address": "10.0.0.5",
+        "public": False,
+    }
+    oxide.ApiLoadBalancer(name, args, pulumi.ResourceOptions(**options))
+
+
+COMPONENTS = {
+    **dict.fromkeys(PARTS, _composed),
+    "whole": _whole,
+    "joined": _joined,
+    "standalone": _secrets,
+    "balancer": _balancer,
+}
+each_component = pytest.mark.parametrize(("name", "declare"), COMPONENTS.items(), ids=COMPONENTS)
+
+
+@each_component
+def test_protect_covers_every_child(name: str, declare: Callable[..., None]) -> None:
+    found = record(lambda: declare(name, protect=True)).registrations
+    components = (one for one in found if one.name == name and not one.custom)
+    (component,) = (one for one in components if one.type != "oxide:index:Operations")
+
+    children = [one for one in found if f"{component.type}$" in one.urn]
+    assert children
+    assert [one.name for one in children if not one.protect] == []
+
+
+def test_protected_secrets_protect_the_rotated_cas() -> None:
+    def in_protected_parent() -> None:
+        options = pulumi.ResourceOptions(protect=True)
+        _composed(
+            "secrets", parent=pulumi.ComponentResource("test:index:Keep", "keep", {}, options)
+        )
+
+    assert record(lambda: _composed("secrets", protect=True)).named("cp-authorities").protect
+    assert record(in_protected_parent).named("cp-authorities").protect
+    assert not record(lambda: _composed("network", protect=True)).named("cp-authorities").protect
+
+
+@each_component
+def test_an_option_that_pulumi_ignores_causes_one_warning(
+    name: str, declare: Callable[..., None], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    logged: list[str] = []
+    monkeypatch.setattr(pulumi.log, "warn", lambda text, *_: logged.append(text))
+
+    record(lambda: declare(name, ignore_changes=["count"]))
+
+    (warning,) = (text for text in logged if "resource option" in text)
+    assert f" {name}: the resource option ignore_changes has no effect on a component" in warning
+
+
+@pytest.mark.parametrize(
+    "option",
+    [
+        {"replace_on_changes": ["count"]},
+        {"delete_before_replace": True},
+        {"custom_timeouts": pulumi.CustomTimeouts(create="1h")},
+        {"import_": "12"},
+    ],
+    ids=lambda option: next(iter(option)),
+)
+def test_the_other_ignored_options(option: dict[str, Any], monkeypatch: pytest.MonkeyPatch) -> None:
+    logged: list[str] = []
+    monkeypatch.setattr(pulumi.log, "warn", lambda text, *_: logged.append(text))
+
+    record(lambda: _secrets("secrets", **option))
+
+    assert [text.split()[5] for text in logged] == list(option)

@@ -1,0 +1,139 @@
+"""The resources that a worker pool declares."""
+
+import pulumi
+import pytest
+
+from oxide_components import JoinArgs, WorkerPool, WorkerPoolArgs
+from oxide_components.settings.schema.settings import Settings
+from tests.support.recording import Recorder, record
+
+SERVER = "hcloud:index/server:Server"
+GROUP = "hcloud:index/placementGroup:PlacementGroup"
+
+
+def _pool(join: JoinArgs, count: int) -> Recorder:
+    return record(
+        lambda: (
+            WorkerPool(
+                "db",
+                WorkerPoolArgs(
+                    join=join,
+                    count=count,
+                    server_type="cx33",
+                    labels={"tier": "db"},
+                    taints=[{"key": "dedicated", "value": "db", "effect": "NoSchedule"}],
+                ),
+            )
+            and None
+        )
+    )
+
+
+def test_a_pool_has_one_server_per_worker_and_one_group_per_ten(join: JoinArgs) -> None:
+    recorder = _pool(join, 11)
+
+    assert recorder.children_of("db") == sorted(
+        [
+            (GROUP, "db-group-1"),
+            (GROUP, "db-group-2"),
+            ("oxide:index:ConfigCheck", "db-config-check"),
+        ]
+        + [(SERVER, f"db-{index}") for index in range(1, 12)]
+        + [
+            ("oxide:index:Deletion", f"db-{name}-deletion")
+            for name in (*range(1, 12), "group-1", "group-2")
+        ]
+    )
+    groups = {r.inputs["name"]: r for r in recorder.of_type(GROUP)}
+    assert set(groups) == {"demo-db-1", "demo-db-2"}
+    first, eleventh = recorder.named("db-1", SERVER), recorder.named("db-11", SERVER)
+    assert first.dependencies == ["db-config-check", "db-group-1"]
+    assert eleventh.dependencies == ["db-config-check", "db-group-2"]
+
+
+def test_a_pool_without_one_worker_keeps_the_names_of_the_others(join: JoinArgs) -> None:
+    args = WorkerPoolArgs(join=join, count=3, without=[2])
+    recorder = record(lambda: WorkerPool("db", args) and None)
+
+    servers = {one.name: one.inputs["name"] for one in recorder.of_type(SERVER)}
+    assert servers == {"db-1": "demo-db-1", "db-3": "demo-db-3"}
+
+
+def test_an_empty_pool_makes_nothing(join: JoinArgs) -> None:
+    assert _pool(join, 0).children_of("db") == []
+
+
+def test_growing_a_pool_changes_no_worker_that_exists(join: JoinArgs) -> None:
+    def servers(count: int) -> dict[str, dict[str, object]]:
+        # Ids of groups are the mocks' own counters.
+        return {
+            r.name: {k: v for k, v in r.inputs.items() if k != "placementGroupId"}
+            for r in _pool(join, count).of_type(SERVER)
+        }
+
+    small, large = servers(2), servers(5)
+    assert {name: large[name] for name in small} == small
+
+
+def test_no_setting_of_a_live_worker_can_replace_or_power_off_its_server(
+    join: JoinArgs,
+) -> None:
+    server = _pool(join, 1).named("db-1", SERVER)
+
+    assert {*("image", "location", "publicNets", "serverType", "sshKeys", "userData")} <= set(
+        server.ignore_changes
+    )
+    assert server.delete_before_replace
+    assert not server.protect
+
+
+def test_what_people_set_at_hetzner_beside_oxide_is_left_alone(join: JoinArgs) -> None:
+    server = _pool(join, 1).named("db-1", SERVER)
+
+    assert {
+        *("backups", "deleteProtection", "rebuildProtection", "placementGroupId"),
+        *("networks", "firewallIds", "labels"),
+    } <= set(server.ignore_changes)
+
+
+def test_a_worker_is_firewalled_and_labelled_from_its_first_second(join: JoinArgs) -> None:
+    server = _pool(join, 1).named("db-1", SERVER)
+
+    assert server.inputs["name"] == "demo-db-1"
+    assert server.inputs["firewallIds"] == [79]
+    assert server.inputs["labels"] == {
+        "cluster": "demo",
+        "managed-by": "oxide",
+        "role": "worker",
+        "pool": "db",
+        "index": "1",
+        "stack": "oxide.test",
+    }
+    assert server.inputs["networks"] == [{"subnetId": "12-10.0.1.0/24"}]
+
+
+def test_a_pool_without_a_server_type_has_that_of_a_stack(join: JoinArgs) -> None:
+    recorder = record(lambda: WorkerPool("db", {"join": join, "count": 1}) and None)
+
+    assert recorder.named("db-1", SERVER).inputs["serverType"] == Settings.worker_server_type
+
+
+def test_user_data_of_a_worker_is_secret(join: JoinArgs) -> None:
+    assert "userData" in _pool(join, 1).named("db-1", SERVER).secret_inputs
+
+
+def test_a_pool_with_fallback_types_chooses_between_them(join: JoinArgs) -> None:
+    args = WorkerPoolArgs(join=join, count=3, without=[2], fallback_server_types=["cpx32"])
+    pools: list[WorkerPool] = []
+    choice = record(lambda: pools.append(WorkerPool("db", args))).named("db-types").inputs
+
+    assert (choice["server_type"], choice["fallback_types"]) == ("cx33", ["cpx32"])
+    assert [node["name"] for node in choice["nodes"]] == ["demo-db-1", "demo-db-3"]
+    assert [node["fallback_types"] for node in pools[0].nodes] == [("cpx32",)] * 2
+
+
+def test_a_fallback_type_of_another_architecture_is_refused(join: JoinArgs) -> None:
+    args = WorkerPoolArgs(join=join, count=1, fallback_server_types=["cax21"])
+
+    with pytest.raises(pulumi.RunError, match="cax21 is an arm type and cannot replace cx33"):
+        record(lambda: WorkerPool("db", args) and None)

@@ -1,0 +1,158 @@
+"""Programs on a copy of Pulumi's SDK whose private parts have changed."""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pulumi
+import pytest
+
+ROOT = Path(__file__).parents[3]
+ROSTER, SERVER = "oxide:index:Roster", "hcloud:index/server:Server"
+
+DRIVER = """
+import asyncio, json, sys
+import pulumi
+import oxide_components as oxide
+from oxide_components import testing
+
+ADMINS = {"admin_cidrs": ["203.0.113.7/32"]}
+
+def whole():
+    return oxide.Cluster("c", {**ADMINS, "control_planes": 1, "workers": 0})
+
+def joined():
+    oxide.WorkerPool("joined", {"join": whole().join, "count": 1})
+
+def composed():
+    plane = oxide.ControlPlane("cp", {
+        "network": oxide.Network("network", {}),
+        "firewall": oxide.Firewall("firewall", ADMINS),
+        "image": oxide.Image("image", {}),
+        "secrets": oxide.TalosSecrets("secrets", {}),
+        "count": 1,
+    })
+    oxide.CiliumRelease("cilium", {"control_plane": plane})
+    return plane
+
+async def late_pool():
+    plane = composed()
+    await asyncio.sleep(1)
+    oxide.WorkerPool("late", {"control_plane": plane, "count": 1})
+
+def failing():
+    composed()
+    raise pulumi.RunError("the user's own error")
+
+class Mocks(testing.Mocks):
+    def new_resource(self, args):
+        types.append(args.typ)
+        return super().new_resource(args)
+
+for name in sys.argv[1:]:
+    types, error = [], ""
+    try:
+        testing.run(globals()[name], mocks=Mocks())
+    except pulumi.RunError as failure:
+        error = str(failure)
+    print(json.dumps([error, types]))
+"""
+
+
+@pytest.fixture
+def sdk(tmp_path):
+    shutil.copytree(Path(pulumi.__file__).parent, tmp_path / "pulumi")
+    return tmp_path / "pulumi"
+
+
+def _change(sdk, files, pattern, replacement):
+    changed = 0
+    for file in sdk.glob(files):
+        text, count = re.subn(pattern, replacement, file.read_text())
+        if count:
+            file.write_text(text)
+            changed += count
+    assert changed, f"the SDK has no {pattern}"
+
+
+def _run(sdk, *programs):
+    """Return the error and the registered types of each program."""
+    done = subprocess.run(
+        [sys.executable, "-c", DRIVER, *programs],
+        env={**os.environ, "PYTHONPATH": f"{sdk.parent}:{ROOT}"},
+        capture_output=True,
+        text=True,
+        timeout=240,
+    )
+    assert done.returncode == 0, done.stderr
+    return [json.loads(line) for line in done.stdout.splitlines()]
+
+
+def _is_unsupported(error):
+    return re.match(r"pulumi 3\S+ has changed or removed ", error)
+
+
+def test_renamed_functions_do_not_hide_a_late_pool(sdk):
+    _change(sdk, "runtime/stack.py", r"async def run\(\)", "async def renamed()")
+    _change(sdk, "runtime/stack.py", r"run_pulumi_func\(run\)", "run_pulumi_func(renamed)")
+    _change(sdk, "**/*.py", r"\b_sync_await\b", "_block_on")
+    # The providers' SDKs import the old name.
+    _change(sdk, "runtime/sync_await.py", r"\Z", "\n_sync_await = _block_on\n")
+    _change(sdk, "**/*.py", r"\b_get_rpc_manager\b", "_requests")
+
+    (error, types), (no_error, all_types) = _run(sdk, "late_pool", "composed")
+
+    assert "declared after the CiliumRelease" in error
+    assert ROSTER not in types
+    assert not no_error
+    assert ROSTER in all_types
+
+
+@pytest.mark.parametrize(
+    ("pattern", "replacement"),
+    [
+        (r"run_pulumi_func\(run\)", "run_pulumi_func(lambda: asyncio.ensure_future(run()))"),
+        (r"(?s)ex = e\n(.*?)raise ex\n", r"ex = [e]\n\1raise ex[0]\n"),
+    ],
+    ids=["own task", "hidden error"],
+)
+def test_an_unobservable_end_rejects_only_composed_clusters(sdk, pattern, replacement):
+    _change(sdk, "runtime/stack.py", pattern, replacement)
+
+    (error, types), (no_error, all_types) = _run(sdk, "failing", "joined")
+
+    assert _is_unsupported(error)
+    assert ROSTER not in types
+    assert not no_error
+    assert ROSTER in all_types
+
+
+def test_a_moved_urn_rejects_only_pools_that_join(sdk):
+    _change(sdk, "**/*.py", r'__dict__\["urn"\]', '__dict__["_urn"]')
+
+    (error, _), (no_error, _) = _run(sdk, "joined", "whole")
+
+    assert _is_unsupported(error)
+    assert not no_error
+
+
+@pytest.mark.parametrize(
+    ("files", "pattern", "replacement"),
+    [
+        ("resource.py", r"in self\._transformations:", "in list(self._transformations):"),
+        ("**/*.py", r"(def |\.)resources\(", r"\1sources("),
+    ],
+    ids=["copied transformations", "renamed method of Output"],
+)
+def test_no_server_is_registered_without_what_all_need(sdk, files, pattern, replacement):
+    _change(sdk, files, pattern, replacement)
+
+    ((error, types),) = _run(sdk, "whole")
+
+    assert _is_unsupported(error)
+    assert SERVER not in types
+    assert "oxide:index:Deletion" not in types

@@ -1,0 +1,194 @@
+"""The Gateway API CRDs: only pinned files are accepted, and installed CRDs are never downgraded."""
+
+import hashlib
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+from pulumi.output import Unknown
+
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.common.facts.versions import CILIUM_GATEWAY_API, CILIUM_KUBERNETES
+from oxide_components.errors import OxideError
+from oxide_components.provider.addons import gateway_api
+from oxide_components.provider.addons.gateway_api import GatewayApiLifeCycle, definitions
+from oxide_components.provider.addons.random_secrets import IpsecKeyLifeCycle, key_text
+from tests.support.by_text import ByText
+from tests.support.certificates import kubeconfig
+
+DEFINITION = "kind: CustomResourceDefinition\nmetadata: {name: gateways.example.com}\n"
+VERSION, CHANNEL = "gateway.networking.k8s.io/bundle-version", "gateway.networking.k8s.io/channel"
+
+
+@pytest.fixture(autouse=True)
+def _kept_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "kept").mkdir()
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path / "kept"))
+
+
+def test_every_cilium_has_a_version_whose_files_are_pinned() -> None:
+    assert CILIUM_GATEWAY_API.keys() == CILIUM_KUBERNETES.keys()
+    for version in CILIUM_GATEWAY_API.values():
+        kinds = {path.split("/")[1] for path in gateway_api._CHECKSUMS[version]}
+        # The CRDs that Cilium's operator requires for Gateways, and the optional TLSRoute.
+        assert kinds >= {
+            "gatewayclasses",
+            "gateways",
+            "grpcroutes",
+            "httproutes",
+            "referencegrants",
+            "tlsroutes",
+        }
+
+
+def test_a_file_of_ones_own_is_taken_as_it_is(tmp_path: Path) -> None:
+    file = tmp_path / "crds.yaml"
+    file.write_text(f"{DEFINITION}---\nkind: ConfigMap\nmetadata: {{name: other}}\n")
+    (one,) = definitions("v1.4.1", str(file), None)
+    assert one["metadata"]["name"] == "gateways.example.com"
+
+
+@pytest.mark.parametrize("text", ["- just\n- a list\n", "kind: ConfigMap\n", "a: [", ""])
+def test_a_file_without_definitions_is_refused(tmp_path: Path, text: str) -> None:
+    file = tmp_path / "crds.yaml"
+    file.write_text(text)
+    with pytest.raises(OxideError, match=r"crds\.yaml"):
+        definitions("v1.4.1", str(file), None)
+
+
+def test_another_file_than_the_pinned_one_is_refused(tmp_path: Path) -> None:
+    file = tmp_path / "crds.yaml"
+    file.write_text(DEFINITION)
+    checksum = hashlib.sha256(DEFINITION.encode()).hexdigest()
+    assert definitions("v1.4.1", f"{file.as_uri()}#sha256={checksum}", None)
+    with pytest.raises(OxideError, match="is not the file that was pinned"):
+        definitions("v1.4.1", f"{file.as_uri()}#sha256={'0' * 64}", None)
+
+
+def _refusals(olds: dict[str, Any], news: dict[str, Any]) -> list[str]:
+    return [one.reason for one in ByText(GatewayApiLifeCycle()).check(olds, news).failures]
+
+
+def test_the_preview_has_the_files_that_the_run_applies(tmp_path: Path) -> None:
+    """Regression: their download failed after four workers had been wiped."""
+    file = tmp_path / "crds.yaml"
+    file.write_text(DEFINITION)
+    checksum = hashlib.sha256(DEFINITION.encode()).hexdigest()
+    address = f"{file.as_uri()}#sha256={checksum}"
+    news = {"version": "v1.4.1", "manifest": address, "kubeconfig": Unknown()}
+    assert _refusals({}, news) == []
+    # Neither the run nor an unrelated change downloads the file again.
+    file.unlink()
+    assert definitions("v1.4.1", address, None)
+    gone = {**news, "manifest": f"{file.as_uri()}#sha256={'0' * 64}"}
+    assert _refusals(gone, gone) == []
+
+    (reason,) = _refusals(news, gone)
+    assert "crds.yaml cannot be downloaded" in reason
+    assert _refusals({}, {**gone, "version": Unknown()}) == []
+
+
+@pytest.mark.parametrize("text", ["", "something else"])
+def test_a_kept_file_that_somebody_has_changed_is_fetched_again(tmp_path: Path, text: str) -> None:
+    file = tmp_path / "crds.yaml"
+    file.write_text(DEFINITION)
+    checksum = hashlib.sha256(DEFINITION.encode()).hexdigest()
+    for _ in range(2):
+        assert definitions("v1.4.1", f"{file.as_uri()}#sha256={checksum}", None)
+        (kept,) = (tmp_path / "kept").iterdir()
+        assert kept.read_text() == DEFINITION
+        kept.write_text(text)
+
+
+def test_the_cache_is_not_written_through_a_symlink(tmp_path: Path) -> None:
+    file, other = tmp_path / "crds.yaml", tmp_path / "other"
+    file.write_text(DEFINITION)
+    other.write_text("mine")
+    address = f"{file.as_uri()}#sha256={hashlib.sha256(DEFINITION.encode()).hexdigest()}"
+    definitions("v1.4.1", address, None)
+    (kept,) = (tmp_path / "kept").iterdir()
+    kept.unlink()
+    kept.symlink_to(other)
+
+    assert definitions("v1.4.1", address, None)
+    assert other.read_text() == "mine"
+
+
+@pytest.mark.parametrize(
+    ("present", "wanted", "kept"),
+    [
+        ({}, {VERSION: "v1.4.1"}, ""),
+        ({VERSION: "v1.3.0"}, {VERSION: "v1.4.1"}, ""),
+        ({VERSION: "v1.10.0"}, {VERSION: "v1.4.1"}, "is newer than v1.4.1"),
+        ({CHANNEL: "experimental"}, {CHANNEL: "standard"}, "experimental channel"),
+        ({CHANNEL: "standard"}, {CHANNEL: "experimental"}, ""),
+    ],
+)
+def test_what_is_newer_or_knows_more_stays(
+    present: dict[str, str], wanted: dict[str, str], kept: str
+) -> None:
+    reason = gateway_api._kept_reason(present, wanted)
+    assert bool(reason) == bool(kept)
+    assert kept in reason
+
+
+def _with_standard_bundle(
+    version: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> dict[str, Any]:
+    """Fake a cluster whose policy denies the experimental channel, and return the inputs."""
+
+    def crd(version: str, channel: str) -> dict[str, Any]:
+        metadata = {"name": "tlsroutes", "annotations": {VERSION: version, CHANNEL: channel}}
+        return {"kind": "CustomResourceDefinition", "metadata": metadata}
+
+    def answer(_api: object, _server: str, method: str, *_: object) -> tuple[int, bytes]:
+        if method == "GET":
+            return 200, json.dumps(crd(version, "standard")).encode()
+        message = "ValidatingAdmissionPolicy 'safe' with binding 'bound' denied request: no"
+        return 422, json.dumps({"message": message}).encode()
+
+    monkeypatch.setattr(KubernetesApi, "request_to", answer)
+    file = tmp_path / "crds.yaml"
+    file.write_text(json.dumps(crd("v1.6.1", "experimental")))
+    return {"version": "v1.6.1", "manifest": str(file), "kubeconfig": kubeconfig(300)}
+
+
+def test_a_protected_crd_of_the_right_version_is_kept(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    warnings: list[str] = []
+    monkeypatch.setattr(gateway_api, "log_warning", lambda _, text: warnings.append(text))
+    news = _with_standard_bundle("v1.6.1", tmp_path, monkeypatch)
+
+    assert _refusals({}, news) == []
+    ByText(GatewayApiLifeCycle()).create(news)
+
+    (warning,) = warnings
+    assert "already has version v1.6.1" in warning
+
+
+def test_a_protected_crd_of_an_older_version_fails_the_preview(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (reason,) = _refusals({}, _with_standard_bundle("v1.5.0", tmp_path, monkeypatch))
+
+    assert "`kubectl delete validatingadmissionpolicybinding bound`" in reason
+
+
+def test_a_renewed_kubeconfig_applies_nothing_again() -> None:
+    olds = {"version": "v1.4.1", "manifest": None, "digest": None, "kubeconfig": "a"}
+    provider = ByText(GatewayApiLifeCycle())
+    assert not provider.diff("gateway-api", olds, {**olds, "kubeconfig": "b"}).changes
+    assert provider.diff("gateway-api", olds, {**olds, "version": "v1.5.0"}).changes
+    assert provider.diff("gateway-api", olds, {**olds, "digest": "c"}).changes
+
+
+def test_an_ipsec_key_is_new_for_every_number_and_of_the_length_of_its_algorithm() -> None:
+    number, algorithm, key, bits = key_text(3).split(" ")
+    assert (number, algorithm, bits) == ("3+", "rfc4106(gcm(aes))", "128")
+    assert len(bytes.fromhex(key)) == 20
+    assert key_text(3) != key_text(3)
+    provider = ByText(IpsecKeyLifeCycle())
+    assert not provider.diff("ipsec-key", {"key_id": 3}, {"key_id": 3}).changes
+    assert provider.diff("ipsec-key", {"key_id": 3}, {"key_id": 4}).changes

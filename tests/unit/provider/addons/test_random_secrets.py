@@ -1,0 +1,72 @@
+"""A cluster keeps its volume encryption passphrase. A new one is generated only if it has none."""
+
+import base64
+from typing import Any
+
+import pytest
+
+from oxide_components.clients.kubernetes.api import ApiUnavailableError
+from oxide_components.errors import OxideError
+from oxide_components.provider.addons import random_secrets
+from oxide_components.provider.addons.random_secrets import PassphraseLifeCycle
+from tests.support.by_text import ByText
+
+PROPS = {"kubeconfig": "planted", "value": None, "urn": ""}
+
+
+class _Api:
+    secrets: list[dict[str, Any]] | None
+
+    def __init__(self, _kubeconfig: str) -> None:
+        pass
+
+    def items(self, path: str) -> list[dict[str, Any]]:
+        assert path.endswith(
+            "/kube-system/secrets?fieldSelector=metadata.name%3Dhcloud-csi-encryption"
+        )
+        if self.secrets is None:
+            raise ApiUnavailableError("https://192.0.2.1:6443: timed out")
+        return self.secrets
+
+
+@pytest.fixture
+def cluster(monkeypatch: pytest.MonkeyPatch) -> type[_Api]:
+    _Api.secrets = []
+    monkeypatch.setattr(random_secrets, "KubernetesApi", _Api)
+    return _Api
+
+
+def test_a_new_stack_takes_over_what_a_snapshot_has_brought(cluster: type[_Api]) -> None:
+    old = base64.b64encode(b"planted-passphrase").decode()
+    cluster.secrets = [{"data": {"encryption-passphrase": old}}]
+
+    outs = ByText(PassphraseLifeCycle()).create(PROPS).outs
+    # The engine records nothing that is None, and no urn.
+    recorded = {key: value for key, value in outs.items() if value is not None and key != "urn"}
+    assert recorded == {"value": "planted-passphrase"}
+
+
+@pytest.mark.parametrize("secrets", [[], [{}], [{"data": {"other": "eA=="}}]])
+def test_a_cluster_without_one_gets_a_new_one(
+    cluster: type[_Api], secrets: list[dict[str, Any]]
+) -> None:
+    cluster.secrets = secrets
+    drawn = [ByText(PassphraseLifeCycle()).create(PROPS).outs["value"] for _ in range(2)]
+
+    assert [len(one) for one in drawn] == [43, 43]
+    assert drawn[0] != drawn[1]
+
+
+def test_none_is_drawn_while_the_cluster_is_silent(cluster: type[_Api]) -> None:
+    cluster.secrets = None
+
+    with pytest.raises(
+        OxideError, match=r"192\.0\.2\.1:6443: timed out.* Kubernetes API is reachable"
+    ):
+        ByText(PassphraseLifeCycle()).create(PROPS)
+
+
+def test_a_recorded_one_stays_whatever_the_kubeconfig_is() -> None:
+    news = {**PROPS, "kubeconfig": "renewed"}
+
+    assert not ByText(PassphraseLifeCycle()).diff("passphrase", {"value": "planted"}, news).changes

@@ -1,0 +1,96 @@
+"""`pulumi up --refresh` restores what was deleted from a Helm release."""
+
+import pytest
+
+from oxide_components.provider.addons import release_drift
+from oxide_components.provider.addons.release_drift import ReleaseDrift
+from tests.support.certificates import kubeconfig
+from tests.support.engine import Engine, FailedError
+from tests.support.stored_objects import APPS, SYSTEM, StoredObjects
+
+MANIFEST = """
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: cilium-config, labels: {team: a, team: b}}
+data: {since: 2026-01-01}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: cilium}
+---
+apiVersion: apps/v1
+kind: DaemonSet
+metadata: {name: cilium, namespace: kube-system}
+---
+apiVersion: batch/v1
+kind: Job
+metadata: {name: certificate}
+"""
+AGENTS, CONFIG = f"{APPS}/daemonsets/cilium", f"{SYSTEM}/configmaps/cilium-config"
+ROLE = "/apis/rbac.authorization.k8s.io/v1/clusterroles/cilium"
+WANTED = {"cluster_name": "demo", "releases": ["cilium", "absent"], "kubeconfig": kubeconfig(300)}
+
+
+@pytest.fixture
+def cluster(monkeypatch: pytest.MonkeyPatch) -> StoredObjects:
+    made = StoredObjects(monkeypatch)
+    made.install("cilium", MANIFEST)
+    return made
+
+
+@pytest.fixture
+def engine() -> Engine:
+    made = Engine(ReleaseDrift)
+    made.up(WANTED)
+    return made
+
+
+def test_deleted_objects_come_back_after_a_refresh(cluster: StoredObjects, engine: Engine) -> None:
+    for path in (AGENTS, CONFIG, ROLE):
+        del cluster.objects[path]
+    assert not engine.up(WANTED)
+
+    engine.refresh()
+    assert engine.up(WANTED)
+
+    assert cluster.objects.keys() >= {AGENTS, CONFIG, ROLE}
+    config = cluster.objects[CONFIG]
+    assert config["data"] == {"since": "2026-01-01"}
+    assert config["metadata"]["labels"] == {"team": "b", "app.kubernetes.io/managed-by": "Helm"}
+    assert config["metadata"]["annotations"]["meta.helm.sh/release-name"] == "cilium"
+    assert not engine.up(WANTED)
+
+
+def test_a_finished_job_is_no_drift(cluster: StoredObjects, engine: Engine) -> None:
+    del cluster.objects["/apis/batch/v1/namespaces/kube-system/jobs/certificate"]
+    engine.refresh()
+
+    assert not engine.previewed(WANTED)
+
+
+def test_a_rejected_object_fails_the_run_and_stays_open(
+    cluster: StoredObjects, engine: Engine
+) -> None:
+    del cluster.objects[AGENTS]
+    cluster.post_status = 403
+    engine.refresh()
+    with pytest.raises(FailedError, match="rejects DaemonSet cilium of the Helm release cilium"):
+        engine.up(WANTED)
+
+    cluster.post_status = 201
+    assert engine.up(WANTED)
+    assert AGENTS in cluster.objects
+
+
+def test_a_refresh_that_gets_no_answer_warns_and_forgets_nothing(
+    cluster: StoredObjects, engine: Engine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    warnings: list[str] = []
+    monkeypatch.setattr(release_drift, "log_warning", lambda _, text: warnings.append(text))
+    del cluster.objects[AGENTS]
+    engine.refresh()
+    cluster.silent.add("https://127.0.0.1:6443")
+    engine.refresh()
+
+    assert "were not checked" in warnings[0]
+    assert engine.previewed(WANTED)

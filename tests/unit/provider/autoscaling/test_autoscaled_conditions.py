@@ -1,0 +1,45 @@
+"""`rollout.waitFor` in autoscaled pools. tests/model has the fixed nodes."""
+
+from typing import Any
+
+import pytest
+
+from oxide_components.errors import OxideError
+from oxide_components.provider.autoscaling.autoscaled_pool import AutoscaledPoolLifeCycle
+from oxide_components.provider.nodes.wait_conditions import ConditionCheck
+from tests.support.by_text import ByText
+from tests.support.living import Living
+
+from .test_autoscaled_pool import GROUP, Pool
+
+CONDITION = {"resource": "volumes", "json_path": "{.status.health}", "value": "ok", "timeout": 60}
+
+
+@pytest.fixture
+def pool(living: Living, monkeypatch: pytest.MonkeyPatch) -> Pool:
+    """A pool whose volume is permanently degraded once one of its three servers is deleted."""
+    pool = Pool(living, monkeypatch)
+    monkeypatch.setattr(
+        ConditionCheck, "unmet_reason", lambda _: "degraded" if len(pool.servers) < 3 else None
+    )
+    return pool
+
+
+def _props(pool: Pool) -> dict[str, Any]:
+    return pool.props(wait_for=[CONDITION])
+
+
+def test_the_next_outdated_node_is_not_cordoned_while_a_condition_fails(pool: Pool) -> None:
+    with pytest.raises(OxideError, match=r"demo-worker-2 is not drained: .* 60 s: degraded"):
+        ByText(AutoscaledPoolLifeCycle()).update("demo", _props(pool), _props(pool))
+
+    assert [one for one in pool.cluster.done if "worker-2" in one] == []
+
+
+def test_the_removal_of_a_pool_stops_and_returns_its_other_nodes_to_service(pool: Pool) -> None:
+    pool.serves = [GROUP]
+    with pytest.raises(OxideError, match=r"demo-worker-2 is not drained: .* add the pool back"):
+        ByText(AutoscaledPoolLifeCycle()).delete("demo", _props(pool))
+
+    assert len(pool.servers) == 2
+    assert pool.cluster.cordoned() == []

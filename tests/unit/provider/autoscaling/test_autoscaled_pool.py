@@ -1,0 +1,581 @@
+"""
+Outdated nodes of an autoscaled pool are replaced one by one, and all are deleted with the pool.
+"""
+
+import json
+import time
+from collections.abc import Iterable
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from requests import ConnectTimeout
+
+from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.common.facts import naming
+from oxide_components.common.facts.naming import NODE_GROUP_LABEL, node_group
+from oxide_components.engine.life_cycle import UnfinishedError
+from oxide_components.engine.properties import dump
+from oxide_components.errors import OxideError
+from oxide_components.provider import cluster_access
+from oxide_components.provider.autoscaling import autoscaled_pool, pending_pods
+from oxide_components.provider.autoscaling.autoscaled_pool import AutoscaledPoolLifeCycle
+from tests.support.by_text import ByText
+from tests.support.living import Living
+from tests.unit.provider.nodes.actions.test_waits import _not_ready
+
+GROUP = node_group("demo", "worker")
+
+
+def server(name: str, address: str, config: str = "", network: int = 7) -> Any:
+    """A Hetzner server. With a config, it is one that the autoscaler created."""
+    made = {NODE_GROUP_LABEL: "demo-worker", "pool": "worker", "config": config} if config else {}
+    made["cluster"] = "demo"
+    link = SimpleNamespace(network=SimpleNamespace(id=network), ip=address)
+    id_ = int(name.rsplit("-", 1)[1])
+    found = SimpleNamespace(id=id_, name=name, labels=made, private_net=[link], protection={})
+
+    def update(*, labels: dict[str, str]) -> Any:
+        found.labels = labels
+        return found
+
+    found.update = update
+    found.reload = lambda: None
+    found.status = "running"
+    return found
+
+
+def autoscaler(most: int, groups: Iterable[str]) -> dict[str, Any]:
+    """The autoscaler's pod."""
+    command = [f"--nodes=0:{most}:cx33:nbg1:{group}" for group in groups]
+    return {"metadata": {"name": "autoscaler-1"}, "spec": {"containers": [{"command": command}]}}
+
+
+class Pool:
+    """The fake cluster's three workers as autoscaled nodes. All but the last have an old config."""
+
+    def __init__(self, living: Living, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.living, self.cluster = living, living.cluster
+        self.servers = [
+            server(f"demo-worker-{i}", f"10.0.1.{i}", "old" if i < 3 else "new") for i in (1, 2, 3)
+        ]
+        self.serves: list[str] = []
+        """The node groups that the autoscaler manages. Empty if it has no Deployment."""
+        self.replicas = 1
+        self.most = 5
+        self.autoscalers: list[Any] = []
+        """Its pods."""
+        self.pods: dict[str, Any] = {}
+        """Pods on nodes."""
+        self.is_silent = False
+        """Whether Hetzner is unreachable."""
+        fakes: Any = self.cluster
+        fakes.request = self._request
+        self._others, fakes.items = self.cluster.items, self._items
+        monkeypatch.setattr(cluster_access, "Talosctl", lambda _: self.cluster)
+        monkeypatch.setattr(autoscaled_pool, "KubernetesApi", lambda *_, **__: self.cluster)
+        hetzner = SimpleNamespace(servers=SimpleNamespace(get_all=self._listed))
+        monkeypatch.setattr(hetzner_api, "client", lambda *_: hetzner)
+        monkeypatch.setattr(autoscaled_pool, "remove_server", self._remove)
+
+    def _listed(self, **_selector: Any) -> list[Any]:
+        if self.is_silent:
+            raise ConnectTimeout("timed out")
+        # A user has renamed it.
+        control_plane = server("office-1", "10.0.0.11")
+        control_plane.labels = naming.labels("demo", pool="cp", index=1)
+        return [control_plane, *self.servers]
+
+    def _remove(self, server: Any) -> None:
+        self.servers.remove(server)
+        self.cluster.done.append(f"remove {server.name}")
+
+    def _request(self, method: str, path: str, patch: Any = None, *_: str) -> tuple[int, bytes]:
+        if method == "DELETE":
+            self.cluster.done.append(f"delete pod {path.rpartition('/pods/')[2]}")
+            return 200, b"{}"
+        assert path.endswith("/deployments/cluster-autoscaler")
+        if not self.serves:
+            return 404, b""
+        if method == "PATCH":
+            (container,) = patch["spec"]["template"]["spec"]["containers"]
+            self.serves = [one.rpartition(":")[2] for one in container["command"]]
+            self.replicas = patch["spec"]["replicas"]
+            served = ", ".join(self.serves) if self.replicas else "nothing"
+            self.cluster.done.append(f"the autoscaler serves {served}")
+        return 200, json.dumps(self._deployment()).encode()
+
+    def _items(self, path: str) -> list[dict[str, Any]]:
+        if "/deployments?" in path:
+            return [self._deployment()] if self.serves else []
+        if path.startswith("/api/v1/nodes?labelSelector=hcloud"):
+            found = self._others("/api/v1/nodes")
+            return [node for node in found if "-worker-" in node["metadata"]["name"]]
+        if path.endswith("labelSelector=app%3Dcluster-autoscaler"):
+            return self.autoscalers
+        if (name := path.rpartition("spec.nodeName%3D")[2]) in self.pods:
+            return [self.pods[name]]
+        return self._others(path)
+
+    def _deployment(self) -> dict[str, Any]:
+        return {"spec": {"replicas": self.replicas, "template": autoscaler(self.most, self.serves)}}
+
+    def props(self, **changes: Any) -> dict[str, Any]:
+        known = self.living.props("demo-cp-1")
+        return {
+            **{key: known[key] for key in ("cluster_name", "control_planes")},
+            "pool": "worker",
+            "config": "new",
+            "held": "",
+            "option": f"0:{self.most}:cx33:nbg1:{GROUP}",
+            "kubeconfig": "planted-kubeconfig",
+            "talosconfig": "planted-talosconfig",
+            "drain_timeout": 60.0,
+            "node_timeout": 60.0,
+            "max_unavailable": 1.0,
+            "skip_nodes": [],
+            "urn": "",
+            **changes,
+        }
+
+
+@pytest.fixture
+def pool(living: Living, monkeypatch: pytest.MonkeyPatch) -> Pool:
+    return Pool(living, monkeypatch)
+
+
+def test_nodes_with_an_old_config_are_announced_and_replaced_one_after_another(pool: Pool) -> None:
+    props = pool.props()
+
+    assert ByText(AutoscaledPoolLifeCycle()).diff("demo", props, props).changes
+    assert pool.living.said == [
+        "demo-worker-1 is drained and deleted",
+        "demo-worker-2 is drained and deleted",
+    ]
+    ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
+    assert pool.cluster.done == [
+        *("cordon demo-worker-1", "remove demo-worker-1", "delete demo-worker-1"),
+        *("cordon demo-worker-2", "remove demo-worker-2", "delete demo-worker-2"),
+    ]
+    assert not ByText(AutoscaledPoolLifeCycle()).diff("demo", props, props).changes
+
+
+def test_nodes_on_servers_that_people_have_renamed_are_drained(pool: Pool) -> None:
+    for one, name in zip(pool.servers, ("demo-worker-2", "db", "demo-worker-3"), strict=True):
+        pool.cluster.nodes[one.name]["spec"]["providerID"] = f"hcloud://{one.id}"
+        one.name = name
+    props = pool.props()
+
+    ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
+    assert pool.cluster.done == [
+        *("cordon demo-worker-1", "remove demo-worker-2", "delete demo-worker-1"),
+        *("cordon demo-worker-2", "remove db", "delete demo-worker-2"),
+    ]
+
+
+def test_a_node_that_a_cut_off_run_has_cordoned_comes_back_where_it_is_wanted_again(
+    pool: Pool,
+) -> None:
+    pool.cluster.set_unschedulable("demo-worker-3", True)
+    props = pool.props(held="rollout.pause")
+    ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
+
+    assert pool.cluster.cordoned() == []
+
+
+def _label_as_autoscaled(pool: Pool) -> None:
+    for one in pool.servers:
+        node = pool.cluster.nodes[one.name]
+        labels = {NODE_GROUP_LABEL: GROUP, naming.POOL_NODE_LABEL: "worker"}
+        node["metadata"].setdefault("labels", {}).update(labels)
+        node["spec"]["providerID"] = f"hcloud://{one.id}"
+
+
+def _removed(pool: Pool) -> list[str]:
+    return [one.split()[1] for one in pool.cluster.done if one.startswith("remove ")]
+
+
+@pytest.mark.parametrize(
+    ("not_ready", "cordoned", "order"),
+    [((1, 2), (), (1, 2)), ((2,), (), (2, 1)), ((), (2,), (2, 1))],
+    ids=["both NotReady", "the second NotReady", "the second cordoned by a killed run"],
+)
+def test_outdated_nodes_that_are_out_of_service_are_replaced_first(
+    pool: Pool, not_ready: tuple[int, ...], cordoned: tuple[int, ...], order: tuple[int, ...]
+) -> None:
+    _label_as_autoscaled(pool)
+    for index in not_ready:
+        _not_ready(pool.living, f"demo-worker-{index}")
+    for index in cordoned:
+        pool.cluster.set_unschedulable(f"demo-worker-{index}", True)
+    props = pool.props()
+
+    ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
+
+    assert _removed(pool) == [f"demo-worker-{index}" for index in order]
+
+
+def test_the_advice_for_a_new_node_that_is_not_ready_suits_an_autoscaled_node(pool: Pool) -> None:
+    _label_as_autoscaled(pool)
+    _not_ready(pool.living, "demo-worker-3")
+    props = pool.props()
+
+    with pytest.raises(OxideError, match="`hcloud server delete 3`") as caught:
+        ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
+    assert "skipNodes" not in str(caught.value)
+
+    # The cloud controller deletes the Node object of a deleted server.
+    del pool.servers[2], pool.cluster.nodes["demo-worker-3"]
+    ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
+    assert _removed(pool) == ["demo-worker-1", "demo-worker-2"]
+
+
+def test_the_revert_of_a_killed_replacement_uncordons_the_node(
+    pool: Pool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def killed(*_args: Any, **_options: Any) -> None:
+        raise SystemExit
+
+    del pool.servers[2]
+    life_cycle, old = ByText(AutoscaledPoolLifeCycle()), pool.props(config="old")
+    monkeypatch.setattr(autoscaled_pool.AutoscaledNode, "empty", killed)
+    with pytest.raises(SystemExit):
+        life_cycle.update("demo", old, pool.props())
+    assert pool.cluster.cordoned() == ["demo-worker-1"]
+
+    assert life_cycle.diff("demo", old, old).changes
+    life_cycle.update("demo", old, old)
+
+    assert pool.cluster.cordoned() == []
+    assert not life_cycle.diff("demo", old, old).changes
+
+
+def test_a_pause_keeps_old_nodes(pool: Pool) -> None:
+    props = pool.props(held="rollout.pause")
+
+    assert not ByText(AutoscaledPoolLifeCycle()).diff("demo", props, props).changes
+    assert pool.living.said[0].startswith("waits (rollout.pause): demo-worker-1")
+    ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
+    assert pool.cluster.done == []
+
+
+def test_a_node_that_cannot_be_drained_stays_in_service_and_stops_the_roll_out(pool: Pool) -> None:
+    pool.cluster.blocked = {"demo-worker-1"}
+    props = pool.props()
+
+    with pytest.raises(
+        OxideError, match=r"demo-worker-1: timed out waiting for the drain.*disruption budget web"
+    ):
+        ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
+    assert pool.cluster.done == ["cordon demo-worker-1", "uncordon demo-worker-1"]
+    assert len(pool.servers) == 3
+
+
+def test_a_protected_node_is_refused_before_it_is_drained(pool: Pool) -> None:
+    pool.servers[0].protection = {"delete": True, "rebuild": True}
+    props = pool.props()
+
+    life_cycle = ByText(AutoscaledPoolLifeCycle())
+    for step in (life_cycle.diff, life_cycle.update):
+        with pytest.raises(OxideError, match="hcloud server disable-protection demo-worker-1"):
+            step("demo", props, props)
+    with pytest.raises(OxideError, match="demo-worker-1 cannot be removed"):
+        life_cycle.delete("demo", props)
+    assert pool.cluster.done == []
+    assert len(pool.servers) == 3
+    # Nothing is to be deleted there.
+    assert not life_cycle.diff("demo", props, pool.props(held="rollout.pause")).changes
+
+
+def test_a_silent_hetzner_fails_no_preview_but_the_update(pool: Pool) -> None:
+    pool.is_silent = True
+    props = pool.props()
+
+    assert ByText(AutoscaledPoolLifeCycle()).diff("demo", props, props).changes
+    assert "Hetzner: timed out" in pool.living.said[0]
+    with pytest.raises(OxideError, match="Hetzner: timed out"):
+        ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
+
+
+def test_a_server_with_the_same_labels_in_another_network_is_somebody_elses(pool: Pool) -> None:
+    pool.servers.append(server("demo-worker-4", "10.0.1.4", "old", network=8))
+    ByText(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
+
+    assert [left.name for left in pool.servers] == ["demo-worker-4"]
+
+
+def _leave_pods_without_a_place(monkeypatch: pytest.MonkeyPatch, seconds: float = 10**6) -> None:
+    """Leave the pods unschedulable for a while after the first drain."""
+    looks: list[float] = []
+
+    def waiting(*_: Any) -> set[str]:
+        looks.append(time.monotonic())
+        return {"default/web"} if len(looks) > 1 and looks[-1] < looks[0] + seconds else set()
+
+    pod = {"metadata": {"ownerReferences": [{"uid": "web"}]}}
+    monkeypatch.setattr(autoscaled_pool, "pods_to_move", lambda *_: [pod])
+    for module in (autoscaled_pool, pending_pods):
+        monkeypatch.setattr(module, "waiting_pods", waiting)
+
+
+def test_a_node_stays_in_service_until_another_has_its_pods(
+    pool: Pool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """New nodes may fail with the new config. The old nodes must then keep running."""
+    props = pool.props()
+
+    for _ in range(2):
+        _leave_pods_without_a_place(monkeypatch)
+        with pytest.raises(OxideError, match="no node runs default/web"):
+            ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
+        assert len(pool.servers) == 3
+        assert pool.cluster.cordoned() == []
+        assert pool.cluster.nodes["demo-worker-1"]["metadata"]["annotations"] == {}
+        assert ByText(AutoscaledPoolLifeCycle()).diff("demo", props, props).changes
+
+
+def test_pods_that_had_no_node_before_do_not_hold_up_the_replacement(
+    pool: Pool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """More pods may be pending than the pool can ever hold."""
+    pod = {"metadata": {"ownerReferences": [{"uid": "queue"}]}}
+    monkeypatch.setattr(autoscaled_pool, "pods_to_move", lambda *_: [pod])
+    for module in (autoscaled_pool, pending_pods):
+        monkeypatch.setattr(module, "waiting_pods", lambda *_: {"default/queue-9"})
+    props = pool.props()
+    ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
+
+    assert [server.name for server in pool.servers] == ["demo-worker-3"]
+
+
+def test_a_pool_that_may_not_grow_lets_a_node_go_first_and_the_next_run_waits_for_its_pods(
+    pool: Pool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    _leave_pods_without_a_place(monkeypatch, seconds=100)
+    pool.most = 3
+    pool.servers[1].labels["config"] = "new"
+    props = pool.props()
+    life_cycle = ByText(AutoscaledPoolLifeCycle())
+
+    with pytest.raises(UnfinishedError, match="no node runs default/web") as failed:
+        life_cycle.update("demo", props, props)
+    assert [server.name for server in pool.servers] == ["demo-worker-2", "demo-worker-3"]
+    left = dump(failed.value.recorded)
+    # Hetzner has no old node any more.
+    assert life_cycle.diff("demo", left, props).changes
+    outs = life_cycle.update("demo", left, props).outs
+    assert not life_cycle.diff("demo", outs, props).changes
+
+
+@pytest.mark.parametrize(
+    ("change", "need"),
+    [
+        ({"labels": {"hcloud/node-group": GROUP, "kind": "new"}}, "it needs kind=old"),
+        (
+            {"taints": [{"key": "gpu", "value": "", "effect": "NoSchedule"}]},
+            "every other node has a taint",
+        ),
+    ],
+    ids=["label", "taint"],
+)
+def test_a_node_whose_pods_no_new_one_would_take_is_not_touched(
+    pool: Pool, change: dict[str, Any], need: str
+) -> None:
+    pool.serves = [GROUP]
+    owner = {"uid": "web", "controller": True}
+    pool.pods["demo-worker-1"] = {
+        "metadata": {"name": "web", "namespace": "default", "ownerReferences": [owner]},
+        "spec": {"nodeSelector": {"kind": "old", "kubernetes.io/os": "linux"}},
+    }
+    node = {"hcloud/node-group": GROUP, "kubernetes.io/os": "linux", "kind": "old"}
+    for other in ("demo-worker-3", "demo-cp-1", "demo-cp-2", "demo-cp-3"):
+        pool.cluster.nodes[other]["spec"]["taints"] = [{"key": "own", "effect": "NoSchedule"}]
+    props = pool.props(expected={"labels": node, **change})
+    life_cycle = ByText(AutoscaledPoolLifeCycle())
+
+    assert life_cycle.diff("demo", props, props).changes
+    assert need in pool.living.said[-1]
+    for _ in range(2):
+        with pytest.raises(OxideError, match=r"default/web .* new nodes of pool worker have diff"):
+            life_cycle.update("demo", props, props)
+    assert pool.cluster.done == []
+
+    # The autoscaler has just deleted a server, and its Node still accepts any pod.
+    pool.servers.pop()
+    pool.cluster.nodes["demo-worker-3"]["spec"]["taints"] = []
+    pool.cluster.nodes["demo-worker-3"]["metadata"]["labels"] = node
+    with pytest.raises(OxideError, match="new nodes of pool worker have diff"):
+        life_cycle.update("demo", props, props)
+
+    fitting = pool.props(expected={"labels": node})
+    assert life_cycle.diff("demo", props, fitting).changes
+    assert pool.living.said[-1] == "demo-worker-2 is drained and deleted"
+
+
+def test_the_last_pool_stops_the_autoscaler_before_its_nodes_go(pool: Pool) -> None:
+    pool.serves = [GROUP]
+    ByText(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
+
+    assert pool.cluster.done[0] == "the autoscaler serves nothing"
+    assert pool.servers == []
+
+
+def test_a_pool_takes_its_own_nodes_alone(pool: Pool) -> None:
+    """As with `pulumi destroy --target`, the autoscaler still creates nodes for all pools."""
+    other = node_group("demo", "other")
+    pool.serves = [other, GROUP]
+    pool.servers[2].labels["pool"] = "other"
+    life_cycle = ByText(AutoscaledPoolLifeCycle())
+    life_cycle.delete("demo", pool.props())
+
+    assert pool.cluster.done[0] == f"the autoscaler serves {other}"
+    assert [server.name for server in pool.servers] == ["demo-worker-3"]
+
+    # The next run has the pool again, but its state does not show that the Deployment was changed.
+    life_cycle.create(pool.props())
+    assert pool.serves == [other, GROUP]
+
+
+def test_an_autoscaler_with_other_pools_goes_on(pool: Pool) -> None:
+    pool.serves = [node_group("demo", "other")]
+    ByText(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
+
+    assert not any("autoscaler" in entry for entry in pool.cluster.done)
+    assert pool.servers == []
+
+
+def test_a_pool_that_cannot_go_is_in_service_again(pool: Pool) -> None:
+    """The operator may revert the removal, and Pulumi would then see no diff."""
+    pool.serves = [GROUP]
+    pool.cluster.blocked = {"demo-worker-2"}
+    kept = {"cluster-autoscaler.kubernetes.io/scale-down-disabled": "true"}
+    metadata = pool.cluster.nodes["demo-worker-3"]["metadata"]
+    metadata["annotations"] = dict(kept)
+
+    with pytest.raises(OxideError, match="demo-worker-2: timed out waiting for the drain"):
+        ByText(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
+    assert pool.cluster.cordoned() == []
+    assert metadata["annotations"] == kept, "it is the user's"
+    assert f"the autoscaler serves {GROUP}" in pool.cluster.done
+
+
+def test_an_autoscaler_that_does_not_end_in_time_goes_on(pool: Pool) -> None:
+    pool.serves, pool.autoscalers = [GROUP], [autoscaler(3, [GROUP])]
+
+    with pytest.raises(OxideError, match="the cluster autoscaler to stop after"):
+        ByText(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
+    assert pool.cluster.done == ["the autoscaler serves nothing", f"the autoscaler serves {GROUP}"]
+
+
+@pytest.mark.parametrize("phase", ["Failed", "Succeeded"])
+def test_a_finished_pod_of_the_autoscaler_does_not_keep_its_pool(pool: Pool, phase: str) -> None:
+    pool.serves = [GROUP]
+    pool.autoscalers = [{**autoscaler(3, [GROUP]), "status": {"phase": phase}}]
+    ByText(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
+
+    assert pool.servers == []
+
+
+def test_an_empty_pool_makes_the_autoscaler_forget_what_its_nodes_were_like(
+    pool: Pool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Otherwise a new label of the pool would start no node."""
+    pool.servers.pop()
+    pool.autoscalers = [autoscaler(3, [GROUP])]
+    props = pool.props()
+    ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
+
+    assert "delete pod autoscaler-1" in pool.cluster.done
+
+
+def test_a_refresh_after_a_run_that_was_cut_off_makes_the_next_one_put_the_pool_back(
+    pool: Pool,
+) -> None:
+    props = pool.props(held="rollout.pause")
+    pool.serves, pool.replicas = [GROUP], 0
+    assert ByText(AutoscaledPoolLifeCycle()).read("demo", props).outs == props
+    pool.cluster.set_unschedulable("demo-worker-3", True)
+    olds = ByText(AutoscaledPoolLifeCycle()).read("demo", props).outs
+
+    assert ByText(AutoscaledPoolLifeCycle()).diff("demo", olds, props).changes
+    ByText(AutoscaledPoolLifeCycle()).update("demo", olds, props)
+    assert pool.cluster.cordoned() == []
+    assert f"the autoscaler serves {GROUP}" in pool.cluster.done
+
+
+def test_pods_of_others_without_a_place_do_not_stop_the_roll_out(
+    pool: Pool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """
+    More pods may be pending than the pool can hold, and their number may grow during the
+    replacement.
+    """
+    pods = [
+        {
+            "metadata": {"namespace": "default", "name": name, "ownerReferences": [{"uid": name}]},
+        }
+        for name in ("queue", "web")
+    ]
+    monkeypatch.setattr(pool.cluster, "items", lambda _: pods)
+
+    api: Any = pool.cluster
+    assert pending_pods.waiting_pods(api, {"web"}) == {"default/web"}
+
+
+def test_no_server_goes_while_the_cluster_does_not_answer(pool: Pool) -> None:
+    """The API may only be restarting, and the server's pods would be killed without a drain."""
+    pool.cluster.api_down = True
+
+    with pytest.raises(OxideError, match="timed out"):
+        ByText(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
+    assert len(pool.servers) == 3
+
+
+def test_no_node_is_deleted_with_a_local_volume(pool: Pool) -> None:
+    pool.cluster.local_volumes = {"demo-worker-2"}
+    life_cycle, props = ByText(AutoscaledPoolLifeCycle()), pool.props()
+    erased = "default/local-demo-worker-2 would be erased"
+
+    for change in (life_cycle.diff, life_cycle.update):
+        with pytest.raises(OxideError, match=erased):
+            change("demo", props, props)
+    with pytest.raises(OxideError, match=erased):
+        life_cycle.delete("demo", props)
+    assert pool.cluster.done == []
+
+
+def test_a_pool_is_not_removed_while_the_fixed_workers_are_down(pool: Pool) -> None:
+    cluster = pool.cluster
+    del pool.servers[2]
+    for name in ("demo-cp-1", "demo-cp-2", "demo-cp-3"):
+        cluster.nodes[name]["spec"]["taints"] = [{"key": "cp", "effect": "NoSchedule"}]
+    cluster.kill("demo-worker-3")
+    cluster.blocked = {"demo-worker-1"}
+
+    with pytest.raises(OxideError, match="demo-worker-3 is not Ready"):
+        ByText(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
+    assert cluster.done == []
+
+
+FALLBACK = f"{GROUP}-cpx32"
+
+
+def test_a_node_on_a_fallback_type_stays_while_that_is_listed(pool: Pool) -> None:
+    del pool.servers[:2]
+    pool.servers[0].labels[NODE_GROUP_LABEL] = FALLBACK
+    listed = pool.props(fallback_options=[f"0:5:cpx32:nbg1:{FALLBACK}"])
+    life_cycle = ByText(AutoscaledPoolLifeCycle())
+
+    assert not life_cycle.diff("demo", listed, listed).changes
+    life_cycle.update("demo", listed, pool.props())
+    assert "remove demo-worker-3" in pool.cluster.done
+
+
+def test_the_groups_of_fallback_types_go_with_their_pool(pool: Pool) -> None:
+    pool.serves = [GROUP, FALLBACK, "other"]
+    props = pool.props(fallback_options=[f"0:5:cpx32:nbg1:{FALLBACK}"])
+
+    ByText(AutoscaledPoolLifeCycle()).delete("demo", props)
+    assert pool.serves == ["other"]
+    ByText(AutoscaledPoolLifeCycle()).create(props)
+    assert pool.serves == ["other", GROUP, FALLBACK]

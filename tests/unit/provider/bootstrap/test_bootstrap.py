@@ -1,0 +1,896 @@
+"""The guarded bootstrap, tested with a fake talosctl that responds from a table."""
+
+import json
+import stat
+import sys
+import time
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any, ClassVar
+
+import pytest
+from pulumi.output import Unknown
+from pulumi.runtime.rpc import UNKNOWN
+
+from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.common.process import progress
+from oxide_components.engine.properties import load
+from oxide_components.errors import OxideError
+from oxide_components.provider.bootstrap import bootstrap
+from oxide_components.provider.bootstrap import refusals as bootstrap_refusals
+from oxide_components.provider.bootstrap.bootstrap import BootstrapLifeCycle
+from oxide_components.provider.bootstrap.refusals import BootstrapProps
+from oxide_components.provider.hetzner.project import Project
+from oxide_components.provider.nodes import waiting
+from tests.support.by_text import ByText, this_run
+from tests.support.fake_cluster import service_text
+
+# Without the packages of the virtualenv it starts in half the time.
+_FAKE = """#!{python} -IS
+import json, os, pathlib, sys
+table = json.loads(pathlib.Path({table!r}).read_text())
+flags = [a for a in sys.argv[1:] if a.startswith("--")]
+words = [a for a in sys.argv[1:] if not a.startswith("--")]
+node = next(f for f in flags if f.startswith("--nodes=")).split("=")[1]
+recovery = [f for f in flags if f.startswith("--recover-")]
+with open({log!r}, "a") as log:
+    log.write(" ".join([node, *words, *recovery]) + "\\n")
+answer = table["answers"].get(f"{{node}} {{' '.join(words)}}")
+if answer is None:
+    print("error: rpc error: code = Unavailable desc = no route to host", file=sys.stderr)
+    sys.exit(1)
+if words[-1] == "start":
+    table["answers"][" ".join([node, *words[:-1]])] = {running!r}
+    pathlib.Path({table!r}).write_text(json.dumps(table))
+if "bootstrap" in words and not answer.startswith("error"):
+    lacks_image = table["pulls_that_fail"] > 0
+    table["pulls_that_fail"] -= 1
+    for key in table["answers"]:
+        if key.endswith("etcd members") and not lacks_image:
+            table["answers"][key] = "member"
+    pathlib.Path({table!r}).write_text(json.dumps(table))
+if answer.startswith("error"):
+    print(answer, file=sys.stderr)
+    sys.exit(1)
+print(answer)
+"""
+
+
+class FakeTalos:
+    """A talosctl on PATH with scripted responses and a log of its calls."""
+
+    def __init__(self, directory: Path) -> None:
+        self._table = directory / "table.json"
+        self._log = directory / "calls.log"
+        self._log.touch()
+        script = directory / "talosctl"
+        script.write_text(
+            _FAKE.format(
+                python=sys.executable,
+                table=str(self._table),
+                log=str(self._log),
+                running=service_text(),
+            )
+        )
+        script.chmod(script.stat().st_mode | stat.S_IXUSR)
+
+    def answer(self, answers: dict[str, str], *, pulls_that_fail: int = 0) -> None:
+        """
+        Set the answers by node and words. After a bootstrap etcd runs, unless it lacks its image.
+        """
+        table = {"answers": answers, "pulls_that_fail": pulls_that_fail}
+        self._table.write_text(json.dumps(table))
+
+    def calls(self, word: str) -> list[str]:
+        return [line for line in self._log.read_text().splitlines() if word in line.split()]
+
+
+class FakeHetzner:
+    """A Hetzner project with only these servers."""
+
+    all: ClassVar[list[Any]] = []
+
+    @property
+    def servers(self) -> "FakeHetzner":
+        return self
+
+    def get_all(self, **_selector: Any) -> list[Any]:
+        return self.all
+
+
+def _server(id_: str, address: str) -> Any:
+    ipv4 = SimpleNamespace(ip=address) if address else None
+    return SimpleNamespace(id=int(id_), status="running", public_net=SimpleNamespace(ipv4=ipv4))
+
+
+def _sees(monkeypatch: pytest.MonkeyPatch, ids: dict[int, str] | None) -> None:
+    """Make Hetzner list control planes with these server IDs. None makes it unreachable."""
+    seen = ids and {f"demo-cp-{i}": _server(id_, f"192.0.2.{i}") for i, id_ in ids.items()}
+    monkeypatch.setattr(BootstrapProps, "seen", lambda *_: seen)
+
+
+ALL = {1: "1001", 2: "1002", 3: "1003"}
+"""IDs of the servers in the state."""
+
+
+@pytest.fixture
+def talos(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeTalos:
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    # Locks are machine-wide: another test run must not stop this one.
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    monkeypatch.setattr(bootstrap, "BOOT_TIMEOUT", 0.0)
+    monkeypatch.setattr(bootstrap, "ETCD_TIMEOUT", 0.0)
+    monkeypatch.setattr(hetzner_api, "client", lambda *_: FakeHetzner())
+    monkeypatch.chdir(tmp_path)
+    Path("etcd.db").write_bytes(b"checksum")
+    return FakeTalos(tmp_path)
+
+
+def _props() -> dict[str, Any]:
+    return {
+        "cluster_name": "demo",
+        "talosconfig": "context: planted-talosconfig",
+        "control_planes": [
+            {
+                "name": f"demo-cp-{index}",
+                "private_address": f"10.0.0.1{index}",
+                "public_address": f"192.0.2.{index}",
+                "server_id": str(1000 + index),
+            }
+            for index in (1, 2, 3)
+        ],
+        "subnet_id": "5-10.0.0.0/24",
+        "urn": "",
+    }
+
+
+def _answers(has_data: dict[int, bool | None], bootstrap_says: str = "done") -> dict[str, str]:
+    """Responses of control planes with data (True), without data (False), or unreachable (None)."""
+    answers = {}
+    for index, data in has_data.items():
+        if data is None:
+            continue
+        node = f"10.0.0.1{index}"
+        answers |= {
+            f"{node} list /var/lib/etcd": "NODE   NAME\n.\nmember" if data else "NODE   NAME\n.",
+            f"{node} get machinestatus": "spec:\n    stage: booting",
+            f"{node} bootstrap": bootstrap_says,
+            f"{node} etcd members": "member" if data else "error: no etcd",
+            f"{node} etcd status": f"NODE        LEADER    LEARNER   ERRORS\n{node}   12ab      false     ",
+        }
+    return answers
+
+
+EMPTY: dict[int, bool | None] = {1: False, 2: False, 3: False}
+
+
+def test_a_fresh_cluster_is_bootstrapped_once_on_the_first_control_plane(talos: FakeTalos) -> None:
+    talos.answer(_answers(EMPTY))
+
+    ByText(BootstrapLifeCycle()).create(_props())
+
+    assert talos.calls("bootstrap") == ["10.0.0.11 bootstrap"]
+
+
+def test_a_node_whose_etcd_directory_does_not_exist_yet_holds_no_data(talos: FakeTalos) -> None:
+    missing = (
+        "error: rpc error: code = Unknown desc = lstat /var/lib/etcd: no such file or directory"
+    )
+    answers = _answers(EMPTY)
+    talos.answer(
+        {
+            **answers,
+            **{key: missing for key in answers if " list " in key},
+            **{f"10.0.0.1{i} list /var/lib": "NODE   NAME\n.\nkubelet" for i in EMPTY},
+        }
+    )
+
+    ByText(BootstrapLifeCycle()).create(_props())
+
+    assert talos.calls("bootstrap") == ["10.0.0.11 bootstrap"]
+
+
+@pytest.mark.parametrize(
+    "disk",
+    ["NODE   NAME\n.", "error: rpc error: code = Unknown desc = lstat /var/lib: no such file"],
+)
+def test_a_node_that_has_not_mounted_its_disk_is_not_taken_for_an_empty_one(
+    talos: FakeTalos, monkeypatch: pytest.MonkeyPatch, disk: str
+) -> None:
+    monkeypatch.setattr("oxide_components.provider.bootstrap.bootstrap.BOOT_TIMEOUT", 0)
+    missing = (
+        "error: rpc error: code = Unknown desc = lstat /var/lib/etcd: no such file or directory"
+    )
+    talos.answer(
+        {
+            **_answers(EMPTY),
+            "10.0.0.12 list /var/lib/etcd": missing,
+            "10.0.0.12 list /var/lib": disk,
+        }
+    )
+
+    with pytest.raises(OxideError, match="cp-2 has not mounted its disk"):
+        ByText(BootstrapLifeCycle()).create(_props())
+
+    assert talos.calls("bootstrap") == []
+
+
+def test_a_firewall_that_shuts_this_machine_out_looks_like_silence(talos: FakeTalos) -> None:
+    talos.answer({})
+    with pytest.raises(
+        OxideError, match=r"timed out waiting for .* after 0 s: demo-cp-1: .*adminCidrs"
+    ):
+        ByText(BootstrapLifeCycle()).create(_props())
+
+
+@pytest.mark.parametrize("private", [False, True])
+def test_a_firewall_is_not_suspected_where_there_is_none_or_it_has_let_somebody_in(
+    talos: FakeTalos, private: bool
+) -> None:
+    talos.answer({} if private else _answers({**EMPTY, 3: None}))
+    props = _props()
+    if private:
+        for node in props["control_planes"]:
+            node["public_address"] = node["private_address"]
+
+    with pytest.raises(OxideError, match=r"timed out waiting for .* after 0 s: demo-cp-") as raised:
+        ByText(BootstrapLifeCycle()).create(props)
+
+    assert "adminCidrs" not in str(raised.value)
+
+
+@pytest.mark.parametrize("member", [1, 2, 3])
+def test_data_anywhere_means_success_without_a_call(talos: FakeTalos, member: int) -> None:
+    talos.answer(_answers({**EMPTY, member: True}))
+
+    ByText(BootstrapLifeCycle()).create(_props())
+
+    assert talos.calls("bootstrap") == []
+
+
+@pytest.mark.parametrize("silent", [1, 2, 3])
+def test_a_control_plane_that_does_not_answer_is_a_refusal_that_names_it(
+    talos: FakeTalos, silent: int
+) -> None:
+    talos.answer(_answers({**EMPTY, silent: None}))
+
+    with pytest.raises(OxideError, match=f"demo-cp-{silent}"):
+        ByText(BootstrapLifeCycle()).create(_props())
+
+    assert talos.calls("bootstrap") == []
+
+
+def test_a_restarting_etcd_is_never_bootstrapped_around(talos: FakeTalos) -> None:
+    answers = _answers({**EMPTY, 2: True})
+    answers["10.0.0.12 etcd members"] = "error: etcd is starting"
+    talos.answer(answers)
+
+    with pytest.raises(OxideError, match="etcd"):
+        ByText(BootstrapLifeCycle()).create(_props())
+
+    assert talos.calls("bootstrap") == []
+
+
+def test_an_answer_lost_earlier_counts_as_bootstrapped(talos: FakeTalos) -> None:
+    refusal = "error: rpc error: code = AlreadyExists desc = etcd data directory is not empty"
+    answers = _answers(EMPTY, refusal)
+    answers["10.0.0.11 etcd members"] = "member"
+    talos.answer(answers)
+
+    ByText(BootstrapLifeCycle()).create(_props())
+
+
+@pytest.mark.parametrize("reason", ["bootstrap is not available yet", "time is not in sync yet"])
+def test_a_node_that_still_boots_is_waited_for(
+    talos: FakeTalos, reason: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    refusal = f"error: rpc error: code = FailedPrecondition desc = {reason}"
+    talos.answer(_answers(EMPTY, refusal))
+    monkeypatch.setattr(bootstrap, "ETCD_TIMEOUT", 30.0)
+    ready = iter([_answers(EMPTY)])
+
+    def pause(_seconds: float) -> None:
+        for answers in ready:
+            talos.answer(answers)
+            break
+
+    clock = SimpleNamespace(monotonic=time.monotonic, sleep=pause)
+    monkeypatch.setattr("oxide_components.common.process.progress.time", clock)
+
+    ByText(BootstrapLifeCycle()).create(_props())
+
+    assert len(talos.calls("bootstrap")) == 2
+
+
+NO_IMAGE = 'Failed to run pre stage: failed to pull image "registry.k8s.io/etcd:v3.6.12": not found'
+
+
+@pytest.fixture
+def patient(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Use longer timeouts, and check for failed Talos services on every poll."""
+    monkeypatch.setattr(bootstrap, "ETCD_TIMEOUT", 30.0)
+    monkeypatch.setattr(bootstrap, "BOOT_TIMEOUT", 30.0)
+    monkeypatch.setattr(waiting, "REVIVAL_INTERVAL", 0.0)
+    monkeypatch.setattr(
+        "oxide_components.common.process.progress.time.sleep", lambda _seconds: None
+    )
+
+
+def test_etcd_that_talos_has_given_up_is_bootstrapped_again_on_the_same_node(
+    talos: FakeTalos, patient: None, said: list[str]
+) -> None:
+    given_up = {"10.0.0.11 service etcd": service_text(NO_IMAGE)}
+    talos.answer({**_answers(EMPTY), **given_up}, pulls_that_fail=1)
+
+    ByText(BootstrapLifeCycle()).create(_props())
+
+    assert talos.calls("bootstrap") == ["10.0.0.11 bootstrap"] * 2
+    assert said == [f"demo-cp-1: bootstrapping etcd again: {NO_IMAGE}"]
+
+
+@pytest.mark.parametrize(
+    ("holders", "event"),
+    [
+        # Another process has bootstrapped the cluster in the meantime.
+        ([3], NO_IMAGE),
+        (
+            [],
+            "Failed to run pre stage: error verifying snapshot: snapshot file integrity check failed",
+        ),
+    ],
+)
+def test_no_second_etcd_is_founded_and_no_broken_snapshot_tried_again(
+    talos: FakeTalos, patient: None, monkeypatch: pytest.MonkeyPatch, holders: list[int], event: str
+) -> None:
+    monkeypatch.setattr(bootstrap, "ETCD_TIMEOUT", 1.0)
+    answers = {**_answers(EMPTY), "10.0.0.11 service etcd": service_text(event)}
+    talos.answer(answers, pulls_that_fail=9)
+    refusal = bootstrap._bootstrap_refusal
+
+    def bootstrapped(*args: Any) -> str | None:
+        reason = refusal(*args)
+        found = {f"10.0.0.1{i} list /var/lib/etcd": "NODE   NAME\n.\nmember" for i in holders}
+        talos.answer({**answers, **found}, pulls_that_fail=9)
+        return reason
+
+    monkeypatch.setattr(bootstrap, "_bootstrap_refusal", bootstrapped)
+    with pytest.raises(OxideError, match="etcd after 1 s"):
+        ByText(BootstrapLifeCycle()).create(_props())
+
+    assert talos.calls("bootstrap") == ["10.0.0.11 bootstrap"]
+
+
+def test_a_kubelet_that_talos_has_given_up_is_started_for_the_first_api_server(
+    talos: FakeTalos, patient: None, said: list[str]
+) -> None:
+    answers = {
+        **_answers(EMPTY),
+        "10.0.0.11 version": "ok",
+        "10.0.0.11 service kubelet": service_text(NO_IMAGE),
+        "10.0.0.11 service kubelet start": "started",
+    }
+    talos.answer(answers)
+
+    ByText(BootstrapLifeCycle()).create(_props())
+
+    assert talos.calls("start") == ["10.0.0.11 service kubelet start"]
+    assert said == [f"demo-cp-1: restarting its kubelet: {NO_IMAGE}"]
+
+
+def test_a_control_plane_that_a_killed_run_has_left_off_is_started_once(
+    talos: FakeTalos, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    talos.answer(_answers({1: False, 2: None, 3: False}))
+    monkeypatch.setattr(bootstrap, "BOOT_TIMEOUT", 30.0)
+    monkeypatch.setattr(bootstrap, "POWER_CHECK_AFTER", 0.0)
+    monkeypatch.setattr(
+        "oxide_components.common.process.progress.time.sleep", lambda _seconds: None
+    )
+    started: list[str] = []
+
+    def power(project: Project, name: str, *, on: bool) -> bool:
+        assert (project.cluster, on) == ("demo", True)
+        started.append(name)
+        talos.answer(_answers(EMPTY))
+        return True
+
+    monkeypatch.setattr(Project, "power", power)
+    ByText(BootstrapLifeCycle()).create(_props())
+
+    assert started == ["demo-cp-2"]
+    assert talos.calls("bootstrap") == ["10.0.0.11 bootstrap"]
+
+
+def test_a_final_refusal_of_the_node_is_shown_in_one_line(talos: FakeTalos) -> None:
+    refusal = "error: rpc error: code = PermissionDenied desc = not authorized"
+    talos.answer(_answers(EMPTY, refusal))
+
+    with pytest.raises(OxideError, match="not authorized") as caught:
+        ByText(BootstrapLifeCycle()).create(_props())
+
+    assert "\n" not in str(caught.value)
+    assert "planted" not in str(caught.value)
+
+
+def test_without_talosctl_the_error_says_where_to_get_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))
+
+    with pytest.raises(OxideError, match="talosctl is not on PATH"):
+        ByText(BootstrapLifeCycle()).create(_props())
+
+
+@pytest.fixture
+def said(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """The provider's persistent messages in the engine's display."""
+    texts: list[str] = []
+
+    def log(_urn: str | None, text: str, *, ephemeral: bool, severity: Any) -> None:
+        if not ephemeral:
+            texts.append(text)
+
+    monkeypatch.setattr(progress, "_log", log)
+    return texts
+
+
+def _restoring() -> dict[str, Any]:
+    return {**_props(), "restore_from": "./etcd.db"}
+
+
+def _on_servers(*ids: object, **more: Any) -> dict[str, Any]:
+    planned = _props()["control_planes"]
+    nodes = [{**planned[place], "server_id": id_} for place, id_ in enumerate(ids)]
+    return {**_props(), **more, "control_planes": nodes}
+
+
+def _refusals(olds: dict[str, Any], news: dict[str, Any]) -> list[str]:
+    return [
+        failure.reason for failure in ByText(BootstrapLifeCycle()).check(olds, news).failures or []
+    ]
+
+
+@pytest.mark.parametrize(
+    ("size", "flags"), [(4128, ""), (4096, " --recover-skip-hash-check")], ids=["sent", "copied"]
+)
+def test_a_cluster_without_data_starts_from_the_snapshot(
+    talos: FakeTalos, said: list[str], size: int, flags: str
+) -> None:
+    Path("etcd.db").write_bytes(bytes(size))
+    talos.answer(_answers(EMPTY))
+
+    ByText(BootstrapLifeCycle()).update("demo", _props(), _restoring())
+
+    assert talos.calls("bootstrap") == [f"10.0.0.11 bootstrap --recover-from=./etcd.db{flags}"]
+    assert said == [
+        "etcd was restored from ./etcd.db; backup.restoreFrom is no longer needed: `pulumi config rm --path backup.restoreFrom`"
+    ]
+
+
+def test_a_restore_waits_for_a_control_plane_that_is_being_wiped(talos: FakeTalos) -> None:
+    wiped = {"10.0.0.12 get machinestatus": "spec:\n    stage: resetting"}
+    talos.answer(_answers({**EMPTY, 2: True}) | wiped)
+
+    with pytest.raises(OxideError, match="demo-cp-2: its reset has not finished"):
+        ByText(BootstrapLifeCycle()).update("demo", _props(), _restoring())
+
+    assert talos.calls("bootstrap") == []
+
+
+@pytest.mark.parametrize("member", [1, 2, 3])
+def test_nothing_is_restored_beside_data_whoever_else_is_silent(
+    talos: FakeTalos, said: list[str], member: int
+) -> None:
+    silent: dict[int, bool | None] = {1: None, 2: None, 3: None}
+    talos.answer(_answers({**silent, member: True}))
+
+    ByText(BootstrapLifeCycle()).update("demo", _props(), _restoring())
+
+    assert talos.calls("bootstrap") == []
+    assert "nothing was restored" in said[0]
+    assert f"demo-cp-{member} already has etcd data" in said[0]
+
+
+@pytest.mark.parametrize("silent", [1, 2, 3])
+def test_nothing_is_restored_while_a_silent_control_plane_may_hold_data(
+    talos: FakeTalos, silent: int
+) -> None:
+    talos.answer(_answers({**EMPTY, silent: None}))
+
+    with pytest.raises(OxideError, match=f"demo-cp-{silent}"):
+        ByText(BootstrapLifeCycle()).update("demo", _props(), _restoring())
+
+    assert talos.calls("bootstrap") == []
+
+
+def test_data_that_keeps_a_snapshot_out_and_does_not_start_is_named(talos: FakeTalos) -> None:
+    answers = _answers({**EMPTY, 2: True})
+    answers["10.0.0.12 etcd members"] = "error: etcdserver: no leader"
+    talos.answer(answers)
+
+    with pytest.raises(OxideError, match="etcd with its data on demo-cp-2 after"):
+        ByText(BootstrapLifeCycle()).update("demo", _props(), _restoring())
+
+
+def test_a_restore_ends_when_every_control_plane_votes(talos: FakeTalos) -> None:
+    answers = _answers(EMPTY)
+    answers["10.0.0.13 etcd status"] = answers["10.0.0.13 etcd status"].replace("false", "true")
+    talos.answer(answers)
+
+    with pytest.raises(OxideError, match="demo-cp-3: is a learner"):
+        ByText(BootstrapLifeCycle()).update("demo", _props(), _restoring())
+
+
+@pytest.mark.parametrize("ids", [("1", "2", "3"), (Unknown(), Unknown(), Unknown()), ("9",)])
+def test_new_servers_everywhere_are_refused_without_a_snapshot(
+    talos: FakeTalos, monkeypatch: pytest.MonkeyPatch, ids: tuple[object, ...]
+) -> None:
+    talos.answer({})
+    _sees(monkeypatch, {})
+    monkeypatch.setattr(BootstrapProps, "has_leftovers", lambda _: True)
+    (refusal,) = _refusals(_props(), _on_servers(*ids))
+
+    assert "Set backup.restoreFrom to an etcd snapshot" in refusal
+    assert _refusals(_props(), _on_servers(*ids, restore_from="./etcd.db")) == []
+
+
+@pytest.mark.parametrize("restoring", [{}, {"restore_from": "./etcd.db"}])
+def test_servers_that_took_the_quorum_with_them_are_not_made_anew(
+    talos: FakeTalos, monkeypatch: pytest.MonkeyPatch, restoring: dict[str, str]
+) -> None:
+    talos.answer(_living([1, 2, 3], 2, 3))
+    _sees(monkeypatch, {1: "1001"})
+    (refusal,) = _refusals(_props(), _on_servers("1001", Unknown(), Unknown(), **restoring))
+
+    assert "the servers of demo-cp-2, demo-cp-3 are gone" in refusal
+    assert "'All control planes are lost'" in refusal
+    assert _refusals(_props(), _on_servers("1001", "1002", Unknown(), **restoring)) == []
+
+
+def test_successors_that_a_run_without_preview_has_made_already_do_not_hide_the_loss(
+    talos: FakeTalos, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    talos.answer(_living([1, 2, 3], 2, 3))
+    _sees(monkeypatch, {1: "1001", 2: "7", 3: "7"})
+    (refusal,) = _refusals(_props(), _on_servers("1001", "7", "7"))
+
+    assert "the servers of demo-cp-2, demo-cp-3 are gone" in refusal
+
+
+def test_control_planes_that_never_joined_etcd_are_no_loss(
+    talos: FakeTalos, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    talos.answer(_living([1], 2, 3))
+    _sees(monkeypatch, {1: "1001"})
+    assert _refusals(_props(), _on_servers("1001", Unknown(), Unknown())) == []
+
+
+def test_a_server_that_is_to_be_replaced_is_not_taken_for_one_that_the_state_has_lost(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    _sees(monkeypatch, ALL)
+    this_run().cluster("demo").replacing = {"demo-cp-3"}
+    assert _refusals(_props(), _on_servers("1001", "1002", Unknown())) == []
+    (refusal,) = _refusals(_props(), _on_servers("1001", Unknown(), Unknown()))
+    assert "exist at Hetzner but are missing from the stack's state: demo-cp-2. " in refusal
+
+
+def test_servers_that_are_about_to_be_replaced_are_not_taken_for_lost_ones(
+    talos: FakeTalos, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The engine requests a diff for each server before it deletes any."""
+    talos.answer(_living([1, 2, 3]))
+    _sees(monkeypatch, ALL)
+    this_run().cluster("demo").replacing = {"demo-cp-2", "demo-cp-3"}
+    assert _refusals(_props(), _on_servers("1001", Unknown(), Unknown())) == []
+
+
+def test_where_no_server_is_on_record_none_is_lost(
+    talos: FakeTalos, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    talos.answer(_living([1, 2, 3]))
+    _sees(monkeypatch, ALL)
+    monkeypatch.setattr(BootstrapProps, "has_leftovers", lambda *_: True)
+    assert _refusals(_on_servers("", "", ""), _on_servers("1001", "1002", "1003")) == []
+
+
+def test_a_newer_server_without_a_public_address_is_of_the_same_project(
+    talos: FakeTalos, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    talos.answer({"10.0.0.12 version": "v1.13.9"})
+    monkeypatch.setattr(BootstrapProps, "seen", lambda *_: {"demo-cp-1": _server("9", "")})
+    assert ByText(BootstrapLifeCycle()).read("demo", _props()).outs == _props()
+
+
+@pytest.mark.parametrize("restoring", [{}, {"restore_from": "./etcd.db"}])
+def test_a_state_that_has_lost_living_servers_is_no_loss_of_etcd(
+    monkeypatch: pytest.MonkeyPatch, restoring: dict[str, str]
+) -> None:
+    _sees(monkeypatch, ALL)
+    (refusal,) = _refusals(_props(), _on_servers(Unknown(), Unknown(), Unknown(), **restoring))
+
+    assert "missing from the stack's state: demo-cp-1, demo-cp-2, demo-cp-3. " in refusal
+    assert "`oxide recover`" in refusal
+    assert "destroy" not in refusal
+
+
+@pytest.mark.parametrize(
+    ("wanted", "shown", "refusal", "warning"),
+    [
+        (Unknown(), "198.51.100.9", "has 198.51.100.9 at Hetzner instead of 192.0.2.2", ""),
+        (Unknown(), "", "has no public address at Hetzner instead of 192.0.2.2", ""),
+        # A run without a preview has already created the billed IP.
+        ("203.0.113.5", "198.51.100.9", "would create an unused, billed primary IP", ""),
+        # A value that is already in the state is never rejected.
+        ("192.0.2.2", "198.51.100.9", "", "`oxide recover` imports that IP address"),
+        ("198.51.100.9", "198.51.100.9", "", ""),
+        (Unknown(), "192.0.2.2", "", ""),
+    ],
+)
+def test_no_address_is_made_for_a_control_plane_that_has_got_a_different_one(
+    monkeypatch: pytest.MonkeyPatch, wanted: object, shown: str, refusal: str, warning: str
+) -> None:
+    said: list[str] = []
+    monkeypatch.setattr(bootstrap_refusals, "log_warning", lambda _urn, text: said.append(text))
+    seen = {f"demo-cp-{i}": _server(id_, f"192.0.2.{i}") for i, id_ in ALL.items()}
+    seen["demo-cp-2"] = _server("1002", shown)
+    monkeypatch.setattr(BootstrapProps, "seen", lambda *_: seen)
+    olds = news = _on_servers(*ALL.values())
+    first, second, third = news["control_planes"]
+    news = {**news, "control_planes": [first, {**second, "public_address": wanted}, third]}
+
+    refusals = _refusals(olds, news)
+    assert [refusal in one for one in refusals] == [True] * bool(refusal)
+    assert [warning in one for one in said] == [True] * bool(warning)
+
+
+FOREIGN = [{}, {1: "8", 2: "9", 3: "10"}]
+"""The contents of a different project: nothing, or another cluster with the same name."""
+
+
+@pytest.mark.parametrize("shown", FOREIGN)
+@pytest.mark.parametrize("ids", [("1001", "1002", "1003"), (Unknown(), Unknown(), Unknown())])
+def test_a_cluster_that_answers_while_hetzner_does_not_know_it_has_another_token(
+    talos: FakeTalos,
+    monkeypatch: pytest.MonkeyPatch,
+    ids: tuple[object, ...],
+    shown: dict[int, str],
+) -> None:
+    talos.answer({"10.0.0.12 version": "v1.13.9"})
+    others = {f"demo-cp-{i}": _server(id_, f"198.51.100.{i}") for i, id_ in shown.items()}
+    monkeypatch.setattr(BootstrapProps, "seen", lambda *_: others)
+    (refusal,) = _refusals(_props(), _on_servers(*ids))
+
+    assert "demo-cp-2 answers, so the token belongs to another project" in refusal
+    assert "hcloud:token" in refusal
+    # The refresh must fail in its preview, before it empties the state.
+    with pytest.raises(OxideError, match="the token belongs to another project"):
+        ByText(BootstrapLifeCycle()).read("demo", _props())
+
+
+@pytest.mark.parametrize("ids", [("1001", "1002", "1003"), (Unknown(), Unknown(), Unknown())])
+def test_a_project_without_anything_of_the_cluster_is_suspected_to_be_another(
+    talos: FakeTalos, monkeypatch: pytest.MonkeyPatch, ids: tuple[object, ...]
+) -> None:
+    talos.answer({})
+    _sees(monkeypatch, {})
+    asked: list[object] = []
+    monkeypatch.setattr(
+        BootstrapProps,
+        "has_leftovers",
+        lambda one: asked.append(
+            (one.cluster_name, {node.public_address for node in one.control_planes})
+        ),
+    )
+    (refusal,) = _refusals(_props(), _on_servers(*ids))
+
+    assert asked == [("demo", {"192.0.2.1", "192.0.2.2", "192.0.2.3"})]
+    assert "wrong project, use the token of the cluster's" in refusal
+    assert "destroy" not in refusal
+    # A restore after a total loss is allowed in any project.
+    assert _refusals(_props(), _on_servers(*ids, restore_from="./etcd.db")) == []
+
+
+def test_a_silent_hetzner_proves_no_loss(
+    talos: FakeTalos, monkeypatch: pytest.MonkeyPatch, said: list[str]
+) -> None:
+    _sees(monkeypatch, None)
+    assert _refusals(_props(), _on_servers("1001", "1002", "1003")) == []
+    (refusal,) = _refusals(_props(), _on_servers(Unknown(), Unknown(), Unknown()))
+    assert "Hetzner cannot be reached to check whether they still exist" in refusal
+    assert ByText(BootstrapLifeCycle()).read("demo", _props()).outs == _props()
+    assert said == []
+
+
+def test_a_refresh_tells_of_a_lost_quorum(
+    talos: FakeTalos, monkeypatch: pytest.MonkeyPatch, said: list[str]
+) -> None:
+    talos.answer(_living([1, 2, 3], 2, 3))
+    _sees(monkeypatch, {1: "7"})
+    ByText(BootstrapLifeCycle()).read("demo", _props())
+    assert "the servers of demo-cp-2, demo-cp-3 are gone" in said[0]
+
+    _sees(monkeypatch, {1: "7", 2: "7"})
+    ByText(BootstrapLifeCycle()).read("demo", _props())
+    assert len(said) == 1
+
+
+def test_a_cluster_that_was_never_founded_needs_no_snapshot() -> None:
+    assert _refusals({}, _props()) == []
+
+
+def test_only_a_snapshot_lets_a_run_look_for_data_again(said: list[str]) -> None:
+    provider = ByText(BootstrapLifeCycle())
+    assert provider.diff("demo", _props(), _on_servers("1", "2", "3")).changes is False
+    assert said == []
+    assert provider.diff("demo", _restoring(), _restoring()).changes is True
+    assert "restored from ./etcd.db, unless a control plane already has etcd data" in said[0]
+
+
+def _asked_before_a_replacement(*replaced: int) -> dict[str, Any]:
+    """The inputs with which the engine probes the effect of deleting these servers."""
+    names = [node["name"] for node in _props()["control_planes"]]
+    servers = {
+        f"server_of_{name}": UNKNOWN if index in replaced else str(index)
+        for index, name in enumerate(names, start=1)
+    }
+    ways = {
+        f"way_to_{node['name']}": {
+            "private_address": node["private_address"],
+            "public_address": node["public_address"],
+        }
+        for node in _props()["control_planes"]
+    }
+    return {**_props(), **servers, **ways, "control_planes": UNKNOWN}
+
+
+_MEMBERS = "NODE        ID    HOSTNAME    PEER URLS                CLIENT URLS              LEARNER"
+
+
+def _members(*indices: int, learner: int = 0) -> str:
+    rows = (
+        f"10.0.0.11   1{i}    demo-cp-{i}   https://10.0.0.1{i}:2380   https://10.0.0.1{i}:2379   "
+        f"{str(i == learner).lower()}"
+        for i in indices
+    )
+    return "\n".join([_MEMBERS, *rows])
+
+
+def _living(members: list[int], *silent: int) -> dict[str, str]:
+    """Responses of a running cluster with these etcd members, some of which are unreachable."""
+    answers = _answers({i: None if i in silent else i in members for i in EMPTY})
+    listed = {key: _members(*members) for key in answers if key.endswith("etcd members")}
+    no_etcd = {
+        f"10.0.0.1{i} etcd {what}": "error: rpc error: code = Unknown desc = no etcd"
+        for i in EMPTY
+        if i not in members
+        for what in ("members", "status")
+    }
+    return {**answers, **listed, **no_etcd}
+
+
+@pytest.fixture
+def begun(monkeypatch: pytest.MonkeyPatch, talos: FakeTalos) -> None:
+    """A healthy cluster, and a run that has replaced nothing yet."""
+    monkeypatch.setattr(bootstrap_refusals, "QUORUM_TIMEOUT", 0)
+    _sees(monkeypatch, ALL)
+    talos.answer(_living([1, 2, 3]))
+
+
+@pytest.mark.usefixtures("begun")
+@pytest.mark.parametrize(
+    ("members", "silent"),
+    [([1, 2, 3], [2]), ([1, 2, 3], []), ([1], [2, 3]), ([1, 3], [2]), ([1], [])],
+    ids=["broken", "well", "never-joined", "removed", "new"],
+)
+def test_a_control_plane_that_etcd_can_spare_may_be_replaced(
+    talos: FakeTalos, members: list[int], silent: list[int]
+) -> None:
+    talos.answer(_living(members, *silent))
+
+    assert not ByText(BootstrapLifeCycle()).diff("demo", {}, _asked_before_a_replacement(2)).changes
+
+
+@pytest.mark.usefixtures("begun")
+@pytest.mark.parametrize(
+    ("members", "silent"),
+    [([1, 2, 3], [3]), ([1, 2, 3], [1, 2]), ([1, 2], []), ([2], [])],
+    ids=["another-is-down", "the-quorum-is-lost", "it-is-half-of-etcd", "it-is-all-of-etcd"],
+)
+def test_a_control_plane_that_etcd_cannot_spare_is_not_replaced(
+    talos: FakeTalos, members: list[int], silent: list[int]
+) -> None:
+    talos.answer(_living(members, *silent))
+
+    with pytest.raises(OxideError, match=r"demo-cp-2 cannot be replaced.*was not touched"):
+        ByText(BootstrapLifeCycle()).diff("demo", {}, _asked_before_a_replacement(2))
+
+
+@pytest.mark.usefixtures("begun")
+def test_a_learner_that_never_got_a_vote_may_be_replaced(talos: FakeTalos) -> None:
+    talos.answer({**_living([1, 2], 2), "10.0.0.11 etcd members": _members(1, 2, learner=2)})
+
+    assert not ByText(BootstrapLifeCycle()).diff("demo", {}, _asked_before_a_replacement(2)).changes
+
+
+@pytest.mark.usefixtures("begun")
+def test_a_server_that_is_gone_already_is_no_replacement(
+    talos: FakeTalos, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """
+    The engine probes it again until its successor exists, regardless of the other servers' state.
+    """
+    talos.answer(_living([1, 2, 3], 1, 2, 3))
+    _sees(monkeypatch, {1: "1001", 3: "1003"})
+    assert not ByText(BootstrapLifeCycle()).diff("demo", {}, _asked_before_a_replacement(2)).changes
+
+    _sees(monkeypatch, None)
+    with pytest.raises(OxideError, match="cannot be replaced"):
+        ByText(BootstrapLifeCycle()).diff("demo", {}, _asked_before_a_replacement(2))
+
+
+@pytest.mark.usefixtures("begun")
+def test_a_new_control_plane_has_no_vote_in_a_replacement(talos: FakeTalos) -> None:
+    talos.answer(_living([1, 2]))
+    news = _asked_before_a_replacement(1)
+    news["way_to_demo-cp-3"] = {"private_address": "10.0.0.13", "public_address": UNKNOWN}
+
+    with pytest.raises(OxideError, match=r"it needs 2 of its 2 members .* would have only 1"):
+        ByText(BootstrapLifeCycle()).diff("demo", {}, news)
+
+
+@pytest.mark.usefixtures("begun")
+def test_a_second_control_plane_is_not_replaced_in_the_same_run() -> None:
+    """The outputs date from the creation, when the cluster may have had one control plane."""
+    olds = {**_props(), "control_planes": _props()["control_planes"][:1]}
+    provider = ByText(BootstrapLifeCycle())
+    assert not provider.diff("demo", olds, _asked_before_a_replacement(1)).changes
+    # The engine probes once for each resource that is replaced with the same server.
+    assert not provider.diff("demo", olds, _asked_before_a_replacement(1)).changes
+
+    with pytest.raises(OxideError, match=r"-cp-1, \S+-cp-3 would be replaced in one run"):
+        provider.diff("demo", olds, _asked_before_a_replacement(3))
+
+
+@pytest.mark.usefixtures("begun")
+def test_the_only_control_plane_is_not_replaced_at_all() -> None:
+    name = _props()["control_planes"][0]["name"]
+    news = {**_props(), f"server_of_{name}": UNKNOWN, "control_planes": UNKNOWN}
+
+    with pytest.raises(OxideError, match="'All control planes are lost'"):
+        ByText(BootstrapLifeCycle()).diff("demo", _props(), news)
+
+
+@pytest.mark.usefixtures("begun")
+def test_servers_that_are_made_anew_because_they_were_lost_are_no_replacement() -> None:
+    """In the preview their ids are unknown, too, but the engine deletes nothing."""
+    news = {**_props(), **_asked_before_a_replacement(2, 3)}
+    news["control_planes"] = [{**node, "server_id": UNKNOWN} for node in _props()["control_planes"]]
+    assert not ByText(BootstrapLifeCycle()).diff("demo", _props(), news).changes
+
+
+@pytest.mark.usefixtures("begun")
+def test_another_address_is_no_replacement() -> None:
+    assert (
+        not ByText(BootstrapLifeCycle())
+        .diff("demo", _props(), _asked_before_a_replacement())
+        .changes
+    )
+
+
+def test_the_kubeconfig_is_renewed_through_a_control_plane_whose_server_runs(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    nodes = [
+        {"name": f"demo-cp-{i}", "private_address": "", "public_address": "", "server_id": id_}
+        for i, id_ in ALL.items()
+    ]
+    wanted = load(BootstrapProps, {"cluster_name": "demo", "control_planes": nodes})
+    life_cycle, recorded, contacts = BootstrapLifeCycle(), wanted, []
+    for there in (ALL, None, {2: "1002", 3: "1003"}, ALL):
+        _sees(monkeypatch, there)
+        checked = life_cycle.filled(recorded, wanted)
+        contacts.append((checked.contact, life_cycle.diff(recorded, checked)))
+        recorded = checked
+
+    assert contacts == [(None, False), (None, False), ("demo-cp-2", True), ("demo-cp-2", False)]

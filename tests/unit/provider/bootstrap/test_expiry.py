@@ -1,0 +1,72 @@
+"""Expiring credentials cause a warning, and are not used after their renewal."""
+
+import pytest
+
+from oxide_components.common.facts.certificates import authority_expiry, expiry_notice
+from oxide_components.provider.bootstrap import api_gate
+from oxide_components.provider.bootstrap.api_gate import ApiGate
+from tests.support.certificates import day, kubeconfig, talosconfig
+from tests.support.engine import Engine
+from tests.support.stored_objects import StoredObjects
+
+
+@pytest.mark.parametrize(
+    ("kubernetes", "talos", "notice"),
+    [
+        (300, 29, None),
+        (300, 5, f"talosconfig will expire on {day(5)}"),
+        (-1, -1, f"kubeconfig and talosconfig expired on {day(-1)}"),
+        (-1, 2, f"kubeconfig expired on {day(-1)}; talosconfig will expire on {day(2)}"),
+    ],
+)
+def test_the_notice_names_each_date(kubernetes: int, talos: int, notice: str | None) -> None:
+    configs = {"kubeconfig": kubeconfig(kubernetes), "talosconfig": talosconfig(talos)}
+
+    assert expiry_notice(**configs) == notice
+    assert {f"{authority_expiry(one):%Y-%m-%d}" for one in configs.values()} == {day(3000)}
+
+
+def test_a_text_without_a_certificate_has_no_date() -> None:
+    assert expiry_notice(kubeconfig="", talosconfig="crt: bm8=") is None
+
+
+def _gate(days: int) -> dict[str, str]:
+    configs = {"kubeconfig": kubeconfig(days), "talosconfig": talosconfig(days)}
+    return {"cluster_name": "demo", **configs}
+
+
+@pytest.fixture
+def warnings(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    StoredObjects(monkeypatch)
+    found: list[str] = []
+    monkeypatch.setattr(api_gate, "log_warning", lambda _, text: found.append(text))
+    return found
+
+
+def test_the_preview_of_a_renewal_says_so(warnings: list[str]) -> None:
+    engine, old = Engine(ApiGate), _gate(3)
+    engine.recorded(old, old)
+    engine.previewed(_gate(365))
+
+    (text,) = warnings
+    assert f"will expire on {day(3)}; this update renews them" in text
+
+
+def test_a_refresh_names_the_renewal_and_then_uses_the_new_credentials(
+    warnings: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("oxide_components.engine.shared_credentials.WAIT_TIMEOUT", 0)
+    engine, old, new = Engine(ApiGate), _gate(-1), _gate(365)
+    engine.recorded(old, old)
+    with monkeypatch.context() as rejected:
+        StoredObjects(rejected).silent.add("https://127.0.0.1:6443")
+        engine.refresh()
+    (text,) = warnings
+    assert "run `pulumi up` without `--refresh`" in text
+
+    assert not engine.up(new)
+    warnings.clear()
+    engine.refresh()
+
+    assert warnings == []
+    assert engine.outputs["kubeconfig"] == new["kubeconfig"]

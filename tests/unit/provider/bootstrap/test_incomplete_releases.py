@@ -1,0 +1,57 @@
+"""A refresh records Helm revisions that were killed or have failed."""
+
+import pytest
+
+from oxide_components.provider.bootstrap.api_gate import ApiGate
+from tests.support.certificates import kubeconfig
+from tests.support.engine import Engine
+from tests.support.stored_objects import StoredObjects
+
+WANTED = {"cluster_name": "demo", "kubeconfig": kubeconfig(300)}
+SECOND = "revision 2 of 2026-01-02T12:00:00Z"
+
+
+@pytest.fixture
+def cluster(monkeypatch: pytest.MonkeyPatch) -> StoredObjects:
+    made = StoredObjects(monkeypatch)
+    made.add_revision("hcloud-csi", 1, "deployed")
+    return made
+
+
+@pytest.fixture
+def engine(cluster: StoredObjects) -> Engine:
+    made = Engine(ApiGate)
+    made.up(WANTED)
+    return made
+
+
+@pytest.mark.parametrize("status", ["pending-upgrade", "pending-rollback", "failed", "uninstalled"])
+def test_the_record_outlasts_the_repair_and_later_updates(
+    cluster: StoredObjects, engine: Engine, status: str
+) -> None:
+    cluster.add_revision("hcloud-csi", 2, status)
+    engine.refresh()
+    assert engine.outputs["incomplete_releases"] == {"hcloud-csi": SECOND}
+
+    cluster.add_revision("hcloud-csi", 3, "deployed")
+    engine.refresh()
+    assert engine.up({**WANTED, "addons": ["csi"]})
+    assert engine.outputs["incomplete_releases"] == {"hcloud-csi": SECOND}
+
+
+def test_a_revision_that_was_only_prepared_for_an_upgrade_is_incomplete(
+    cluster: StoredObjects, engine: Engine
+) -> None:
+    info = {"description": "Was pending-upgrade; the next revision starts from it"}
+    cluster.add_revision("hcloud-csi", 2, "deployed", info=info)
+    engine.refresh()
+
+    assert engine.outputs["incomplete_releases"] == {"hcloud-csi": SECOND}
+
+
+def test_an_earlier_failure_is_not_recorded(cluster: StoredObjects, engine: Engine) -> None:
+    cluster.add_revision("hcloud-csi", 2, "failed")
+    cluster.add_revision("hcloud-csi", 3, "deployed")
+    engine.refresh()
+
+    assert "incomplete_releases" not in engine.outputs

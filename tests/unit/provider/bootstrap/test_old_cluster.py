@@ -1,0 +1,123 @@
+"""A restore is rejected while the snapshot's source cluster is still running."""
+
+import datetime
+import ssl
+from collections.abc import Iterator
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+from hcloud.servers import Server
+
+from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.errors import OxideError
+from oxide_components.provider.bootstrap import old_cluster
+from oxide_components.provider.bootstrap.bootstrap import BootstrapLifeCycle
+from tests.support.by_text import ByText
+from tests.support.serving import serving
+
+OLD = "127.0.0.1"
+
+
+@pytest.fixture
+def talos(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[HTTPServer]:
+    """A TLS server that, like the Talos API, presents its own certificate."""
+    key = ec.generate_private_key(ec.SECP256R1())
+    name, now = x509.Name([]), datetime.datetime.now(datetime.UTC)
+    certificate = (
+        x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number())
+        .not_valid_before(now)
+        .not_valid_after(now + datetime.timedelta(days=1))
+        .sign(key, hashes.SHA256())
+    )
+    file = tmp_path / "server.pem"
+    private = key.private_bytes(
+        serialization.Encoding.PEM,
+        serialization.PrivateFormat.PKCS8,
+        serialization.NoEncryption(),
+    )
+    file.write_bytes(private + certificate.public_bytes(serialization.Encoding.PEM))
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(file)
+    server = HTTPServer((OLD, 0), BaseHTTPRequestHandler)
+    monkeypatch.setattr(old_cluster, "TALOS_API_PORT", server.server_port)
+    _hetzner(monkeypatch, None)
+    server.socket = context.wrap_socket(server.socket, server_side=True)
+    with serving(server):
+        yield server
+
+
+def _hetzner(monkeypatch: pytest.MonkeyPatch, servers: list[Any] | None) -> None:
+    def client(*_: object) -> Any:
+        if servers is None:
+            raise OxideError("no token")
+        return SimpleNamespace(servers=SimpleNamespace(get_all=lambda **_: servers))
+
+    monkeypatch.setattr(hetzner_api, "client", client)
+
+
+def _server(cluster: str, status: str, address: str = OLD) -> Server:
+    address_of = SimpleNamespace(ipv4=SimpleNamespace(ip=address))
+    return Server(
+        1, name="old-cp-1", status=status, labels={"cluster": cluster}, public_net=address_of
+    )
+
+
+def _refusals(olds: dict[str, Any] | None = None, **more: Any) -> list[str]:
+    node = {"name": "new-cp-1", "private_address": "10.0.0.11", "public_address": "127.0.0.9"}
+    props = {"cluster_name": "new", "control_planes": [node], "restore_from": "./etcd.db", **more}
+    return [one.reason for one in ByText(BootstrapLifeCycle()).check(olds, props).failures]
+
+
+def test_an_old_control_plane_that_answers_is_named(talos: HTTPServer) -> None:
+    (refusal,) = _refusals(moved_from=["10.0.0.11", OLD])
+    assert f"taken from a cluster that is still running: {OLD}. " in refusal
+    assert "hcloud server poweroff" in refusal
+
+
+@pytest.mark.usefixtures("talos")
+def test_a_new_control_plane_may_have_got_the_address_of_an_old_one() -> None:
+    node = {"name": "new-cp-1", "private_address": "10.0.0.11", "public_address": OLD}
+    assert _refusals(moved_from=[OLD], control_planes=[node]) == []
+
+
+@pytest.mark.usefixtures("talos")
+def test_nothing_is_asked_where_nothing_moves_in_any_more() -> None:
+    assert _refusals() == []
+    assert _refusals(moved_from=[OLD], restore_from=None) == []
+    # The new cluster exists, and the old IP addresses may have been reassigned.
+    assert _refusals({"cluster_name": "new"}, moved_from=[OLD]) == []
+
+
+def test_a_load_balancer_that_nobody_is_behind_does_not_answer(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    server = HTTPServer((OLD, 0), BaseHTTPRequestHandler)
+    monkeypatch.setattr(old_cluster, "TALOS_API_PORT", server.server_port)
+    _hetzner(monkeypatch, [])
+    with serving(server):
+        assert _refusals(moved_from=[OLD]) == []
+    assert _refusals(moved_from=[OLD, "no-such-host.invalid"]) == []
+
+
+STATUSES = [value for name, value in vars(Server).items() if name.startswith("STATUS_")]
+
+
+@pytest.mark.parametrize(
+    ("cluster", "status", "runs"),
+    [
+        *(("old", status, status not in ("off", "deleting")) for status in STATUSES),
+        ("new", "running", False),
+    ],
+)
+def test_hetzner_tells_what_a_firewall_hides(
+    monkeypatch: pytest.MonkeyPatch, cluster: str, status: str, *, runs: bool
+) -> None:
+    _hetzner(monkeypatch, [_server(cluster, status, "192.0.2.1")])
+    refusals = _refusals(moved_from=["192.0.2.1"])
+    assert ["still running: old-cp-1 (192.0.2.1). " in one for one in refusals] == [True] * runs

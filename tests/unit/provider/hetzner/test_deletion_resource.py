@@ -1,0 +1,238 @@
+"""
+Servers and placement groups are deleted by their `Deletion`, which accepts that they are gone.
+"""
+
+from collections.abc import Iterator
+from typing import Any
+
+import pulumi
+import pytest
+from hcloud import Client
+
+from lab.hetzner.settings import Settings
+from lab.hetzner.testing import TOKEN, running
+from oxide_components import Cluster
+from oxide_components.clients.hetzner.account import Account
+from oxide_components.clients.hetzner.api import PLACEMENT_GROUP, SERVER
+from oxide_components.common.facts import naming
+from oxide_components.errors import OxideError
+from oxide_components.provider.hetzner import deletion_resource as deletion
+from oxide_components.provider.hetzner.deletion_resource import DeletionLifeCycle
+from oxide_components.provider.nodes import departures
+from oxide_components.provider.nodes.resources import node
+from tests.lab.hetzner_support import client, finish, new_network, new_server
+from tests.support.by_text import ByText, new_run, this_run
+from tests.support.recording import record
+
+NAME = "demo-worker-1"
+OLD_LABELS = naming.labels("demo", role="worker", pool="worker", index=1)
+LABELS = {**OLD_LABELS, naming.LABEL_UID: "ours", naming.LABEL_STACK: "oxide.dev"}
+PROPS = {
+    "cluster_name": "demo",
+    "name": NAME,
+    "labels": LABELS,
+    "uses_subnet": "999-10.0.1.0/24",
+    "urn": "urn:pulumi:dev::oxide::oxide:index:Deletion::cluster-worker-1-deletion",
+}
+LIFE_CYCLE = ByText(DeletionLifeCycle())
+
+
+@pytest.fixture
+def cloud() -> Iterator[Client]:
+    with running(Settings(token=TOKEN, action_seconds=0)) as root:
+        this_run().account = Account(token=TOKEN, endpoint=f"{root}/v1")
+        yield client(root)
+
+
+@pytest.fixture
+def warnings(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    found: list[str] = []
+    monkeypatch.setattr(deletion, "log_warning", lambda _urn, text: found.append(text))
+    monkeypatch.setattr(node, "log_warning", lambda _urn, text: found.append(text))
+    return found
+
+
+def _left(cloud: Client, **changes: Any) -> list[str]:
+    """Delete the resource, and return the names of the remaining servers."""
+    LIFE_CYCLE.delete(NAME, {**PROPS, **changes})
+    return [one.name for one in cloud.servers.get_all() if one.status != "deleting"]
+
+
+def _record(server_id: int, *, has_deletion: bool = True) -> None:
+    """Delete the `Node`, which the engine does before it deletes the server."""
+    recorded = {"cluster_name": "demo", "node_name": NAME, "server_id": str(server_id)}
+    ByText(node.NodeLifeCycle()).delete(NAME, {**recorded, "has_deletion": has_deletion})
+
+
+def test_the_recorded_id_counts_and_a_server_that_is_gone_is_no_error(cloud: Client) -> None:
+    cloud.firewalls.create("demo-worker", labels=LABELS)
+    _record(new_server(cloud, "renamed", labels={}).id)
+    new_server(cloud, NAME, labels={"cluster": "other"})
+
+    assert _left(cloud) == [NAME]
+    assert _left(cloud) == [NAME]
+
+
+def test_a_server_whose_node_was_never_recorded_is_found_by_its_labels(cloud: Client) -> None:
+    new_server(cloud, "copy", labels=LABELS)
+    new_server(cloud, NAME, labels=LABELS)
+    new_server(cloud, "demo-worker-2", labels={**LABELS, "index": "2"})
+
+    assert _left(cloud) == ["copy", "demo-worker-2"]
+
+
+@pytest.mark.parametrize("labels", [{}, OLD_LABELS, {**LABELS, naming.LABEL_STACK: "oxide.other"}])
+def test_a_server_that_only_has_the_name_is_kept(
+    cloud: Client, warnings: list[str], labels: dict[str, str]
+) -> None:
+    cloud.firewalls.create("demo-worker", labels=LABELS)
+    server = new_server(cloud, NAME, labels=labels)
+
+    assert _left(cloud) == [NAME]
+    assert f"`hcloud server delete {server.id}`" in warnings[0]
+
+
+def test_a_server_of_an_older_release_is_recognized_by_its_network(cloud: Client) -> None:
+    network = new_network(cloud, "10.0.1.0/24")
+    new_server(cloud, NAME, labels=OLD_LABELS, networks=[network])
+
+    assert _left(cloud, uses_subnet=f"{network.id}-10.0.1.0/24") == []
+
+
+def test_a_server_that_the_program_still_declares_is_kept(cloud: Client) -> None:
+    _record(new_server(cloud, NAME, labels=LABELS).id)
+    LIFE_CYCLE.check({}, {**PROPS, "urn": "a new name"})
+
+    assert _left(cloud) == [NAME]
+
+
+def test_a_deletion_that_hetzner_refuses_fails(cloud: Client) -> None:
+    finish(new_server(cloud, NAME, labels=LABELS).change_protection(delete=True, rebuild=True))
+
+    with pytest.raises(OxideError, match=f"server {NAME} cannot be deleted.*protected"):
+        _left(cloud)
+
+
+@pytest.mark.parametrize("kind", [SERVER, PLACEMENT_GROUP])
+@pytest.mark.parametrize("is_of_stack", [False, True])
+def test_a_transformation_that_retains_an_object_reaches_its_deletion(
+    kind: str, is_of_stack: bool
+) -> None:
+    def retain(args: Any) -> pulumi.ResourceTransformationResult | None:
+        opts = args.opts.merge(pulumi.ResourceOptions(retain_on_delete=True))
+        return pulumi.ResourceTransformationResult(args.props, opts) if args.type_ == kind else None
+
+    def program() -> None:
+        if is_of_stack:
+            pulumi.runtime.register_stack_transformation(retain)
+        opts = pulumi.ResourceOptions(transformations=[] if is_of_stack else [retain])
+        Cluster("demo", {"control_planes": 1, "workers": 1}, opts)
+
+    made = record(program)
+    pulumi.runtime.settings.set_root_resource(None)
+    retained = {one.name for one in made.registrations if one.inputs.get("is_retained")}
+
+    assert len(retained) == 2
+    assert retained == {one.deleted_with for one in made.of_type(kind)}
+
+
+def test_a_retained_server_is_kept_and_so_is_its_placement_group(
+    cloud: Client, warnings: list[str]
+) -> None:
+    group = cloud.placement_groups.create(NAME, "spread", LABELS).placement_group
+    _record(new_server(cloud, NAME, labels=LABELS, placement_group=group).id)
+
+    assert _left(cloud, is_retained=True) == [NAME]
+    _left(cloud, kind="placement group")
+    assert len(cloud.placement_groups.get_all()) == 1
+    assert warnings == [f"placement group {NAME} is kept, because it still contains {NAME}"]
+
+
+@pytest.mark.parametrize("is_recorded", [False, True])
+def test_a_project_without_the_cluster_proves_a_deletion_only_after_a_refresh(
+    cloud: Client, is_recorded: bool
+) -> None:
+    new_server(cloud, NAME, labels={**LABELS, naming.LABEL_UID: "namesake"})
+    if is_recorded:
+        _record(404)
+    with pytest.raises(OxideError, match=r"may belong to a different project.*`pulumi refresh"):
+        _left(cloud)
+
+    assert _left(cloud, **LIFE_CYCLE.read(NAME, PROPS).outs) == [NAME]
+
+
+def test_a_refresh_that_sees_the_cluster_again_restores_the_check(cloud: Client) -> None:
+    gone = LIFE_CYCLE.read(NAME, PROPS).outs
+    network, account = new_network(cloud, "10.0.1.0/24"), this_run().account
+    new_run().account = account
+    found = LIFE_CYCLE.read(NAME, {**gone, "uses_subnet": f"{network.id}-10.0.1.0/24"}).outs
+
+    assert (gone["is_gone"], found["is_gone"]) == (True, None)
+
+
+def test_a_server_without_a_node_resource_stays_until_its_node_has_left(cloud: Client) -> None:
+    new_server(cloud, NAME, labels=LABELS)
+    this_run().has_program = True
+    departures.block_deletion(this_run(), [NAME])
+    with pytest.raises(OxideError, match="has not been removed from the cluster"):
+        _left(cloud)
+
+    departures.allow_deletion(this_run(), [NAME])
+    assert _left(cloud) == []
+
+
+def test_only_a_control_plane_needs_a_roster_in_the_run(cloud: Client) -> None:
+    """`--target` can skip the `Roster`, but a pool that joins without credentials has none."""
+    labels = {**LABELS, naming.LABEL_ROLE: naming.ROLE_CONTROL_PLANE}
+    server = new_server(cloud, NAME, labels=labels)
+    this_run().has_program = True
+    with pytest.raises(OxideError, match="without --target"):
+        _left(cloud, labels=labels)
+
+    server.update(labels=LABELS)
+    assert _left(cloud) == []
+
+
+@pytest.mark.parametrize("is_renamed", [False, True])
+def test_a_placement_group_is_deleted_once(cloud: Client, is_renamed: bool) -> None:
+    labels = naming.labels("demo", pool="worker")
+    name = "renamed" if is_renamed else NAME
+    group = cloud.placement_groups.create(name, "spread", labels).placement_group
+    cloud.placement_groups.create("demo-worker-2", "spread", labels)
+    if is_renamed:
+        _left(cloud, uses_group={NAME: str(group.id)})
+    for _ in range(2):
+        _left(cloud, kind="placement group", labels=labels)
+
+    assert [one.name for one in cloud.placement_groups.get_all()] == ["demo-worker-2"]
+
+
+@pytest.mark.parametrize(
+    ("options", "is_warned"),
+    [
+        (["--replace", "**Server::cluster-worker-1"], True),
+        (["--replace", "**Server::cluster-worker-1", "--refresh"], False),
+        (["--replace", "**Server::cluster-worker-1", "--refresh=true"], False),
+        (["--replace", "**Server::cluster-worker-2"], False),
+        ([], False),
+    ],
+)
+@pytest.mark.usefixtures("cloud")
+def test_the_replacement_of_a_server_that_is_gone_names_the_refresh(
+    warnings: list[str], monkeypatch: pytest.MonkeyPatch, options: list[str], is_warned: bool
+) -> None:
+    monkeypatch.setattr(deletion, "engine_command", lambda: ["pulumi", "up", *options])
+    LIFE_CYCLE.check(PROPS, PROPS)
+
+    assert ["`pulumi up --refresh`" in text for text in warnings] == [True] * is_warned
+
+
+def test_a_state_without_deletions_is_told_the_refresh_that_it_needs(
+    cloud: Client, warnings: list[str]
+) -> None:
+    _record(new_server(cloud, NAME).id, has_deletion=False)
+    _record(404)
+    assert warnings == []
+
+    _record(404, has_deletion=False)
+    assert "`pulumi refresh --target '**hcloud:index/**'`" in warnings[0]

@@ -1,0 +1,281 @@
+"""Which snapshot a cluster uses as its Talos image, and the state after a failed build."""
+
+import lzma
+import os
+import shutil
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Iterator
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from hcloud import APIException, Client
+from hcloud._client import ClientBase
+from hcloud.images import Image, ImagesClient
+from hcloud.server_types import ServerType
+
+from lab.hetzner.settings import Settings
+from lab.hetzner.testing import TOKEN, ask, running
+from oxide_components.clients.hetzner.account import Account
+from oxide_components.clients.hetzner.client import hetzner_client
+from oxide_components.common.process import progress
+from oxide_components.errors import OxideError
+from oxide_components.provider.hetzner import image_builder, temporary_servers
+from oxide_components.provider.hetzner.image_builder import TalosSource
+from oxide_components.provider.hetzner.image_resource import TalosImage
+from tests.support.by_text import this_run
+from tests.support.engine import Engine, FailedError
+
+SOURCE: dict[str, Any] = {
+    "cluster_name": "demo",
+    "architecture": "x86",
+    "talos_version": "v1.14.8",
+    "schematic_id": "a" * 64,
+    "extensions": [],
+}
+
+EUROPE = "nbg1,fsn1,hel1"
+
+WANTED: dict[str, Any] = {**SOURCE, "location": "nbg1", "uid": "0123456789ab"}
+
+
+@pytest.fixture
+def snapshot() -> Iterator[int]:
+    """A snapshot that an earlier run started, in a project where no other can be created."""
+    with running(Settings(token=TOKEN, action_seconds=0, requests_per_hour=0)) as url:
+        this_run().account = Account(token=TOKEN, endpoint=f"{url}/v1")
+        client = Client(token=TOKEN, api_endpoint=f"{url}/v1")
+        made = client.servers.create("any", ServerType(name="cx23"), Image(name="debian-13"))
+        made.action.wait_until_finished()
+        labels = TalosSource(**SOURCE).labels
+        copied = made.server.create_image("Talos", "snapshot", labels)
+        copied.action.wait_until_finished()
+        refusal = {"kind": "error", "method": "POST", "path": "^/ssh_keys$", "count": 0}
+        ask("POST", f"{url}/_lab/faults", {**refusal, "status": 403, "code": "forbidden"})
+        yield copied.image.id
+
+
+def test_a_finished_snapshot_of_an_earlier_run_is_used(snapshot: int) -> None:
+    engine = Engine(TalosImage)
+    engine.up(WANTED)
+
+    assert engine.outputs["image_id"] == str(snapshot)
+
+
+def test_one_that_hetzner_is_still_copying_is_not(
+    snapshot: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    get_all = ImagesClient.get_all
+
+    def copying(*args: Any, **options: Any) -> Any:
+        found = get_all(*args, **options)
+        for image in found:
+            image.data_model.status = "creating"
+        return found
+
+    monkeypatch.setattr(ImagesClient, "get_all", copying)
+    engine = Engine(TalosImage)
+
+    with pytest.raises(FailedError, match="no Talos image for x86"):
+        engine.up(WANTED)
+    assert engine.inputs is None
+
+
+def test_an_image_that_cannot_be_made_leaves_the_one_of_before_on_record(snapshot: int) -> None:
+    """Servers that are created meanwhile boot from it, and each run tries again."""
+    engine = Engine(TalosImage)
+    engine.up(WANTED)
+    newer = {**WANTED, "talos_version": "v1.14.9"}
+    for _ in range(2):
+        assert engine.up(newer)
+        assert engine.outputs["image_id"] == str(snapshot)
+        assert engine.outputs["talos_version"] == "v1.14.8"
+
+
+def test_ctrl_c_ends_the_wait_for_the_small_server(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(progress, "_interrupted", threading.Event())
+    runs: Any = SimpleNamespace(
+        reload=lambda: None,
+        status="running",
+        progress=40,
+        STATUS_ERROR="error",
+        STATUS_SUCCESS="success",
+    )
+    progress.interrupt()
+
+    with pytest.raises(OxideError, match="interrupted while waiting for the server to start: 40 %"):
+        temporary_servers.wait_for_action(runs, "the server to start", None)
+
+
+def test_a_server_that_hetzner_has_locked_is_left_to_the_next_run_after_ctrl_c(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """
+    The server is billed, so Oxide waits a minute for it. Copying its disk can take Hetzner twenty.
+    """
+    monkeypatch.setattr(temporary_servers, "is_interrupted", lambda seconds: seconds == 60)
+
+    def delete() -> None:
+        raise APIException("locked", "server is locked", details=None)
+
+    helper: Any = SimpleNamespace(delete=delete)
+    with pytest.raises(APIException, match="server is locked"):
+        temporary_servers.delete_all([helper], float("inf"))
+
+
+def _build(
+    monkeypatch: pytest.MonkeyPatch, fault: dict[str, Any], architecture: str = "arm"
+) -> tuple[str, list[str]]:
+    """Build an image under a fault. Return the type that built it, and the servers left."""
+    types: list[str] = []
+    monkeypatch.setattr(image_builder, "_write", lambda one, *_: types.append(one.server_type.name))
+    with running(Settings(token=TOKEN, action_seconds=0, requests_per_hour=0)) as url:
+        this_run().account = Account(token=TOKEN, endpoint=f"{url}/v1")
+        ask("POST", f"{url}/_lab/faults", fault)
+        Engine(TalosImage).up({**WANTED, "architecture": architecture})
+        return types[0], ask("GET", f"{url}/v1/servers")[1]["servers"]
+
+
+@pytest.mark.parametrize(
+    ("fault", "server_type"),
+    [
+        ({"kind": "listed_unavailable"}, "cax11"),
+        ({"kind": "listed_unavailable", "server_type": "cax11"}, "cax21"),
+        ({"kind": "order_vanishes", "server_type": "cax11", "count": 0}, "cax21"),
+        ({"kind": "action_fails", "path": "^/servers$"}, "cax11"),
+    ],
+)
+def test_the_builder_tries_offers_until_hetzner_delivers_one(
+    monkeypatch: pytest.MonkeyPatch, fault: dict[str, Any], server_type: str
+) -> None:
+    assert _build(monkeypatch, fault) == (server_type, [])
+
+
+def test_a_creation_that_keeps_failing_is_not_reported_as_sold_out(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    fault = {"kind": "action_fails", "path": "^/servers$", "count": 0, "message": "host is down"}
+    with pytest.raises(FailedError, match="host is down"):
+        _build(monkeypatch, fault)
+
+
+@pytest.mark.parametrize(
+    ("fault", "locations"),
+    [
+        ({"kind": "sold_out", "server_type": "cx*,cpx12", "location": EUROPE}, EUROPE),
+        ({"kind": "listed_unavailable", "location": EUROPE}, "nbg1"),
+        ({"kind": "sold_out", "location": EUROPE}, "ash,hil,sin"),
+    ],
+)
+def test_the_builder_leaves_the_network_zone_last(
+    monkeypatch: pytest.MonkeyPatch, fault: dict[str, Any], locations: str
+) -> None:
+    used: list[str] = []
+    monkeypatch.setattr(image_builder, "_write", lambda one, *_: used.append(one.location.name))
+    with running(Settings(token=TOKEN, action_seconds=0, requests_per_hour=0)) as url:
+        this_run().account = Account(token=TOKEN, endpoint=f"{url}/v1")
+        ask("POST", f"{url}/_lab/faults", fault)
+        Engine(TalosImage).up(WANTED)
+
+    assert used[0] in locations.split(",")
+
+
+def _action_of(seconds: float, clock: list[float]) -> dict[str, Any]:
+    return {"id": 1, "status": "running" if clock[0] < seconds else "success", "progress": 0}
+
+
+@pytest.fixture
+def clock(monkeypatch: pytest.MonkeyPatch) -> list[float]:
+    """The seconds that have been slept, without waiting for them."""
+    now = [0.0]
+
+    def sleep(seconds: float) -> None:
+        now[0] += seconds
+
+    monkeypatch.setattr(time, "sleep", sleep)
+    monkeypatch.setattr(time, "monotonic", lambda: now[0])
+    monkeypatch.setattr(progress, "_interrupted", threading.Event())
+    return now
+
+
+@pytest.mark.parametrize("is_temporary", [True, False])
+def test_an_action_may_take_fourteen_minutes(
+    monkeypatch: pytest.MonkeyPatch, clock: list[float], is_temporary: bool
+) -> None:
+    monkeypatch.setattr(ClientBase, "request", lambda *_, **__: {"action": _action_of(840, clock)})
+    action = hetzner_client(TOKEN, None, timeout=1).actions.get_by_id(1)
+
+    if is_temporary:
+        temporary_servers.wait_for_action(action, "the server to start", None)
+    else:
+        action.wait_until_finished()
+
+    assert action.status == "success"
+
+
+def test_ctrl_c_ends_the_wait_for_any_action_within_two_minutes(
+    monkeypatch: pytest.MonkeyPatch, clock: list[float]
+) -> None:
+    monkeypatch.setattr(ClientBase, "request", lambda *_, **__: {"action": _action_of(840, clock)})
+    action = hetzner_client(TOKEN, None, timeout=1, given_up=lambda: True).actions.get_by_id(1)
+
+    with pytest.raises(APIException, match="interrupted"):
+        action.wait_until_finished()
+    assert clock[0] <= 120
+
+
+def test_a_full_project_is_named_with_its_fix(monkeypatch: pytest.MonkeyPatch) -> None:
+    with pytest.raises(FailedError, match=r"one more server .* request a higher limit"):
+        _build(monkeypatch, {"kind": "limit", "servers": 0})
+
+
+def test_the_builder_skips_types_with_1_gb(monkeypatch: pytest.MonkeyPatch) -> None:
+    sold_out = {"kind": "sold_out", "server_type": "cx*"}
+    assert _build(monkeypatch, sold_out, "x86") == ("cpx12", [])
+
+
+@pytest.mark.skipif(
+    sys.platform != "linux" or not (shutil.which("curl") and shutil.which("xz")),
+    reason="needs the tools of Hetzner's rescue system",
+)
+def test_a_download_that_stalls_starts_again(tmp_path: Path) -> None:
+    image, stalled, done = b"Talos" * 100, threading.Event(), threading.Event()
+    packed = lzma.compress(image)
+
+    class Factory(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.send_response(200)
+            self.send_header("Content-Length", str(len(packed)))
+            self.end_headers()
+            if stalled.is_set():
+                self.wfile.write(packed)
+            else:
+                stalled.set()
+                self.wfile.write(packed[:20])
+                done.wait(30)
+
+    source, disk = TalosSource(**SOURCE), tmp_path / "disk"
+    with ThreadingHTTPServer(("127.0.0.1", 0), Factory) as factory:
+        threading.Thread(target=factory.serve_forever, args=(0.05,)).start()
+        script = source.script.replace(source.address, f"http://127.0.0.1:{factory.server_port}")
+        script = script.replace("/dev/sda", "disk").replace("--speed-time 120", "--speed-time 1")
+        try:
+            assert "/dev/" not in script
+            assert "https:" not in script
+            subprocess.run(
+                ["bash", "-euo", "pipefail", "-c", script],
+                cwd=tmp_path,
+                env={"PATH": os.environ["PATH"], "TMPDIR": str(tmp_path)},
+                check=True,
+                timeout=20,
+            )
+        finally:
+            done.set()
+            factory.shutdown()
+
+    assert disk.read_bytes() == image

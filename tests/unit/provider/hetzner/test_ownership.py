@@ -1,0 +1,346 @@
+"""
+Two clusters with the same name in one project never adopt, change or delete each other's objects.
+"""
+
+from collections.abc import Iterator
+from types import SimpleNamespace
+from typing import Any
+
+import pulumi
+import pytest
+from hcloud import Client
+
+from lab.hetzner.settings import Settings
+from lab.hetzner.testing import TOKEN, ask, running
+from oxide_components import Cluster, WorkerPool
+from oxide_components.clients.hetzner import api
+from oxide_components.clients.hetzner.account import Account
+from oxide_components.provider.hetzner import image_builder
+from oxide_components.provider.hetzner.image_resource import TalosImageLifeCycle
+from oxide_components.provider.hetzner.project import Project
+from oxide_components.provider.identity import cluster_identity as identity
+from oxide_components.provider.identity.cluster_identity import ClusterIdentityLifeCycle
+from tests.lab.hetzner_support import client, finish, new_server
+from tests.support import recording
+from tests.support.by_text import ByText, this_run
+from tests.unit.provider.identity.test_cluster_identity import BORN
+
+SCHEMATIC = "376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba"
+CLUSTER = {"cluster": "demo", "managed-by": "oxide"}
+IMAGE: dict[str, Any] = {
+    "cluster_name": "demo",
+    "architecture": "x86",
+    "talos_version": "v1.14.7",
+    "schematic_id": SCHEMATIC,
+    "extensions": [],
+    "location": "nbg1",
+    "urn": "",
+}
+"""The state of an image resource, without the id and the uid."""
+
+
+@pytest.fixture
+def root(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
+    """URL of an empty Hetzner project, which the life cycles talk to."""
+    monkeypatch.setattr(identity, "client_problem", lambda _talos_version: None)
+    monkeypatch.setattr(image_builder, "_write", lambda *_: None)
+    with running(Settings(token=TOKEN, action_seconds=0)) as url:
+        this_run().account = Account(token=TOKEN, endpoint=f"{url}/v1")
+        yield url
+
+
+@pytest.fixture
+def cloud(root: str) -> Client:
+    return client(root)
+
+
+def _snapshot(cloud: Client, **more: str) -> str:
+    """A cluster's image as 0.1.0 created it."""
+    labels = {**CLUSTER, "talos-image": "x86", "talos-version": "v1.14.7"}
+    helper = new_server(cloud, "helper", labels={})
+    made = helper.create_image("", "snapshot", {**labels, "schematic": SCHEMATIC[:32], **more})
+    finish(made.action, helper.delete())
+    return str(made.image.id)
+
+
+def _images(cloud: Client) -> dict[str, str | None]:
+    """Uid by id of the clusters' images."""
+    found = cloud.images.get_all(label_selector="talos-image")
+    return {str(image.id): image.labels.get("cluster-uid") for image in found}
+
+
+def _fault(root: str, **fault: Any) -> None:
+    status, _, _ = ask("POST", f"{root}/_lab/faults", fault)
+    assert status == 201
+
+
+def _born() -> dict[str, Any]:
+    provider = ByText(ClusterIdentityLifeCycle())
+    checked = provider.check({}, dict(BORN))
+    assert checked.failures == []
+    return provider.create(checked.inputs).outs
+
+
+def test_a_new_cluster_cannot_have_the_name_of_a_living_one(cloud: Client) -> None:
+    first = _born()
+    cloud.networks.create("demo", "10.0.0.0/21", labels=CLUSTER)
+    for index in (1, 2, 3):
+        new_server(cloud, f"demo-cp-{index}", labels=CLUSTER)
+
+    (refusal,) = ByText(ClusterIdentityLifeCycle()).check({}, dict(BORN)).failures
+
+    # A user who lost the state is pointed to the recovery, and is not advised to delete anything.
+    assert "oxide:clusterName: demo is the name of a cluster that has servers. " in refusal.reason
+    assert "delete nothing: docs/backups.md, 'The state is lost'" in refusal.reason
+    assert "delete the objects" not in refusal.reason
+    assert "network demo, server demo-cp-1, server demo-cp-2 and 1 more" in refusal.reason
+    # The first run of its own cluster may have ended half-way.
+    assert ByText(ClusterIdentityLifeCycle()).check(first, dict(BORN)).failures == []
+
+
+def test_what_a_destroyed_cluster_has_left_may_go(cloud: Client) -> None:
+    cloud.networks.create("demo", "10.0.0.0/21", labels=CLUSTER)
+    (refusal,) = ByText(ClusterIdentityLifeCycle()).check({}, dict(BORN)).failures
+
+    assert "has no servers, but this Hetzner project contains its network demo." in refusal.reason
+    assert "delete the objects with the label cluster=demo" in refusal.reason
+
+
+def test_a_silent_hetzner_refuses_no_name(root: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(api, "LOOKUP_TIMEOUT", 0.2)
+    _fault(root, kind="error", path="/networks", count=0)
+
+    assert ByText(ClusterIdentityLifeCycle()).check({}, dict(BORN)).failures == []
+
+
+def test_each_cluster_has_a_uid_and_one_of_an_older_state_gets_it_once(cloud: Client) -> None:
+    provider, new = ByText(ClusterIdentityLifeCycle()), _born()
+    old = {key: value for key, value in new.items() if key != "uid"}
+    inputs = provider.check(old, dict(BORN)).inputs
+    updated = provider.update("demo", old, inputs).outs
+
+    assert provider.diff("demo", old, inputs).changes
+    assert provider.previewed(old, inputs)["uid"] is None
+    assert len({new["uid"], updated["uid"]} - {None}) == 2
+    assert not provider.diff("demo", updated, inputs).changes
+    assert provider.update("demo", updated, inputs).outs["uid"] == updated["uid"]
+
+
+def test_a_stack_that_0_1_0_has_begun_beside_another_cluster_is_told_so(
+    cloud: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Existing state is never rejected, and it may be an older copy of the other stack's."""
+    said: list[str] = []
+    monkeypatch.setattr(identity, "log_warning", lambda _urn, text: said.append(text))
+    provider, old = ByText(ClusterIdentityLifeCycle()), _born()
+    del old["uid"]
+    inputs = provider.check(old, dict(BORN)).inputs
+    own_network = cloud.networks.create("demo", "10.0.0.0/21", labels=CLUSTER)
+    provider.diff("demo", old, inputs)
+    assert not [text for text in said if "another stack" in text]
+
+    own_network.update(labels={**CLUSTER, "cluster-uid": "first"})
+    provider.diff("demo", old, inputs)
+    (warning,) = (text for text in said if "another stack" in text)
+    assert "a cluster demo in this Hetzner project, with network demo." in warning
+
+
+@pytest.mark.parametrize("uid", [None, "first"])
+def test_a_second_stack_that_has_recorded_the_image_of_a_living_cluster_leaves_it(
+    cloud: Client, uid: str | None
+) -> None:
+    """
+    0.1.0 recorded it too. The first cluster is tested as 0.1.0 left it, and after its next run.
+    """
+    marked = {"cluster-uid": uid} if uid else {}
+    image = _snapshot(cloud, **marked)
+    new_server(cloud, "demo-cp-1", labels={**CLUSTER, **marked})
+
+    ByText(TalosImageLifeCycle()).delete("x86", {**IMAGE, "image_id": image})
+    ByText(ClusterIdentityLifeCycle()).delete("demo", dict(BORN))
+
+    assert _images(cloud) == {image: uid}
+
+
+def test_an_image_of_an_older_state_is_marked_by_the_next_run_and_goes_with_its_cluster(
+    cloud: Client,
+) -> None:
+    image = _snapshot(cloud)
+    network = cloud.networks.create("demo", "10.0.0.0/21", labels=CLUSTER)
+    old, new = {**IMAGE, "image_id": image}, {**IMAGE, "uid": "own"}
+    # The network comes first, and has got its label by then.
+    network.update(labels={**CLUSTER, "cluster-uid": "own"})
+
+    assert ByText(TalosImageLifeCycle()).diff("x86", old, new).changes
+    recorded = ByText(TalosImageLifeCycle()).update("x86", old, new).outs
+    assert recorded["image_id"] == image
+    assert _images(cloud) == {image: "own"}
+    assert not ByText(TalosImageLifeCycle()).diff("x86", recorded, new).changes
+
+    ByText(TalosImageLifeCycle()).delete("x86", recorded)
+    assert _images(cloud) == {}
+
+
+def test_the_image_of_an_older_state_goes_with_the_last_of_its_cluster(cloud: Client) -> None:
+    """This release runs the destroy, with no update before it."""
+    image = _snapshot(cloud)
+    network = cloud.networks.create("demo", "10.0.0.0/21", labels=CLUSTER)
+
+    ByText(TalosImageLifeCycle()).delete("x86", {**IMAGE, "image_id": image})
+    network.delete()
+    ByText(ClusterIdentityLifeCycle()).delete("demo", dict(BORN))
+
+    assert _images(cloud) == {}
+
+
+def test_a_cluster_in_a_network_of_others_keeps_the_image_of_its_older_state(cloud: Client) -> None:
+    """None of its servers has the label yet."""
+    image = _snapshot(cloud)
+    new_server(cloud, "demo-cp-1", labels=CLUSTER)
+    old = {**IMAGE, "image_id": image}
+
+    recorded = ByText(TalosImageLifeCycle()).update("x86", old, {**IMAGE, "uid": "own"}).outs
+
+    assert recorded["image_id"] == image
+    assert _images(cloud) == {image: None}
+
+
+def test_an_image_that_somebody_removed_is_made_anew_without_a_refresh(cloud: Client) -> None:
+    cloud.networks.create("demo", "10.0.0.0/21", labels={**CLUSTER, "cluster-uid": "own"})
+    props = {**IMAGE, "uid": "own"}
+    recorded = ByText(TalosImageLifeCycle()).create(props).outs
+    assert not ByText(TalosImageLifeCycle()).diff("x86", recorded, props).changes
+    cloud.images.get_by_id(int(recorded["image_id"])).delete()
+
+    assert ByText(TalosImageLifeCycle()).diff("x86", recorded, props).changes
+    again = ByText(TalosImageLifeCycle()).update("x86", recorded, props).outs
+    assert _images(cloud) == {again["image_id"]: "own"}
+    assert cloud.servers.get_all() == cloud.ssh_keys.get_all() == []
+
+
+def test_an_image_that_another_projects_token_does_not_show_is_not_lost(cloud: Client) -> None:
+    recorded, props = {**IMAGE, "uid": "own", "image_id": "4711"}, {**IMAGE, "uid": "own"}
+    newer = {**props, "talos_version": "v1.14.8"}
+
+    assert not ByText(TalosImageLifeCycle()).diff("x86", recorded, props).changes
+    assert ByText(TalosImageLifeCycle()).read("x86", recorded).outs["image_id"] == "4711"
+    # Nothing is created in the other project.
+    assert ByText(TalosImageLifeCycle()).update("x86", recorded, newer).outs == recorded
+    assert _images(cloud) == {}
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [
+        {"kind": "action_fails", "method": "DELETE", "path": "/servers/", "code": "action_failed"},
+        {"kind": "error", "method": "DELETE", "path": "/servers/", "status": 423, "code": "locked"},
+        {"kind": "error", "method": "DELETE", "path": "/servers/", "code": "server_error"},
+        {"kind": "lost_response", "method": "DELETE", "path": "/servers/"},
+    ],
+)
+def test_the_server_that_makes_an_image_never_stays(
+    cloud: Client, root: str, fault: dict[str, Any]
+) -> None:
+    _fault(root, **fault)
+
+    ByText(TalosImageLifeCycle()).create({**IMAGE, "uid": "own"})
+
+    assert cloud.servers.get_all() == cloud.ssh_keys.get_all() == []
+
+
+def test_the_image_of_one_architecture_goes_alone(cloud: Client) -> None:
+    ours = {"cluster-uid": "own"}
+    x86, arm = _snapshot(cloud, **ours), _snapshot(cloud, **ours, **{"talos-image": "arm"})
+    new_server(cloud, "demo-cp-1", labels={**CLUSTER, **ours})
+
+    ByText(TalosImageLifeCycle()).delete("x86", {**IMAGE, "uid": "own", "image_id": x86})
+
+    assert _images(cloud) == {arm: "own"}
+    assert [server.name for server in cloud.servers.get_all()] == ["demo-cp-1"]
+
+
+SOURCE = image_builder.TalosSource(
+    cluster_name="demo",
+    architecture="x86",
+    talos_version="v1.14.7",
+    schematic_id=SCHEMATIC,
+    extensions=(),
+)
+
+
+@pytest.mark.parametrize(("status", "boots"), [("available", True), ("creating", False)])
+def test_no_server_boots_from_a_snapshot_that_is_being_made(status: str, boots: bool) -> None:
+    image: Any = SimpleNamespace(status=status, labels=SOURCE.labels)
+
+    assert image_builder._is_from(image, SOURCE) is boots
+
+
+def test_a_snapshot_that_lacks_a_label_of_later_releases_is_not_made_again() -> None:
+    labels = {key: value for key, value in SOURCE.labels.items() if key != "managed-by"}
+    image: Any = SimpleNamespace(status="available", labels=labels)
+
+    assert image_builder._is_from(image, SOURCE)
+    image.labels = {**labels, "talos-version": "v1.14.8"}
+    assert not image_builder._is_from(image, SOURCE)
+
+
+def test_an_image_that_somebody_protects_stays_and_stops_nothing(cloud: Client) -> None:
+    image = _snapshot(cloud, **{"cluster-uid": "own"})
+    finish(cloud.images.get_by_id(int(image)).change_protection(delete=True))
+
+    ByText(TalosImageLifeCycle()).delete("x86", {**IMAGE, "uid": "own", "image_id": image})
+
+    assert _images(cloud) == {image: "own"}
+
+
+def test_no_server_of_another_cluster_is_found_or_loses_its_power(cloud: Client) -> None:
+    project = Project("demo", cloud, "own")
+    theirs = new_server(cloud, "demo-worker-1", labels={**CLUSTER, "cluster-uid": "first"})
+    # The cluster autoscaler's servers have no uid, nor have those of 0.1.0.
+    new_server(cloud, "demo-worker-2", labels=CLUSTER)
+    new_server(cloud, "demo-worker-3", labels={**CLUSTER, "cluster-uid": "own"})
+
+    assert not project.power("demo-worker-1", on=False)
+    assert "demo-worker-1" not in project.by_node()
+    assert "demo-worker-2" in project.by_node()
+    assert project.power("demo-worker-3", on=False)
+    assert cloud.servers.get_by_id(theirs.id).status == "running"
+
+
+def _labels(recorder: recording.Recorder) -> dict[str, dict[str, str]]:
+    """Labels of the objects at Hetzner that can have some, by type and name."""
+    return {
+        f"{one.type} {one.name}": one.inputs["labels"]
+        for one in recorder.registrations
+        if one.type in api.KINDS
+    }
+
+
+def test_every_object_of_a_cluster_carries_its_uid(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(recording.IDENTITY, "uid", "own")
+    args = {"workers": 1, "api": {"load_balancer": "private"}, "admin_cidrs": ["127.0.0.0/8"]}
+
+    found = _labels(recording.record(lambda: Cluster("demo", args) and None))
+
+    assert {name.split()[0] for name in found} == set(api.KINDS)
+    assert {labels["cluster-uid"] for labels in found.values()} == {"own"}
+    assert {labels["cluster"] for labels in found.values()} == {"demo"}
+
+
+@pytest.mark.parametrize("exported", [{"uid": "own"}, {}])
+def test_pools_of_other_programs_carry_the_uid_that_join_has(
+    monkeypatch: pytest.MonkeyPatch, exported: dict[str, str]
+) -> None:
+    """The `join` output of 0.1.0 has no uid."""
+    monkeypatch.setattr(recording, "JOIN", {**recording.JOIN, **exported})
+
+    def build() -> None:
+        join = pulumi.StackReference("organization/oxide/prod").get_output("join")
+        WorkerPool("batch", {"join": join, "count": 1, "server_type": "cx33"})
+
+    found = _labels(recording.record(build))
+
+    assert len(found) == 2
+    for labels in found.values():
+        assert labels["cluster"] == "demo"
+        assert labels.get("cluster-uid") == exported.get("uid")

@@ -1,0 +1,163 @@
+"""The choice between a pool's server types, against the emulated Hetzner."""
+
+import threading
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+from hcloud.images import Image
+from hcloud.locations import Location
+from hcloud.server_types import ServerType
+
+from lab.hetzner.settings import Settings
+from lab.hetzner.testing import TOKEN, ask, running
+from oxide_components.clients.hetzner.account import Account
+from oxide_components.common.facts import naming
+from oxide_components.common.process import progress
+from oxide_components.errors import OxideError
+from oxide_components.provider.hetzner import server_types
+from oxide_components.provider.hetzner.image_builder import remove_snapshots
+from oxide_components.provider.hetzner.project import Project
+from oxide_components.provider.hetzner.sold_out import sold_out_reason
+from tests.lab.hetzner_support import client
+from tests.support.by_text import ByText, this_run
+
+LIFE_CYCLE = ByText(server_types.ServerTypesLifeCycle())
+WANTED: dict[str, Any] = {
+    "cluster_name": "demo",
+    "uid": "0123",
+    "pool": "worker",
+    "server_type": "cx33",
+    "fallback_types": ["cpx22", "cpx31", "cpx32", "ccx13"],
+    "nodes": [
+        {"name": f"demo-worker-{n}", "role": "worker", "pool": "worker", "index": n}
+        | {"location": "nbg1"}
+        for n in (1, 2, 3)
+    ],
+}
+"""cpx22 has too little memory, and nbg1 no longer sells cpx31."""
+
+
+class Hetzner:
+    """A project in the emulator."""
+
+    def __init__(self, root: str) -> None:
+        self._root, self.client = root, client(root)
+
+    def plan(self, fault: dict[str, Any]) -> None:
+        assert ask("POST", f"{self._root}/_lab/faults", fault)[0] == 201
+
+    def add(self, name: str, server_type: str, labels: dict[str, str]) -> None:
+        self.client.servers.create(
+            name,
+            ServerType(server_type),
+            Image(name="debian-13"),
+            location=Location("nbg1"),
+            labels=labels,
+        ).action.wait_until_finished()
+
+    def add_node(self, index: int, server_type: str) -> None:
+        labels = naming.labels("demo", pool="worker", index=index)
+        self.add(f"demo-worker-{index}", server_type, labels)
+
+    def names(self) -> list[str]:
+        return [server.name for server in self.client.servers.get_all()]
+
+    def orders(self) -> int:
+        counts = ask("GET", f"{self._root}/_lab/requests")[1]["requests"]
+        return int(counts.get("POST /servers", 0))
+
+
+@pytest.fixture
+def hetzner(monkeypatch: pytest.MonkeyPatch) -> Iterator[Hetzner]:
+    monkeypatch.setattr(progress, "_interrupted", threading.Event())
+    with running(Settings(token=TOKEN, action_seconds=0, requests_per_hour=0)) as url:
+        this_run().account = Account(token=TOKEN, endpoint=f"{url}/v1")
+        yield Hetzner(url)
+
+
+def _chosen(wanted: dict[str, Any] = WANTED) -> list[str]:
+    return list(LIFE_CYCLE.create(wanted).outs["chosen"].values())
+
+
+CX33 = {"server_type": "cx33", "count": 0}
+CPX32 = {"server_type": "cpx32", "count": 0}
+
+
+@pytest.mark.parametrize(
+    ("faults", "chosen"),
+    [
+        ([{"kind": "sold_out", **CX33, "stock": 2}], ["cx33", "cx33", "cpx32"]),
+        ([{"kind": "no_stock", **CX33}], ["cpx32"] * 3),
+        ([{"kind": "order_vanishes", **CX33, "count": 1}], ["cpx32", "cx33", "cx33"]),
+        ([{"kind": "listed_unavailable", **CX33}], ["cpx32"] * 3),
+        ([{"kind": "sold_out", **CX33}, {"kind": "no_stock", **CPX32}], ["ccx13"] * 3),
+        # Each flag is wrong.
+        (
+            [
+                {"kind": "listed_unavailable", **CX33},
+                {"kind": "no_stock", "server_type": "cpx32,ccx13", "count": 0},
+            ],
+            ["cx33"] * 3,
+        ),
+        # A creation that fails for a different reason says nothing about the stock.
+        ([{"kind": "action_fails", "path": "^/servers$", "count": 0}], ["cx33"] * 3),
+        # A limit is no reason for a more expensive type.
+        ([{"kind": "limit", "servers": 1, "primary_ips": 0}], ["cx33"] * 3),
+    ],
+)
+def test_each_node_gets_the_first_type_that_hetzner_delivers(
+    hetzner: Hetzner, faults: list[dict[str, Any]], chosen: list[str]
+) -> None:
+    for fault in faults:
+        hetzner.plan(fault)
+
+    assert _chosen() == chosen
+    assert hetzner.names() == []
+
+
+def test_only_a_node_without_a_server_causes_an_update_and_an_order(hetzner: Hetzner) -> None:
+    hetzner.add_node(1, "cpx32")
+    hetzner.add_node(2, "cx23")
+    recorded = LIFE_CYCLE.create(WANTED).outs
+
+    assert recorded["chosen"] == {"1": "cpx32", "2": "cx33", "3": "cx33"}
+    assert hetzner.orders() == 3
+    assert LIFE_CYCLE.diff("", recorded, WANTED).changes
+    hetzner.add_node(3, "cx33")
+    hetzner.plan({"kind": "sold_out"})
+    assert not LIFE_CYCLE.diff("", recorded, WANTED).changes
+
+
+def test_ctrl_c_leaves_no_trial_server(hetzner: Hetzner, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(server_types, "log_progress", lambda *_: progress.interrupt())
+
+    with pytest.raises(OxideError, match="interrupted before ordering a trial server"):
+        _chosen()
+    assert (hetzner.orders(), hetzner.names()) == (1, [])
+
+
+@pytest.mark.parametrize("then", ["up", "removal of the pool", "destroy"])
+def test_trial_servers_of_a_killed_run_are_deleted_and_no_others(
+    hetzner: Hetzner, then: str
+) -> None:
+    labels = server_types.ServerTypesProps(**WANTED).trial_labels
+    hetzner.add("trial-demo-worker-1", "cx33", labels)
+    hetzner.add("foreign", "cx33", {**labels, naming.LABEL_UID: "4567"})
+
+    if then == "up":
+        _chosen({**WANTED, "nodes": WANTED["nodes"][:1]})
+    elif then == "destroy":
+        remove_snapshots(this_run().account, "demo", uid="0123", urn=None)
+    else:
+        LIFE_CYCLE.delete("", WANTED)
+
+    assert hetzner.names() == ["foreign"]
+
+
+def test_a_replacement_counts_only_on_the_types_that_a_new_server_may_get(hetzner: Hetzner) -> None:
+    hetzner.plan({"kind": "sold_out", **CX33})
+    project = Project.of(this_run(), "demo")
+
+    assert sold_out_reason(project, "nbg1", "cx33", ["cpx22", "cpx31"])
+    assert not sold_out_reason(project, "nbg1", "cx33", ["cpx22", "cpx32"])

@@ -1,0 +1,82 @@
+"""The output `versions` shows the running versions, and an up-to-date cluster is not queried."""
+
+from typing import Any
+
+import pytest
+
+from oxide_components.provider.identity.running_versions import (
+    RunningVersionsLifeCycle,
+    RunningVersionsProps,
+)
+from tests.support.certificates import kubeconfig
+from tests.support.stored_objects import StoredObjects
+
+OLD = {"talos": "v1.14.8", "kubernetes": "1.36.8", "cilium": "1.20.5"}
+NEW = {**OLD, "talos": "v1.14.10"}
+
+
+class Runs:
+    """The checks and calls of successive runs on a cluster of two nodes."""
+
+    def __init__(self, cluster: StoredObjects) -> None:
+        self.cluster, self._recorded = cluster, None
+
+    def node(self, name: str, talos: str) -> None:
+        info = {"osImage": f"Talos ({talos})", "kubeletVersion": "v1.36.8"}
+        self.cluster.add(
+            "/api/v1/nodes", {"metadata": {"name": name}, "status": {"nodeInfo": info}}
+        )
+
+    def start(self, desired: dict[str, str]) -> dict[str, Any]:
+        """Return the versions that the program gets before any node changes."""
+        self._plugin = RunningVersionsLifeCycle()
+        self._props = RunningVersionsProps(
+            desired=desired, nodes=["a", "b"], kubeconfig=kubeconfig(99)
+        )
+        self._recorded = self._plugin.filled(self._recorded, self._props)
+        return self._plugin.call(RunningVersionsProps(desired={}))
+
+    def end(self) -> dict[str, Any]:
+        return self._plugin.call(self._props)
+
+
+@pytest.fixture
+def runs(monkeypatch: pytest.MonkeyPatch) -> Runs:
+    made = Runs(StoredObjects(monkeypatch))
+    made.node("a", "v1.13.0")
+    # The outputs of a new cluster wait for no node, whatever its image has.
+    assert made.start(OLD) == OLD
+    made.cluster.install("cilium", "")
+    for name in "ab":
+        made.node(name, OLD["talos"])
+    made.node("autoscaled", "v1.13.0")
+    return made
+
+
+def test_an_upgrade_counts_when_the_last_node_has_it(runs: Runs) -> None:
+    assert runs.start(NEW) == OLD
+    runs.node("a", NEW["talos"])
+    assert runs.end() == OLD
+
+    assert runs.start(NEW) == OLD
+    runs.node("b", NEW["talos"])
+    assert runs.end() == NEW
+
+    assert runs.start(NEW) == NEW
+    runs.cluster.objects.clear()
+    runs.node("a", "v1.13.0")
+    assert runs.start(NEW) == NEW
+
+
+def test_a_revert_counts_when_the_upgraded_node_is_back(runs: Runs) -> None:
+    runs.start(NEW)
+    runs.node("a", NEW["talos"])
+
+    assert runs.start(OLD) != OLD
+
+
+def test_a_silent_cluster_has_not_reached_anything(runs: Runs) -> None:
+    runs.start(NEW)
+    runs.cluster.silent.add("https://127.0.0.1:6443")
+
+    assert (runs.start(NEW), runs.end()) == (OLD, OLD)

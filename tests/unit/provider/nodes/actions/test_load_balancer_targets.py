@@ -1,0 +1,136 @@
+"""Control planes leave the API's load balancer before they go down, and rejoin once they serve."""
+
+from typing import Any
+
+import pytest
+
+from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.errors import OxideError
+from oxide_components.provider.hetzner.project import Project
+from tests.support.by_text import this_run
+from tests.support.fake_balancer import FakeBalancer, refused
+from tests.support.leaving_cluster import leaving_cluster, roster_props, update_roster
+from tests.support.living import NEEDS_REBOOT, Living, Owner, config, config_of
+
+CP = "demo-cp-1"
+BEHIND: dict[str, Any] = {"load_balancer": "demo-api"}
+
+
+@pytest.fixture
+def balancer(living: Living, monkeypatch: pytest.MonkeyPatch) -> FakeBalancer:
+    balancer = FakeBalancer(living.cluster.done, 11, 12, 13)
+    balancer.servers = living.server
+    monkeypatch.setattr(hetzner_api, "client", lambda *_: balancer)
+    return balancer
+
+
+def _configure(living: Living, name: str, **changes: Any) -> None:
+    Owner().update(name, living.props(name, **BEHIND), living.props(name, **BEHIND, **changes))
+
+
+def test_a_control_plane_leaves_after_its_drain_and_joins_when_it_serves_again(
+    living: Living, balancer: FakeBalancer
+) -> None:
+    _configure(living, CP, **config(CP, **NEEDS_REBOOT))
+
+    done = living.cluster.done
+    assert done.index(f"cordon {CP}") < done.index("leave 11") < done.index("join 11")
+    assert living.cluster.boots[CP] == 2
+    assert balancer.server_ids == [12, 13, 11]
+
+
+def test_a_worker_does_not_ask_for_the_load_balancer(
+    living: Living, balancer: FakeBalancer
+) -> None:
+    balancer.refusal = refused("forbidden")
+
+    _configure(living, "demo-worker-1", **config("demo-worker-1", **NEEDS_REBOOT))
+
+    assert living.cluster.boots["demo-worker-1"] == 2
+
+
+def test_nothing_is_touched_while_hetzner_refuses_to_let_a_control_plane_out(
+    living: Living, balancer: FakeBalancer
+) -> None:
+    balancer.refusal = refused("forbidden")
+
+    with pytest.raises(OxideError, match="load balancer demo-api: Hetzner: planted refusal"):
+        _configure(living, CP, **config(CP, **NEEDS_REBOOT))
+
+    assert living.cluster.boots[CP] == 1
+    assert f"uncordon {CP}" in living.cluster.done
+
+
+def test_a_control_plane_that_cannot_be_drained_stays_behind_the_load_balancer(
+    living: Living, balancer: FakeBalancer
+) -> None:
+    """
+    The change also restarts its API server. If it needed no reboot, the target would be removed at
+    once.
+    """
+    living.cluster.blocked = {CP}
+    api_server = "  apiServer: {extraArgs: {v: '2'}}\n  clusterName: demo"
+    changed = config_of(CP, **NEEDS_REBOOT).replace("  clusterName: demo", api_server)
+
+    with pytest.raises(OxideError, match="timed out waiting for the drain"):
+        _configure(living, CP, machine_configuration=changed)
+
+    assert balancer.server_ids == [11, 12, 13]
+
+
+def test_a_run_that_was_cut_off_is_made_good_by_the_next_one(
+    living: Living, balancer: FakeBalancer
+) -> None:
+    """
+    The run was killed after the target was removed. The state does not show that, and there may be
+    no other change.
+    """
+    balancer.server_ids.remove(11)
+
+    Owner().update(CP, living.props(CP, **BEHIND, pending=True), living.props(CP, **BEHIND))
+
+    assert 11 in balancer.server_ids
+
+
+@pytest.mark.parametrize("on", [False, True])
+def test_a_load_balancer_of_another_cluster_is_left_alone(
+    on: bool, living: Living, balancer: FakeBalancer
+) -> None:
+    balancer.server_ids = [12, 13]
+    balancer.labels = {"cluster": "other"}
+
+    assert not Project.of(this_run(), "demo").set_target("demo-api", 11 if on else 12, on=on)
+    assert living.cluster.done == []
+
+
+def test_the_only_target_stays(balancer: FakeBalancer) -> None:
+    balancer.server_ids = [11]
+
+    assert not Project.of(this_run(), "demo").set_target("demo-api", 11, on=False)
+    assert balancer.server_ids == [11]
+
+
+def test_a_target_that_another_run_has_added_is_no_error(
+    living: Living, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    class Racing(FakeBalancer):
+        @property
+        def targets(self) -> list[Any]:
+            return []
+
+    monkeypatch.setattr(hetzner_api, "client", lambda *_: Racing(living.cluster.done, 11))
+    assert not Project.of(this_run(), "demo").set_target("demo-api", 11, on=True)
+
+
+def test_a_control_plane_that_is_removed_leaves_before_its_member_of_etcd(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Any
+) -> None:
+    cluster = leaving_cluster(monkeypatch, tmp_path, control_planes=3, workers=1)
+    balancer = FakeBalancer(cluster.done, 1, 2, 3)
+    cluster.others = {"load_balancers": [balancer]}
+
+    update_roster({**roster_props(3, 1), **BEHIND}, {**roster_props(1, 1), **BEHIND})
+
+    for index in (3, 2):
+        assert cluster.done.index(f"leave {index}") < cluster.done.index(f"leave demo-cp-{index}")
+    assert balancer.server_ids == [1]

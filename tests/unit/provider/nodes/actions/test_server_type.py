@@ -1,0 +1,335 @@
+"""
+Changing a running node's server type: drain, shut down, resize with the same disk, start, uncordon.
+"""
+
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+import requests
+from hcloud.actions import Action, ActionTimeoutException
+
+from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.errors import OxideError
+from oxide_components.provider.nodes.actions import server_type
+from tests.support.fake_hetzner import FakeServer, failed, refused
+from tests.support.living import LABELS, Living, Owner, config
+
+NAME = "demo-worker-1"
+
+
+@pytest.fixture
+def server(living: Living, monkeypatch: pytest.MonkeyPatch) -> FakeServer:
+    server = FakeServer(living.cluster, NAME)
+    monkeypatch.setattr(hetzner_api, "client", lambda *_patience: server)
+    return server
+
+
+def _change(living: Living, wanted: str = "cpx31", **recorded: Any) -> dict[str, Any]:
+    olds = living.props(NAME, **recorded)
+    return Owner().update(NAME, olds, living.props(NAME, server_type=wanted)).outs or {}
+
+
+def _failed(living: Living, match: str) -> dict[str, Any]:
+    with pytest.raises(OxideError, match=match):
+        _change(living)
+    ((_, outs, _),) = living.recorded
+    assert outs["pending"] is True
+    return outs
+
+
+@pytest.mark.parametrize("starts_after_change", [True, False])
+def test_a_node_is_emptied_and_shut_down_before_its_type_changes(
+    living: Living, server: FakeServer, starts_after_change: bool
+) -> None:
+    server.starts_after_change = starts_after_change
+    outs = _change(living)
+
+    started = [] if starts_after_change else [f"power on {NAME}"]
+    assert living.cluster.done == [
+        *(f"cordon {NAME}", f"shut down {NAME}", "cpx21 -> cpx31"),
+        *started,
+        f"uncordon {NAME}",
+    ]
+    assert outs["server_type"] == "cpx31"
+    assert outs["pending"] is False
+
+
+def test_pods_come_back_only_after_the_new_boot(living: Living, server: FakeServer) -> None:
+    _change(living)
+
+    assert living.cluster.boots[NAME] == 2
+    assert living.cluster.nodes[NAME]["status"]["nodeInfo"]["bootID"] == "boot-2"
+
+
+def test_a_node_that_does_not_shut_down_loses_its_power_with_a_warning(
+    living: Living, server: FakeServer
+) -> None:
+    server.shuts_down = False
+    _change(living)
+
+    assert f"power off {NAME}" in living.cluster.done
+    assert server.server_type.name == "cpx31"
+    assert [text for text in living.said if "; powering it off" in text]
+
+
+@pytest.mark.parametrize("error", [refused(), failed()])
+def test_where_a_type_is_sold_out_the_node_goes_on_with_its_old_one(
+    living: Living, server: FakeServer, error: Exception
+) -> None:
+    server.refusal = error
+    outs = _failed(living, "demo-worker-1: Hetzner: .*server type not available in fsn1")
+
+    assert server.status == "running"
+    assert server.server_type.name == "cpx21"
+    assert living.cluster.cordoned() == []
+    # The change stays pending whether it is reverted or not. The preview starts from the node's
+    # actual type.
+    assert outs["server_type"] == "cpx21"
+    taken_back = living.props(NAME)
+    assert living.preview(Owner(), outs, taken_back)
+    living.cluster.done.clear()
+    assert Owner().update(NAME, outs, taken_back).outs["pending"] is False
+    assert living.cluster.done == []
+    assert server.labels == {}
+
+
+def test_a_server_that_is_off_starts_although_its_new_type_is_sold_out(
+    living: Living, server: FakeServer
+) -> None:
+    living.cluster.set_unschedulable(NAME, True)
+    server.power_off()
+    server.refusal = refused()
+    _failed(living, "not available")
+
+    assert server.status == "running"
+    assert living.cluster.cordoned() == []
+
+
+def test_a_lost_answer_is_on_record_and_the_next_run_starts_the_server(
+    living: Living, server: FakeServer
+) -> None:
+    server.refusal = requests.ConnectionError("connection reset by peer")
+    outs = _failed(living, "Hetzner")
+    server.refusal = None
+    news = living.props(NAME)
+    assert living.preview(Owner(), outs, news)
+
+    Owner().update(NAME, outs, news)
+
+    assert server.status == "running"
+    assert server.server_type.name == "cpx21"
+    assert living.cluster.cordoned() == []
+
+
+def test_ctrl_c_ends_a_change_that_takes_long_and_the_next_run_starts_the_server(
+    living: Living, server: FakeServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    waits: list[int | None] = []
+
+    def lasts(max_retries: int | None = None) -> None:
+        waits.append(max_retries)
+        raise ActionTimeoutException(Action(id=1))
+
+    with monkeypatch.context() as during:
+        during.setattr(server, "wait_until_finished", lasts)
+        during.setattr(server_type, "is_interrupted", lambda: len(waits) == 3)
+        outs = _failed(
+            living,
+            f"{NAME}: interrupted while Hetzner was changing the server type; the server stays off",
+        )
+    assert waits == [60, 60, 60]
+    assert server.status == "off"
+    assert living.cluster.cordoned() == [NAME]
+
+    news = living.props(NAME, server_type="cpx31")
+    assert living.preview(Owner(), outs, news)
+    Owner().update(NAME, outs, news)
+    assert f"power on {NAME}" in living.cluster.done
+    assert living.cluster.cordoned() == []
+
+
+def test_a_type_that_is_listed_as_sold_out_gets_a_warning_and_is_tried(
+    living: Living, server: FakeServer
+) -> None:
+    server.offers.available = False
+    assert living.preview(Owner(), living.props(NAME), living.props(NAME, server_type="cpx31"))
+    assert "cpx31 is listed as sold out in fsn1" in living.said[0]
+
+    _change(living)
+
+    assert server.server_type.name == "cpx31"
+
+
+def test_a_preview_waits_once_for_a_silent_hetzner(
+    living: Living, server: FakeServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    asked: list[int] = []
+
+    def get_by_id(server_id: int) -> None:
+        asked.append(server_id)
+        raise requests.ConnectionError("timed out")
+
+    monkeypatch.setattr(server, "get_by_id", get_by_id)
+    for name in ("demo-worker-1", "demo-worker-2", "demo-worker-3"):
+        olds, news = living.props(name), living.props(name, server_type="cpx31")
+        assert living.preview(Owner(), olds, news)
+
+    assert len(asked) == 1
+
+
+def test_a_type_with_a_smaller_disk_shuts_nothing_down(living: Living, server: FakeServer) -> None:
+    server.offers.disk = server.primary_disk_size - 1
+
+    _failed(living, "stays cpx21")
+
+    assert living.cluster.done == []
+
+
+def test_a_server_of_the_right_type_is_left_alone(living: Living, server: FakeServer) -> None:
+    server.server_type.name = "cpx31"
+    _change(living)
+
+    assert living.cluster.done == []
+
+
+@pytest.mark.parametrize("is_reverted", [False, True])
+def test_a_server_that_a_cut_run_has_left_off_is_started(
+    living: Living, server: FakeServer, monkeypatch: pytest.MonkeyPatch, is_reverted: bool
+) -> None:
+    """The killed run has also staged a config, with which the server boots."""
+
+    class Killed(BaseException):
+        pass
+
+    olds = living.props(NAME)
+    reverted = {**olds, "server_type": "cpx31"}
+    news = {**reverted, **config(NAME, **LABELS)}
+    with monkeypatch.context() as patch:
+        patch.setattr(server, "power_on", Mock(side_effect=Killed))
+        with pytest.raises(Killed):
+            Owner().update(NAME, olds, news)
+    living.cluster.done.clear()
+    wanted = reverted if is_reverted else news
+    Owner().update(NAME, olds, wanted)
+
+    applied = [f"apply {NAME} no-reboot"] if is_reverted else []
+    assert living.cluster.done == [f"power on {NAME}", *applied, f"uncordon {NAME}"]
+    assert living.cluster.configs[NAME] == wanted["machine_configuration"]
+
+
+def test_a_server_that_is_off_changes_its_type_without_a_drain(
+    living: Living, server: FakeServer
+) -> None:
+    server.power_off()
+    living.cluster.done.clear()
+    olds = living.props(NAME)
+    Owner().update(NAME, olds, {**olds, "server_type": "cpx31"})
+
+    assert living.cluster.done == ["cpx21 -> cpx31", f"power on {NAME}"]
+
+
+def test_a_node_that_cannot_be_emptied_keeps_running(living: Living, server: FakeServer) -> None:
+    living.cluster.blocked = {NAME}
+    _failed(living, "timed out waiting for the drain")
+
+    assert living.cluster.done == [f"cordon {NAME}", f"uncordon {NAME}"]
+    assert server.status == "running"
+
+
+def test_the_others_are_looked_at_again_after_a_long_drain(
+    living: Living, server: FakeServer
+) -> None:
+    living.cluster.blocked = {NAME}
+
+    def changed() -> None:
+        living.cluster.blocked.clear()
+        living.cluster.kill("demo-worker-2")
+
+    living.cluster.clock.after(30, changed)
+    _failed(living, "demo-worker-2 of pool worker not in service")
+
+    assert living.cluster.done == [f"cordon {NAME}", f"uncordon {NAME}"]
+
+
+def test_a_silent_node_that_is_ready_is_not_powered_off(living: Living, server: FakeServer) -> None:
+    olds = living.props(NAME)
+    del living.cluster.alive[living.cluster.addresses[NAME]]
+
+    with pytest.raises(OxideError, match="does not answer and cannot be changed"):
+        Owner().update(NAME, olds, {**olds, "server_type": "cpx31"})
+
+    assert living.cluster.done == []
+
+
+def test_a_new_server_of_the_wanted_type_spares_hetzner_the_question(
+    living: Living, server: FakeServer
+) -> None:
+    Owner().create(living.props(NAME))
+
+    assert living.cluster.done == []
+
+
+def test_a_new_node_on_a_server_of_another_type_is_changed(
+    living: Living, server: FakeServer
+) -> None:
+    Owner().create(living.props(NAME, server_type="cpx31"))
+
+    assert server.server_type.name == "cpx31"
+
+
+def test_a_server_that_does_not_come_back_fails_in_time(
+    living: Living, server: FakeServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(server, "_on", lambda: setattr(server, "status", "running"))
+    _failed(living, "demo-worker-1 to boot after 300 s")
+
+
+def test_a_preview_gives_a_control_plane_no_way_out_that_only_workers_have(
+    living: Living, server: FakeServer
+) -> None:
+    server.offers.disk = 20
+    for name, has_generations in (("demo-cp-1", False), (NAME, True)):
+        olds = living.props(name)
+        with pytest.raises(OxideError, match="and cannot shrink") as refused:
+            living.preview(Owner(), olds, {**olds, "server_type": "cpx11"})
+        assert ("generation" in str(refused.value).lower()) is has_generations
+
+
+def test_a_preview_asks_for_the_next_node_where_hetzner_has_refused_to_tell_of_one(
+    living: Living, server: FakeServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Only a timeout skips the queries for the remaining nodes."""
+    server.offers.available = False
+    known, answers = server.get_by_id, [refused()]
+
+    def asked(server_id: int) -> FakeServer:
+        if answers:
+            raise answers.pop()
+        return known(server_id)
+
+    monkeypatch.setattr(server, "get_by_id", asked)
+    for name in ("demo-worker-2", NAME):
+        olds = living.props(name)
+        living.preview(Owner(), olds, {**olds, "server_type": "cpx31"})
+
+    assert [text.partition(":")[0] for text in living.said if "sold out" in text] == [NAME]
+
+
+@pytest.mark.parametrize(
+    ("name", "wanted", "pending", "end"),
+    [
+        (NAME, "ccx13", False, "also raise rollout.workersGeneration by one"),
+        ("demo-cp-1", "cpx22", False, "set the type back to cpx21 and run `pulumi up`"),
+        (NAME, "cpx31", False, None),
+        (NAME, "ccx13", True, None),
+    ],
+)
+def test_a_change_of_the_family_warns_of_the_firmware_unless_it_reverts_a_failure(
+    living: Living, server: FakeServer, name: str, wanted: str, pending: bool, end: str | None
+) -> None:
+    olds = living.props(name, pending=pending)
+    living.preview(Owner(), olds, living.props(name, server_type=wanted))
+
+    warnings = [text for text in living.said if "firmware" in text]
+    assert [text.endswith(end or "") for text in warnings] == [True] * bool(end)

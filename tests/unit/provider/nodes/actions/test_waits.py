@@ -1,0 +1,428 @@
+"""The waits before and after a node is changed. ../test_gate.py has the gate's rules."""
+
+import re
+from contextlib import nullcontext
+from datetime import timedelta
+from typing import Any
+
+import pytest
+
+from oxide_components.clients.kubernetes.objects import CORDONED
+from oxide_components.clients.talos.node_api import Service, TalosNode
+from oxide_components.common.facts.versions import Minor
+from oxide_components.engine.properties import load
+from oxide_components.errors import OxideError
+from oxide_components.provider.nodes.actions import waits
+from oxide_components.provider.nodes.actions.managed_node import ManagedNode
+from oxide_components.provider.nodes.inputs import NodeInputs
+from oxide_components.provider.nodes.journal import Do
+from oxide_components.provider.nodes.loop import Loop
+from oxide_components.provider.nodes.observer import Turn
+from oxide_components.provider.nodes.resources.node_config import NodeConfigLifeCycle
+from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
+from oxide_components.provider.nodes.servers import Servers
+from oxide_components.provider.nodes.view import NodeView
+from oxide_components.provider.nodes.waiting import GATE_TIMEOUT
+from tests.support.by_text import ByText
+from tests.support.leaving_cluster import roster_props
+from tests.support.living import LABELS, NEEDS_REBOOT, Living, Owner, config, update
+
+
+def _await_gate(living, name, do, timeout=GATE_TIMEOUT, **changes):
+    props = load(NodeInputs, living.props(name, **changes))
+    Loop(living.cluster, props, [Turn(props=props, goal=None)]).await_gate(name, do, timeout)
+
+
+def _managed(living, name, timeout, **seen):
+    props = load(NodeInputs, living.props(name, node_timeout=timeout))
+    node = ManagedNode(living.cluster, living.cluster, props)
+    node.see(NodeView(name=name, is_control_plane=props.is_control_plane, **seen), None)
+    return node
+
+
+def _finish(living, name, timeout, boot_id="", *, is_new=False):
+    waits.finish(_managed(living, name, timeout, boot_id=boot_id, is_new=is_new))
+
+
+def _kubelet_restarts(living, name, timeout):
+    node = _managed(living, name, timeout)
+    node.sign_of_life = node.health.sign_of_life(name, living.cluster.node(name).reported_at)
+    waits.finish(node)
+
+
+def _change_first_control_plane(living: Living, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Give demo-cp-1 a label in a run that also knows demo-cp-3."""
+    other = living.props("demo-cp-3")
+    ByText(NodeConfigLifeCycle()).check(other, other)
+    monkeypatch.setattr(Servers, "by_node", lambda *_: {"demo-cp-3": living.server})
+    update(living, "demo-cp-1", **config("demo-cp-1", **LABELS))
+
+
+def _not_ready(living: Living, name: str) -> None:
+    living.cluster.nodes[name]["status"]["conditions"] = [
+        {"type": "Ready", "status": "False", "message": "no network"}
+    ]
+
+
+def _mark_cordoned(living: Living, *names: str) -> None:
+    for name in names:
+        living.cluster.set_unschedulable(name, True)
+
+
+def test_a_healthy_cluster_lets_every_node_be_touched_at_once(living: Living) -> None:
+    _await_gate(living, "demo-cp-2", Do.REBOOT)
+    _await_gate(living, "demo-worker-2", Do.CORDON)
+    _finish(living, "demo-cp-2", 10)
+    _finish(living, "demo-worker-2", 10)
+
+    assert living.cluster.clock.now == 0
+
+
+def test_a_node_that_is_not_ready_in_time_gives_the_event_of_its_service(living: Living) -> None:
+    _not_ready(living, "demo-cp-3")
+    living.cluster.given_up["kubelet demo-cp-3"] = "no such image"
+    cause = r"no network; kubelet is not running on demo-cp-3 \(Failed: no such image\)"
+
+    with pytest.raises(OxideError, match=cause):
+        _finish(living, "demo-cp-3", 10)
+    with pytest.raises(OxideError, match=cause):
+        _await_gate(living, "demo-cp-2", Do.APPLY, 10)
+
+
+@pytest.mark.parametrize("do", [Do.APPLY, Do.REBOOT])
+@pytest.mark.parametrize(
+    ("harm", "reason"),
+    [
+        (lambda living: _not_ready(living, "demo-cp-3"), "node demo-cp-3 not ready: no network"),
+        (lambda living: living.cluster.api_unready.add("192.0.2.3"), "API of demo-cp-3: HTTP 500"),
+        (lambda living: living.cluster.sick.add("demo-cp-3"), "etcd: demo-cp-3: unwell"),
+        (lambda living: living.cluster.learners.add("demo-cp-3"), "demo-cp-3: is a learner"),
+        (lambda living: setattr(living.cluster, "leader", "0000"), "has no leader"),
+        (lambda living: setattr(living.cluster, "api_down", True), "timed out"),
+        (lambda living: living.cluster.kill("demo-cp-3"), "demo-cp-3"),
+    ],
+)
+def test_no_control_plane_is_touched_beside_another_that_is_not_well(
+    living: Living, harm: Any, reason: str, do: Do
+) -> None:
+    harm(living)
+
+    with pytest.raises(OxideError, match=f"before demo-cp-1 after .*{reason}"):
+        _await_gate(living, "demo-cp-1", do)
+
+    assert GATE_TIMEOUT <= living.cluster.clock.now < GATE_TIMEOUT + 10
+
+
+def test_beside_a_skipped_control_plane_only_what_keeps_the_quorum_is_allowed(
+    living: Living,
+) -> None:
+    living.cluster.kill("demo-cp-3")
+
+    _await_gate(living, "demo-cp-1", Do.APPLY, skip_nodes=["demo-cp-3"])
+    with pytest.raises(
+        OxideError,
+        match=r"etcd needs 2 of its 3 members for quorum, but only 1 would be healthy without this node\. rollout.skipNodes lists demo-cp-3, .* Repair",
+    ):
+        _await_gate(living, "demo-cp-1", Do.REBOOT, skip_nodes=["demo-cp-3"])
+    # Waiting would change nothing.
+    assert living.cluster.clock.now < 10
+
+
+def _taint_control_planes(living: Living) -> None:
+    for index in (1, 2, 3):
+        taint = {"key": "node-role.kubernetes.io/control-plane", "effect": "NoSchedule"}
+        living.cluster.nodes[f"demo-cp-{index}"]["spec"]["taints"] = [taint]
+
+
+def test_the_last_place_for_pods_stays_whatever_the_setting_allows(living: Living) -> None:
+    _taint_control_planes(living)
+    _mark_cordoned(living, "demo-worker-2", "demo-worker-3")
+    living.cluster.blocked = {"demo-worker-1"}
+    back = lambda: living.cluster.set_unschedulable("demo-worker-3", False)  # noqa: E731
+    living.cluster.clock.after(400, back)
+
+    with pytest.raises(OxideError, match=r"`kubectl uncordon demo-worker-2 demo-worker-3`"):
+        _await_gate(living, "demo-worker-1", Do.CORDON, max_unavailable=3)
+    _await_gate(living, "demo-worker-1", Do.CORDON, 600, max_unavailable=3)
+    assert living.cluster.clock.now >= 400
+
+
+@pytest.mark.parametrize(
+    ("problem", "is_refused_in_preview"),
+    [("cordoned by a user", True), ("dead and skipped", True), ("dead", False), ("deleted", False)],
+)
+def test_the_only_working_worker_is_not_restarted_with_its_pods(
+    living: Living, problem: str, is_refused_in_preview: bool
+) -> None:
+    cluster, name = living.cluster, "demo-worker-1"
+    _taint_control_planes(living)
+    del cluster.nodes["demo-worker-3"]
+    cluster.blocked = {name}
+    cluster.nodes["demo-worker-2"]["metadata"]["labels"]["oxide/pool"] = "other"
+    if problem == "cordoned by a user":
+        cluster.nodes["demo-worker-2"]["spec"]["unschedulable"] = True
+    elif problem == "deleted":
+        del cluster.nodes["demo-worker-2"]
+        ByText(RosterLifeCycle()).diff("demo", roster_props(3, 2), roster_props(3, 2))
+    else:
+        cluster.kill("demo-worker-2")
+    skipped = ["demo-worker-2"] if "skipped" in problem else []
+    changes = {**config(name, **NEEDS_REBOOT), "skip_nodes": skipped}
+    reason = r"No other node can run pod default/pod-on-demo-worker-1 \(now on demo-worker-1\)"
+    life_cycle = Owner()
+
+    with pytest.raises(OxideError, match=reason) if is_refused_in_preview else nullcontext():
+        life_cycle.diff(name, living.props(name), living.props(name, **changes))
+        assert re.search(reason, living.said[-1])
+    with pytest.raises(OxideError, match=reason):
+        update(living, name, **changes)
+    assert cluster.done == []
+
+    # As after the `kubectl drain` that the message advises.
+    cluster.blocked = set()
+    update(living, name, **changes)
+    assert f"reboot {name}" in cluster.done
+
+
+def test_a_change_without_a_restart_needs_no_place_for_pods(living: Living) -> None:
+    _taint_control_planes(living)
+    _mark_cordoned(living, "demo-worker-2", "demo-worker-3")
+    living.cluster.blocked = {"demo-worker-1"}
+    update(living, "demo-worker-1", max_unavailable=3, **config("demo-worker-1", **LABELS))
+
+    assert "apply demo-worker-1 no-reboot" in living.cluster.done
+
+
+def test_a_worker_that_nobody_could_ever_replace_need_not_wait(living: Living) -> None:
+    _taint_control_planes(living)
+    living.cluster.blocked = {"demo-worker-1"}
+    for name in ("demo-worker-2", "demo-worker-3"):
+        del living.cluster.nodes[name]
+
+    _await_gate(living, "demo-worker-1", Do.CORDON)
+    assert living.cluster.clock.now == 0
+
+
+def test_a_worker_that_a_person_has_uncordoned_is_in_service(living: Living) -> None:
+    # kubectl does not know Oxide's annotation and leaves it.
+    living.cluster.nodes["demo-worker-2"]["metadata"]["annotations"][CORDONED] = "true"
+
+    _await_gate(living, "demo-worker-1", Do.REBOOT)
+    assert living.cluster.clock.now == 0
+
+
+@pytest.mark.parametrize(
+    ("harm", "reason"),
+    [
+        (lambda living: living.cluster.api_unready.add("192.0.2.1"), "HTTP 500"),
+        (lambda living: living.cluster.sick.add("demo-cp-1"), "unwell"),
+        (lambda living: living.cluster.learners.add("demo-cp-1"), "learner"),
+        (
+            lambda living: living.cluster.outdated.update({"kube-scheduler-demo-cp-1": "6"}),
+            "kube-scheduler has not restarted yet",
+        ),
+    ],
+)
+def test_a_control_plane_is_well_only_when_it_serves(
+    living: Living, harm: Any, reason: str
+) -> None:
+    harm(living)
+
+    with pytest.raises(OxideError, match=reason):
+        _finish(living, "demo-cp-1", 10)
+
+
+def test_a_restarted_node_is_well_only_with_its_new_boot_id(living: Living) -> None:
+    _finish(living, "demo-worker-1", 10, "boot-1")
+
+    with pytest.raises(OxideError, match="its kubelet has not reported since the restart"):
+        _finish(living, "demo-worker-1", 10, "boot-2")
+
+
+def test_a_ready_node_without_network_is_not_well_yet(living: Living) -> None:
+    taints = [{"key": "node.cilium.io/agent-not-ready", "effect": "NoSchedule"}]
+    living.cluster.nodes["demo-worker-1"]["spec"]["taints"] = taints
+
+    with pytest.raises(OxideError, match="its Cilium agent is not up"):
+        _finish(living, "demo-worker-1", 10)
+
+
+def test_a_kubelet_that_a_change_did_not_restart_takes_its_leases_as_before(
+    living: Living,
+) -> None:
+    _kubelet_restarts(living, "demo-worker-1", 10)
+
+
+@pytest.mark.parametrize("seconds", [6, 14])
+def test_a_kubelet_that_takes_a_lease_before_each_of_its_ends_is_not_up(
+    living: Living, seconds: int
+) -> None:
+    living.cluster.report_interval = timedelta(seconds=seconds)
+    with pytest.raises(OxideError, match="its kubelet has not reported since the change"):
+        _kubelet_restarts(living, "demo-worker-1", 60)
+
+
+def test_the_api_may_be_away_while_a_node_is_waited_for(living: Living) -> None:
+    living.cluster.api_down = True
+    living.cluster.clock.after(30, lambda: setattr(living.cluster, "api_down", False))
+
+    _finish(living, "demo-cp-1", 60)
+
+    assert 30 <= living.cluster.clock.now < 40
+
+
+def _delete_node(living: Living, name: str, monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """Delete a Node object as a user would. Its kubelet recreates it only when it restarts."""
+    gone, restarted = living.cluster.nodes.pop(name), []
+    real = living.cluster.run
+
+    def run(*args: str, node: str, **more: Any) -> str:
+        if args != ("service", "kubelet", "restart"):
+            return real(*args, node=node, **more)
+        restarted.append(living.cluster.alive[node])
+        living.cluster.nodes[name] = gone
+        return ""
+
+    monkeypatch.setattr(living.cluster, "run", run)
+    return restarted
+
+
+@pytest.mark.parametrize("name", ["demo-cp-1", "demo-worker-1"])
+def test_a_node_whose_node_object_was_deleted_gets_its_kubelet_restarted(
+    living: Living, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    restarted = _delete_node(living, name, monkeypatch)
+
+    update(living, name, **config(name, **LABELS))
+
+    assert restarted == [name]
+    assert living.said == [
+        f"{name} had no Node object in Kubernetes; its kubelet was restarted to register the node again"
+    ]
+
+
+def test_a_new_node_registers_again_if_its_node_object_is_deleted(
+    living: Living, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The cloud controller deletes a Node object that a new server took over from the old one."""
+    name = "demo-worker-1"
+    restarted = _delete_node(living, name, monkeypatch)
+
+    waits.finish(_managed(living, name, 600, is_new=True))
+
+    assert restarted == [name]
+    assert living.cluster.clock.now < 120
+
+
+def test_a_refresh_notices_a_missing_node_object(living: Living) -> None:
+    name = "demo-worker-1"
+    del living.cluster.nodes[name]
+
+    assert Owner().read(name, living.props(name)).outs["pending"] is True
+
+
+def test_the_other_control_planes_get_theirs_back_as_well(
+    living: Living, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    restarted = _delete_node(living, "demo-cp-3", monkeypatch)
+
+    _change_first_control_plane(living, monkeypatch)
+
+    assert restarted == ["demo-cp-3"]
+
+
+def test_a_new_node_may_take_its_time_to_start_its_kubelet(
+    living: Living, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    restarted = _delete_node(living, "demo-cp-3", monkeypatch)
+    pulling = Service(state="Preparing", event="Running pre state", is_given_up=False)
+    monkeypatch.setattr(TalosNode, "service", lambda *_: pulling)
+
+    with pytest.raises(OxideError, match="has not joined"):
+        _finish(living, "demo-cp-3", 100, is_new=True)
+
+    assert restarted == []
+
+
+NO_IMAGE = "Failed to run pre stage: failed to pull image: not found"
+
+
+@pytest.mark.parametrize("name", ["demo-cp-2", "demo-worker-2"])
+def test_a_kubelet_that_talos_has_given_up_is_started_again(living: Living, name: str) -> None:
+    _not_ready(living, name)
+    living.cluster.given_up[f"kubelet {name}"] = NO_IMAGE
+
+    _finish(living, name, 300, is_new=True)
+
+    assert living.cluster.done == [f"start kubelet {name}"]
+    assert living.said == [f"{name}: restarting its kubelet: {NO_IMAGE}"]
+
+
+def test_the_kubelet_of_another_control_plane_is_started_again_before_a_node_is_touched(
+    living: Living, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    _not_ready(living, "demo-cp-3")
+    living.cluster.given_up["kubelet demo-cp-3"] = NO_IMAGE
+
+    with pytest.raises(OxideError, match="demo-cp-3 not ready"):
+        _await_gate(living, "demo-cp-1", Do.REBOOT)
+    assert living.cluster.done == [], "a gate changes nothing"
+    _change_first_control_plane(living, monkeypatch)
+
+    assert living.cluster.done == ["start kubelet demo-cp-3", "apply demo-cp-1 no-reboot"]
+
+
+@pytest.mark.parametrize(
+    ("has_data", "is_cordoned", "restarts"),
+    [(False, False, True), (True, True, True), (True, False, False)],
+    ids=["never joined", "taken out", "in service"],
+)
+def test_a_control_plane_whose_etcd_talos_has_given_up_restarts_unless_pods_run_there(
+    living: Living, has_data: bool, is_cordoned: bool, restarts: bool
+) -> None:
+    cluster, name = living.cluster, "demo-cp-3"
+    cluster.given_up[f"etcd {name}"] = NO_IMAGE
+    cluster.api_unready.add("192.0.2.3")
+    cluster.set_unschedulable(name, is_cordoned)
+    if not has_data:
+        cluster.no_data.add(name)
+
+    def starts() -> None:
+        cluster.clock.after(60, cluster.api_unready.clear)
+        cluster.given_up.clear()
+
+    cluster.during["reboot"] = starts
+    cluster.done.clear()
+    if restarts:
+        _finish(living, name, 300, "boot-1")
+        assert living.said == [f"rebooting {name} to restart etcd: {NO_IMAGE}"]
+    else:
+        with pytest.raises(OxideError, match="demo-cp-3 after 300 s: HTTP 500"):
+            _finish(living, name, 300, "boot-1")
+
+    assert cluster.done[:1] == [f"reboot {name}"] * restarts
+
+
+def test_the_reboot_for_an_etcd_that_talos_has_given_up_waits_for_the_gate(living: Living) -> None:
+    cluster, name = living.cluster, "demo-cp-3"
+    cluster.given_up[f"etcd {name}"] = NO_IMAGE
+    cluster.api_unready.add("192.0.2.3")
+    cluster.set_unschedulable(name, True)
+    cluster.sick.add("demo-cp-2")
+    cluster.done.clear()
+
+    with pytest.raises(OxideError, match="demo-cp-3 after 300 s"):
+        _finish(living, name, 300, "boot-1")
+
+    assert cluster.done == []
+
+
+def test_a_dead_etcd_costs_no_long_silence(living: Living) -> None:
+    living.cluster.etcd.cluster = Minor(3, 9)
+
+    with pytest.raises(
+        OxideError, match=r"etcd is not running on demo-cp-3 \(Waiting: error running"
+    ):
+        _finish(living, "demo-cp-3", 0)
+
+    assert living.cluster.clock.now < 5

@@ -1,0 +1,259 @@
+"""The checks that prevent a Kubernetes upgrade from starting."""
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from oxide_components.errors import OxideError
+from oxide_components.provider import cluster_access
+from oxide_components.provider.nodes.resources import kubernetes_version
+from oxide_components.provider.nodes.resources.kubernetes_version import KubernetesVersionLifeCycle
+from tests.support.by_text import ByText, this_run
+from tests.support.living import Living
+from tests.support.unlike_nodes import unlike
+
+
+def test_a_version_that_waits_can_be_taken_back_and_no_other_minor_is_reached(
+    living: Living,
+) -> None:
+    """
+    The engine passes the last run's inputs to the check, and the cluster's outputs to the diff.
+    """
+    runs = living.props("demo-cp-1", version="1.35.4", cilium_version="1.19.6")
+    waits = {**runs, "version": "1.36.0", "held": "rollout.pause"}
+    provider = ByText(KubernetesVersionLifeCycle())
+    this_run().has_program = True
+
+    assert not living.preview(provider, runs, waits)
+    assert not provider.check(waits, runs).failures
+    assert not living.preview(provider, runs, runs)
+    with pytest.raises(OxideError, match=r"1\.35\.4 cannot go directly to 1\.37\.0, only one"):
+        living.preview(provider, runs, {**waits, "version": "1.37.0"})
+
+
+@pytest.mark.parametrize(
+    ("scheduler", "outcome"),
+    [
+        (
+            "v1.36.0",
+            r"1\.36\.0 cannot be downgraded to 1\.35\.4, an older minor version; stay at 1\.36",
+        ),
+        ("v1.35.4", "talosctl's turn"),
+    ],
+)
+def test_an_unfinished_upgrade_is_taken_back_until_the_last_component_has_moved(
+    living: Living, monkeypatch: pytest.MonkeyPatch, scheduler: str, outcome: str
+) -> None:
+    fakes: Any = living.cluster
+
+    def talosctl(_talosconfig: str) -> None:
+        raise OxideError("talosctl's turn")
+
+    nodes = living.cluster.items("/api/v1/nodes")
+    pods = [
+        {"metadata": {"name": name}, "spec": {"containers": [{"image": f"k8s/{name}:{tag}"}]}}
+        for name, tag in (("kube-apiserver", "v1.36.0"), ("kube-scheduler", scheduler))
+    ]
+    monkeypatch.setattr(fakes, "items", lambda path: pods if "/pods" in path else nodes)
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fakes)
+    monkeypatch.setattr(cluster_access, "Talosctl", talosctl)
+    props = living.props("demo-cp-1", version="1.35.4", cilium_version="1.19.6")
+
+    with pytest.raises(OxideError, match=outcome):
+        ByText(KubernetesVersionLifeCycle()).update("demo", {**props, "pending": True}, props)
+
+
+def _pod(name: str, node: str, tag: str) -> dict[str, Any]:
+    return {
+        "metadata": {"name": name},
+        "spec": {"nodeName": node, "containers": [{"image": f"k8s/any:{tag}"}]},
+    }
+
+
+@pytest.mark.parametrize(("tag", "pending"), [("v1.35.4", None), ("v1.35.3", True)])
+def test_only_the_pods_of_talos_are_waited_for(
+    living: Living, monkeypatch: pytest.MonkeyPatch, tag: str, pending: bool | None
+) -> None:
+    """The Kubernetes documentation labels a second scheduler like the first."""
+    fakes: Any = living.cluster
+    nodes = living.cluster.items("/api/v1/nodes")
+    for node in nodes:
+        node["status"]["nodeInfo"]["kubeletVersion"] = "v1.35.4"
+    pods = [
+        _pod("kube-apiserver-demo-cp-1", "demo-cp-1", tag),
+        _pod("my-scheduler-7c5b-x", "demo-worker-1", "v1.31.0"),
+        _pod("kube-scheduler-extender", "demo-worker-1", "latest"),
+    ]
+    monkeypatch.setattr(fakes, "items", lambda path: pods if "/pods" in path else nodes)
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fakes)
+    props = living.props("demo-cp-1", version="1.35.4")
+
+    assert ByText(KubernetesVersionLifeCycle()).read("demo", props).outs.get("pending") is pending
+
+
+def test_a_dead_node_that_is_left_out_is_named_before_talosctl_stumbles_over_it(
+    living: Living, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fakes: Any = living.cluster
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fakes)
+    living.cluster.kill("demo-worker-2")
+    props = living.props(
+        "demo-cp-1",
+        version="1.36.0",
+        cilium_version="1.19.6",
+        skip_nodes=["demo-worker-2"],
+    )
+
+    with pytest.raises(
+        OxideError, match=r"demo-worker-2 is not Ready.*rollout.skipNodes.*kubectl delete node"
+    ):
+        ByText(KubernetesVersionLifeCycle()).update("demo", {**props, "version": "1.35.4"}, props)
+
+    assert living.cluster.calls == []
+
+
+def test_a_control_plane_that_is_left_out_still_has_to_be_healthy(
+    living: Living, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    """talosctl upgrades all control planes, and the upgrade cannot be reverted."""
+    cluster = unlike(living)
+    cluster.sick = {"demo-cp-3"}
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: cluster)
+    props = living.props(
+        "demo-cp-1",
+        version="1.36.0",
+        cilium_version="1.19.6",
+        skip_nodes=["demo-cp-3"],
+        etcd_snapshot_directory=str(tmp_path / "kept"),
+    )
+
+    with pytest.raises(OxideError, match="demo-cp-3"):
+        ByText(KubernetesVersionLifeCycle()).update("demo", {**props, "version": "1.35.4"}, props)
+    assert cluster.done == []
+
+
+def test_an_upgrade_neither_prunes_nor_prints_manifests(
+    living: Living, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    cluster = unlike(living)
+    shown = ['updating "kube-apiserver" to version "1.36.0"', "updating manifests"]
+    cluster.upgrade_output = [*shown, "< created Secret/shop/orders", "+  key: planted-value"]
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: cluster)
+    props = living.props(
+        "demo-cp-1",
+        version="1.36.0",
+        cilium_version="1.19.6",
+        etcd_snapshot_directory=str(tmp_path / "kept"),
+    )
+
+    ByText(KubernetesVersionLifeCycle()).update("demo", {**props, "version": "1.35.4"}, props)
+
+    assert "upgrade Kubernetes to 1.36.0" in cluster.done
+    assert not cluster.has_pruned
+    assert living.progress[-2:] == shown
+
+
+def test_an_older_talosctl_is_named_before_anything_is_done(
+    living: Living, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster = unlike(living)
+    cluster.client = "v1.13.13"
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: cluster)
+    props = living.props(
+        "demo-cp-1", version="1.36.0", cilium_version="1.19.6", talos_version="v1.14.8"
+    )
+
+    with pytest.raises(OxideError, match=r"talosctl v1\.13\.13 is older"):
+        ByText(KubernetesVersionLifeCycle()).update("demo", {**props, "version": "1.35.4"}, props)
+    assert cluster.done == []
+
+
+@pytest.mark.parametrize(("skipped", "pending"), [([], True), (["demo-worker-2"], None)])
+def test_a_refresh_finds_a_node_that_has_come_back_with_an_older_version(
+    living: Living, monkeypatch: pytest.MonkeyPatch, skipped: list[str], pending: bool | None
+) -> None:
+    fakes: Any = living.cluster
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fakes)
+    monkeypatch.setattr(
+        kubernetes_version, "_not_at_version", lambda _api, _version, _nodes: ["demo-worker-2"]
+    )
+    props = living.props("demo-cp-1", version="1.35.4", skip_nodes=skipped)
+
+    outs = ByText(KubernetesVersionLifeCycle()).read("demo", props).outs
+
+    assert outs.get("pending") is pending
+
+
+@pytest.mark.parametrize("is_chosen", [True, False])
+def test_after_an_upgrade_by_hand_the_preview_names_the_setting(living, monkeypatch, is_chosen):
+    nodes = living.cluster.items("/api/v1/nodes")
+    pods = [_pod("kube-apiserver", "demo-cp-1", "v1.36.2")]
+    monkeypatch.setattr(living.cluster, "items", lambda path: pods if "/pods" in path else nodes)
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: living.cluster)
+    props = living.props("demo-cp-1", version="1.35.4", cilium_version="1.19.6")
+    provider = ByText(KubernetesVersionLifeCycle())
+
+    refreshed = provider.read("demo", props).outs
+    assert provider.diff("demo", refreshed, props).changes
+
+    this_run().has_program = True
+    with pytest.raises(OxideError, match=r"`pulumi config set kubernetesVersion 1\.36\.2`"):
+        living.preview(provider, refreshed, {**props, "is_chosen": is_chosen})
+    assert living.preview(provider, refreshed, {**props, "version": "1.36.2"})
+
+
+def test_a_refresh_of_a_silent_cluster_changes_nothing(living: Living) -> None:
+    props = living.props("demo-cp-1", version="1.35.4", kubeconfig="no kubeconfig")
+
+    assert ByText(KubernetesVersionLifeCycle()).read("demo", props).outs == props
+
+
+def test_without_a_snapshot_of_etcd_nothing_is_upgraded(
+    living: Living, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fakes: Any = living.cluster
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fakes)
+    monkeypatch.setattr(cluster_access, "Talosctl", lambda _talosconfig: fakes)
+    props = living.props(
+        "demo-cp-1",
+        version="1.36.0",
+        cilium_version="1.19.6",
+        etcd_snapshot_directory="/dev/null/snapshots",
+    )
+
+    with pytest.raises(OxideError, match=r"backup\.directory /dev/null/snapshots"):
+        ByText(KubernetesVersionLifeCycle()).update("demo", {**props, "version": "1.35.4"}, props)
+
+    assert not [call for call in living.cluster.calls if call.startswith("upgrade")]
+
+
+def test_an_upgrade_that_was_paused_on_its_way_can_be_taken_back(
+    living: Living, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(kubernetes_version, "_upgrade", lambda _props, **_: ["demo-worker-2"])
+    before = living.props("demo-cp-1", version="1.35.4", cilium_version="1.19.6")
+    provider = ByText(KubernetesVersionLifeCycle())
+
+    recorded = provider.update("demo", before, {**before, "version": "1.36.0"}).outs
+
+    assert (recorded["version"], recorded["pending"]) == ("1.35.4", True)
+    assert provider.diff("demo", recorded, before).changes
+
+
+def test_a_node_that_was_left_out_is_upgraded_once_it_is_back(
+    living: Living, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    name = "demo-worker-2"
+    fakes: Any = living.cluster
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fakes)
+    monkeypatch.setattr(kubernetes_version, "_not_at_version", lambda *_: [name])
+    skipping = living.props(
+        "demo-cp-1", version="1.35.4", cilium_version="1.19.6", skip_nodes=[name]
+    )
+    provider = ByText(KubernetesVersionLifeCycle())
+
+    recorded = provider.update("demo", {**skipping, "pending": True}, skipping).outs
+
+    assert not provider.diff("demo", recorded, skipping).changes
+    assert provider.diff("demo", recorded, {**skipping, "skip_nodes": []}).changes

@@ -1,0 +1,600 @@
+"""Machine config changes on a running node, tested with a fake cluster and a fake clock."""
+
+from typing import Any
+
+import pytest
+import yaml
+
+from oxide_components.clients.kubernetes.objects import CORDONED
+from oxide_components.common.formats import go_yaml
+from oxide_components.errors import OxideError
+from oxide_components.provider.nodes.resources.node_config import NodeConfigLifeCycle
+from tests.support.by_text import ByText
+from tests.support.living import (
+    LABELS,
+    NEEDS_REBOOT,
+    SECRETS,
+    Living,
+    Owner,
+    config,
+    config_of,
+    update,
+)
+
+
+def test_a_node_whose_config_the_engine_has_dropped_gets_no_server() -> None:
+    props = {"cluster_name": "demo", "node_name": "demo-a-1", "role": "worker", "pool": "a"}
+
+    with pytest.raises(OxideError, match="has not generated the machine config of demo-a-1"):
+        ByText(NodeConfigLifeCycle()).create(props)
+
+
+# The preview
+
+
+def test_the_preview_names_the_keys_of_a_change_that_needs_no_reboot(living: Living) -> None:
+    name = "demo-worker-1"
+    news = living.props(name, **config(name, **LABELS))
+
+    assert living.preview(Owner(), living.props(name), news)
+    assert living.said == ["machine.nodeLabels.tier (changed in service)"]
+    assert living.cluster.calls == []
+
+
+def test_the_preview_tells_which_key_makes_a_node_reboot(living: Living) -> None:
+    name = "demo-cp-1"
+    news = living.props(name, **config(name, **LABELS, **NEEDS_REBOOT))
+
+    assert living.preview(Owner(), living.props(name), news)
+    assert living.said == ["machine.udev.rules and machine.nodeLabels.tier (drained and rebooted)"]
+
+
+def _with_installer(name: str, **machine: Any) -> dict[str, str]:
+    return config(
+        name, install={"image": "factory.talos.dev/hcloud-installer/abc:v1.14.8"}, **machine
+    )
+
+
+def test_a_new_installer_costs_no_node_a_gate(living: Living) -> None:
+    """Each Talos upgrade changes it, and no running service reads it."""
+    for name in ("demo-cp-1", "demo-worker-1"):
+        news = living.props(name, **_with_installer(name))
+        assert living.preview(Owner(), living.props(name), news)
+        outs = update(living, name, **_with_installer(name))
+        assert outs["pending"] is False
+        assert "v1.14.8" in living.cluster.configs[name]
+
+    assert living.said == []
+    assert living.cluster.done == [
+        f"apply {name} no-reboot" for name in ("demo-cp-1", "demo-worker-1")
+    ]
+    words = {call.rpartition(" ")[0] for call in living.cluster.calls}
+    assert words == {
+        *("read /proc/sys/kernel/random/boot_id", "get machineconfig v1alpha1 -o yaml", "version"),
+        *("apply-config", "etcd status"),
+    }
+    assert "etcd status demo-cp-2" not in living.cluster.calls
+    # One look before each node's change, and one after it.
+    assert living.cluster.lists == 4
+
+
+@pytest.mark.parametrize(
+    ("recorded", "machine"), [({"pending": True}, {}), ({}, LABELS)], ids=["unfinished", "more"]
+)
+def test_a_new_installer_beside_anything_else_waits_for_the_gates(
+    living: Living, recorded: dict[str, Any], machine: dict[str, Any]
+) -> None:
+    name = "demo-cp-1"
+    olds, news = (
+        living.props(name, **recorded),
+        living.props(name, **_with_installer(name, **machine)),
+    )
+    Owner().update(name, olds, news)
+
+    assert "etcd status demo-cp-2" in living.cluster.calls
+
+
+def _with_etcd(name: str) -> dict[str, str]:
+    main, hostname = yaml.safe_load_all(config_of(name))
+    main["cluster"]["etcd"] = {"extraArgs": {"quota-backend-bytes": "1"}}
+    return {"machine_configuration": yaml.safe_dump_all([main, hostname])}
+
+
+def test_the_preview_tells_that_talos_updates_no_manifest(living: Living) -> None:
+    name = "demo-cp-1"
+    main, hostname = yaml.safe_load_all(config_of(name))
+    main["cluster"]["inlineManifests"] = [{"name": "a", "contents": "kind: Namespace"}]
+    news = living.props(name, machine_configuration=yaml.safe_dump_all([main, hostname]))
+
+    assert living.preview(Owner(), living.props(name), news)
+    assert "Update those with `kubectl apply`" in living.said[0]
+
+
+def test_the_preview_tells_that_etcd_takes_its_settings_with_a_reboot(living: Living) -> None:
+    for name in ("demo-cp-1", "demo-worker-1"):
+        news = living.props(name, **_with_etcd(name))
+        assert living.preview(Owner(), living.props(name), news)
+
+    on_control_plane, on_worker = living.said
+    assert on_control_plane.endswith("(drained and rebooted)")
+    assert on_worker.endswith("(changed in service)")
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {},
+        {"drain_timeout": 5.0, "node_timeout": 5.0, "max_unavailable": 3.0},
+        {"talosconfig": "renewed", "kubeconfig": "renewed"},
+        {"skip_nodes": ["demo-worker-2"]},
+        {"machine_configuration": config_of("demo-worker-1", kubernetes="v1.36.0")},
+    ],
+)
+def test_what_changes_no_setting_of_the_node_is_no_change(
+    living: Living, changes: dict[str, Any]
+) -> None:
+    olds = living.props("demo-worker-1")
+
+    assert not living.preview(Owner(), olds, {**olds, **changes})
+    assert living.said == []
+
+
+@pytest.mark.parametrize("changes", [{"pending": True}, {"server_id": "10"}])
+def test_an_unfinished_change_and_a_new_server_are_changes(
+    living: Living, changes: dict[str, Any]
+) -> None:
+    news = living.props("demo-worker-1")
+
+    assert living.preview(Owner(), {**news, **changes}, news)
+
+
+def test_no_text_of_a_change_or_a_failure_holds_a_secret(living: Living) -> None:
+    for name, machine in (
+        ("demo-worker-1", {**LABELS, **NEEDS_REBOOT}),
+        ("demo-worker-2", {"nodeLabels": {"a": "refused-by-talos planted-value"}}),
+        ("demo-worker-3", {"unknown-key": "planted-value"}),
+    ):
+        changed = config(name, **machine)
+        living.preview(Owner(), living.props(name), living.props(name, **changed))
+        try:
+            update(living, name, **changed)
+        except OxideError as error:
+            living.said.append(str(error))
+
+    texts = "\n".join(living.texts())
+    assert "a label is refused" in texts
+    assert "unknown keys found" in texts
+    assert not [secret for secret in SECRETS if secret in texts]
+
+
+def test_disks_that_hold_data_are_not_encrypted(living: Living) -> None:
+    name = "demo-worker-1"
+    olds = living.props(name)
+    encryption = {"provider": "luks2", "keys": [{"slot": 0, "nodeID": {}}]}
+    # tests/model covers the VolumeConfig form, which is deferred until the node is replaced.
+    encrypted = config_of(name, systemDiskEncryption={"state": encryption})
+    news = {**olds, "machine_configuration": encrypted}
+
+    assert (
+        "demo-worker-1: Talos encrypts only empty disks, so the encryption of STATE cannot change "
+        "while the server exists"
+    ) in _refused(living, olds, news)
+    assert _refused(living, news, olds)
+    assert not _refused(living, olds, {**news, "server_id": "10"})
+    assert not _refused(living, {}, news)
+
+
+_NODE_ID = {"slot": 0, "nodeID": {}}
+_STATIC = {"slot": 1, "static": {"passphrase": "planted"}}
+_KMS = {"slot": 1, "kms": {"endpoint": "https://a.example"}}
+
+
+@pytest.mark.parametrize("is_document", [True, False], ids=["VolumeConfig", "machine"])
+@pytest.mark.parametrize(
+    ("before", "after", "is_refused"),
+    [
+        ([_NODE_ID], [_KMS], True),
+        ([_STATIC], [_NODE_ID], True),
+        ([_STATIC], [{**_STATIC, "static": {"passphrase": "planted again"}}], True),
+        ([_NODE_ID], [{**_NODE_ID, "slot": 1}], True),
+        ([_NODE_ID], [_NODE_ID, _KMS], False),
+        ([_NODE_ID, _STATIC], [_STATIC], False),
+        ([_KMS], [{**_KMS, "kms": {"endpoint": "https://b.example"}}], False),
+    ],
+)
+def test_an_encrypted_disk_keeps_one_key(
+    living: Living, before: list[Any], after: list[Any], is_refused: bool, is_document: bool
+) -> None:
+    name = "demo-worker-1"
+
+    def props(keys: list[Any]) -> dict[str, Any]:
+        encryption = {"provider": "luks2", "keys": keys}
+        config = config_of(name, systemDiskEncryption={"state": encryption})
+        if is_document:
+            volume = {"kind": "VolumeConfig", "name": "STATE", "encryption": encryption}
+            config = f"{config_of(name)}---\n{go_yaml.dump(volume)}"
+        return {**living.props(name), "machine_configuration": config}
+
+    refusal = _refused(living, props(before), props(after))
+
+    assert ("STATE would keep none of its encryption keys" in refusal) == is_refused, refusal
+    assert bool(refusal) == is_refused
+    assert "planted" not in refusal
+
+
+def _refused(living: Living, olds: dict[str, Any], news: dict[str, Any]) -> str:
+    if failures := Owner().check(olds, news).failures:
+        return "\n".join(one.reason for one in failures)
+    try:
+        if olds:
+            living.preview(Owner(), olds, news)
+    except OxideError as error:
+        return str(error)
+    return ""
+
+
+ROLE = "node-role.kubernetes.io/db"
+
+
+def test_a_label_that_would_cost_a_worker_all_others_is_refused(living: Living) -> None:
+    name = "demo-worker-1"
+    olds, news = living.props(name), living.props(name, **config(name, nodeLabels={ROLE: "hush"}))
+
+    said = _refused(living, olds, news)
+    assert said.startswith(f"demo-worker-1: machine.nodeLabels[{ROLE}] is reserved")
+    assert "hush" not in said
+    # Control planes write their labels as an administrator.
+    cp = "demo-cp-1"
+    assert not _refused(
+        living, living.props(cp), living.props(cp, **config(cp, nodeLabels={ROLE: ""}))
+    )
+
+
+def test_a_label_that_a_pool_has_since_an_earlier_release_is_not_refused(living: Living) -> None:
+    name = "demo-worker-1"
+    bad, worse = config(name, nodeLabels={ROLE: ""}), config(name, nodeLabels={ROLE: "", "a": "b"})
+    assert not _refused(living, living.props(name, **bad), living.props(name, **worse))
+
+    newcomer = living.props(name, node_name="demo-worker-4", **bad)
+    assert _refused(living, {}, newcomer)
+    for worker in ("demo-worker-1", "demo-worker-2", "demo-worker-3"):
+        living.cluster.configs[worker] = config(worker, nodeLabels={ROLE: ""})[
+            "machine_configuration"
+        ]
+    assert not _refused(living, {}, newcomer)
+    for worker in ("demo-worker-1", "demo-worker-2", "demo-worker-3"):
+        living.cluster.nodes[worker]["metadata"]["name"] = worker.replace("worker", "worker-g2")
+    assert not _refused(living, {}, newcomer)
+    assert _refused(living, {}, {**newcomer, "pool": "db", "node_name": "demo-db-1"})
+    # If the API is unreachable, nothing is rejected.
+    living.cluster.api_down = True
+    assert not _refused(living, {}, {**newcomer, "pool": "db", "node_name": "demo-db-1"})
+
+
+def test_a_repeated_exemption_is_refused_unless_the_node_has_it(living: Living) -> None:
+    def exempting(*namespaces: str) -> dict[str, Any]:
+        exemptions = {"exemptions": {"namespaces": list(namespaces)}}
+        server = {"admissionControl": [{"name": "PodSecurity", "configuration": exemptions}]}
+        config = yaml.safe_dump({"cluster": {"apiServer": server}})
+        return living.props("demo-cp-1", machine_configuration=config, talosconfig="")
+
+    default, twice = exempting("kube-system"), exempting("kube-system", "kube-system")
+
+    assert "is exempt from Pod Security already" in _refused(living, default, twice)
+    assert not _refused(living, default, exempting("kube-system", "rook"))
+    assert not _refused(living, twice, exempting("kube-system", "kube-system", "rook"))
+
+
+def _volume(kind: str = "VolumeConfig", name: str = "EPHEMERAL", **keys: Any) -> dict[str, Any]:
+    return {"apiVersion": "v1alpha1", "kind": kind, "name": name, **keys}
+
+
+def _sized(size: str | None, **more: Any) -> dict[str, Any]:
+    return _volume(provisioning={"maxSize": size, **more})
+
+
+def _data(**keys: Any) -> dict[str, Any]:
+    return _volume("UserVolumeConfig", "data", **keys)
+
+
+def _on_hetzner(id_: int, **keys: Any) -> dict[str, Any]:
+    match = f"'/dev/disk/by-id/scsi-0HC_Volume_{id_}' in disk.symlinks"
+    return _data(provisioning={"diskSelector": {"match": match}}, **keys)
+
+
+SYSTEM_DISK = {"diskSelector": {"match": "system_disk"}}
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "said"),
+    [
+        ([], [_sized("50GiB")], "the size of EPHEMERAL cannot change from the whole disk to 50GiB"),
+        (
+            [_sized("50GiB")],
+            [_sized("40GiB")],
+            "cannot shrink a volume, so the size of EPHEMERAL cannot change from 50GiB to 40GiB",
+        ),
+        ([_sized("50GB")], [_sized("50GiB")], ""),
+        ([_sized("50GiB")], [], ""),
+        (
+            [_sized("50GiB")],
+            [_sized("80%")],
+            "absolute maxSize, so the size of EPHEMERAL cannot change from 50GiB to 80%",
+        ),
+        ([_sized("50GiB")], [_sized("60GiB", grow=False)], "provisioning.grow is not true"),
+        (
+            [_sized("50GiB")],
+            [_sized("50GiB", minSize="45GiB")],
+            "the minSize of EPHEMERAL cannot increase to 45GiB",
+        ),
+        (
+            [],
+            [_volume(provisioning={"diskSelector": {"match": "disk.size > 1u"}})],
+            "provisioning.diskSelector of EPHEMERAL",
+        ),
+        ([_data()], [_data(filesystem={"type": "ext4"})], "filesystem.type of data cannot change"),
+        (
+            [_data()],
+            [_data(encryption={"provider": "luks2"})],
+            "the encryption of data cannot change",
+        ),
+        ([_data()], [_data(provisioning={"maxSize": "1GB"})], "the size of data"),
+        ([], [_data(encryption={"provider": "luks2"}, filesystem={"type": "ext4"})], ""),
+        ([], [_data(provisioning=SYSTEM_DISK)], "no space for volume data"),
+        ([_sized("50GiB")], [_sized("50GiB"), _data(provisioning=SYSTEM_DISK)], ""),
+        ([_data()], [], ""),
+        ([_on_hetzner(1)], [_on_hetzner(2)], ""),
+        ([_on_hetzner(1)], [_data(provisioning=SYSTEM_DISK)], "provisioning.diskSelector of data"),
+        (
+            [_on_hetzner(1, volumeType="disk")],
+            [_on_hetzner(2, volumeType="disk")],
+            "provisioning.diskSelector of data",
+        ),
+        ([], [_volume(name="LOG", provisioning={"maxSize": "5GB"})], "LOG cannot move between"),
+        ([_volume(name="CRI", provisioning={"maxSize": "5GB"})], [], "CRI cannot move between"),
+        ([], [_volume(name="KUBELET")], ""),
+    ],
+)
+def test_what_talos_ignores_of_volumes_that_exist_is_refused(
+    living: Living, before: list[Any], after: list[Any], said: str
+) -> None:
+    name = "demo-worker-1"
+    olds, news = (
+        living.props(
+            name, machine_configuration=config_of(name) + "---\n" + yaml.safe_dump_all(more)
+        )
+        for more in (before, after)
+    )
+
+    refusal = _refused(living, olds, news)
+    assert said in refusal
+    assert bool(refusal) == bool(said)
+    assert ("increase the pool's generation" in refusal) == bool(said)
+    # New servers have nothing on their disks.
+    assert not _refused(living, olds, {**news, "server_id": "10"})
+
+
+def test_other_hetzner_volumes_are_selected_without_a_reboot(living: Living) -> None:
+    name = "demo-worker-1"
+    first, second = (
+        living.props(
+            name, machine_configuration=config_of(name) + "---\n" + yaml.safe_dump(_on_hetzner(id_))
+        )
+        for id_ in (1, 2)
+    )
+
+    assert living.preview(Owner(), first, second)
+    assert living.said == [
+        "UserVolumeConfig/data.provisioning.diskSelector.match (changed in service)"
+    ]
+
+
+def test_a_volume_that_may_grow_does_so_with_a_reboot(living: Living) -> None:
+    name = "demo-worker-1"
+    smaller, larger = (
+        living.props(
+            name, machine_configuration=config_of(name) + "---\n" + yaml.safe_dump(_sized(size))
+        )
+        for size in ("50GiB", "60GiB")
+    )
+
+    assert living.preview(Owner(), smaller, larger)
+    assert living.said == ["VolumeConfig/EPHEMERAL.provisioning.maxSize (drained and rebooted)"]
+
+
+# The change
+
+
+def test_a_node_that_has_its_config_is_not_touched(living: Living) -> None:
+    outs = update(living, "demo-worker-1")
+
+    assert living.cluster.done == []
+    assert outs["pending"] is False
+
+
+def test_a_new_node_is_only_checked(living: Living) -> None:
+    created = Owner().create(living.props("demo-cp-2"))
+
+    assert created.id == "demo-cp-2"
+    assert (created.outs or {})["pending"] is False
+    assert living.cluster.done == []
+
+
+def test_a_new_node_that_a_killed_run_has_taken_out_is_put_back(living: Living) -> None:
+    living.cluster.nodes["demo-worker-1"]["metadata"]["annotations"][CORDONED] = "true"
+    living.cluster.nodes["demo-worker-1"]["spec"]["unschedulable"] = True
+
+    Owner().create(living.props("demo-worker-1"))
+
+    assert living.cluster.cordoned() == []
+
+
+def test_what_talos_takes_at_once_is_applied_without_a_drain(living: Living) -> None:
+    outs = update(living, "demo-worker-1", **config("demo-worker-1", **LABELS))
+
+    assert living.cluster.done == ["apply demo-worker-1 no-reboot"]
+    assert "planted-value" in living.cluster.configs["demo-worker-1"]
+    assert outs["pending"] is False
+    assert living.recorded == []
+
+
+def test_a_reboot_that_only_talos_asks_for_is_announced_by_the_next_preview(living: Living) -> None:
+    # Talos 1.14 applies every change immediately. Older versions reject some.
+    name = "demo-worker-1"
+    news = living.props(name, **config(name, nodeLabels={"note": "needs-a-reboot"}))
+    with pytest.raises(OxideError, match="needs a drain and a reboot"):
+        Owner().update(name, living.props(name), news)
+    assert living.cluster.done == []
+
+    ((_, failed, _),) = living.recorded
+    assert living.preview(Owner(), failed, news)
+    assert "drained and rebooted" in " ".join(living.said)
+    Owner().update(name, failed, news)
+    assert f"reboot {name}" in living.cluster.done
+
+
+def test_what_needs_a_reboot_is_staged_drained_and_rebooted(living: Living) -> None:
+    wanted = config("demo-worker-1", **NEEDS_REBOOT)
+    update(living, "demo-worker-1", **wanted)
+
+    assert living.cluster.done == [
+        "cordon demo-worker-1",
+        "apply demo-worker-1 staged",
+        "reboot demo-worker-1",
+        "uncordon demo-worker-1",
+    ]
+    assert living.cluster.configs["demo-worker-1"] == wanted["machine_configuration"]
+
+
+def test_etcd_gets_its_settings_with_a_reboot_and_not_before(living: Living) -> None:
+    # If the config were applied immediately, the next run could not detect the pending reboot.
+    update(living, "demo-cp-1", **_with_etcd("demo-cp-1"))
+
+    assert living.cluster.done == [
+        "cordon demo-cp-1",
+        "apply demo-cp-1 staged",
+        "reboot demo-cp-1",
+        "uncordon demo-cp-1",
+    ]
+
+
+def test_a_restarted_node_takes_pods_only_when_its_kubelet_reports_the_new_boot(
+    living: Living,
+) -> None:
+    # Until the kubelet reports, the Node object is as Ready as it was before.
+    status = living.cluster.nodes["demo-worker-1"]["status"]
+    seen: list[str] = []
+    real = living.cluster.set_unschedulable
+
+    def watched(name: str, unschedulable: bool) -> bool:
+        seen.append(f"{unschedulable} {status['nodeInfo']['bootID']}")
+        return real(name, unschedulable)
+
+    living.cluster.set_unschedulable = watched  # type: ignore[method-assign]
+    update(living, "demo-worker-1", **config("demo-worker-1", **NEEDS_REBOOT))
+
+    assert seen == ["True boot-1", "False boot-2"]
+
+
+def test_the_running_component_versions_are_kept(living: Living) -> None:
+    name = "demo-worker-1"
+    update(living, name, machine_configuration=config_of(name, kubernetes="v1.36.0", **LABELS))
+
+    assert "kubelet:v1.35.4" in living.cluster.configs[name]
+    assert "planted-value" in living.cluster.configs[name]
+
+
+def test_a_control_plane_is_not_touched_while_another_is_down(living: Living) -> None:
+    living.cluster.kill("demo-cp-3")
+
+    with pytest.raises(OxideError, match=r"other control planes before demo-cp-1.*demo-cp-3"):
+        update(living, "demo-cp-1", **config("demo-cp-1", **LABELS))
+
+    assert living.cluster.done == []
+
+
+def test_a_worker_is_not_touched_while_another_of_its_pool_is_down(living: Living) -> None:
+    living.cluster.kill("demo-worker-3")
+
+    with pytest.raises(OxideError, match=r"demo-worker-3 of pool worker not in service"):
+        update(living, "demo-worker-1", **config("demo-worker-1", **LABELS))
+
+    assert living.cluster.done == []
+
+
+def test_the_change_goes_on_when_the_other_comes_back(living: Living) -> None:
+    node = living.cluster.nodes["demo-worker-3"]
+    ready = node["status"].pop("conditions")
+    living.cluster.clock.after(30, lambda: node["status"].update(conditions=ready))
+
+    update(living, "demo-worker-1", **config("demo-worker-1", **LABELS))
+
+    assert living.cluster.done == ["apply demo-worker-1 no-reboot"]
+
+
+def test_a_config_that_kills_the_kubelet_fails_although_the_node_looks_ready(
+    living: Living,
+) -> None:
+    living.cluster.during["apply-config"] = lambda: living.cluster.dead_kubelets.add(
+        "demo-worker-1"
+    )
+    broken = {"kubelet": {"image": "ghcr.io/siderolabs/kubelet:v1.35.4", "extraArgs": {"no": "1"}}}
+
+    with pytest.raises(OxideError, match="its kubelet has not reported since the change"):
+        update(living, "demo-worker-1", **config("demo-worker-1", **broken))
+
+    ((_, outs, _),) = living.recorded
+    assert outs["pending"] is True
+
+
+def test_a_control_plane_is_done_when_its_static_pods_run_with_the_new_settings(
+    living: Living,
+) -> None:
+    pod = "kube-apiserver-demo-cp-1"
+    living.cluster.outdated[pod] = "6"
+    living.cluster.clock.after(50, living.cluster.outdated.clear)
+
+    update(living, "demo-cp-1", **config("demo-cp-1", **LABELS))
+
+    assert living.cluster.clock.now >= 50
+    assert any("kube-apiserver has not restarted yet" in text for text in living.progress)
+
+
+# Secrets that were changed on a node
+
+
+@pytest.mark.parametrize("name", ["demo-cp-1", "demo-worker-1"])
+def test_a_secret_that_was_replaced_on_the_node_is_not_reverted(living: Living, name: str) -> None:
+    olds, news = living.props(name), living.props(name, **config(name, **LABELS))
+    living.cluster.configs[name] = config_of(name, token="rotated-value")
+    life_cycle = Owner()
+    reason = f"{name} has different secrets than the stack's state: machine.token\\. "
+
+    if "-cp-" in name:
+        with pytest.raises(OxideError, match=reason):
+            life_cycle.diff(name, olds, news)
+    with pytest.raises(OxideError, match=reason) as caught:
+        life_cycle.update(name, olds, news)
+
+    assert living.cluster.done == []
+    assert not [one for one in (*SECRETS, "rotated-value") if one in str(caught.value)]
+
+
+def test_an_empty_key_is_the_same_as_none(living: Living) -> None:
+    name = "demo-worker-1"
+    living.cluster.configs[name] = config_of(name, ca={"crt": "a", "key": ""})
+    update(living, name, **config(name, ca={"crt": "a"}, **LABELS))
+
+    assert living.cluster.done == [f"apply {name} no-reboot"]
+
+
+def test_a_preview_queries_silent_control_planes_once(living: Living) -> None:
+    living.cluster.alive.clear()
+    asked: list[str] = []
+    run = living.cluster.run
+    living.cluster.run = lambda *args, **options: asked.append(args[0]) or run(*args, **options)
+
+    for name in ("demo-cp-1", "demo-cp-2"):
+        news = living.props(name, **config(name, **LABELS))
+        assert living.preview(Owner(), living.props(name), news)
+    assert asked == ["get"]

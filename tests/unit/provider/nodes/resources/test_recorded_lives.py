@@ -1,0 +1,328 @@
+"""
+The state after a change that succeeds, fails or fails twice, and how the next run handles it.
+
+Each test calls the plugin as the engine does, so the next run knows only the saved state.
+"""
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.provider import cluster_access
+from oxide_components.provider.autoscaling.autoscaled_pool import AutoscaledPool
+from oxide_components.provider.nodes.resources import kubernetes_version
+from oxide_components.provider.nodes.resources.kubernetes_version import KubernetesVersion
+from oxide_components.provider.nodes.resources.node import Node
+from oxide_components.provider.nodes.resources.replaced_workers import ReplacedWorkers
+from oxide_components.provider.nodes.resources.roster import Roster
+from tests.support.engine import Engine, FailedError
+from tests.support.fake_cluster import FakeCluster
+from tests.support.fake_hetzner import FakeServer, refused
+from tests.support.leaving_cluster import (
+    fake_rebuilds,
+    leaving_cluster,
+    roster_props,
+    start_run,
+    update_roster,
+)
+from tests.support.living import LABELS, Living, config, config_of, taints
+from tests.support.object_storage import ACCESS_KEY, REGION, SECRET_KEY, object_storage
+from tests.support.unlike_nodes import UnlikeNodes, unlike
+from tests.unit.provider.autoscaling.test_autoscaled_pool import Pool
+
+WORKER = "demo-worker-1"
+OLD, NEW = "v1.13.9", "v1.13.8"
+
+
+@pytest.fixture
+def nodes(living: Living, monkeypatch: pytest.MonkeyPatch) -> UnlikeNodes:
+    """A running cluster, and Hetzner with the server of one of its workers."""
+    cluster = unlike(living)
+    server = FakeServer(cluster, WORKER)
+    monkeypatch.setattr(hetzner_api, "client", lambda *_, **__: server)
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: cluster)
+    return cluster
+
+
+def _fails(engine: Engine, wanted: dict[str, Any], reason: str) -> dict[str, Any]:
+    """Return the state after a run that fails for this reason."""
+    with pytest.raises(FailedError, match=reason):
+        engine.up(wanted)
+    return engine.outputs
+
+
+# A node and its system
+
+
+def _node(living: Living, **changes: Any) -> dict[str, Any]:
+    return living.props(WORKER, schematic_id=f"made-for-{WORKER}", **changes)
+
+
+def test_an_upgrade_that_waits_is_still_to_come(living: Living, nodes: UnlikeNodes) -> None:
+    """Another change to the node runs in the meantime, and records the running version."""
+    engine = Engine(Node)
+    engine.up(_node(living))
+    paused = _node(living, talos_version=NEW, held="rollout.pause", server_type="cpx31")
+
+    assert engine.up(paused)
+    assert (engine.outputs["talos_version"], engine.outputs["server_type"]) == (OLD, "cpx31")
+    assert not engine.up(paused)
+    assert nodes.versions[WORKER] == OLD
+
+    assert engine.up({**paused, "held": ""})
+    assert (nodes.versions[WORKER], engine.outputs["talos_version"]) == (NEW, NEW)
+
+
+def test_an_upgrade_that_fails_twice_is_recorded_as_the_node_is(
+    living: Living, nodes: UnlikeNodes
+) -> None:
+    engine = Engine(Node)
+    engine.up(_node(living))
+    nodes.images_missing = True
+    for _ in range(2):
+        recorded = _fails(engine, _node(living, talos_version=NEW), "not found")
+        assert (recorded["talos_version"], recorded["pending"]) == (OLD, True)
+
+    nodes.images_missing = False
+    assert engine.up(_node(living, talos_version=NEW))
+    assert (engine.outputs["talos_version"], engine.outputs["pending"]) == (NEW, False)
+    assert not engine.up(_node(living, talos_version=NEW))
+
+
+def test_an_upgrade_keeps_its_snapshot_in_the_bucket_that_no_node_records(
+    living: Living, nodes: UnlikeNodes
+) -> None:
+    name, system = "demo-cp-1", {"schematic_id": "made-for-demo-cp-1"}
+    engine = Engine(Node)
+    engine.up(living.props(name, **system))
+    with object_storage("backups") as storage:
+        bucket = {
+            "endpoint": storage.endpoint,
+            "name": "backups",
+            "region": REGION,
+            "prefix": "etcd",
+        }
+        bucket |= {"access_key": ACCESS_KEY, "secret_key": SECRET_KEY}
+        engine.up(living.props(name, **system, talos_version=NEW, etcd_snapshot_bucket=bucket))
+
+    assert len(storage.buckets["backups"]) == 1
+    assert SECRET_KEY not in str((engine.inputs, engine.outputs))
+
+
+def test_a_server_type_that_hetzner_refuses_twice_is_not_recorded(
+    living: Living, nodes: UnlikeNodes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    server = FakeServer(nodes, WORKER)
+    monkeypatch.setattr(hetzner_api, "client", lambda *_, **__: server)
+    engine = Engine(Node)
+    engine.up(_node(living))
+    server.refusal = refused()
+    for _ in range(2):
+        recorded = _fails(engine, _node(living, server_type="cpx31"), "not available")
+        assert (recorded["server_type"], recorded["pending"]) == ("cpx21", True)
+
+    # After the revert, the node is checked once more and is unchanged.
+    assert engine.up(_node(living))
+    assert (engine.outputs["server_type"], engine.outputs["pending"]) == ("cpx21", False)
+    assert server.status == "running"
+
+
+# A node's config
+
+
+def test_a_config_that_fails_twice_is_recorded_so_that_taking_it_back_is_a_change(
+    living: Living, nodes: UnlikeNodes
+) -> None:
+    engine = Engine(Node)
+    engine.up(living.props(WORKER))
+    changed = living.props(WORKER, **config(WORKER, **LABELS))
+    nodes.alive.pop(nodes.addresses[WORKER])
+    for _ in range(2):
+        recorded = _fails(engine, changed, "does not answer")
+        assert recorded["pending"] is True
+
+    nodes.alive[nodes.addresses[WORKER]] = WORKER
+    assert engine.up(living.props(WORKER))
+    assert engine.outputs["pending"] is False
+    assert not engine.up(living.props(WORKER))
+
+
+def test_a_replaced_worker_loses_its_predecessors_taints_after_two_runs_that_failed(
+    living: Living, nodes: UnlikeNodes
+) -> None:
+    old = {"key": "old", "value": "", "effect": "NoSchedule"}
+    before = living.props(WORKER, server_id="10", **config(WORKER, **taints("old")))
+    after = living.props(WORKER, server_id="11", **config(WORKER, **taints("new")))
+    engine = Engine(Node)
+    engine.recorded(before, {**before, "pending": False})
+    # The kubelet of the new server has found the Node object of the earlier one, with its taints.
+    nodes.nodes[WORKER]["spec"]["taints"] = [old]
+    nodes.configs[WORKER] = config_of(WORKER, **taints("new"))
+    nodes.alive.pop(nodes.addresses[WORKER])
+    for _ in range(2):
+        _fails(engine, after, "no route to host")
+    nodes.alive[nodes.addresses[WORKER]] = WORKER
+
+    assert engine.up(after)
+    assert [taint["key"] for taint in nodes.nodes[WORKER]["spec"]["taints"]] == ["new"]
+    assert engine.outputs["server_id"] == "11"
+
+
+# The Kubernetes version
+
+
+def _kubernetes(living: Living, version: str) -> dict[str, Any]:
+    return living.props("demo-cp-1", version=version, cilium_version="1.19.6")
+
+
+def test_an_upgrade_of_kubernetes_that_fails_twice_is_not_recorded_as_reached(
+    living: Living, nodes: UnlikeNodes
+) -> None:
+    """With the new minor version in the state, the old one would be rejected as a downgrade."""
+    engine = Engine(KubernetesVersion)
+    engine.up(_kubernetes(living, "1.35.4"))
+    nodes.stuck = {"demo-cp-1"}
+    for _ in range(2):
+        recorded = _fails(engine, _kubernetes(living, "1.36.0"), "demo-cp-1 is stuck")
+        assert (recorded["version"], recorded["pending"]) == ("1.35.4", True)
+
+    assert engine.up(_kubernetes(living, "1.35.4"))
+    assert (engine.outputs["version"], engine.outputs["pending"]) == ("1.35.4", False)
+    assert not engine.up(_kubernetes(living, "1.35.4"))
+
+
+def test_a_node_that_was_left_out_and_has_moved_all_the_same_leaves_nothing_open(
+    living: Living, nodes: UnlikeNodes
+) -> None:
+    engine = Engine(KubernetesVersion)
+    engine.up(_kubernetes(living, "1.35.4"))
+    wanted = {**_kubernetes(living, "1.36.0"), "skip_nodes": ["demo-worker-2"]}
+
+    assert engine.up(wanted)
+    assert engine.outputs["pending"] is False
+    assert not engine.up(wanted)
+
+
+def test_an_upgrade_of_kubernetes_resumes_and_is_recorded(
+    living: Living, nodes: UnlikeNodes
+) -> None:
+    engine = Engine(KubernetesVersion)
+    engine.up(_kubernetes(living, "1.35.4"))
+    nodes.stuck = {"demo-worker-2"}
+    _fails(engine, _kubernetes(living, "1.36.0"), "demo-worker-2 is stuck")
+    nodes.stuck = set()
+
+    assert engine.up(_kubernetes(living, "1.36.0"))
+    assert (engine.outputs["version"], engine.outputs["pending"]) == ("1.36.0", False)
+    assert set(nodes.kubernetes.values()) == {"v1.36.0"}
+    assert not engine.up(_kubernetes(living, "1.36.0"))
+
+
+# Nodes of the autoscaler
+
+
+def test_nodes_that_could_not_be_replaced_twice_are_replaced_by_the_next_run(
+    living: Living, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    pool = Pool(living, monkeypatch)
+    engine = Engine(AutoscaledPool)
+    living.cluster.blocked = {"demo-worker-1"}
+    for _ in range(2):
+        _fails(engine, pool.props(), "demo-worker-1: timed out waiting for the drain")
+        assert engine.previewed(pool.props())
+        assert living.cluster.cordoned() == []
+    living.cluster.blocked = set()
+
+    assert engine.up(pool.props())
+    assert [server.name for server in pool.servers] == ["demo-worker-3"]
+    assert not engine.up(pool.props())
+
+
+# Node removal
+
+
+@pytest.fixture
+def leaving(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> Iterator[tuple[FakeCluster, list[str]]]:
+    """A cluster for node removal, and the credentials that were used to reach it."""
+    cluster = leaving_cluster(monkeypatch, tmp_path, control_planes=3, workers=3)
+    used: list[str] = []
+
+    def talosctl(talosconfig: str) -> FakeCluster:
+        used.append(talosconfig)
+        return cluster
+
+    monkeypatch.setattr(cluster_access, "Talosctl", talosctl)
+    return cluster, used
+
+
+def _names(found: list[dict[str, Any]]) -> list[str]:
+    return sorted(node["name"] for node in found)
+
+
+def test_a_smaller_cluster_that_fails_twice_can_be_taken_back(
+    leaving: tuple[FakeCluster, list[str]], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster, _ = leaving
+    engine = Engine(Roster)
+    engine.up(roster_props(3, 3))
+    cluster.blocked = {"demo-worker-2"}
+    for _ in range(2):
+        recorded = _fails(
+            engine, roster_props(3, 1), "demo-worker-2: timed out waiting for the drain"
+        )
+        assert _names(recorded["nodes"]) == _names(roster_props(3, 3)["nodes"])
+        assert _names(recorded["leaving"]) == ["demo-worker-2", "demo-worker-3"]
+
+    # The engine of this test declares no `NodeConfig`, which a rebuild needs.
+    fake_rebuilds(monkeypatch, cluster)
+    start_run(roster_props(3, 3))
+    outputs = update_roster(engine.outputs, roster_props(3, 3))
+
+    assert "rebuild demo-worker-3" in cluster.done
+    assert cluster.cordoned() == []
+    assert outputs["leaving"] == []
+
+
+def _pool(*names: str, talosconfig: str = "planted-talosconfig") -> dict[str, Any]:
+    """Another program's workers, which are removed with their pool."""
+    props = roster_props(3, 3)
+    pool = [node for node in props.pop("nodes") if node["name"] in names]
+    return {**props, "nodes": [], "pool": pool, "talosconfig": talosconfig, "kubeconfig": "k"}
+
+
+def test_a_pool_leaves_with_the_credentials_that_were_renewed_since_its_last_change(
+    leaving: tuple[FakeCluster, list[str]],
+) -> None:
+    cluster, used = leaving
+    engine = Engine(ReplacedWorkers)
+    engine.up(_pool("demo-worker-1"))
+    assert not engine.up(_pool("demo-worker-1", talosconfig="renewed"))
+    engine.delete()
+
+    assert set(used) == {"renewed"}
+    assert "delete demo-worker-1" in cluster.done
+
+
+def test_replaced_workers_that_fail_to_leave_twice_leave_with_the_next_run(
+    leaving: tuple[FakeCluster, list[str]],
+) -> None:
+    cluster, _ = leaving
+    engine = Engine(ReplacedWorkers)
+    engine.up(_pool())
+    (worker,) = _pool("demo-worker-1")["pool"]
+    cluster.blocked = {"demo-worker-1"}
+    for _ in range(2):
+        _fails(
+            engine, {**_pool(), "nodes": [worker]}, "demo-worker-1: timed out waiting for the drain"
+        )
+        assert engine.previewed({**_pool(), "nodes": [worker]})
+    cluster.blocked = set()
+
+    assert engine.up({**_pool(), "nodes": [worker]})
+    assert cluster.done[-1] == "delete demo-worker-1"
+    assert not engine.up({**_pool(), "nodes": [worker]})

@@ -1,0 +1,152 @@
+"""Replaced workers are removed after the other nodes, and before any server is deleted."""
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+from pulumi.output import Unknown
+
+from oxide_components.errors import OxideError
+from oxide_components.provider.nodes.preview import removals as foresight
+from oxide_components.provider.nodes.resources.replaced_workers import ReplacedWorkersLifeCycle
+from tests.support.by_text import ByText, this_run
+from tests.support.fake_cluster import FakeCluster, address_of
+from tests.support.leaving_cluster import LeavingCluster, leaving_cluster
+
+
+@pytest.fixture
+def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> LeavingCluster:
+    return leaving_cluster(monkeypatch, tmp_path, control_planes=1, workers=3)
+
+
+def _props(*removed: int) -> dict[str, Any]:
+    return {
+        "cluster_name": "demo",
+        "nodes": [
+            {"name": f"demo-worker-{i}", "role": "worker", "pool": "worker", "index": float(i)}
+            for i in removed
+        ],
+        "control_planes": [
+            {
+                "name": "demo-cp-1",
+                "private_address": address_of(1),
+                "public_address": "192.0.2.1",
+            }
+        ],
+        "talosconfig": "planted-talosconfig",
+        "drain_timeout": 0.01,
+        "urn": "",
+    }
+
+
+def test_replaced_workers_leave_one_by_one(cluster: FakeCluster) -> None:
+    outs = ByText(ReplacedWorkersLifeCycle()).update("demo", _props(), _props(1, 2)).outs
+
+    assert outs == _props(1, 2)
+    assert cluster.done == [
+        *("reset demo-worker-2 graceful", "delete demo-worker-2"),
+        *("reset demo-worker-1 graceful", "delete demo-worker-1"),
+    ]
+
+
+@pytest.mark.parametrize("nodes", [[], None])
+def test_a_first_run_without_leavers_makes_no_call(
+    cluster: FakeCluster, nodes: list[Any] | None
+) -> None:
+    cluster.alive.clear()
+
+    ByText(ReplacedWorkersLifeCycle()).create({**_props(), "nodes": nodes})
+
+
+def test_a_first_run_that_goes_on_after_a_cut_lets_them_leave(cluster: FakeCluster) -> None:
+    ByText(ReplacedWorkersLifeCycle()).create(_props(1))
+
+    assert cluster.done == ["reset demo-worker-1 graceful", "delete demo-worker-1"]
+
+
+def test_only_other_leavers_are_a_change(cluster: FakeCluster) -> None:
+    provider = ByText(ReplacedWorkersLifeCycle())
+
+    assert provider.diff("demo", _props(1), {**_props(1), "talosconfig": "new"}).changes is False
+    assert provider.diff("demo", _props(1), _props(2)).changes is True
+    # The value is unknown during the preview.
+    assert provider.diff("demo", _props(), {**_props(), "nodes": Unknown()}).changes is True
+
+
+def test_a_worker_that_cannot_leave_fails_before_servers_are_deleted(cluster: FakeCluster) -> None:
+    cluster.blocked = {"demo-worker-1"}
+
+    with pytest.raises(
+        OxideError,
+        match=r"no server was deleted.*\n.*demo-worker-1: timed out waiting for the drain",
+    ):
+        ByText(ReplacedWorkersLifeCycle()).update("demo", _props(), _props(1, 2))
+
+    assert cluster.done == ["reset demo-worker-2 graceful", "delete demo-worker-2"]
+
+
+def test_a_pool_does_not_go_while_one_of_its_servers_is_protected(cluster: LeavingCluster) -> None:
+    """With an unreachable cluster, the other servers would be deleted without a drain."""
+    cluster.protected = frozenset({"demo-worker-2"})
+    props = {**_props(), "pool": _props(1, 2)["nodes"]}
+    for happening in (lambda: None, cluster.alive.clear):
+        happening()
+        with pytest.raises(OxideError, match="demo-worker-2 cannot be removed: protected"):
+            ByText(ReplacedWorkersLifeCycle()).delete("demo", props)
+
+    assert cluster.done == cluster.cordoned() == []
+
+
+def test_no_worker_is_touched_while_a_volume_could_not_follow(
+    cluster: LeavingCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster.databases = {"demo-worker-1"}
+    for name in ("demo-cp-1", "demo-worker-3"):
+        cluster.nodes[name]["metadata"]["labels"]["csi.hetzner.cloud/location"] = "nbg1"
+    provider, pool = ByText(ReplacedWorkersLifeCycle()), _props(1, 2)["nodes"]
+
+    said: list[str] = []
+    monkeypatch.setattr(foresight, "log_warning", lambda _urn, text: said.append(text))
+
+    # The workers that take over may not exist yet.
+    provider.diff("demo", _props(), _props(1, 2))
+    assert "PVC data-demo-worker-1 needs" in said[0]
+
+    with pytest.raises(OxideError, match=r"PVC data-demo-worker-1 needs .*Nothing was touched"):
+        provider.update("demo", _props(), _props(1, 2))
+    with pytest.raises(OxideError, match="PVC data-demo-worker-1 needs"):
+        provider.delete("demo", {**_props(), "pool": pool})
+
+    assert cluster.done == cluster.cordoned() == []
+
+
+def test_no_replaced_worker_is_wiped_with_a_local_volume(cluster: LeavingCluster) -> None:
+    cluster.local_volumes = {"demo-worker-1"}
+    provider, erased = (
+        ByText(ReplacedWorkersLifeCycle()),
+        "default/local-demo-worker-1 would be erased",
+    )
+
+    for change in (provider.diff, provider.update):
+        with pytest.raises(OxideError, match=erased):
+            change("demo", _props(), _props(1, 2))
+    with pytest.raises(OxideError, match=erased):
+        provider.delete("demo", {**_props(), "pool": _props(1, 2)["nodes"]})
+    assert cluster.done == cluster.cordoned() == []
+
+
+def test_an_update_keeps_a_pool_whose_running_cluster_is_unreachable(
+    cluster: LeavingCluster,
+) -> None:
+    cluster.api_down = True
+    provider = ByText(ReplacedWorkersLifeCycle())
+    props = {**_props(), "pool": _props(1, 2)["nodes"]}
+    this_run().has_program = True
+
+    with pytest.raises(OxideError, match="the Kubernetes API does not answer"):
+        provider.delete("demo", props)
+    assert this_run().departing == {"demo-worker-1", "demo-worker-2"}
+
+    cluster.kill("demo-cp-1")
+    provider.delete("demo", props)
+    assert this_run().departing == set()

@@ -1,0 +1,95 @@
+"""Which Kubernetes version new machine configs get. tests/model has whole updates."""
+
+from collections.abc import Iterator
+from typing import Any
+
+import pulumi
+import pytest
+
+from oxide_components import Cluster, WorkerPool
+from oxide_components.provider.nodes import running_kubernetes
+from oxide_components.provider.nodes.running_kubernetes import (
+    RunningKubernetes,
+    RunningKubernetesLifeCycle,
+)
+from tests.support import recording
+from tests.support.by_text import ByText
+
+OLD, NEW = "1.35.4", "1.36.1"
+
+
+@pytest.fixture
+def _runs_old(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    real = recording._ProviderMocks.call
+
+    def call(mocks: Any, args: Any) -> Any:
+        return {"version": OLD} if args.token == RunningKubernetes.type_token else real(mocks, args)
+
+    monkeypatch.setattr(recording._ProviderMocks, "call", call)
+    monkeypatch.setitem(recording.IDENTITY, "kubernetes_version", NEW)
+    monkeypatch.setenv("HCLOUD_TOKEN", "planted")
+    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
+    yield
+    pulumi.runtime.set_all_config({})
+
+
+@pytest.mark.usefixtures("_runs_old")
+@pytest.mark.parametrize(
+    ("rollout", "autoscaled"), [({}, NEW), ({"pause": True}, OLD), ({"canary": ["burst"]}, OLD)]
+)
+def test_autoscaled_and_separate_pools_get_no_version_before_the_api_servers(
+    rollout: dict[str, Any], autoscaled: str
+) -> None:
+    def program() -> None:
+        settings: Any = {
+            "admin_cidrs": ["203.0.113.7/32"],
+            "control_planes": 1,
+            "workers": 0,
+            "kubernetes_version": NEW,
+            "addons": {"cloud_controller": True},
+            "worker_pools": [{"name": "burst", "autoscale": {"max": 1}}],
+            "rollout": rollout,
+        }
+        WorkerPool("beside", {"join": Cluster("demo", settings).join, "count": 1})
+
+    calls = [recording._plain(args) for _, args in recording.record(program).invokes]
+    versions = {
+        pool: {
+            call["kubernetesVersion"]
+            for call in calls
+            if f"oxide/pool: {pool}" in str(call.get("configPatches"))
+        }
+        for pool in ("burst", "beside")
+    }
+
+    # The autoscaler gets its config after the upgrade, a separate pool at any time.
+    assert versions == {"burst": {autoscaled}, "beside": {OLD}}
+
+
+@pytest.mark.parametrize(
+    ("last_run", "this_run", "version"),
+    [
+        ({"version": OLD}, {}, OLD),
+        ({"held": "rollout.pause"}, {}, OLD),
+        ({}, {"held": "rollout.pause"}, OLD),
+        # A restore must not start older API servers on the data of newer ones.
+        ({}, {}, NEW),
+    ],
+)
+def test_if_no_control_plane_has_a_server_the_last_run_decides(
+    monkeypatch: pytest.MonkeyPatch,
+    last_run: dict[str, str],
+    this_run: dict[str, str],
+    version: str,
+) -> None:
+    monkeypatch.setattr(running_kubernetes, "_oldest_api_server", lambda *_, **__: None)
+    monkeypatch.setattr(running_kubernetes, "_servers", lambda _: [])
+    life_cycle, given = (
+        ByText(RunningKubernetesLifeCycle()),
+        {"cluster_name": "demo", "version": NEW},
+    )
+
+    checked = life_cycle.check({**given, "running": OLD, **last_run}, given | this_run)
+
+    assert life_cycle.call(given) == {"version": version}
+    assert checked.inputs["running"] == OLD

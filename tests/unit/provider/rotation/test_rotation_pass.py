@@ -1,0 +1,196 @@
+"""When a run starts the next pass of a rotation, and how it ends."""
+
+import json
+from collections.abc import Iterator
+from contextlib import nullcontext
+from typing import Any
+
+import pytest
+from hcloud import Client
+
+from lab.hetzner.settings import Settings
+from lab.hetzner.testing import TOKEN, running
+from oxide_components.clients.hetzner.account import Account
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.talos import etcd
+from oxide_components.common.facts import naming
+from oxide_components.common.facts.rotation import ANNOTATION
+from oxide_components.provider.machine_config.throwaway_secrets import throwaway_secrets
+from oxide_components.provider.rotation import authorities, progress, rotation_pass
+from oxide_components.provider.rotation.authorities import Authorities
+from oxide_components.provider.rotation.keyring import AUTHORITIES, Keyring
+from oxide_components.provider.rotation.rotation_pass import RotationPass
+from tests.lab.hetzner_support import client, new_server
+from tests.support.by_text import this_run
+from tests.support.certificates import kubeconfig
+from tests.support.engine import Engine, FailedError
+
+ORIGINAL = {name: throwaway_secrets()["certs"][name] for name in AUTHORITIES}
+KUBECONFIG = kubeconfig(300, "192.0.2.1")
+OWN = {
+    "kubeconfig": KUBECONFIG,
+    "control_planes": [{"name": "own", "private_address": "10.0.0.11", "public_address": ""}],
+    "nodes": ["own"],
+    "stack": "oxide.dev",
+}
+
+
+class Stack:
+    """The first and the last resource of a run, and the cluster between them."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.first, self.last = Engine(Authorities), Engine(RotationPass)
+        self.settings = {"cluster_name": "demo", "generation": 2, "first_generation": 1}
+        self.stages: dict[str, str | None] = {"own": None, "other": None}
+        self.down: set[str] = set()
+        self.note: Any = None
+        self.is_silent = False
+        self.members = [etcd.Member(id="a1", name="own", address="10.0.0.11")]
+        monkeypatch.setattr(etcd, "members", lambda *_: self.members)
+        monkeypatch.setattr(progress, "Talosctl", nullcontext)
+        monkeypatch.setattr(KubernetesApi, "request_to", self._answer)
+        monkeypatch.setattr(authorities, "_api", lambda *_: KubernetesApi(KUBECONFIG))
+        monkeypatch.setattr(rotation_pass, "PATIENCE", 0)
+
+    @property
+    def keyring(self) -> Keyring:
+        return Keyring.load(self.first.outputs["keyring"])
+
+    def start(self, *reached: str) -> str:
+        """A run that ends after these nodes. Returns its stage."""
+        self.first.up({**self.settings, "original": json.dumps(ORIGINAL)})
+        self.stages |= dict.fromkeys(reached, str(self.keyring.stage))
+        return str(self.keyring.stage)
+
+    def up(self, *reached: str) -> str:
+        stage = self.start(*(reached or self.stages))
+        self.last.up({**self.settings, **OWN, "stage": stage})
+        return stage
+
+    def _answer(self, _: str, method: str, path: str, body: Any, *__: object) -> tuple[int, bytes]:
+        if self.is_silent:
+            raise TimeoutError("timed out")
+        found: Any = {"items": []}
+        if path == "/api/v1/nodes":
+            found = {"items": list(map(self._node, self.stages))}
+        elif "configmaps" in path and method != "DELETE":
+            found = self.note = body or self.note
+        return (200, json.dumps(found).encode()) if found else (404, b"{}")
+
+    def _node(self, name: str) -> dict[str, Any]:
+        ready = {"type": "Ready", "status": str(name not in self.down)}
+        metadata = {"name": name, "annotations": {ANNOTATION: self.stages[name]}}
+        return {"metadata": metadata, "status": {"conditions": [ready]}}
+
+
+@pytest.fixture(autouse=True)
+def cloud() -> Iterator[Client]:
+    with running(Settings(token=TOKEN, action_seconds=0)) as root:
+        this_run().account = Account(token=TOKEN, endpoint=f"{root}/v1")
+        yield client(root)
+
+
+@pytest.fixture
+def stack(monkeypatch: pytest.MonkeyPatch) -> Stack:
+    return Stack(monkeypatch)
+
+
+def test_each_run_does_one_pass_with_the_same_keys(stack: Stack) -> None:
+    assert stack.up() == "2-accept"
+    keys = stack.keyring.new
+
+    assert [stack.up(), stack.up(), stack.up()] == ["2-issue", "2", "2"]
+    assert stack.keyring.new == keys
+    assert stack.last.outputs["is_complete"]
+
+
+def test_a_run_that_has_not_reached_its_end_is_repeated(stack: Stack) -> None:
+    for stage in ("2-accept", "2-issue", "2"):
+        assert [stack.start("own"), stack.start("own", "other"), stack.up()] == [stage] * 3
+
+
+def test_a_node_of_another_program_holds_every_pass(stack: Stack) -> None:
+    for stage in ("2-accept", "2-issue", "2"):
+        assert stack.up("own") == stage
+        with pytest.raises(FailedError, match="has not reached other"):
+            stack.up("own")
+        assert not stack.last.outputs["is_complete"]
+        stack.stages["other"] = stage
+
+    stack.up("own")
+    assert stack.last.outputs["is_complete"]
+
+
+@pytest.mark.parametrize("passes", [0, 1, 2])
+@pytest.mark.parametrize("name", ["own", "other"])
+def test_a_node_without_a_node_object_holds_every_pass(
+    stack: Stack, cloud: Client, name: str, passes: int
+) -> None:
+    """The stack declares `own`. Only its server shows that another program manages `other`."""
+    new_server(cloud, "other", labels={**naming.labels("demo"), naming.LABEL_STACK: "pool.dev"})
+    for _ in range(passes):
+        stack.up()
+    del stack.stages[name]
+    stage = stack.up()
+    with pytest.raises(FailedError, match=f"{name} may still have the old CAs"):
+        stack.up()
+
+    assert (str(stack.keyring.stage), stack.last.outputs["is_complete"]) == (stage, False)
+    stack.stages[name] = None
+    assert [stack.up() for _ in range(3 - passes)][-1] == "2"
+    assert stack.last.outputs["is_complete"]
+
+
+def test_an_etcd_member_that_is_no_node_holds_the_pass(stack: Stack) -> None:
+    stack.members.append(etcd.Member(id="b2", name="stray", address="10.0.0.12"))
+    stack.up()
+    with pytest.raises(FailedError, match=r"`talosctl -n 10\.0\.0\.11 etcd remove-member b2`"):
+        stack.up()
+
+    stack.members.pop()
+    assert [stack.up(), stack.up()] == ["2-accept", "2-issue"]
+
+
+def test_servers_that_are_no_nodes_hold_no_pass(stack: Stack, cloud: Client) -> None:
+    """Pulumi deletes the server of a removed node only after the pass."""
+    new_server(cloud, "removed", labels={**naming.labels("demo"), naming.LABEL_STACK: "oxide.dev"})
+    new_server(cloud, "builder", labels={**naming.labels("demo"), naming.LABEL_IMAGE: "x86"})
+    new_server(cloud, "foreign", labels=naming.labels("another"))
+
+    assert [stack.up(), stack.up(), stack.up()] == ["2-accept", "2-issue", "2"]
+
+
+def test_no_pass_starts_in_a_cluster_that_needs_repair(stack: Stack) -> None:
+    stack.up()
+    stack.is_silent = True
+    assert stack.start() == "2-accept"
+
+    stack.is_silent, stack.down = False, {"own"}
+    with pytest.raises(FailedError, match="not all nodes are Ready: own"):
+        stack.up()
+
+
+def test_a_generation_that_is_raised_again_waits_for_the_running_rotation(stack: Stack) -> None:
+    stack.up()
+    stack.settings["generation"] = 5
+
+    assert [stack.up(), stack.up()] == ["2-issue", "2"]
+    assert not stack.last.outputs["is_complete"]
+    assert [stack.up(), stack.up(), stack.up()] == ["5-accept", "5-issue", "5"]
+
+
+def test_a_state_from_the_first_pass_catches_up_with_the_cluster(stack: Stack) -> None:
+    stack.up()
+    backup = dict(stack.first.inputs or {}), dict(stack.first.outputs)
+    assert [stack.up(), stack.up()] == ["2-issue", "2"]
+    stack.first.recorded(*backup)
+
+    assert stack.start() == "2"
+
+
+def test_a_new_cluster_never_gets_the_cas_of_its_secrets_file(stack: Stack) -> None:
+    stack.settings["first_generation"] = 2
+
+    assert stack.up() == "2"
+    assert stack.last.outputs["is_complete"]
+    assert ORIGINAL["os"]["cert"] not in stack.keyring.dump()

@@ -1,0 +1,402 @@
+"""Which Hetzner objects a destroy deletes, and which it keeps."""
+
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from hcloud import APIException
+from hcloud.actions import Action, ActionFailedException
+
+from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.errors import OxideError
+from oxide_components.provider.teardown import cloud_cleanup
+from oxide_components.provider.teardown.cloud_cleanup import CloudCleanupLifeCycle
+from tests.support.by_text import ByText
+
+PROPS: dict[str, Any] = {
+    "cluster_name": "demo",
+    "network_id": "7",
+    "subnets": ["10.0.0.0/24", "10.0.1.0/24"],
+    "pod_cidr": "10.0.16.0/20",
+    "route_prefix_length": 25,
+    "delete_volumes": False,
+    "urn": "urn",
+}
+
+
+def _in(network: int, address: str) -> Any:
+    return SimpleNamespace(network=SimpleNamespace(id=network), ip=address)
+
+
+class Cloud:
+    """Hetzner with objects of this cluster and of others in the same network."""
+
+    def __init__(self) -> None:
+        self.deleted: list[str] = []
+        self.finished: list[str] = []
+        """Load balancers whose deletion was waited for."""
+        self.detached: list[tuple[str, int]] = []
+        """Load balancers that were detached from a network."""
+        self.stuck: set[str] = set()
+        """Load balancers whose deletion fails after it has begun."""
+        self.alive: list[Any] = []
+        """Servers."""
+        self.volume_objects = [self.thing("pvc-1", size=12, server=None, id=21, labels={})]
+        self.balancer_objects = [
+            self.balancer("ours", 7, "10.0.1.9"),
+            self.balancer("other-subnet", 7, "10.0.3.9"),
+            self.balancer("other-network", 8, "10.0.1.9"),
+        ]
+        self.selectors: list[str] = []
+        self.networks = SimpleNamespace(get_by_id=self._network)
+        self.servers = SimpleNamespace(get_all=self._servers)
+        self.load_balancers = SimpleNamespace(get_all=self._listed(self.balancer_objects))
+        self.primary_ips = SimpleNamespace(get_all=lambda **_: [])
+        self.volumes = SimpleNamespace(
+            get_all=self._listed(self.volume_objects), get_by_id=lambda _: self.volume_objects[0]
+        )
+        self.network_exists = True
+        self.routes = ["10.0.16.128/25", "192.168.0.0/24"]
+        """Destinations of the network's routes."""
+
+    def thing(self, name: str, **fields: Any) -> Any:
+        found = SimpleNamespace(name=name, protection={"delete": False}, **fields)
+
+        def delete() -> Any:
+            if found.protection["delete"]:
+                raise APIException("protected", "the resource is protected", {})
+            self.deleted.append(name)
+            self.alive = [server for server in self.alive if server.name != name]
+            return SimpleNamespace(status="success", wait_until_finished=lambda: None)
+
+        found.delete = delete
+        return found
+
+    def server(self, name: str, address: str, network: int = 7, **labels: str) -> Any:
+        made = self.thing(
+            name,
+            id=len(self.alive),
+            labels=labels,
+            private_net=[_in(network, address)],
+            status="running",
+            STATUS_RUNNING="running",
+        )
+        self.alive.append(made)
+        return made
+
+    def balancer(self, name: str, network: int, address: str) -> Any:
+        public = SimpleNamespace(ipv4=SimpleNamespace(ip="192.0.2.31"))
+        found = self.thing(name, id=31, private_net=[_in(network, address)], public_net=public)
+        found.labels, found.targets = {"hcloud-ccm/service-uid": name}, []
+        begin = found.delete
+
+        def finish() -> None:
+            if name in self.stuck:
+                raise ActionFailedException(Action(id=1, error=None))
+            self.finished.append(name)
+
+        def delete() -> Any:
+            begin()
+            return SimpleNamespace(action=SimpleNamespace(wait_until_finished=finish))
+
+        def detach(network: Any) -> Any:
+            self.detached.append((name, network.id))
+            return SimpleNamespace(wait_until_finished=lambda: None)
+
+        found.delete, found.detach_from_network = delete, detach
+        return found
+
+    def _servers(self, *, label_selector: None) -> list[Any]:
+        return self.alive
+
+    def _listed(self, objects: list[Any]) -> Any:
+        def get_all(*, label_selector: str) -> list[Any]:
+            self.selectors.append(label_selector)
+            return objects
+
+        return get_all
+
+    def _network(self, network_id: int) -> Any:
+        assert network_id == 7
+        if not self.network_exists:
+            raise APIException("not_found", "no such network", {})
+
+        def delete_route(route: Any) -> Any:
+            self.deleted.append(route.destination)
+            return SimpleNamespace(wait_until_finished=lambda: None)
+
+        routes = [SimpleNamespace(destination=one, gateway="10.0.1.2") for one in self.routes]
+        return SimpleNamespace(routes=routes, delete_route=delete_route)
+
+
+@pytest.fixture
+def cloud(monkeypatch: pytest.MonkeyPatch) -> Cloud:
+    made = Cloud()
+    monkeypatch.setattr(hetzner_api, "client", lambda *_: made)
+    monkeypatch.setattr(hetzner_api, "look", lambda *_: made)
+    monkeypatch.setattr(cloud_cleanup, "GONE_TIMEOUT", 0.0)
+    return made
+
+
+@pytest.fixture
+def said(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    lines: list[str] = []
+    for name in ("log_info", "log_warning", "log_progress"):
+        monkeypatch.setattr(cloud_cleanup, name, lambda _urn, text: lines.append(text))
+    return lines
+
+
+def destroy(**changes: Any) -> None:
+    ByText(CloudCleanupLifeCycle()).delete("demo", {**PROPS, **changes})
+
+
+def test_only_what_lies_in_the_clusters_own_subnets_goes(cloud: Cloud, said: list[str]) -> None:
+    destroy()
+
+    assert cloud.deleted == ["ours", "10.0.16.128/25"]
+    assert cloud.selectors == ["hcloud-ccm/service-uid", "cluster=demo,network=7"]
+    (kept,) = (line for line in said if "volume" in line)
+    assert "pvc-1 (12 GB)" in kept
+    assert "hcloud volume delete 21" in kept
+
+
+def test_the_default_route_of_a_shared_network_stays(cloud: Cloud, said: list[str]) -> None:
+    """It also covers the pod CIDR, and other servers reach the internet through it."""
+    cloud.routes.append("0.0.0.0/0")
+
+    destroy()
+
+    assert cloud.deleted == ["ours", "10.0.16.128/25"]
+
+
+def test_the_subnets_may_go_only_once_hetzner_is_done_with_the_load_balancers(
+    cloud: Cloud, said: list[str]
+) -> None:
+    destroy()
+    assert cloud.finished == ["ours"]
+
+    cloud.stuck = {"ours"}
+    with pytest.raises(OxideError, match=r"load balancer ours of a Service: Hetzner: .* failed"):
+        destroy()
+
+
+def test_volumes_go_where_that_is_wanted(cloud: Cloud, said: list[str]) -> None:
+    destroy(delete_volumes=True)
+
+    assert "pvc-1" in cloud.deleted
+
+
+def test_the_objects_of_verify_always_go(cloud: Cloud, said: list[str]) -> None:
+    for name, claim in {"pvc-2": "oxide-verify", "pvc-3": "data"}.items():
+        labels = {"pvc-namespace": "oxide-verify", "pvc-name": claim}
+        cloud.volume_objects.append(cloud.thing(name, size=10, id=22, labels=labels))
+    for name in ("oxide-verify-demo-7", "oxide-verify-demo-8"):
+        cloud.balancer_objects.append(unattached := cloud.balancer(name, 7, "10.0.1.10"))
+        unattached.private_net = []
+
+    destroy()
+
+    assert cloud.deleted == ["ours", "oxide-verify-demo-7", "10.0.16.128/25", "pvc-2"]
+
+
+def test_servers_that_nobody_stands_for_are_named_and_the_next_destroy_clears_the_rest(
+    cloud: Cloud, said: list[str]
+) -> None:
+    cloud.server("demo-batch-1", "10.0.1.7", cluster="demo")
+    cloud.server("bastion", "10.0.1.8")
+    # It shares the network with the cluster, and none of its subnets.
+    cloud.server("neighbour", "10.0.3.8")
+
+    with pytest.raises(OxideError) as caught:
+        destroy(delete_volumes=True)
+    assert "`hcloud server delete demo-batch-1`" in str(caught.value)
+    assert "`hcloud server detach-from-network bastion --network 7`" in str(caught.value)
+    assert "neighbour" not in str(caught.value)
+    assert cloud.deleted == []
+
+    del cloud.alive[:2]
+    destroy(delete_volumes=True)
+    assert cloud.deleted
+
+
+def test_a_server_that_is_still_listed_for_a_moment_holds_nothing_up(
+    cloud: Cloud, said: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cloud.server("demo-worker-3", "10.0.1.7", cluster="demo")
+    monkeypatch.setattr(cloud_cleanup, "GONE_TIMEOUT", 60.0)
+    monkeypatch.setattr("time.sleep", lambda _seconds: cloud.alive.clear())
+
+    destroy()
+
+    assert "ours" in cloud.deleted
+
+
+def test_the_passphrase_of_kept_volumes_is_to_be_saved_before_it_goes(
+    cloud: Cloud, said: list[str]
+) -> None:
+    encrypted = {**PROPS, "encrypted_volumes": True}
+    ByText(CloudCleanupLifeCycle()).read("demo", encrypted)
+    assert (
+        "get secret hcloud-csi-encryption -o jsonpath='{.data.encryption-passphrase}'" in said[-1]
+    )
+
+    said.clear()
+    destroy(encrypted_volumes=True)
+    assert "recover it from a backup of the state" in said[-1]
+
+    said.clear()
+    ByText(CloudCleanupLifeCycle()).read("demo", {**encrypted, "delete_volumes": True})
+    destroy(encrypted_volumes=True, delete_volumes=True)
+    assert not [line for line in said if "passphrase" in line]
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "warns"),
+    [
+        ({"is_protected": True}, {}, True),
+        ({"is_protected": None}, {}, True),
+        ({"encrypted_volumes": False}, {}, True),
+        ({"delete_volumes": True}, {}, True),
+        ({}, {}, False),
+        ({"is_protected": None}, {"is_protected": True}, False),
+        ({"is_protected": True}, {"delete_volumes": True}, False),
+        ({"is_protected": True}, {"encrypted_volumes": False}, False),
+    ],
+)
+def test_the_update_that_exposes_the_passphrase_to_a_destroy_warns(
+    cloud: Cloud, said: list[str], before: dict[str, Any], after: dict[str, Any], warns: bool
+) -> None:
+    exposed = {**PROPS, "encrypted_volumes": True, "is_protected": False}
+    ByText(CloudCleanupLifeCycle()).check(exposed | before, exposed | after)
+
+    assert [cloud_cleanup.SAVE_PASSPHRASE in line for line in said] == [True] * warns
+
+
+def test_a_protected_volume_is_worth_the_warning_too(cloud: Cloud, said: list[str]) -> None:
+    cloud.volume_objects[0].protection = {"delete": True}
+    before = {**PROPS, "encrypted_volumes": True, "delete_volumes": True, "is_protected": True}
+    ByText(CloudCleanupLifeCycle()).check(before, {**before, "is_protected": False})
+
+    assert cloud_cleanup.SAVE_PASSPHRASE in said[0]
+
+
+def test_a_released_state_needs_no_update_for_the_protection() -> None:
+    protected = {**PROPS, "is_protected": True}
+
+    assert not ByText(CloudCleanupLifeCycle()).diff("demo", PROPS, protected).changes
+
+
+@pytest.mark.parametrize("command", ["preview", "up"])
+def test_the_refresh_of_a_plan_or_an_update_says_nothing_about_a_destroy(
+    cloud: Cloud, said: list[str], monkeypatch: pytest.MonkeyPatch, command: str
+) -> None:
+    monkeypatch.setattr(cloud_cleanup, "engine_command", lambda: ["pulumi", command, "--refresh"])
+    ByText(CloudCleanupLifeCycle()).read("demo", {**PROPS, "encrypted_volumes": True})
+
+    assert said == []
+
+
+def test_what_somebody_has_protected_is_kept_and_named(cloud: Cloud, said: list[str]) -> None:
+    """Users are advised to protect a load balancer whose IP address must be kept."""
+    for kept in (cloud.balancer_objects[0], cloud.volume_objects[0]):
+        kept.protection = {"delete": True}
+    ByText(CloudCleanupLifeCycle()).read("demo", {**PROPS, "delete_volumes": True})
+    assert said == [
+        "load balancer ours is protected: it will be kept, and detached from the cluster's network",
+        "volume pvc-1 (12 GB) will be kept (protected)",
+    ]
+    destroy(delete_volumes=True)
+
+    assert cloud.deleted == ["10.0.16.128/25"]
+    assert cloud.detached == [("ours", 7)]
+    assert [line for line in said if "ours" in line and "192.0.2.31" in line]
+    assert "hcloud volume delete 21" in said[-1]
+
+
+def test_servers_of_the_autoscaler_go_before_everything_else(cloud: Cloud, said: list[str]) -> None:
+    made = {"cluster": "demo", "hcloud/node-group": "demo-batch-1a2b"}
+    cloud.server("demo-batch-1a2b-77", "10.0.1.7", **made)
+    # Labels prove nothing: this one is in the network of another cluster.
+    cloud.server("demo-batch-1a2b-78", "10.0.1.7", network=8, **made)
+    destroy()
+
+    assert cloud.deleted[0] == "demo-batch-1a2b-77"
+    assert "demo-batch-1a2b-78" not in cloud.deleted
+
+
+def test_a_deleted_server_that_hetzner_goes_on_listing_is_deleted_once(
+    cloud: Cloud, said: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    labels = {"cluster": "demo", "hcloud/node-group": "demo-batch-1a2b"}
+    made = cloud.server("demo-batch-1a2b-77", "10.0.1.7", **labels)
+    listings: list[str] = []
+
+    def listed(*, label_selector: str = "") -> list[Any]:
+        listings.append(label_selector)
+        # Fail instead of polling forever.
+        assert len(listings) < 9
+        return [made] if len(listings) < 5 else []
+
+    cloud.servers.get_all = listed
+    monkeypatch.setattr(cloud_cleanup, "GONE_TIMEOUT", 60.0)
+    monkeypatch.setattr("time.sleep", lambda _seconds: None)
+    destroy()
+
+    assert cloud.deleted.count("demo-batch-1a2b-77") == 1
+    assert "ours" in cloud.deleted
+
+
+def test_ctrl_c_ends_the_removal_of_the_autoscalers_servers(
+    cloud: Cloud, said: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    labels = {"cluster": "demo", "hcloud/node-group": "demo-batch-1a2b"}
+    for number in (1, 2):
+        cloud.server(f"demo-batch-1a2b-{number}", "10.0.1.7", **labels)
+    monkeypatch.setattr(cloud_cleanup, "is_interrupted", lambda: bool(cloud.deleted))
+
+    with pytest.raises(OxideError, match="interrupted before demo-batch-1a2b-2"):
+        destroy()
+    assert cloud.deleted == ["demo-batch-1a2b-1"]
+
+
+@pytest.mark.parametrize(("status", "goes"), [("starting", True), ("running", False)])
+def test_of_servers_outside_of_any_network_only_new_ones_are_taken_for_the_autoscalers(
+    cloud: Cloud, said: list[str], status: str, goes: bool
+) -> None:
+    """
+    A new server is attached to its network last. A running server without a network may belong to
+    another cluster with this name.
+    """
+    made = {"cluster": "demo", "hcloud/node-group": "demo-batch-1a2b"}
+    server = cloud.server("demo-batch-1a2b-79", "", **made)
+    server.private_net, server.status = [], status
+    destroy()
+
+    assert ("demo-batch-1a2b-79" in cloud.deleted) is goes
+
+
+def test_a_network_that_is_gone_is_no_obstacle(cloud: Cloud, said: list[str]) -> None:
+    cloud.network_exists = False
+
+    destroy(delete_volumes=True)
+
+    assert "pvc-1" in cloud.deleted
+
+
+def test_a_refresh_says_what_a_destroy_would_do_and_never_fails(
+    cloud: Cloud, said: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    provider = ByText(CloudCleanupLifeCycle())
+
+    assert provider.read("demo", PROPS).outs == PROPS
+    assert said == [
+        "load balancer ours will be deleted with the cluster",
+        "volume pvc-1 (12 GB) will be kept (deleteVolumes)",
+    ]
+    assert cloud.deleted == []
+
+    def fail(*_: object) -> Any:
+        raise OxideError("no token")
+
+    monkeypatch.setattr(hetzner_api, "look", fail)
+    assert provider.read("demo", PROPS).outs == PROPS

@@ -1,0 +1,98 @@
+"""In a shared network, a destroy deletes only the routes and load balancers of its own cluster."""
+
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+from hcloud import Client
+from hcloud.load_balancer_types import LoadBalancerType
+from hcloud.load_balancers import LoadBalancerTarget
+from hcloud.locations import Location
+from hcloud.networks import BoundNetwork, NetworkRoute
+
+from lab.hetzner.settings import Settings
+from lab.hetzner.testing import TOKEN, running
+from oxide_components.clients.hetzner.account import Account
+from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
+from oxide_components.errors import OxideError
+from oxide_components.provider.teardown import cloud_cleanup
+from oxide_components.provider.teardown.cloud_cleanup import CloudCleanupLifeCycle
+from oxide_components.provider.teardown.destroy_guard import DestroyGuardLifeCycle
+from tests.lab.hetzner_support import client, finish, new_network, new_server
+from tests.support.by_text import ByText, this_run
+
+OWN_SUBNETS = ["10.0.0.0/24", "10.0.1.0/24"]
+TO_A_NODE = "10.0.16.128/25"
+ROUTES = {
+    TO_A_NODE: "10.0.1.2",
+    # A VPN gateway in the user's subnet, and one that had an address in the workers' subnet.
+    "10.0.20.0/24": "10.0.2.2",
+    "10.0.21.0/25": "10.0.2.2",
+    "10.0.22.0/24": "10.0.1.9",
+}
+
+
+@pytest.fixture
+def cloud() -> Iterator[Client]:
+    with running(Settings(token=TOKEN, action_seconds=0)) as root:
+        this_run().account = Account(token=TOKEN, endpoint=f"{root}/v1")
+        yield client(root)
+
+
+@pytest.fixture
+def network(cloud: Client) -> BoundNetwork:
+    return new_network(cloud, "10.0.2.0/24", *OWN_SUBNETS, ip_range="10.0.0.0/16")
+
+
+def _props(network: BoundNetwork, **more: Any) -> dict[str, Any]:
+    common = {"cluster_name": "demo", "network_id": str(network.id), "subnets": OWN_SUBNETS}
+    return {**common, "pod_cidr": "10.0.16.0/20", **more}
+
+
+@pytest.mark.parametrize(
+    ("recorded", "deleted", "is_warned"),
+    [(25, {TO_A_NODE}, False), (0, set(), False), (None, set(), True)],
+    ids=["native routing", "tunnel", "state of an older release"],
+)
+def test_only_the_routes_to_nodes_are_deleted(
+    network: BoundNetwork,
+    monkeypatch: pytest.MonkeyPatch,
+    recorded: int | None,
+    deleted: set[str],
+    is_warned: bool,
+) -> None:
+    warnings: list[str] = []
+    monkeypatch.setattr(cloud_cleanup, "log_warning", lambda _urn, text: warnings.append(text))
+    for destination, gateway in ROUTES.items():
+        finish(network.add_route(NetworkRoute(destination, gateway)))
+
+    ByText(CloudCleanupLifeCycle()).delete("demo", _props(network, route_prefix_length=recorded))
+
+    network.reload()
+    assert {one.destination for one in network.routes} == ROUTES.keys() - deleted
+    command = f"hcloud network remove-route --destination {TO_A_NODE} --gateway 10.0.1.2"
+    assert [command in one for one in warnings] == [True] * is_warned
+
+
+def test_the_load_balancer_of_a_different_cluster_in_the_workers_subnet_is_kept(
+    cloud: Client, network: BoundNetwork
+) -> None:
+    theirs = new_server(cloud, "k3s-worker", labels={})
+    finish(theirs.attach_to_network(network, ip="10.0.2.5"))
+    for name, address in (("ours", "10.0.1.5"), ("theirs", "10.0.1.6")):
+        created = cloud.load_balancers.create(
+            name, LoadBalancerType(name="lb11"), location=Location(name="nbg1")
+        )
+        finish(created.action)
+        balancer = created.load_balancer.update(labels={SERVICE_LABEL: name})
+        finish(balancer.attach_to_network(network, ip=address))
+    finish(balancer.add_target(LoadBalancerTarget("server", theirs, use_private_ip=True)))
+
+    with pytest.raises(
+        OxideError, match="load balancer theirs does not belong to the cluster"
+    ) as refused:
+        ByText(DestroyGuardLifeCycle()).delete("demo", _props(network))
+    ByText(CloudCleanupLifeCycle()).delete("demo", _props(network))
+
+    assert "load balancer ours" not in str(refused.value)
+    assert [one.name for one in cloud.load_balancers.get_all()] == ["theirs"]

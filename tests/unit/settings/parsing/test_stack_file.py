@@ -1,0 +1,194 @@
+"""
+Values in a stack's file that Pulumi drops or changes. test_printed_commands.py uses real Pulumi.
+"""
+
+import json
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from pathlib import Path
+
+import pulumi
+import pytest
+
+from oxide_components.common.formats import go_yaml
+from oxide_components.errors import ONLY_NEW, ConfigError
+from oxide_components.settings.catalogue import Hetzner
+from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.parsing.misplaced_keys import misplaced_keys
+from oxide_components.settings.parsing.stack_file import StackFile
+from tests.unit.settings.checks.test_catalogue_checks import OFFERS
+
+Load = Callable[..., tuple[str, ...]]
+
+
+@pytest.fixture
+def said(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Load]:
+    """
+    Problems or warnings of the stack `staging` of the project `prod`, from the text of its file.
+    """
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("HCLOUD_TOKEN", raising=False)
+    monkeypatch.setattr(pulumi, "get_stack", lambda: "staging")
+    monkeypatch.setattr(pulumi, "get_project", lambda: "prod")
+    monkeypatch.setattr(pulumi, "get_root_directory", lambda: str(tmp_path))
+
+    def load(text: str, *secrets: str, file: str = "Pulumi.staging.yaml") -> tuple[str, ...]:
+        Path(file).write_bytes(text.encode())
+        config = {
+            key if ":" in key else f"prod:{key}": one if isinstance(one, str) else json.dumps(one)
+            for key, one in (go_yaml.load(text).get("config") or {}).items()
+        }
+        pulumi.runtime.set_all_config(config, list(secrets))
+        try:
+            return tuple(
+                f"warning: {one}" for one in ClusterConfig.load(pulumi.Config("prod")).warnings
+            )
+        except ConfigError as error:
+            return error.problems
+
+    yield load
+    pulumi.runtime.set_all_config({}, [])
+
+
+@pytest.mark.parametrize(
+    ("text", "begins", "fix"),
+    [
+        (
+            "config: {staging:workers: 5}",
+            "staging:workers: 5 is ignored",
+            "`pulumi config rm staging:workers`, then `pulumi config set workers 5`",
+        ),
+        ("config: {Prod:workers: 5}", "Prod:workers: 5 is ignored", "rename it to prod:workers"),
+        ("config: {hcloud:location: fsn1}", "hcloud:location: fsn1 is", "set location fsn1`"),
+        ("config: {staging:addons: {csi: true}}", "staging:addons: a value", "to prod:addons"),
+        ("config: {cilium:hubble: ui}", "cilium:hubble: a value", "move it under prod:cilium"),
+        ("config: {}\nprod:workers: 5", "prod:workers: a value is ignored", "indent it under"),
+        ("\ufeffconfig:\r\nworkers: 5\r\n", "prod:workers: a value is ignored", "indent it under"),
+        ("Config: {prod:workers: 5}", "prod:workers: a value is ignored", "indent it under"),
+        ("config: {prod:workers: 010}", "prod:workers: 010 is read as the octal", "workers 10`"),
+        (
+            "config: {prod:workerPools: [{name: a, count: 1, labels: {rack: 007}}]}",
+            "prod:workerPools[0].labels.rack: 007 has no quotes, and is read as the number 7",
+            "`pulumi config set --path 'workerPools[0].labels.rack' 007`",
+        ),
+        (
+            "config: {workerPools: [{name: a, count: 1, labels: {<<: {release: 1.10}}}]}",
+            "prod:workerPools[0].labels.release: 1.10 has no quotes",
+            "'workerPools[0].labels.release' 1.10`",
+        ),
+        (
+            "config: {prod:cilium: {values: {image: {tag: 1.20}}}}",
+            "warning: prod:cilium.values.image.tag: 1.20 has no quotes, and is read as the number 1.2",
+            "`pulumi config set --path 'cilium.values.image.tag' 1.20`",
+        ),
+        (
+            "config: {prod:cilium: {values: {tag: 2026-12-20 00:00:00 +0000 UTC}}}",
+            "warning: prod:cilium.values.tag: ",
+            "'cilium.values.tag' 2026-12-20`",
+        ),
+        (
+            "config: {prod:addons: 'csi: {values: {a: [1e3]}}'}",
+            "warning: prod:addons.csi.values.a[0]: 1e3 has no quotes",
+            "put it in quotes",
+        ),
+        (
+            "config: {prod:talos: {patches: {all: [{machine: {nodeLabels: {a: 0x10}}}]}}}",
+            "warning: prod:talos.patches.all[0].machine.nodeLabels.a: 0x10 has no quotes",
+            "put it in quotes",
+        ),
+    ],
+)
+def test_what_is_ignored_or_changed_is_named(said: Load, text: str, begins: str, fix: str) -> None:
+    (line,) = said(text)
+
+    assert line.startswith(begins)
+    assert fix in line
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "config: {app:workers: 5, azure-native:location: a, staging:database: b}",
+        "x-defaults: &a {location: fsn1}\nconfig: {prod:workerPools: [{<<: *a, name: a, count: 1}]}",
+        "config: {prod:workers: 05, prod:controlPlanes: 3.0}",
+        "config: {prod:workerPools: [{name: a, count: 1, labels: {a: 12, b: '007'}}]}",
+        "config: {prod:cilium: {values: {a: 0.5, b: '1.20', defaultMode: 0644}}}",
+        "config: {prod:talos: {patches: {all: ['machine: {nodeLabels: {a: 007}}']}}}",
+        "encryptionsalt: a\nenvironment: [talos]",
+    ],
+)
+def test_what_is_read_as_it_is_meant_gets_no_message(said: Load, text: str) -> None:
+    assert said(text) == ()
+
+
+@pytest.mark.parametrize(
+    ("text", "begins"),
+    [
+        ("config: {staging:workers: 5}", "staging:workers: 5 is ignored"),
+        ("prod:workers: 5", "prod:workers: a value is ignored"),
+        ("config: {prod:workers: 5, staging:workers: 6}", "warning: staging:workers: 6 is ignored"),
+    ],
+)
+def test_an_existing_cluster_is_refused_only_if_it_would_lose_nodes(
+    said: Load, monkeypatch: pytest.MonkeyPatch, text: str, begins: str
+) -> None:
+    servers = frozenset(f"staging-worker-{number}" for number in range(1, 6))
+    monkeypatch.setenv("HCLOUD_TOKEN", "planted")
+    monkeypatch.setattr(Hetzner, "look", lambda *_: replace(OFFERS, servers=servers))
+
+    (line,) = said(text)
+
+    assert line.startswith(begins)
+    lost = "staging-worker-3, staging-worker-4, staging-worker-5 would be deleted"
+    assert (lost in line) != line.startswith("warning")
+
+
+@pytest.mark.parametrize(
+    ("keys", "reported"),
+    [
+        ("old:location: hel1", ["old:location"]),
+        (
+            "old:controlPlanes: 1, old:workers: 5, app:workers: 4",
+            ["old:controlPlanes", "old:workers"],
+        ),
+        ("old:talos: {diskEncryption: true}", ["old:talos"]),
+        ("old:adminCidrs: [203.0.113.7]", ["old:adminCidrs"]),
+        ("azure:location: westeurope, eks:clusterName: a, eks:kubernetesVersion: 1.36.8", []),
+        ("gcp:credentials: {type: service_account}, app:network: a, app:api: [a]", []),
+    ],
+)
+def test_any_other_prefix_gets_a_warning_if_its_keys_look_like_settings(
+    said: Load, keys: str, reported: list[str]
+) -> None:
+    lines = said(f"config: {{{keys}}}")
+
+    assert sorted(line.split(": ")[:2] for line in lines) == [["warning", key] for key in reported]
+
+
+def test_a_snippet_of_the_manual_is_rejected_in_a_project_of_another_name() -> None:
+    (found,) = misplaced_keys("shop", "live", {"prod:workers": "5"}, (), StackFile())
+
+    assert found.problem.level == ONLY_NEW
+    assert "prod:workers: 5 is ignored" in found.problem.text()
+    assert "rename it to shop:workers" in found.problem.text()
+
+
+def test_the_file_is_found_where_the_project_keeps_it(said: Load) -> None:
+    Path("Pulumi.yaml").write_text("stackConfigDir: stacks")
+    Path("stacks").mkdir()
+
+    (line,) = said("prod:workers: 5", file="stacks/Pulumi.staging.yml")
+
+    assert "outside the config section of Pulumi.staging.yml" in line
+
+
+def test_a_misplaced_secret_is_not_shown(said: Load) -> None:
+    (line,) = said("config: {staging:apiHostname: hush.example.com}", "staging:apiHostname")
+
+    assert "hush" not in line
+
+
+def test_a_plain_patch_keeps_its_messages_beside_a_secret(said: Load) -> None:
+    (line,) = said("config: {prod:talos: {patches: {all: [{machin: {}}]}}}", "prod:talos")
+
+    assert line.startswith("prod:talos.patches.all[0] machin: ")
