@@ -16,7 +16,7 @@ from oxide_components.components.addons.objects import named, options_after
 from oxide_components.engine.argument_keys import key_problems
 from oxide_components.engine.component import child_options, computed, with_run_error
 from oxide_components.engine.options import warn_of_ignored_options
-from oxide_components.engine.properties import as_resolved
+from oxide_components.engine.properties import cast_input
 from oxide_components.errors import refuse
 from oxide_components.provider.addons.definitions import once_defined
 from oxide_components.provider.addons.gateway_api import GatewayApi, GatewayApiProps, digest
@@ -207,10 +207,10 @@ def _options(cluster: Assembly, given: pulumi.ResourceOptions | None) -> pulumi.
 def _gateway_api(cluster: Assembly) -> pulumi.Resource:
     config, manifest = cluster.config, cluster.config.cilium.gateway_api_manifest
     props = GatewayApiProps(
-        version=as_resolved(computed(gateway_api_of, cluster.identity.cilium_version)),
-        manifest=manifest and as_resolved(config.stored("cilium", manifest)),
+        version=cast_input(computed(gateway_api_of, cluster.identity.cilium_version)),
+        manifest=manifest and cast_input(config.stored("cilium", manifest)),
         digest=digest(manifest),
-        kubeconfig=as_resolved(cluster.plane.provider_kubeconfig),
+        kubeconfig=cast_input(cluster.plane.provider_kubeconfig),
     )
     return GatewayApi(cluster.scope.name("gateway-api"), props, cluster.scope.options())
 

@@ -26,7 +26,7 @@ from oxide_components.components.servers.provider_functions import talosconfig
 from oxide_components.components.servers.server import ServerPool
 from oxide_components.engine.component import apply_all, with_run_error
 from oxide_components.engine.dependencies import waits_for, without_dependencies
-from oxide_components.engine.properties import as_resolved, dump, load
+from oxide_components.engine.properties import cast_input, dump, load
 from oxide_components.engine.resource import with_own_provider
 from oxide_components.engine.scope import Scope
 from oxide_components.errors import refuse
@@ -227,14 +227,14 @@ class ControlPlane(Part):
         )
         self._declare_endpoints(args, planned, primary_ips)
         self._declare_running_version(args["cluster"], upgrade_held, [*self._after, *after])
-        talosconfig = as_resolved(self.talosconfig)
+        talosconfig = cast_input(self.talosconfig)
         rollout = replace(rollout, control_planes=self.endpoints, talosconfig=talosconfig)
         self._declare_roster(args, everyone, rollout, configs)
         self._declare_servers(args, servers, planned, primary_ips)
         bootstrap = self._declare_bootstrap(args)
         self._declare_targets(args, bootstrap)
         self._declare_access(args, bootstrap, [node.name for node in everyone])
-        self.rollout = replace(rollout, kubeconfig=as_resolved(self.provider_kubeconfig))
+        self.rollout = replace(rollout, kubeconfig=cast_input(self.provider_kubeconfig))
 
     @property
     def _scope(self) -> Scope:
@@ -275,7 +275,7 @@ class ControlPlane(Part):
             Endpoint(
                 name=node.name,
                 private_address=address,
-                public_address=as_resolved(
+                public_address=cast_input(
                     ip.ip_address if ip else pulumi.Output.from_input(address)
                 ),
             )
@@ -296,8 +296,8 @@ class ControlPlane(Part):
         props = RunningKubernetesProps(
             cluster_name=cluster["name"],
             control_planes=self.endpoints,
-            talosconfig=as_resolved(self.talosconfig),
-            version=as_resolved(cluster["kubernetes_version"]),
+            talosconfig=cast_input(self.talosconfig),
+            version=cast_input(cluster["kubernetes_version"]),
             held=held,
         )
         name = self._scope.name("running-kubernetes")
@@ -336,12 +336,12 @@ class ControlPlane(Part):
 
     def _declare_bootstrap(self, args: ControlPlaneArgs) -> Bootstrap:
         nodes = self._nodes_by_name
-        server_of = {name: as_resolved(node["server"].id) for name, node in nodes.items()}
+        server_of = {name: cast_input(node["server"].id) for name, node in nodes.items()}
         lacks = pulumi.Output.all(**{name: node["lacks"] for name, node in nodes.items()})
         outside = lacks.apply(lambda of: [name for name in of if of[name].subnet_id])
         props = BootstrapProps(
             cluster_name=args["cluster"]["name"],
-            talosconfig=as_resolved(self.talosconfig),
+            talosconfig=cast_input(self.talosconfig),
             control_planes=[
                 BootstrapNode(**without_dependencies(vars(one)), server_id=server_of[one.name])
                 for one in self.endpoints
@@ -353,8 +353,8 @@ class ControlPlane(Part):
                 )
                 for one in self.endpoints
             },
-            subnet_id=as_resolved(args["subnet_id"]),
-            outside=as_resolved(outside),
+            subnet_id=cast_input(args["subnet_id"]),
+            outside=cast_input(outside),
             restore_from=args.get("restore_from"),
             moved_from=args.get("moved_from") or None,
         )
@@ -413,7 +413,7 @@ def _planned(args: ControlPlaneArgs) -> list[PlannedNode]:
             role=naming.ROLE_CONTROL_PLANE,
             pool=naming.CONTROL_PLANE_POOL,
             index=index,
-            location=as_resolved(naming.in_turn(locations, index)),
+            location=cast_input(naming.in_turn(locations, index)),
         )
         for index in range(1, len(cluster["control_plane_addresses"]) + 1)
     ]

@@ -65,21 +65,15 @@ class Properties:
 
 
 @overload
-def as_resolved(value: pulumi.Output[_T]) -> _T: ...
+def cast_input(value: pulumi.Output[_T]) -> _T: ...
 
 
 @overload
-def as_resolved(value: pulumi.Input[_T]) -> _T: ...
+def cast_input(value: pulumi.Input[_T]) -> _T: ...
 
 
-def as_resolved(value: Any) -> Any:
-    """
-    Cast a `pulumi.Input[T]` to `T` for the type checker, so that it can be assigned to a field of
-    `Properties`.
-
-    The value itself is unchanged. The engine resolves it before the resource's lifecycle handler
-    receives it.
-    """
+def cast_input(value: Any) -> Any:
+    """Type an input as its value, which the engine resolves before a life cycle receives it."""
     return value
 
 

@@ -18,10 +18,10 @@ from oxide_components.common.formats.wire_values import with_integers, with_sort
 from oxide_components.errors import OxideError, listed
 
 from .schema.declaration import Unresolved
-from .schema.invalid_values import InvalidSettingError, Part, Pending, Resolved
+from .schema.invalid_values import InvalidSettingError, Pending, Resolved, SettingsGroup
 from .schema.settings import Settings, WorkerPoolConfig
 
-_P = TypeVar("_P", bound=Part)
+_P = TypeVar("_P", bound=SettingsGroup)
 _R = TypeVar("_R")
 
 HINT_AFTER: Final = 30.0
@@ -94,12 +94,12 @@ def hetzner_labels(settings: Settings | WorkerPoolConfig) -> pulumi.Input[Mappin
     return input_of(settings, lambda own: own.hetzner_labels)
 
 
-def after_outputs(settings: Part) -> list[pulumi.Input[pulumi.Resource]]:
+def after_outputs(settings: SettingsGroup) -> list[pulumi.Input[pulumi.Resource]]:
     """Return a `depends_on` value that waits for the second pass and the Outputs' resources."""
     return [one for pending in _pending(settings) for one in pending.dependencies]
 
 
-def pending_paths(settings: Part) -> list[str]:
+def pending_paths(settings: SettingsGroup) -> list[str]:
     return [pending.path for pending in _pending(settings)]
 
 
@@ -170,7 +170,7 @@ def _at(pending: Pending, early: Any, late: Any) -> Any:
 
 
 def _children(value: Any) -> list[Any]:
-    if isinstance(value, Part):
+    if isinstance(value, SettingsGroup):
         return list(vars(value).values())
     return list(value) if isinstance(value, tuple) else []
 
@@ -186,7 +186,7 @@ def _replaced(value: Any, values: Mapping[Any, Any]) -> Any:
     """Return a copy of arguments or settings, with the placeholders in `values` replaced."""
     if isinstance(value, Unresolved | Pending):
         return values.get(value, value)
-    if isinstance(value, Part):
+    if isinstance(value, SettingsGroup):
         return value.but(**_replaced(vars(value), values))
     if isinstance(value, dict):
         return {key: _replaced(one, values) for key, one in value.items()}

@@ -150,7 +150,7 @@ def test_a_node_does_not_leave_without_its_address(cluster: Cluster) -> None:
 def test_a_taken_address_names_who_has_it(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(hetzner_api, "look", lambda *_: cluster.cloud)
+    monkeypatch.setattr(hetzner_api, "lookup_client", lambda *_: cluster.cloud)
     finish(cluster.shop.attach_to_network(cluster.network, ip="10.0.0.9"))
     wanted = {"demo-cp-1": str(cluster.node.private_net[0].ip), "demo-api": "10.0.0.9"}
     (reason,) = conflicts.conflicts(Run(), "demo", wanted)

@@ -61,7 +61,7 @@ def in_place(world: World) -> Iterator[None]:
         id(config_diff.changed_keys): _changed_keys,
         id(config_diff.with_versions_of): _with_versions_of,
         id(hetzner_api.client): lambda *_: Client(world),
-        id(hetzner_api.cleaner): lambda *_: Client(world),
+        id(hetzner_api.cleanup_client): lambda *_: Client(world),
         id(image_builder.talos_snapshot): functools.partial(_snapshot, world),
         id(image_builder.is_gone): lambda _account, image, *_: image not in world.images,
         id(image_builder.remove_snapshots): lambda *_, **_options: None,

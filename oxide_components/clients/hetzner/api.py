@@ -99,7 +99,7 @@ def client(account: Account, timeout: float = REQUEST_TIMEOUT) -> Client:
     return _client(account, timeout=timeout, given_up=is_interrupted)
 
 
-def look(account: Account, timeout: float | None = None) -> Client:
+def lookup_client(account: Account, timeout: float | None = None) -> Client:
     """
     Return a Hetzner client for quick queries in a preview or a refresh.
 
@@ -108,7 +108,7 @@ def look(account: Account, timeout: float | None = None) -> Client:
     return _client(account, timeout=timeout or LOOKUP_TIMEOUT, in_all=True, given_up=is_interrupted)
 
 
-def cleaner(account: Account, timeout: float) -> Client:
+def cleanup_client(account: Account, timeout: float) -> Client:
     """
     Return a Hetzner client for deleting temporary resources that cost money.
 

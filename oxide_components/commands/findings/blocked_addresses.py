@@ -59,7 +59,7 @@ def _swaps(survey: Survey) -> Iterator[Finding]:
     cluster, found = survey.cluster, []
     if survey.servers and not survey.servers.is_elsewhere:
         with suppress(OxideError):
-            client = hetzner_api.look(cluster.account)
+            client = hetzner_api.lookup_client(cluster.account)
             found = unfinished_swaps(Project(cluster.name, client, cluster.identity.get("uid")))
     nodes = {one.name for one in survey.nodes if one.recorded and one.server}
     changing = {one.node for one in found if one.is_new} & nodes

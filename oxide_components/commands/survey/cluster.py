@@ -201,7 +201,7 @@ class Survey:
         cluster = self.cluster
 
         def client() -> Client:
-            return hetzner_api.look(cluster.account, 1.5 * self._timeout)
+            return hetzner_api.lookup_client(cluster.account, 1.5 * self._timeout)
 
         def ask_prices(servers: Servers) -> None:
             if found := self._try(Topic.PRICES, lambda: prices_of(cluster, client(), servers)):

@@ -58,14 +58,14 @@ def remove(cluster: RecordedCluster, api: KubernetesApi) -> None:
     while left := in_kubernetes(api) + _release_volumes(api):
         log_progress(None, f"deleting {' and '.join(left)}")
         if time.monotonic() > end:
-            billed = at_hetzner(cluster, hetzner_api.look(cluster.account))
+            billed = at_hetzner(cluster, hetzner_api.lookup_client(cluster.account))
             raise OxideError(
                 f"not deleted after {TIMEOUT:.0f} s: {', '.join(left + billed)}. Run `oxide "
                 "diagnose` to check the add-ons that delete them, then `oxide verify` again"
             )
         time.sleep(1)
     # Kubernetes no longer knows these objects, for example after a restore of etcd.
-    for kind, one in _billed(cluster, hetzner_api.cleaner(cluster.account, 60)):
+    for kind, one in _billed(cluster, hetzner_api.cleanup_client(cluster.account, 60)):
         with hetzner_api.explained(f"{kind} {one.name} is still billed"), hetzner_api.unless_gone():
             if kind == "volume" and one.server:
                 one.detach().wait_until_finished()

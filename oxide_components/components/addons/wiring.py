@@ -11,7 +11,7 @@ from oxide_components.common.facts import versions
 from oxide_components.common.facts.naming import ENCRYPTION_SECRET, PASSPHRASE_KEY
 from oxide_components.engine.component import computed
 from oxide_components.engine.dependencies import waits_for
-from oxide_components.engine.properties import as_resolved, dump
+from oxide_components.engine.properties import cast_input, dump
 from oxide_components.engine.scope import Scope
 from oxide_components.provider.addons.addon_guard import CLOUD_CONTROLLER, CSI, ENCRYPTION
 from oxide_components.provider.addons.chart_objects import chart_objects
@@ -100,7 +100,7 @@ class Addons:
         props = ReleaseDriftProps(
             cluster_name=self._config.cluster_name,
             releases=[type(chart).chart for chart in enabled],
-            kubeconfig=as_resolved(self._kubeconfig),
+            kubeconfig=cast_input(self._kubeconfig),
             objects=None if self._config.backup.restore_from else self._stored(objects),
             crds=self._stored(computed(partial(_crds, enabled), *values)),
         )
@@ -141,16 +141,14 @@ class Addons:
 
     def _cloud_nodes(self, nodes: Sequence[NodeInfo], access: ClusterAccess) -> CloudNodesProps:
         skipped = self._config.rollout.skip_nodes
-        by_name = {as_resolved(node["name"]): node for node in nodes if node["name"] not in skipped}
+        by_name = {cast_input(node["name"]): node for node in nodes if node["name"] not in skipped}
         return CloudNodesProps(
             cluster_name=self._config.cluster_name,
             nodes=list(by_name),
             server_ids={name: node["server"].id for name, node in by_name.items()},
-            addresses={
-                name: as_resolved(node["private_address"]) for name, node in by_name.items()
-            },
+            addresses={name: cast_input(node["private_address"]) for name, node in by_name.items()},
             control_planes=access.control_planes,
-            kubeconfig=as_resolved(self._kubeconfig),
+            kubeconfig=cast_input(self._kubeconfig),
             talosconfig=access.talosconfig,
         )
 
@@ -164,7 +162,7 @@ class Addons:
             # Wait for the nodes, because this looks for an existing passphrase in the cluster.
             passphrase = Passphrase(
                 scope.name("csi-passphrase"),
-                PassphraseProps(kubeconfig=as_resolved(self._kubeconfig)),
+                PassphraseProps(kubeconfig=cast_input(self._kubeconfig)),
                 scope.options(depends_on=after),
             )
             name, texts = scope.name("csi-encryption"), {PASSPHRASE_KEY: passphrase.value}

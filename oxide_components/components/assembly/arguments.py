@@ -16,7 +16,7 @@ from oxide_components.components.servers.image_selection import image_for
 from oxide_components.components.servers.join import JoinArgs
 from oxide_components.components.servers.workers import PlannedPool, planned_workers, worker_facts
 from oxide_components.engine.component import computed, with_run_error
-from oxide_components.engine.properties import as_resolved, dump
+from oxide_components.engine.properties import cast_input, dump
 from oxide_components.errors import Problem
 from oxide_components.provider.addons.gateway_api import download_source
 from oxide_components.provider.backups.stored_snapshot import snapshot_file
@@ -54,7 +54,7 @@ def identity(config: ClusterConfig, profiles: pulumi.Input[str]) -> ClusterIdent
         "routing_mode": config.cilium.routing_mode,
         "access": "public" if config.network.public_control_planes else "private",
         "worker_access": "public" if config.network.public_workers else "private",
-        "network_id": as_resolved(network_id(config)) or 0,
+        "network_id": cast_input(network_id(config)) or 0,
         "talos_version": config.talos_version,
         "kubernetes_version": config.kubernetes_version,
         "cilium_version": config.cilium.version,
@@ -65,7 +65,7 @@ def identity(config: ClusterConfig, profiles: pulumi.Input[str]) -> ClusterIdent
         "secrets_file": config.backup.secrets_file,
         "fixed_addresses": _fixed_addresses(config),
         "gateway_api": config.stored("cilium", download) if config.cilium.gateway_api else "",
-        "node_profiles": as_resolved(profiles),
+        "node_profiles": cast_input(profiles),
     }
 
 
@@ -256,7 +256,7 @@ def control_plane(base: Foundation, facts: ClusterArgs) -> ControlPlaneArgs:
         drain_timeout=config.rollout.drain_timeout,
         wait_for=dump(config.rollout.wait_for),
         restore_from=config.backup.restore_from
-        and as_resolved(config.once_validated(_snapshot_file)),
+        and cast_input(config.once_validated(_snapshot_file)),
         moved_from=config.backup.moved_from,
         addons=guarded_addons(config),
     )
@@ -317,7 +317,7 @@ def rollout(base: Foundation) -> ChangeInputs:
         skip_nodes=config.rollout.skip_nodes,
         load_balancer=base.balancer.load_balancer_name if base.balancer else "",
         etcd_snapshot_directory=config.backup.directory,
-        etcd_snapshot_bucket=as_resolved(
+        etcd_snapshot_bucket=cast_input(
             input_of(config, lambda own: bucket_of(own.backup.bucket, own.cluster_name))
         ),
     )
@@ -329,11 +329,11 @@ def wanted_system(config: ClusterConfig, identity: ClusterIdentity) -> WantedSys
     schematic. They apply to all nodes.
     """
     return WantedSystem(
-        talos_version=as_resolved(identity.talos_version),
+        talos_version=cast_input(identity.talos_version),
         schematic_id=config.talos.schematic_id,
         pins_schematic=not config.talos.given("image"),
-        kubernetes_version=as_resolved(identity.kubernetes_version),
-        cilium_version=as_resolved(identity.cilium_version),
+        kubernetes_version=cast_input(identity.kubernetes_version),
+        cilium_version=cast_input(identity.cilium_version),
         talos_is_chosen=bool(config.talos_version),
         kubernetes_is_chosen=bool(config.kubernetes_version),
         held=lambda node: held(config, *((node["name"], node["pool"]) if node else ())),

@@ -15,7 +15,7 @@ from oxide_components.components.servers.join import JoinArgs
 from oxide_components.components.servers.workers import worker_configuration
 from oxide_components.engine.component import with_run_error
 from oxide_components.engine.dependencies import waits_for, without_dependencies
-from oxide_components.engine.properties import as_resolved
+from oxide_components.engine.properties import cast_input
 from oxide_components.provider.autoscaling.autoscaled_pool import (
     AutoscaledPool,
     AutoscaledPoolProps,
@@ -70,9 +70,9 @@ def autoscaled_pools(
             AutoscaledPoolProps(
                 **vars(rollout),
                 pool=group.pool.name,
-                config=as_resolved(group.config),
+                config=cast_input(group.config),
                 held=held(config, group.pool.name),
-                hetzner_labels=as_resolved(group.hetzner_labels) or None,
+                hetzner_labels=cast_input(group.hetzner_labels) or None,
                 option=group.option,
                 fallback_options=group.fallback_options,
                 expected=cast(ExpectedNode, group.expected),

@@ -7,7 +7,7 @@ import pulumi
 from oxide_components.common.facts import naming
 from oxide_components.components.addons.objects import id_text
 from oxide_components.components.addons.wiring import guarded_addons
-from oxide_components.engine.properties import as_resolved
+from oxide_components.engine.properties import cast_input
 from oxide_components.engine.scope import Scope
 from oxide_components.provider.addons.addon_guard import ENCRYPTION
 from oxide_components.provider.hetzner.ownership import stack_label
@@ -78,5 +78,5 @@ def destroy_guard(
 
 def _network(config: ClusterConfig, network_id: pulumi.Input[int]) -> ClusterNetwork:
     subnets = [str(config.network.control_plane_subnet), str(config.network.worker_subnet)]
-    id_ = as_resolved(id_text(network_id))
+    id_ = cast_input(id_text(network_id))
     return ClusterNetwork(cluster_name=config.cluster_name, network_id=id_, subnets=subnets)

@@ -24,7 +24,7 @@ from oxide_components.engine.component import (
     with_run_error,
 )
 from oxide_components.engine.options import is_protected
-from oxide_components.engine.properties import as_resolved
+from oxide_components.engine.properties import cast_input
 from oxide_components.engine.scope import Scope
 from oxide_components.provider.hetzner.image_resource import TalosImage, TalosImageProps
 from oxide_components.provider.hetzner.ssh_key import SshKey, SshKeyProps
@@ -101,7 +101,7 @@ class Foundation:
             control_subnet_cidr=str(network.control_plane_subnet),
             worker_subnet_cidr=str(network.worker_subnet),
             network_zone=config.network_zone,
-            network_id=as_resolved(input_of(network, lambda own: own.id)),
+            network_id=cast_input(input_of(network, lambda own: own.id)),
             nat_gateway=str(network.nat_gateway) if network.nat_gateway else None,
         )
         self.network.declare(args, protect=config.deletion_protection)
@@ -123,7 +123,7 @@ class Foundation:
             worker_ingress_ports=ports,
             # Without workers, the control planes run the workloads.
             control_plane_ingress_ports=() if config.worker_count else ports,
-            extra_rules=as_resolved(input_of(config.firewall, lambda own: own.rules)),
+            extra_rules=cast_input(input_of(config.firewall, lambda own: own.rules)),
         )
         for firewall in self.firewalls:
             firewall.declare(args, current)
@@ -147,8 +147,8 @@ class Foundation:
     def _declare_ssh_key(self) -> SshKey:
         props = SshKeyProps(
             cluster_name=self.config.cluster_name,
-            uid=as_resolved(self.identity.uid),
-            hetzner_labels=as_resolved(hetzner_labels(self.config)) or None,
+            uid=cast_input(self.identity.uid),
+            hetzner_labels=cast_input(hetzner_labels(self.config)) or None,
         )
         options = self.scope.options(depends_on=[self._check])
         key = SshKey(self.scope.name("ssh-key"), props, options)
@@ -175,13 +175,13 @@ class Foundation:
         name = f"{config.cluster_name}-image" if image else self.scope.name("image")
         props = TalosImageProps(
             cluster_name=config.cluster_name,
-            uid=as_resolved(self.identity.uid),
+            uid=cast_input(self.identity.uid),
             architecture=architecture,
-            talos_version=as_resolved(self.identity.talos_version),
+            talos_version=cast_input(self.identity.talos_version),
             schematic_id=config.talos.schematic_id,
             extensions=config.talos.extensions,
             location=config.location,
-            hetzner_labels=as_resolved(hetzner_labels(config)) or None,
+            hetzner_labels=cast_input(hetzner_labels(config)) or None,
         )
         options = child_options(
             image or self.scope.parent,

@@ -17,7 +17,7 @@ from oxide_components.components.servers.provider_functions import (
 from oxide_components.components.talos_secrets import TalosSecrets
 from oxide_components.engine.component import apply_all, none_if_unknown, unknown_if_skipped
 from oxide_components.engine.dependencies import waits_for, without_dependencies
-from oxide_components.engine.properties import as_resolved
+from oxide_components.engine.properties import cast_input
 from oxide_components.engine.scope import Scope
 from oxide_components.provider.cluster_access import ClusterAccess
 from oxide_components.provider.hetzner.ownership import stack_label
@@ -58,8 +58,8 @@ class Rotation:
         self._props = props = AuthoritiesProps(
             cluster_name=config.cluster_name,
             generation=config.credentials.generation,
-            first_generation=as_resolved(first),
-            original=as_resolved(original.apply(_authorities_of)),
+            first_generation=cast_input(first),
+            original=cast_input(original.apply(_authorities_of)),
         )
         # Depend on `secrets`, so that Pulumi keeps the original machine secrets in the state for as
         # long as the rotated CAs exist.
@@ -124,11 +124,11 @@ class Rotation:
                 control_planes=cluster.control_planes,
                 kubeconfig=cluster.kubeconfig,
                 talosconfig=cluster.talosconfig,
-                nodes=[as_resolved(name) for name in nodes],
+                nodes=[cast_input(name) for name in nodes],
                 stack=stack_label(),
                 generation=self._props.generation,
                 first_generation=self._props.first_generation,
-                stage=as_resolved(pulumi.Output.unsecret(stage)),
+                stage=cast_input(pulumi.Output.unsecret(stage)),
             ),
             self._scope.options(depends_on=earlier),
         )

@@ -29,7 +29,7 @@ from oxide_components.components.worker_pool import WorkerPool
 from oxide_components.engine.component import none_if_skipped
 from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.own_process import exit_on_interrupt
-from oxide_components.engine.properties import as_resolved
+from oxide_components.engine.properties import cast_input
 from oxide_components.engine.scope import Scope
 from oxide_components.provider.identity.admin_address import warn_of_new_address
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
@@ -84,7 +84,7 @@ def declare_identity(
         # See `Assembly._declare_check`.
         outputs, profiles = after_outputs(config.network), arguments.empty_profiles(config)
     else:
-        outputs, profiles = after_outputs(config), as_resolved(arguments.profiles(config))
+        outputs, profiles = after_outputs(config), cast_input(arguments.profiles(config))
     options = scope.options(protect=config.deletion_protection, depends_on=depends_on)
     if outputs:
         options = options.merge(pulumi.ResourceOptions(depends_on=outputs))
@@ -156,9 +156,9 @@ class Assembly:
         props = ConfigCheckProps(
             cluster_name=cluster,
             node_name=server_name(cluster, CONTROL_PLANE_POOL, 1),
-            node_profiles=as_resolved(arguments.profiles(self.config)),
-            talos_version=as_resolved(self.identity.talos_version),
-            contract=as_resolved(self.identity.contract),
+            node_profiles=cast_input(arguments.profiles(self.config)),
+            talos_version=cast_input(self.identity.talos_version),
+            contract=cast_input(self.identity.contract),
         )
         options = self.scope.options(depends_on=[self.identity, *after_outputs(self.config)])
         check = ConfigCheck(self.scope.name("config-check"), props, options)

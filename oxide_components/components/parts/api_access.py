@@ -23,7 +23,7 @@ from oxide_components.engine.component import (
     with_run_error,
 )
 from oxide_components.engine.dependencies import without_dependencies
-from oxide_components.engine.properties import as_resolved
+from oxide_components.engine.properties import cast_input
 from oxide_components.engine.scope import Scope
 from oxide_components.provider.bootstrap.api_gate import ApiGate
 from oxide_components.provider.bootstrap.api_gate_props import ApiGateProps
@@ -68,14 +68,14 @@ class ApiAccess:
             scope.name("api"),
             ApiGateProps(
                 cluster_name=self._cluster_name,
-                kubeconfig=as_resolved(by_address),
+                kubeconfig=cast_input(by_address),
                 # After an etcd restore, `ApiGate` deletes the Node objects that are not in this
                 # list. Other clusters do not need the list.
                 nodes=node_names if args.get("restore_from") else [],
                 restore_from=args.get("restore_from"),
                 addons=args.get("addons", ()),
                 control_plane=first,
-                talosconfig=as_resolved(talosconfig),
+                talosconfig=cast_input(talosconfig),
                 can_fail_over=len(nodes) > 1,
             ),
             scope.options(depends_on=[issued]),

@@ -8,7 +8,7 @@ from typing import Any
 import pulumi
 
 from oxide_components.common.facts.nodes import PlannedNode
-from oxide_components.engine.properties import as_resolved
+from oxide_components.engine.properties import cast_input
 from oxide_components.engine.scope import Scope
 from oxide_components.provider.nodes.inputs import ChangeInputs, WantedSystem
 from oxide_components.provider.nodes.node_info import NodeInfo
@@ -90,7 +90,7 @@ def nodes_as_wanted(
             talosconfig=rollout.talosconfig,
             drain_timeout=rollout.drain_timeout,
             wait_for=rollout.wait_for,
-            nodes=as_resolved(roster.superseded),
+            nodes=cast_input(roster.superseded),
             pool=pool,
         ),
         scope.options(depends_on=[roster, *_ends(nodes, turns)], deleted_with=cluster),

@@ -22,7 +22,7 @@ from oxide_components.engine.component import child_options
 from oxide_components.engine.dependencies import waits_for
 from oxide_components.engine.program_data import program_data
 from oxide_components.engine.program_end import at_program_end
-from oxide_components.engine.properties import as_resolved, load
+from oxide_components.engine.properties import cast_input, load
 from oxide_components.engine.resource import in_this_stack
 from oxide_components.engine.scope import Scope
 from oxide_components.provider.nodes.actions.cluster_node import DRAIN_TIMEOUT
@@ -76,10 +76,10 @@ def wanted_system(cluster: ClusterArgs, held: pulumi.Input[str] = "") -> WantedS
     of the setting that pauses the upgrade, or "" if it is not paused.
     """
     return WantedSystem(
-        talos_version=as_resolved(cluster["talos_version"]),
+        talos_version=cast_input(cluster["talos_version"]),
         schematic_id=cluster["schematic_id"],
         talos_is_chosen=True,
-        held=lambda _: as_resolved(held),
+        held=lambda _: cast_input(held),
     )
 
 
@@ -108,7 +108,7 @@ def update_control_planes(
     system = wanted_system(cluster)
     finished = nodes_as_wanted([nodes], rollout, roster, system, after=after, scope=scope)
     _updates_of(cluster["name"]).control_planes.extend(finished)
-    version = as_resolved(cluster["kubernetes_version"])
+    version = cast_input(cluster["kubernetes_version"])
     all_nodes = ends_of_pools(cluster["name"]).apply(lambda pools: [*finished, *pools])
     kubernetes_upgrade(
         rollout,
@@ -137,8 +137,8 @@ def declare_pool(
             cluster_name=rollout.cluster_name,
             control_planes=rollout.control_planes,
             talosconfig=rollout.talosconfig,
-            version=as_resolved(join["kubernetes_version"]),
-            held=as_resolved(join.get("held", "")),
+            version=cast_input(join["kubernetes_version"]),
+            held=cast_input(join.get("held", "")),
         ),
         child_options(pool, opts),
     )
@@ -149,8 +149,8 @@ def declare_pool(
             RosterProps(
                 **vars(replace(rollout, kubeconfig="")),
                 nodes=plan.nodes,
-                subnet_id=as_resolved(join["subnet_id"]),
-                taken_pools=as_resolved(join.get("pools", ())),
+                subnet_id=cast_input(join["subnet_id"]),
+                taken_pools=cast_input(join.get("pools", ())),
             ),
             child_options(pool, opts, depends_on=configs.output.apply(lambda own: [running, *own])),
         )
@@ -173,16 +173,16 @@ def declare_pool(
 
 def _pool_rollout(join: JoinArgs) -> ChangeInputs:
     limits: dict[str, Any] = {
-        key: as_resolved(join[key])
+        key: cast_input(join[key])
         for key in ("drain_timeout", "node_timeout", "wait_for")
         if key in join
     }
     given: Any = join["control_planes"]
     is_output = isinstance(given, pulumi.Output)
     return ChangeInputs(
-        cluster_name=as_resolved(join["name"]),
+        cluster_name=cast_input(join["name"]),
         control_planes=given if is_output else [load(Endpoint, one) for one in given],
-        kubeconfig=as_resolved(join["kubeconfig"]),
-        talosconfig=as_resolved(join["talosconfig"]),
+        kubeconfig=cast_input(join["kubeconfig"]),
+        talosconfig=cast_input(join["talosconfig"]),
         **limits,
     )

@@ -11,7 +11,7 @@ from oxide_components.components.servers.given_patches import GivenPatches, patc
 from oxide_components.components.servers.secret_patch_gate import generate_after
 from oxide_components.engine.component import apply_all
 from oxide_components.engine.own_process import exit_on_interrupt
-from oxide_components.engine.properties import as_resolved, dump, load
+from oxide_components.engine.properties import cast_input, dump, load
 from oxide_components.provider.machine_config.config_check import ConfigCheck, ConfigCheckProps
 from oxide_components.provider.machine_config.config_validation import packed_profiles
 from oxide_components.provider.machine_config.documents import (
@@ -53,9 +53,9 @@ def after_config_check(
         component=f"{type(component).__name__} {name}",
         cluster_name=cluster["name"],
         node_name=node.name,
-        node_profiles=as_resolved(apply_all(profiles, *given)),
-        talos_version=as_resolved(cluster["talos_version"]),
-        contract=as_resolved(cluster["config_contract"]),
+        node_profiles=cast_input(apply_all(profiles, *given)),
+        talos_version=cast_input(cluster["talos_version"]),
+        contract=cast_input(cluster["config_contract"]),
     )
     check = ConfigCheck(
         f"{name}-config-check", properties, pulumi.ResourceOptions(parent=component)

@@ -72,6 +72,6 @@ async def existing(component: pulumi.Resource, kind: Kind) -> list[Any] | None:
 def _listed(account: Account, kind: Kind) -> list[Any] | None:
     try:
         with api.explained(kind):
-            return list(api.listing(api.look(account), kind).get_all())
+            return list(api.listing(api.lookup_client(account), kind).get_all())
     except OxideError:
         return None

@@ -23,11 +23,11 @@ from oxide_components.engine.component import (
     with_run_error,
 )
 from oxide_components.engine.dependencies import waits_for, without_dependencies
-from oxide_components.engine.properties import as_resolved
+from oxide_components.engine.properties import cast_input
 from oxide_components.provider.hetzner.attachment import ServerDrift
 from oxide_components.provider.hetzner.custom_labels import Labels, with_custom
 from oxide_components.provider.hetzner.deletion_resource import SUFFIX, Deletion, DeletionProps
-from oxide_components.provider.hetzner.ownership import with_stack, with_uid
+from oxide_components.provider.hetzner.ownership import with_stack_label, with_uid_label
 from oxide_components.provider.hetzner.server_types import ServerTypes, ServerTypesProps
 from oxide_components.provider.hetzner.user_data import user_data
 
@@ -129,13 +129,13 @@ class ServerPool:
         if not self.fallback_types:
             return self
         props = ServerTypesProps(
-            cluster_name=as_resolved(self.cluster),
-            uid=as_resolved(self.uid),
+            cluster_name=cast_input(self.cluster),
+            uid=cast_input(self.uid),
             pool=nodes[0].pool,
             nodes=nodes,
-            server_type=as_resolved(self.server_type),
+            server_type=cast_input(self.server_type),
             fallback_types=self.fallback_types,
-            ssh_key_id=as_resolved(self.ssh_key_id),
+            ssh_key_id=cast_input(self.ssh_key_id),
         )
         options = child_options(self.parent, opts, depends_on=[self._image_built()])
         return replace(self, _types=ServerTypes(f"{self.name}-types", props, options))
@@ -194,7 +194,7 @@ class ServerPool:
         Hetzner also assigns the private IP address if `node` has no static one.
         """
         group, transformed_group = self._group(node)
-        own_labels = computed(with_stack, self._labels(node))
+        own_labels = computed(with_stack_label, self._labels(node))
         transformed = TransformedServer(own_labels, self._warn)
         group_id = apply_all(
             lambda id_, spreads: None if spreads is False else int(id_),
@@ -202,11 +202,11 @@ class ServerPool:
             without_dependencies(self.spreads),
         )
         deletion = DeletionProps(
-            cluster_name=as_resolved(self.cluster),
+            cluster_name=cast_input(self.cluster),
             name=node.name,
-            labels=as_resolved(self._all_labels(node)),
-            uses_subnet=as_resolved(self.subnet_id),
-            uses_group=as_resolved(apply_all(_id_by_name, self._group_name(node), group.id)),
+            labels=cast_input(self._all_labels(node)),
+            uses_subnet=cast_input(self.subnet_id),
+            uses_group=cast_input(apply_all(_id_by_name, self._group_name(node), group.id)),
             uses_others=[self._firewalls(), *([primary_ip.id] if primary_ip else [])],
             is_composed=self.is_composed or None,
         )
@@ -345,10 +345,10 @@ class ServerPool:
             name = f"{naming.generation_name(self.name, self.generation)}-group-{number}"
             labels = computed(partial(naming.labels, role=node.role, pool=node.pool), self.cluster)
             props = DeletionProps(
-                cluster_name=as_resolved(self.cluster),
+                cluster_name=cast_input(self.cluster),
                 kind="placement group",
-                name=as_resolved(self._group_name(node)),
-                labels=as_resolved(computed(with_uid, labels, self.uid)),
+                name=cast_input(self._group_name(node)),
+                labels=cast_input(computed(with_uid_label, labels, self.uid)),
             )
             declare = partial(
                 hcloud.PlacementGroup,
@@ -372,7 +372,7 @@ class ServerPool:
     ) -> Any:
         """Declare a `Deletion`, and then the server or placement group that it deletes."""
         with retention() as (is_retained, watch):
-            props = replace(props, is_retained=as_resolved(is_retained))
+            props = replace(props, is_retained=cast_input(is_retained))
             deletion = Deletion(name + SUFFIX, props, child_options(self.parent, opts))
             options |= {"deleted_with": deletion, "transformations": [first, watch]}
             thing = declare(name, opts=child_options(self.parent, opts, **options))
@@ -398,7 +398,7 @@ class ServerPool:
             pulumi.log.warn(f"{title_of(self.parent)}: {text}", self.parent)
 
     def _all_labels(self, node: PlannedNode) -> pulumi.Input[Mapping[str, str]]:
-        return computed(with_uid, computed(with_stack, self._labels(node)), self.uid)
+        return computed(with_uid_label, computed(with_stack_label, self._labels(node)), self.uid)
 
     def _firewalls(self) -> pulumi.Input[Sequence[int]]:
         """

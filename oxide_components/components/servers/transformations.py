@@ -17,7 +17,7 @@ import pulumi
 from oxide_components.common.facts.naming import LABEL_UID, is_reserved_label
 from oxide_components.common.private_names import require
 from oxide_components.engine.component import apply_all, computed
-from oxide_components.engine.properties import as_resolved
+from oxide_components.engine.properties import cast_input
 from oxide_components.errors import listed
 from oxide_components.provider.hetzner.custom_labels import Labels, without_reserved
 
@@ -147,7 +147,7 @@ class TransformedGroup:
 def _custom(labels: Labels) -> Labels | None:
     # Filter by key first: the unique ID must not make the result unknown.
     found = without_reserved(labels)
-    return as_resolved(apply_all(_without_none, found)) if found else None
+    return cast_input(apply_all(_without_none, found)) if found else None
 
 
 def _without_none(labels: Mapping[str, str | None]) -> Labels | None:

@@ -9,7 +9,7 @@ from oxide_components.common.facts import naming
 from oxide_components.common.facts.nodes import PlannedNode
 from oxide_components.engine.component import computed
 from oxide_components.engine.dependencies import waits_for
-from oxide_components.engine.properties import as_resolved
+from oxide_components.engine.properties import cast_input
 from oxide_components.provider.hetzner.custom_labels import with_custom
 from oxide_components.provider.machine_config.documents import NodeFacts
 from oxide_components.provider.nodes.node_info import NodeInfo
@@ -28,11 +28,11 @@ def worker_facts(
 ) -> NodeFacts:
     """Return the node-specific values of a worker's machine config, which may be outputs."""
     return NodeFacts(
-        name=as_resolved(server_name),
+        name=cast_input(server_name),
         pool=pool.name,
-        public=as_resolved(public),
-        labels=as_resolved(input_of(pool, lambda own: own.labels)),
-        annotations=as_resolved(input_of(pool, lambda own: own.annotations)),
+        public=cast_input(public),
+        labels=cast_input(input_of(pool, lambda own: own.labels)),
+        annotations=cast_input(input_of(pool, lambda own: own.annotations)),
         taints=[vars(taint) for taint in pool.taints],
     )
 
@@ -83,13 +83,13 @@ def planned_workers(
     """Return a pool's desired workers. `location` is used if the pool does not set its own."""
     return [
         PlannedNode(
-            name=as_resolved(
+            name=cast_input(
                 computed(naming.server_name, cluster, pool.name, index, pool.generation)
             ),
             role=naming.ROLE_WORKER,
             pool=pool.name,
             index=index,
-            location=pool.location or as_resolved(location),
+            location=pool.location or cast_input(location),
         )
         for index in pool.numbers
     ]

@@ -22,7 +22,7 @@ from oxide_components.common.facts.naming import LABEL_CLUSTER, node_name
 from oxide_components.errors import OxideError
 
 from .deletion_refusals import is_protected
-from .ownership import with_uid
+from .ownership import with_uid_label
 from .project import Project
 
 _NAME: Final = re.compile(r"(?P<node>.+)-ipv4-(?:(?P<new>new)|old(?:-\d+)+)")
@@ -76,7 +76,7 @@ class AddressSwap:
                     name=f"{self._name}-new",
                     location=server.location,
                     auto_delete=not self.is_control_plane,
-                    labels=with_uid(
+                    labels=with_uid_label(
                         {**labels, LABEL_CLUSTER: self.project.cluster}, self.project.uid
                     ),
                 ).primary_ip

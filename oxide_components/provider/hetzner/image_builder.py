@@ -17,7 +17,13 @@ from hcloud.servers import BoundServer
 from hcloud.ssh_keys import BoundSSHKey
 
 from oxide_components.clients.hetzner.account import Account
-from oxide_components.clients.hetzner.api import HetznerError, cleaner, client, explained, look
+from oxide_components.clients.hetzner.api import (
+    HetznerError,
+    cleanup_client,
+    client,
+    explained,
+    lookup_client,
+)
 from oxide_components.clients.hetzner.client import ERRORS, by_id
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.hetzner_limits import ZONES
@@ -26,7 +32,7 @@ from oxide_components.common.process.progress import log_progress, log_warning
 from oxide_components.engine.properties import Properties, record
 from oxide_components.errors import OxideError
 
-from .ownership import with_uid
+from .ownership import with_uid_label
 from .project import Project
 from .temporary_servers import LIMIT_EXCEEDED, delete_all, is_delivered, order, wait_for_action
 
@@ -93,7 +99,7 @@ class TalosSource(Properties):
     @property
     def labels(self) -> dict[str, str]:
         """Labels of the snapshot."""
-        return {**with_uid(naming.labels(self.cluster_name), self.uid), **self.content}
+        return {**with_uid_label(naming.labels(self.cluster_name), self.uid), **self.content}
 
     @property
     def content(self) -> dict[str, str]:
@@ -152,7 +158,7 @@ def talos_snapshot(source: TalosSource, location: str, recorded: str | None = No
         found = next((one for one in candidates if _is_from(one, source)), None)
         image = found or _create(hetzner, source, location)
         if source.uid and image in ours and image in unmarked:
-            image.update(labels=with_uid(image.labels, source.uid))
+            image.update(labels=with_uid_label(image.labels, source.uid))
         _remove_images([one for one in ours if one.id != image.id], source.urn)
     return str(image.id)
 
@@ -171,7 +177,7 @@ def is_gone(account: Account, image_id: str, cluster_name: str, uid: str | None)
     cluster at all, because the token may then belong to another project.
     """
     try:
-        project = Project(cluster_name, look(account), uid)
+        project = Project(cluster_name, lookup_client(account), uid)
         if image := by_id(project.client.images, image_id):
             is_ours = image.labels.get(naming.LABEL_UID, uid) == uid
             return not (is_ours and image.status == "available")
@@ -237,7 +243,7 @@ def _remove_helpers(
     killed run has left behind.
     """
     # Use a long timeout: Hetzner locks a server while it takes the snapshot.
-    hetzner = cleaner(account, _SNAPSHOT_TIMEOUT)
+    hetzner = cleanup_client(account, _SNAPSHOT_TIMEOUT)
     selector = owned_by(cluster_name, architecture)
     kinds = (hetzner.servers, hetzner.ssh_keys)
     there = [one for kind in kinds for one in kind.get_all(label_selector=selector)]

@@ -54,17 +54,14 @@ def labelled(
             # which the uid is unknown.
             {**labels, LABEL_UID: own}
             if isinstance(labels, Mapping)
-            else computed(with_uid, labels, own)
+            else computed(with_uid_label, labels, own)
         )
         return pulumi.ResourceTransformationResult({**args.props, "labels": marked}, args.opts)
 
     return pulumi.ResourceOptions(transformations=[label])
 
 
-def with_uid(labels: Mapping[str, str], uid: str | None) -> dict[str, str]:
-    """
-    Return a copy of `labels` with an added label for the cluster's unique ID, if `uid` is set.
-    """
+def with_uid_label(labels: Mapping[str, str], uid: str | None) -> dict[str, str]:
     return {**labels, LABEL_UID: uid} if uid else dict(labels)
 
 
@@ -78,11 +75,7 @@ def stack_label() -> str:
     return name if _LABEL_VALUE.fullmatch(name) else hashlib.sha256(name.encode()).hexdigest()[:32]
 
 
-def with_stack(labels: Mapping[str, str]) -> dict[str, str]:
-    """
-    Return a copy of a server's labels, with an added label that identifies the current Pulumi
-    stack.
-    """
+def with_stack_label(labels: Mapping[str, str]) -> dict[str, str]:
     return {**labels, LABEL_STACK: stack_label()}
 
 

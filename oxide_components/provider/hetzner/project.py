@@ -58,7 +58,7 @@ class Project:
         Return a `Project` for quick queries in a preview or a refresh. One short timeout applies to
         all of its requests together.
         """
-        return cls(cluster, api.look(run.account), run.cluster(cluster).uid)
+        return cls(cluster, api.lookup_client(run.account), run.cluster(cluster).uid)
 
     def all(self, kind: Kind, selector: str | None = None) -> list[Any]:
         """

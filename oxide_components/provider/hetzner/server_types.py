@@ -20,7 +20,12 @@ from hcloud.actions import ActionFailedException
 from hcloud.servers import BoundServer, CreateServerResponse
 from hcloud.ssh_keys import SSHKey
 
-from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT, REQUEST_TIMEOUT, cleaner, explained
+from oxide_components.clients.hetzner.api import (
+    LOOKUP_TIMEOUT,
+    REQUEST_TIMEOUT,
+    cleanup_client,
+    explained,
+)
 from oxide_components.clients.hetzner.client import ACTION_TIMEOUT
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.nodes import PlannedNode
@@ -31,7 +36,7 @@ from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.settings.catalogue import catalogue_of
 
-from .ownership import with_uid
+from .ownership import with_uid_label
 from .project import Project
 from .temporary_servers import LIMIT_EXCEEDED, delete_all, is_delivered, order
 
@@ -66,7 +71,7 @@ class ServerTypesProps(Properties):
         They include the label that marks the temporary servers for building Talos images. Servers
         with that label are not mistaken for nodes, and are deleted by a destroy.
         """
-        labels = with_uid(naming.labels(self.cluster_name, pool=self.pool), self.uid)
+        labels = with_uid_label(naming.labels(self.cluster_name, pool=self.pool), self.uid)
         return {**labels, naming.LABEL_IMAGE: _TRIAL}
 
     def is_trial(self, server: BoundServer) -> bool:
@@ -218,6 +223,6 @@ def _delete_trial_servers(props: ServerTypesProps) -> None:
         f"{props.pool}; run the same command again"
     )
     with explained(subject):
-        hetzner = cleaner(props.run.account, ACTION_TIMEOUT)
+        hetzner = cleanup_client(props.run.account, ACTION_TIMEOUT)
         found = hetzner.servers.get_all(label_selector=f"{naming.LABEL_IMAGE}={_TRIAL}")
         delete_all(filter(props.is_trial, found), ACTION_TIMEOUT)

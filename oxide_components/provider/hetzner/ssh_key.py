@@ -16,7 +16,7 @@ from hcloud import Client
 from hcloud.ssh_keys import BoundSSHKey
 
 from oxide_components.clients.hetzner.account import Account
-from oxide_components.clients.hetzner.api import client, explained, look, unless_gone
+from oxide_components.clients.hetzner.api import client, explained, lookup_client, unless_gone
 from oxide_components.clients.hetzner.client import ERRORS, by_id
 from oxide_components.common.facts import naming
 from oxide_components.common.process.progress import log_warning
@@ -26,7 +26,7 @@ from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 
 from .custom_labels import Labels, relabel
-from .ownership import with_uid
+from .ownership import with_uid_label
 from .project import Project
 
 _TYPE: Final = "ssh-ed25519"
@@ -109,7 +109,7 @@ class SshKeyLifeCycle(LifeCycle[SshKeyProps]):
         if not olds.key_id or (olds.hetzner_labels or {}) != (news.hetzner_labels or {}):
             return True
         try:
-            project = Project(olds.cluster_name, look(olds.run.account), olds.uid)
+            project = Project(olds.cluster_name, lookup_client(olds.run.account), olds.uid)
             if by_id(project.client.ssh_keys, olds.key_id):
                 return False
             return any(project.owns(one) for _, one in project.namesakes())
@@ -131,7 +131,7 @@ class SshKeyLifeCycle(LifeCycle[SshKeyProps]):
         """
         hetzner, text = client(props.run.account), public_key(props.cluster_name, props.uid)
         name = f"{props.cluster_name}-no-login-{props.uid or ''}".rstrip("-")
-        own = with_uid(naming.labels(props.cluster_name), props.uid)
+        own = with_uid_label(naming.labels(props.cluster_name), props.uid)
         labels = {**(props.hetzner_labels or {}), **own}
         try:
             key = _find(hetzner, text) or hetzner.ssh_keys.create(name, text, labels)

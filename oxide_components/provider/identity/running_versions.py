@@ -25,7 +25,7 @@ from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import (
     Properties,
     Secret,
-    as_resolved,
+    cast_input,
     dump,
     is_known,
     record,
@@ -113,13 +113,13 @@ class RunningVersions(Resource[RunningVersionsProps], life_cycle=RunningVersions
         opts: pulumi.ResourceOptions,
     ) -> None:
         desired = {
-            "talos": as_resolved(identity.talos_version),
-            "kubernetes": as_resolved(identity.kubernetes_version),
-            "cilium": as_resolved(identity.cilium_version),
+            "talos": cast_input(identity.talos_version),
+            "kubernetes": cast_input(identity.kubernetes_version),
+            "cilium": cast_input(identity.cilium_version),
         }
-        names = [as_resolved(node["name"]) for node in nodes]
+        names = [cast_input(node["name"]) for node in nodes]
         props = RunningVersionsProps(
-            desired=desired, nodes=names, kubeconfig=as_resolved(kubeconfig)
+            desired=desired, nodes=names, kubeconfig=cast_input(kubeconfig)
         )
         super().__init__(name, props, opts)
         self._props = props

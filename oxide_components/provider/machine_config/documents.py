@@ -21,7 +21,7 @@ from oxide_components.common.facts.naming import (
 )
 from oxide_components.common.facts.ports import KUBEPRISM_PORT, KUBERNETES_API_PORT
 from oxide_components.common.formats import go_yaml
-from oxide_components.engine.properties import as_resolved
+from oxide_components.engine.properties import cast_input
 from oxide_components.settings.checks.node_profiles import NodeProfile, Patch
 
 if TYPE_CHECKING:
@@ -216,7 +216,7 @@ def with_own_patch(profile: NodeProfile, cluster: ClusterFacts, node: NodeFacts)
 
 
 def _machine(cluster: ClusterFacts, node: NodeFacts) -> dict[str, Any]:
-    image = installer_image(cluster["schematic_id"], as_resolved(cluster["talos_version"]))
+    image = installer_image(cluster["schematic_id"], cast_input(cluster["talos_version"]))
     subnets = [cluster["control_subnet_cidr"], cluster["worker_subnet_cidr"]]
     machine: dict[str, Any] = {
         "certSANs": _certificate_names(cluster),

@@ -10,7 +10,7 @@ from oxide_components.clients.kubernetes.drain import DrainTimeoutError
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.nodes import WantedNode
 from oxide_components.common.process.progress import is_interrupted
-from oxide_components.engine.properties import as_resolved, record
+from oxide_components.engine.properties import cast_input, record
 from oxide_components.errors import OxideError
 from oxide_components.provider.backups.etcd_snapshot import SnapshotInputs
 from oxide_components.provider.hetzner.project import public_address
@@ -82,12 +82,12 @@ def node_inputs(node: NodeInfo, rollout: ChangeInputs) -> NodeInputs:
         rollout = replace(rollout, etcd_snapshot_directory=None, etcd_snapshot_bucket=None)
     return NodeInputs(
         **vars(rollout),
-        node_name=as_resolved(node["name"]),
+        node_name=cast_input(node["name"]),
         role=node["role"],
         pool=node["pool"],
-        server_id=as_resolved(node["server"].id),
-        private_address=as_resolved(node["private_address"]),
-        public_address=as_resolved(node["address"]),
+        server_id=cast_input(node["server"].id),
+        private_address=cast_input(node["private_address"]),
+        public_address=cast_input(node["address"]),
     )
 
 

@@ -8,7 +8,7 @@ from oxide_components.common.facts import versions
 from oxide_components.common.formats.spellings import chosen
 
 from .declaration import BOOL_OR_MAPPING, INPUT, Between, Format
-from .invalid_values import Part
+from .invalid_values import SettingsGroup
 from .kinds import ChartVersion, CiliumVersion, Path, Seconds
 
 _HCLOUD_CHARTS: Final = "https://charts.hetzner.cloud"
@@ -38,7 +38,7 @@ MAX_IPSEC_KEY_ID: Final = 15
 
 
 @dataclass(frozen=True, kw_only=True)
-class CiliumModes(Part):
+class CiliumModes(SettingsGroup):
     """The routing mode and the optional features of Cilium."""
 
     routing_mode: Literal["tunnel", "native"] = "tunnel"
@@ -80,7 +80,7 @@ class CiliumModes(Part):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Chart(Part):
+class Chart(SettingsGroup):
     """The source, version and additional values of a Helm chart."""
 
     official: ClassVar[str]
@@ -181,7 +181,7 @@ SETTING_OF_RELEASE: Final = {
 
 
 @dataclass(frozen=True, kw_only=True)
-class Addons(Part):
+class Addons(SettingsGroup):
     """The optional add-ons of a cluster. An add-on that is not set is disabled."""
 
     cloud_controller: Annotated[CloudController | None, BOOL_OR_MAPPING] = None

@@ -10,11 +10,11 @@ from oxide_components.common.formats.spellings import EVERY_PORT, MAX_PORT
 
 from . import kinds
 from .declaration import INPUT, Between
-from .invalid_values import InvalidSettingError, Part
+from .invalid_values import InvalidSettingError, SettingsGroup
 
 
 @dataclass(frozen=True, kw_only=True)
-class Taint(Part):
+class Taint(SettingsGroup):
     """A Kubernetes taint on the nodes of a pool."""
 
     key: str = ""
@@ -33,7 +33,7 @@ class Taint(Part):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Autoscale(Part):
+class Autoscale(SettingsGroup):
     """The minimum and maximum size of an autoscaled pool."""
 
     min: kinds.Count = 0
@@ -43,7 +43,7 @@ class Autoscale(Part):
 
 
 @dataclass(frozen=True, kw_only=True)
-class WorkerPoolConfig(Part):
+class WorkerPoolConfig(SettingsGroup):
     """A pool of workers with the same server type, location, labels and taints."""
 
     name: kinds.Name = ""
@@ -141,7 +141,7 @@ class WorkerPoolConfig(Part):
 
 
 @dataclass(frozen=True, kw_only=True)
-class ExtraRule(Part):
+class ExtraRule(SettingsGroup):
     """An additional rule for the Hetzner firewalls."""
 
     protocol: Protocol
@@ -183,7 +183,7 @@ class ExtraRule(Part):
 
 
 @dataclass(frozen=True, kw_only=True)
-class MetadataAccess(Part):
+class MetadataAccess(SettingsGroup):
     """Pods that are allowed to reach Hetzner's metadata service, which is blocked by default."""
 
     namespace: kinds.Name = ""

@@ -52,7 +52,7 @@ class InvalidSettingError(Exception):
         self.placeholder = placeholder
 
 
-class Part:
+class SettingsGroup:
     """
     The base class of the dataclasses that declare settings.
 

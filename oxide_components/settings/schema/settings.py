@@ -28,7 +28,7 @@ from .entries import ExtraRule as ExtraRule
 from .entries import MetadataAccess as MetadataAccess
 from .entries import Taint as Taint
 from .entries import WorkerPoolConfig as WorkerPoolConfig
-from .invalid_values import Part
+from .invalid_values import SettingsGroup
 from .kinds import Patch as Patch
 from .kinds import Role as Role
 from .wait_conditions import WaitCondition
@@ -47,7 +47,7 @@ replace more workers at once, raise the pool's `generation`.
 
 
 @dataclass(frozen=True, kw_only=True)
-class SnapshotBucket(Part):
+class SnapshotBucket(SettingsGroup):
     """An S3-compatible bucket that stores etcd snapshots."""
 
     endpoint: Annotated[str, INPUT] = ""
@@ -79,7 +79,7 @@ class SnapshotBucket(Part):
 
 
 @dataclass(frozen=True, kw_only=True)
-class NetworkSettings(Part):
+class NetworkSettings(SettingsGroup):
     """The private network, and the public IP addresses of the nodes."""
 
     id: Annotated[kinds.Id | None, INPUT] = None
@@ -139,7 +139,7 @@ class NetworkSettings(Part):
 
 
 @dataclass(frozen=True, kw_only=True)
-class ApiSettings(Part):
+class ApiSettings(SettingsGroup):
     """Access to the Kubernetes API from outside the cluster."""
 
     load_balancer: Literal["none", "private", "public"] = "none"
@@ -158,7 +158,7 @@ class ApiSettings(Part):
 
 
 @dataclass(frozen=True, kw_only=True)
-class FirewallSettings(Part):
+class FirewallSettings(SettingsGroup):
     """Firewall rules in addition to those for the Kubernetes and Talos APIs."""
 
     worker_ports: tuple[kinds.PortNumber, ...] = DEFAULT_WORKER_INGRESS_PORTS
@@ -170,7 +170,7 @@ class FirewallSettings(Part):
 
 
 @dataclass(frozen=True, kw_only=True)
-class PatchSettings(Part):
+class PatchSettings(SettingsGroup):
     """Strategic merge patches for the Talos machine configs."""
 
     all: Annotated[tuple[Patch, ...], INPUT] = ()
@@ -188,7 +188,7 @@ class PatchSettings(Part):
 
 
 @dataclass(frozen=True, kw_only=True)
-class TalosSettings(Part):
+class TalosSettings(SettingsGroup):
     """The Talos image, system extensions and machine config patches of the nodes."""
 
     image: Annotated[kinds.ImageReference | None, INPUT] = None
@@ -238,7 +238,7 @@ class TalosSettings(Part):
 
 
 @dataclass(frozen=True, kw_only=True)
-class RolloutSettings(Part):
+class RolloutSettings(SettingsGroup):
     """Settings for rolling updates of existing nodes."""
 
     max_unavailable: Annotated[int, Between(1, MAX_UNAVAILABLE)] = 1
@@ -281,7 +281,7 @@ class RolloutSettings(Part):
 
 
 @dataclass(frozen=True, kw_only=True)
-class BackupSettings(Part):
+class BackupSettings(SettingsGroup):
     """Backup and restore of etcd."""
 
     directory: Annotated[kinds.Path, MAY_BE_EMPTY] = "etcd-snapshots"
@@ -323,7 +323,7 @@ class BackupSettings(Part):
 
 
 @dataclass(frozen=True, kw_only=True)
-class CredentialSettings(Part):
+class CredentialSettings(SettingsGroup):
     """Rotation of the cluster's certificate authorities (CAs)."""
 
     generation: kinds.Generation = 1
@@ -335,7 +335,7 @@ class CredentialSettings(Part):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Settings(Part):
+class Settings(SettingsGroup):
     """
     All settings of a cluster.
 

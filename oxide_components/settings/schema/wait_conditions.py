@@ -10,7 +10,7 @@ from oxide_components.errors import WARNING, Problem
 
 from . import kinds
 from .declaration import Between, Format, key_of
-from .invalid_values import Part
+from .invalid_values import SettingsGroup
 
 _RESOURCE = Format(
     lambda text: text.lower() if re.fullmatch(r"\w[\w.-]*", text, re.ASCII) else None,
@@ -30,7 +30,7 @@ _JSON_PATH = Format(
 
 
 @dataclass(frozen=True, kw_only=True)
-class WaitCondition(Part):
+class WaitCondition(SettingsGroup):
     """A condition that Kubernetes objects must meet before a node is drained."""
 
     resource: Annotated[str, _RESOURCE] = ""

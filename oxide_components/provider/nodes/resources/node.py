@@ -15,7 +15,7 @@ from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.common.process.progress import log_info, log_warning
 from oxide_components.engine.compression import pack, unpack
 from oxide_components.engine.life_cycle import LifeCycle
-from oxide_components.engine.properties import as_resolved, dump, is_known
+from oxide_components.engine.properties import cast_input, dump, is_known
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner.attachment import ServerDrift
@@ -166,14 +166,14 @@ class Node(
         lacks = node.get("lacks", pulumi.Output.from_input(ServerDrift()))
         properties = NodeProps(
             **vars(node_inputs(node, rollout)),
-            server_type=as_resolved(node["server_type"]),
+            server_type=cast_input(node["server_type"]),
             fallback_types=node.get("fallback_types", ()),
-            made_as=as_resolved(node["server"].server_type),
-            made_from=as_resolved(node["server"].image),
-            server_urn=as_resolved(node["server"].urn),
+            made_as=cast_input(node["server"].server_type),
+            made_from=cast_input(node["server"].image),
+            server_urn=cast_input(node["server"].urn),
             has_deletion=True,
-            lacks=as_resolved(lacks.apply(dump)),
-            hetzner_labels=as_resolved(node.get("hetzner_labels")),
+            lacks=cast_input(lacks.apply(dump)),
+            hetzner_labels=cast_input(node.get("hetzner_labels")),
             talos_version=system.talos_version,
             schematic_id=system.schematic_id,
             is_chosen=system.talos_is_chosen,

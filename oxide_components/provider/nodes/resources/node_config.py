@@ -14,7 +14,7 @@ from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.common.facts.nodes import WantedNode
 from oxide_components.engine.compression import pack, unpack
 from oxide_components.engine.life_cycle import LifeCycle
-from oxide_components.engine.properties import Properties, Secret, as_resolved, is_known, record
+from oxide_components.engine.properties import Properties, Secret, cast_input, is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes.config_change import ineffective_settings
@@ -118,13 +118,13 @@ class NodeConfig(Resource[NodeConfigProps], life_cycle=NodeConfigLifeCycle):
     ) -> "NodeConfig":
         properties = NodeConfigProps(
             cluster_name=cluster_name,
-            node_name=as_resolved(node["name"]),
+            node_name=cast_input(node["name"]),
             role=node["role"],
             pool=node["pool"],
-            machine_configuration=as_resolved(node["machine_configuration"].apply(pack)),
-            server_type=as_resolved(node["server_type"]),
+            machine_configuration=cast_input(node["machine_configuration"].apply(pack)),
+            server_type=cast_input(node["server_type"]),
             fallback_types=node.get("fallback_types", ()),
-            image_id=as_resolved(node.get("image_id", "")),
+            image_id=cast_input(node.get("image_id", "")),
             talos_version=system.talos_version,
             schematic_id=system.schematic_id,
             pins_schematic=system.pins_schematic,

@@ -35,7 +35,7 @@ def hetzner(monkeypatch: pytest.MonkeyPatch) -> dict[str, list[Any]]:
     client = SimpleNamespace(
         **{kind: SimpleNamespace(get_all=lambda k=kind, **_: found[k]) for kind in found}
     )
-    monkeypatch.setattr(hetzner_api, "look", lambda *_: client)
+    monkeypatch.setattr(hetzner_api, "lookup_client", lambda *_: client)
     monkeypatch.setattr(identity, "client_problem", lambda _talos_version: None)
     return found
 
@@ -129,5 +129,5 @@ def test_a_silent_hetzner_refuses_nothing(monkeypatch: pytest.MonkeyPatch) -> No
 
     client = SimpleNamespace(servers=SimpleNamespace(get_all=silent))
     monkeypatch.setattr(identity, "client_problem", lambda _talos_version: None)
-    monkeypatch.setattr(hetzner_api, "look", lambda *_: client)
+    monkeypatch.setattr(hetzner_api, "lookup_client", lambda *_: client)
     assert _refusals(NODES, GROWN) == []

@@ -22,7 +22,7 @@ def test_a_snapshot_that_an_earlier_run_has_made_is_used(
     )
     made = new_server(cloud, "helper").create_image("made", "snapshot", source.labels)
     finish(made.action)
-    for name in ("client", "cleaner"):
+    for name in ("client", "cleanup_client"):
         monkeypatch.setattr(image_builder, name, lambda *_: cloud)
 
     assert image_builder.talos_snapshot(source, "fsn1", None) == str(made.image.id)

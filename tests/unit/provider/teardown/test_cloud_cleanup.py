@@ -133,7 +133,7 @@ class Cloud:
 def cloud(monkeypatch: pytest.MonkeyPatch) -> Cloud:
     made = Cloud()
     monkeypatch.setattr(hetzner_api, "client", lambda *_: made)
-    monkeypatch.setattr(hetzner_api, "look", lambda *_: made)
+    monkeypatch.setattr(hetzner_api, "lookup_client", lambda *_: made)
     monkeypatch.setattr(cloud_cleanup, "GONE_TIMEOUT", 0.0)
     return made
 
@@ -398,5 +398,5 @@ def test_a_refresh_says_what_a_destroy_would_do_and_never_fails(
     def fail(*_: object) -> Any:
         raise OxideError("no token")
 
-    monkeypatch.setattr(hetzner_api, "look", fail)
+    monkeypatch.setattr(hetzner_api, "lookup_client", fail)
     assert provider.read("demo", PROPS).outs == PROPS

@@ -117,7 +117,7 @@ def test_a_token_that_sees_nothing_does_not_empty_the_state(
 ) -> None:
     assert "the token may belong to a different project" in refusal(monkeypatch)
 
-    monkeypatch.setattr(hetzner_api, "look", hetzner_api.client)
+    monkeypatch.setattr(hetzner_api, "lookup_client", hetzner_api.client)
     refreshed = ByText(DestroyGuardLifeCycle()).read("demo", PROPS).outs
     assert not refusal(monkeypatch, props=refreshed)
 
@@ -245,7 +245,7 @@ def test_a_refresh_tells_what_a_destroy_would_be_refused_for(
 ) -> None:
     said: list[str] = []
     monkeypatch.setattr(destroy_guard, "log_info", lambda _urn, text: said.append(text))
-    monkeypatch.setattr(hetzner_api, "look", lambda account: hetzner_api.client(account))
+    monkeypatch.setattr(hetzner_api, "lookup_client", lambda account: hetzner_api.client(account))
     assert refusal(monkeypatch, server("bastion"), server("demo-cp-1", **NODE))
     assert ByText(DestroyGuardLifeCycle()).read("demo", PROPS).outs == PROPS
     (line,) = said
@@ -254,7 +254,7 @@ def test_a_refresh_tells_what_a_destroy_would_be_refused_for(
     def fail(*_: object) -> Any:
         raise OxideError("no token")
 
-    monkeypatch.setattr(hetzner_api, "look", fail)
+    monkeypatch.setattr(hetzner_api, "lookup_client", fail)
     assert ByText(DestroyGuardLifeCycle()).read("demo", PROPS).outs == PROPS
 
 

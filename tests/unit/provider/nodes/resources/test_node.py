@@ -41,7 +41,7 @@ def test_a_change_that_a_node_knows_nothing_of_is_none(living: Living) -> None:
 def test_a_server_whose_type_looks_sold_out_is_not_replaced(
     living: Living, server: FakeServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(hetzner_api, "look", lambda _account: server)
+    monkeypatch.setattr(hetzner_api, "lookup_client", lambda _account: server)
     olds = living.props("demo-worker-1")
     news = {**olds, "server_id": Unknown()}
     assert living.preview(Owner(), olds, news)
