@@ -38,10 +38,11 @@ if TYPE_CHECKING:
     from .components.cilium_release import CiliumRelease, CiliumReleaseArgs, CiliumReleaseSpec
     from .components.cluster import Cluster
     from .components.control_plane import ControlPlane, ControlPlaneSpec
-    from .components.firewall import Firewall, FirewallArgs
+    from .components.firewall import Firewall
     from .components.image import Image
     from .components.network import Network, NetworkArgs
     from .components.parts.control_plane_args import ControlPlaneArgs
+    from .components.parts.firewall_args import FirewallArgs
     from .components.parts.spec_types import FirewallSpec, ImageSpec, NetworkSpec, TalosSecretsSpec
     from .components.parts.typed_arguments import (
         AddonsDict,

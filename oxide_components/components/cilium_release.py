@@ -1,7 +1,13 @@
-"""Cilium, the cluster's CNI: its Helm release, and the objects that it needs at startup."""
+"""
+Installs Cilium, the cluster's CNI, as a Helm release.
+
+`cilium_values` (`settings/cilium_values`) returns the Helm values. They replace kube-proxy, and
+point Cilium at KubePrism, the API server proxy that Talos runs on each node.
+"""
 
 from collections.abc import Mapping, Sequence
-from typing import Any, NotRequired, TypedDict
+from functools import partial
+from typing import Any, NotRequired, Self, TypedDict
 
 import pulumi
 import pulumi_kubernetes as kubernetes
@@ -13,11 +19,9 @@ from oxide_components.common.facts import naming
 from oxide_components.common.facts.versions import gateway_api_of
 from oxide_components.components.addons.helm_release import RELEASE_TIMEOUT, helm_release
 from oxide_components.components.addons.objects import named, options_after
-from oxide_components.engine.argument_keys import key_problems
-from oxide_components.engine.component import child_options, computed, with_run_error
+from oxide_components.engine.component import child_options, computed
 from oxide_components.engine.options import warn_of_ignored_options
 from oxide_components.engine.properties import cast_input
-from oxide_components.errors import refuse
 from oxide_components.provider.addons.definitions import once_defined
 from oxide_components.provider.addons.gateway_api import GatewayApi, GatewayApiProps, digest
 from oxide_components.provider.addons.metadata_policy import metadata_rules
@@ -26,12 +30,13 @@ from oxide_components.settings.cilium_values import HUBBLE_SECRETS, IPSEC_SECRET
 from oxide_components.settings.outputs import input_of
 
 from .assembly.composition import compose
-from .assembly.steps import Assembly
+from .assembly.context import Assembly
+from .assembly.steps import declare_cluster
 from .control_plane import ControlPlane
-from .parts.forms import is_standalone
 from .parts.provider_modules import load_provider_modules
 from .parts.spec_types import CiliumReleaseSettings
 from .parts.update_warnings import with_update_warnings
+from .standalone.forms import standalone_arguments
 
 _POLICIES = "ciliumclusterwidenetworkpolicies.cilium.io"
 
@@ -92,29 +97,37 @@ class CiliumRelease(pulumi.ComponentResource):
     """The Helm values of the release."""
 
     def __init__(
-        self,
-        name: str,
-        args: CiliumReleaseSpec,
-        opts: pulumi.ResourceOptions | None = None,
+        self, name: str, args: CiliumReleaseSpec, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         load_provider_modules()
-        # `Cluster` passes its `Assembly`.
-        given: Any = args
-        if isinstance(given, Assembly) or not _is_standalone(f"CiliumRelease {name}", given):
-            cluster = given if isinstance(given, Assembly) else compose(name, given)
-            opts = _options(cluster, opts)
-            super().__init__(naming.TYPE_CILIUM_RELEASE, name, {}, with_update_warnings(opts))
-            # If the Helm release got a new URN, Pulumi would adopt it under the new URN and then
-            # uninstall it when it deletes the old one. So in a cluster of separate components, the
-            # resource is named after the cluster and has `retain_on_delete`.
-            prefix = f"{cluster.config.cluster_name}-cilium" if cluster.is_composed else name
-            self._declare(prefix, _arguments(cluster), opts, retain=cluster.is_composed or None)
-            cluster.finish(self)
+        if standalone := standalone_arguments(
+            f"CiliumRelease {name}",
+            args,
+            CiliumReleaseSpec,
+            CiliumReleaseArgs,
+            link="control_plane",
+        ):
+            super().__init__(naming.TYPE_CILIUM_RELEASE, name, {}, opts)
+            self._declare(name, standalone, opts)
             return
-        spec = "pass a ControlPlane as control_plane"
-        with_run_error(refuse)(f"CiliumRelease {name}", key_problems(args, CiliumReleaseArgs, spec))
-        super().__init__(naming.TYPE_CILIUM_RELEASE, name, {}, opts)
-        self._declare(name, given, opts)
+        # This component comes last in a composed program, so the whole cluster is known now.
+        declare_cluster(compose(name, args), partial(self._install, name, opts))
+
+    @classmethod
+    def of_cluster(cls, name: str, opts: pulumi.ResourceOptions, cluster: Assembly) -> Self:
+        """Create the component for a `Cluster`, whose settings take the place of arguments."""
+        return cls.__new__(cls)._install(name, opts, cluster)
+
+    def _install(self, name: str, opts: pulumi.ResourceOptions | None, cluster: Assembly) -> Self:
+        """Register the component. This is deferred, because it needs the Kubernetes provider."""
+        opts = _options(cluster, opts)
+        super().__init__(naming.TYPE_CILIUM_RELEASE, name, {}, with_update_warnings(opts))
+        # If the Helm release got a new URN, Pulumi would adopt it under the new URN and then
+        # uninstall it when it deletes the old one. So in a composed cluster, the resource is named
+        # after the cluster and has `retain_on_delete`.
+        prefix = f"{cluster.config.cluster_name}-cilium" if cluster.is_composed else name
+        self._declare(prefix, _arguments(cluster), opts, retain=cluster.is_composed or None)
+        return self
 
     def _declare(
         self,
@@ -159,7 +172,8 @@ class CiliumRelease(pulumi.ComponentResource):
         The service exposes a server's user_data, which contains the machine config with all its
         keys.
         """
-        kubeconfig, timeout = args.get("kubeconfig"), args.get("timeout", RELEASE_TIMEOUT)
+        kubeconfig = args.get("kubeconfig")
+        timeout = args.get("timeout", RELEASE_TIMEOUT)
         for number, rule in enumerate(metadata_rules(args.get("metadata_access", ())), start=1):
             suffix = "" if number == 1 else f"-{number}"
             policy = f"{prefix}-metadata-policy{suffix}"
@@ -170,21 +184,15 @@ class CiliumRelease(pulumi.ComponentResource):
                 hooks = once_defined(policy, _POLICIES, "Cilium's operator", kubeconfig, timeout)
             # Retain only the first policy. The additional ones must be deleted when
             # `metadata_access` no longer needs them.
-            own = pulumi.ResourceOptions(hooks=hooks, retain_on_delete=None if suffix else retain)
+            extra = pulumi.ResourceOptions(hooks=hooks, retain_on_delete=None if suffix else retain)
             kubernetes.apiextensions.CustomResource(
                 policy,
                 api_version="cilium.io/v2",
                 kind="CiliumClusterwideNetworkPolicy",
                 metadata={"name": f"oxide-metadata-access{suffix}"},
                 spec=rule,
-                opts=opts.merge(own),
+                opts=opts.merge(extra),
             )
-
-
-def _is_standalone(title: str, args: Mapping[str, Any]) -> bool:
-    return is_standalone(title, args, CiliumReleaseSpec, CiliumReleaseArgs) or (
-        "control_plane" not in args
-    )
 
 
 def _options(cluster: Assembly, given: pulumi.ResourceOptions | None) -> pulumi.ResourceOptions:
@@ -205,18 +213,19 @@ def _options(cluster: Assembly, given: pulumi.ResourceOptions | None) -> pulumi.
 
 
 def _gateway_api(cluster: Assembly) -> pulumi.Resource:
-    config, manifest = cluster.config, cluster.config.cilium.gateway_api_manifest
+    manifest = cluster.config.cilium.gateway_api_manifest
     props = GatewayApiProps(
         version=cast_input(computed(gateway_api_of, cluster.identity.cilium_version)),
-        manifest=manifest and cast_input(config.stored("cilium", manifest)),
+        manifest=manifest and cast_input(cluster.config.stored("cilium", manifest)),
         digest=digest(manifest),
-        kubeconfig=cast_input(cluster.plane.provider_kubeconfig),
+        kubeconfig=cast_input(cluster.control_plane.provider_kubeconfig),
     )
     return GatewayApi(cluster.scope.name("gateway-api"), props, cluster.scope.options())
 
 
 def _ipsec_secret(cluster: Assembly) -> pulumi.Resource:
-    scope, provider = cluster.scope, cluster.in_cluster.provider
+    scope = cluster.scope
+    provider = cluster.in_cluster.provider
     key = IpsecKey(
         scope.name("cilium-ipsec-key"),
         IpsecKeyProps(key_id=cluster.config.cilium.ipsec_key_id),
@@ -234,17 +243,17 @@ def _ipsec_secret(cluster: Assembly) -> pulumi.Resource:
 
 
 def _arguments(cluster: Assembly) -> CiliumReleaseArgs:
-    """Convert the cluster's settings to `CiliumReleaseArgs`."""
-    config, version = cluster.config, cluster.identity.cilium_version
+    config = cluster.config
+    version = cluster.identity.cilium_version
     values: Any = computed(
-        lambda chart, own: cilium_values(
+        lambda chart_version, user_values: cilium_values(
             control_plane_count=config.control_planes,
             worker_count=config.untainted_workers,
             network_cidr=str(config.network.cidr),
             pod_cidr=str(config.pod_cidr),
             modes=config.cilium,
-            user_values=own,
-            version=chart,
+            user_values=user_values,
+            version=chart_version,
         ),
         version,
         input_of(config.cilium, lambda chart: chart.values),
@@ -257,7 +266,7 @@ def _arguments(cluster: Assembly) -> CiliumReleaseArgs:
         chart=config.stored("cilium", config.cilium.chart),
         repository=config.cilium.address and config.stored("cilium", config.cilium.address),
         timeout=config.cilium.timeout,
-        kubeconfig=cluster.plane.provider_kubeconfig,
+        kubeconfig=cluster.control_plane.provider_kubeconfig,
         take_ownership=bool(config.backup.restore_from),
         metadata_access=[
             {"namespace": access.namespace, "labels": dict(access.labels)}

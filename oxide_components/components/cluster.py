@@ -1,15 +1,12 @@
-"""
-The `Cluster` component, which creates a whole cluster. The module `assembly` declares its
-resources.
-"""
+"""Creates the other components from one set of settings. `assembly/steps` declares the cluster."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import Any, Final, cast
+from typing import Any, Final
 
 import pulumi
 
-from oxide_components.clients.hetzner.account import account_of
+from oxide_components.clients.hetzner.account import Account, account_of
 from oxide_components.common.facts import naming
 from oxide_components.components.servers.join import JoinArgs
 from oxide_components.engine.component import with_run_error
@@ -22,9 +19,10 @@ from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.outputs import hetzner_labels
 
 from .assembly.arguments import talos_problems
-from .assembly.steps import Assembly, Parts, declare_identity
+from .assembly.context import Assembly
+from .assembly.steps import declare_cluster
 from .cilium_release import CiliumRelease
-from .control_plane import ControlPlane, ControlPlaneSpec
+from .control_plane import ControlPlane
 from .firewall import Firewall
 from .network import Network
 from .parts.typed_arguments import ClusterDict
@@ -78,27 +76,28 @@ class Cluster(pulumi.ComponentResource):
         can also be the result of `load_config`.
         """
         account = account_of(opts)
-        check = with_run_error(partial(ClusterConfig.of, talos_check=talos_problems))
-        given: Any = args or {}
-        config = given if isinstance(given, ClusterConfig) else check(name, given, None, account)
-        own = pulumi.ResourceOptions.merge(
-            with_own_provider(
-                name, opts, account=account, protected=config.deletion_protection, form=config.form
-            ),
-            labelled(lambda: identity.uid, lambda: hetzner_labels(config)),
+        config = _validated(name, args or {}, account)
+        own_opts = with_own_provider(
+            name, opts, account=account, protected=config.deletion_protection, form=config.form
         )
-        super().__init__(naming.TYPE_CLUSTER, name, {}, with_update_warnings(own))
+        labels = labelled(lambda: cluster.identity.uid, lambda: hetzner_labels(config))
+        own_opts = with_update_warnings(pulumi.ResourceOptions.merge(own_opts, labels))
+        super().__init__(naming.TYPE_CLUSTER, name, {}, own_opts)
         warn_of_ignored_options(self, opts)
-        scope = Scope(self, f"{name}-")
-        identity = declare_identity(config, scope, opts.depends_on if opts else None)
-        cluster = Assembly(config, account, identity, _parts(config, scope), scope)
-        CiliumRelease(scope.name("cilium"), cast(Any, cluster), scope.options())
 
-        self._plane = plane = cluster.plane
-        self.endpoint, self.join = plane.endpoint, plane.join
-        self.kubeconfig, self.talosconfig = plane.kubeconfig, plane.talosconfig
-        self.nodes, self.versions = cluster.nodes, cluster.versions
-        self.admin_cidrs = cluster.base.admin_cidrs
+        scope = Scope(self, f"{name}-")
+        cluster = _assembly(config, account, scope, opts.depends_on if opts else None)
+        cilium = partial(CiliumRelease.of_cluster, scope.name("cilium"), scope.options())
+        declare_cluster(cluster, cilium)
+
+        self._plane = cluster.control_plane
+        self.endpoint = self._plane.endpoint
+        self.join = self._plane.join
+        self.kubeconfig = self._plane.kubeconfig
+        self.talosconfig = self._plane.talosconfig
+        self.versions = self._plane.outputs["versions"]
+        self.nodes = cluster.nodes
+        self.admin_cidrs = cluster.admin_cidrs
         self.register_outputs({"endpoint": self.endpoint})
 
     @property
@@ -110,21 +109,26 @@ class Cluster(pulumi.ComponentResource):
         return dict(self._plane.outputs)
 
 
-def _parts(config: ClusterConfig, scope: Scope) -> Parts:
-    """
-    Create the cluster's components with empty arguments, because `config` already has all settings.
-    """
-    options, is_public = scope.options(), config.network.public_control_planes
-    plane = ControlPlane(scope.name(naming.CONTROL_PLANE_POOL), cast(ControlPlaneSpec, {}), options)
-    return Parts(
-        network=Network(scope.name("network"), {}, options),
-        firewall=Firewall(scope.name("firewall"), {}, options) if is_public else None,
-        image=None,
-        secrets=TalosSecrets(scope.name("secrets"), {}, options),
-        control_plane=plane,
-        pools=[
-            (WorkerPool(scope.name(pool.name), {"control_plane": plane}, options), pool)
-            for pool in config.pools
-            if pool.size
-        ],
+def _validated(
+    name: str, args: Mapping[str, Any] | ClusterConfig, account: Account
+) -> ClusterConfig:
+    if isinstance(args, ClusterConfig):
+        return args
+    return with_run_error(ClusterConfig.of)(name, args, None, account, talos_check=talos_problems)
+
+
+def _assembly(config: ClusterConfig, account: Account, scope: Scope, depends_on: Any) -> Assembly:
+    options = scope.options()
+    is_public = config.network.public_control_planes
+    pools = [pool for pool in config.pools if pool.size]
+    return Assembly(
+        config=config,
+        account=account,
+        scope=scope,
+        depends_on=depends_on,
+        network=Network.of_cluster(scope.name("network"), options),
+        firewall=Firewall.of_cluster(scope.name("firewall"), options) if is_public else None,
+        secrets=TalosSecrets.of_cluster(scope.name("secrets"), options),
+        control_plane=ControlPlane.of_cluster(scope.name(naming.CONTROL_PLANE_POOL), options),
+        pools=[(WorkerPool.of_cluster(scope.name(pool.name), options), pool) for pool in pools],
     )

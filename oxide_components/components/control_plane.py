@@ -1,35 +1,31 @@
 """
-The `ControlPlane` component: the control plane servers, the etcd bootstrap and the cluster's
-credentials.
+Declares the control planes' servers, the etcd bootstrap and the cluster's credentials.
+
+`args["cluster"]` carries the secrets of `TalosSecrets`. `machine_configuration` generates each
+node's config from them, and `declare_node` passes it to a Hetzner server as `user_data` (both in
+`servers/nodes`). Once the servers exist, `Bootstrap` starts etcd on one of them, unless any has
+etcd data (`provider/bootstrap/bootstrap`). In a cluster, `assembly/steps` calls `declare`.
 """
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import Any, NotRequired, cast
+from functools import cached_property
+from typing import TYPE_CHECKING, Any, NotRequired
 
 import pulumi
 import pulumi_hcloud as hcloud
 
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.nodes import Endpoint, PlannedNode
-from oxide_components.components.parts.new_secrets import refuse_in_preview
-from oxide_components.components.parts.order import deferred_configs
-from oxide_components.components.parts.standalone_check import after_config_check
-from oxide_components.components.servers.cluster_args import (
-    ClusterArgs,
-    declare_node,
-    machine_configuration,
-)
 from oxide_components.components.servers.given_patches import patch_entries
 from oxide_components.components.servers.join import JoinArgs
 from oxide_components.components.servers.provider_functions import talosconfig
 from oxide_components.components.servers.server import ServerPool
-from oxide_components.engine.component import apply_all, with_run_error
+from oxide_components.engine.component import apply_all
 from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import cast_input, dump, load
 from oxide_components.engine.resource import with_own_provider
 from oxide_components.engine.scope import Scope
-from oxide_components.errors import refuse
 from oxide_components.provider.bootstrap.api_gate import ApiGate
 from oxide_components.provider.bootstrap.bootstrap import Bootstrap
 from oxide_components.provider.bootstrap.refusals import BootstrapNode, BootstrapProps, Way
@@ -46,16 +42,20 @@ from oxide_components.provider.nodes.running_kubernetes import (
 from .firewall import Firewall
 from .image import Image
 from .network import Network
-from .parts import standalone
 from .parts.api_access import ApiAccess
-from .parts.control_plane_args import ControlPlaneArgs, explicit_problems
-from .parts.forms import is_standalone
-from .parts.operations import Operations
+from .parts.control_plane_args import ControlPlaneArgs
 from .parts.part import Part
 from .parts.provider_guard import ProviderGuard
 from .parts.spec_types import ControlPlaneSettings
 from .parts.typed_arguments import ApiDict, TalosDict
+from .servers.cluster_args import ClusterArgs
+from .servers.nodes import declare_node, machine_configuration
+from .standalone.control_plane import control_plane_problems, declare_control_plane
+from .standalone.forms import standalone_arguments
 from .talos_secrets import TalosSecrets
+
+if TYPE_CHECKING:
+    from .worker_pool import WorkerPool
 
 
 class ControlPlaneSpec(ControlPlaneSettings):
@@ -94,6 +94,9 @@ class ControlPlane(Part):
     is replaced. After this component, declare the `WorkerPool`s and then the `CiliumRelease`, which
     completes the cluster.
     """
+
+    _type_token = naming.TYPE_CONTROL_PLANE
+    _after: Sequence[pulumi.Resource] = ()
 
     endpoint: pulumi.Output[str]
     """URL of the Kubernetes API."""
@@ -161,43 +164,27 @@ class ControlPlane(Part):
             after: Resources that are created before the first server, and deleted after the last
                 server.
         """
-        self._is_protected, self._after = protect, list(after)
-        self.pools: list[Part] = []
+        self._is_protected = protect
+        self._after = list(after)
+        self.pools: list[WorkerPool] = []
         self.order_error: pulumi.RunError | None = None
-        self.provider_guard = ProviderGuard()
-        if not is_standalone(f"ControlPlane {name}", args, ControlPlaneSpec, ControlPlaneArgs):
-            if args.get("credentials"):
-                # Start to watch for Kubernetes providers now. The program can declare one with this
-                # cluster's kubeconfig before the settings are parsed.
-                self.provider_guard.watch()
-            is_protected = args.get("deletion_protection") is not False
-            opts = with_own_provider(name, opts, protected=is_protected, form="composed")
-            super().__init__(naming.TYPE_CONTROL_PLANE, name, opts, args)
+        if standalone := standalone_arguments(
+            f"ControlPlane {name}", args, ControlPlaneSpec, ControlPlaneArgs, control_plane_problems
+        ):
+            super().__init__(name, with_own_provider(name, opts))
+            declare_control_plane(self, standalone)
             return
-        with_run_error(refuse)(f"ControlPlane {name}", explicit_problems(args))
-        super().__init__(naming.TYPE_CONTROL_PLANE, name, with_own_provider(name, opts))
-        self._declare_standalone(cast(ControlPlaneArgs, args))
+        if args.get("credentials"):
+            # Start to watch for Kubernetes providers now. The program can declare one with this
+            # cluster's kubeconfig before the settings are parsed.
+            self.provider_guard.watch()
+        is_protected = args.get("deletion_protection") is not False
+        opts = with_own_provider(name, opts, protected=is_protected, form="composed")
+        super().__init__(name, opts, args)
 
-    def _declare_standalone(self, args: ControlPlaneArgs) -> None:
-        """
-        Declare the control planes from `ControlPlaneArgs`.
-
-        No `Assembly` manages a standalone component, so this method also declares the validation of
-        the machine config and the rolling update.
-        """
-        cluster, first = args["cluster"], _planned(args)[0]
-        node = NodeFacts(name=first.name, pool=first.pool, public=bool(args.get("public", True)))
-        refuse_in_preview(self, cluster, is_restored=bool(args.get("restore_from")))
-        patches = patch_entries(args.get("config_patches", ()))
-        self._options = after_config_check(self, self.options, cluster, node, patches)
-        scope, system = Operations(self).scope, standalone.wanted_system(cluster)
-        with deferred_configs() as configs:
-            self.declare(args, standalone.control_plane_rollout(args), configs.output)
-            configs.declare(self.nodes, cluster["name"], system, scope)
-        after = [self.gate, *waits_for(self.targets)]
-        standalone.update_control_planes(
-            cluster, self.nodes, self.rollout, self.roster, after=after, scope=scope
-        )
+    @cached_property
+    def provider_guard(self) -> ProviderGuard:
+        return ProviderGuard()
 
     def declare(
         self,
@@ -220,20 +207,20 @@ class ControlPlane(Part):
             upgrade_held: The name of the setting that pauses the Kubernetes upgrade, or "" if the
                 upgrade is not paused.
         """
-        planned, servers = _planned(args), self._server_pool(args)
-        everyone = [*planned, *(load(PlannedNode, one) for one in args.get("workers", ()))]
-        primary_ips = _primary_ips(
-            servers, planned, protect or self._is_protected, unused_addresses
-        )
+        planned = _planned(args)
+        all_nodes = [*planned, *(load(PlannedNode, worker) for worker in args.get("workers", ()))]
+        servers = self._server_pool(args)
+        is_protected = protect or self._is_protected
+        primary_ips = _primary_ips(servers, planned, is_protected, unused_addresses or {})
         self._declare_endpoints(args, planned, primary_ips)
         self._declare_running_version(args["cluster"], upgrade_held, [*self._after, *after])
         talosconfig = cast_input(self.talosconfig)
         rollout = replace(rollout, control_planes=self.endpoints, talosconfig=talosconfig)
-        self._declare_roster(args, everyone, rollout, configs)
+        self._declare_roster(args, all_nodes, rollout, configs)
         self._declare_servers(args, servers, planned, primary_ips)
         bootstrap = self._declare_bootstrap(args)
         self._declare_targets(args, bootstrap)
-        self._declare_access(args, bootstrap, [node.name for node in everyone])
+        self._declare_access(args, bootstrap, [node.name for node in all_nodes])
         self.rollout = replace(rollout, kubeconfig=cast_input(self.provider_kubeconfig))
 
     @property
@@ -242,10 +229,11 @@ class ControlPlane(Part):
 
     @property
     def _nodes_by_name(self) -> dict[str, NodeInfo]:
-        return {one.name: node for one, node in zip(self.endpoints, self.nodes, strict=True)}
+        return {cast_input(node["name"]): node for node in self.nodes}
 
     def _server_pool(self, args: ControlPlaneArgs) -> ServerPool:
-        cluster, public = args["cluster"], bool(args.get("public", True))
+        cluster = args["cluster"]
+        public = bool(args.get("public", True))
         return ServerPool(
             name=self.pulumi_resource_name,
             parent=self,
@@ -285,7 +273,7 @@ class ControlPlane(Part):
         self.talosconfig = talosconfig(
             cluster_name=args["cluster"]["name"],
             client_configuration=args["client_configuration"],
-            endpoints=[one.public_address for one in self.endpoints],
+            endpoints=[endpoint.public_address for endpoint in self.endpoints],
             nodes=addresses,
             parent=self,
         )
@@ -301,7 +289,7 @@ class ControlPlane(Part):
             held=held,
         )
         name = self._scope.name("running-kubernetes")
-        self._running = RunningKubernetes(name, props, self._child(depends_on=after))
+        self._running = RunningKubernetes(name, props, self.child_options(depends_on=after))
         self.kubernetes_version = self._running.for_new_servers
 
     def _declare_roster(
@@ -313,7 +301,9 @@ class ControlPlane(Part):
     ) -> None:
         pools = args.get("autoscaled_pools", ())
         props = RosterProps(**vars(rollout), nodes=nodes, autoscaled_pools=pools)
-        options = self._child(depends_on=configs.apply(lambda own: [self._running, *own]))
+        options = self.child_options(
+            depends_on=configs.apply(lambda declared: [self._running, *declared])
+        )
         self.roster = Roster(self._scope.name("roster"), props, options)
 
     def _declare_servers(
@@ -338,20 +328,20 @@ class ControlPlane(Part):
         nodes = self._nodes_by_name
         server_of = {name: cast_input(node["server"].id) for name, node in nodes.items()}
         lacks = pulumi.Output.all(**{name: node["lacks"] for name, node in nodes.items()})
-        outside = lacks.apply(lambda of: [name for name in of if of[name].subnet_id])
+        outside = lacks.apply(lambda drift: [name for name in drift if drift[name].subnet_id])
         props = BootstrapProps(
             cluster_name=args["cluster"]["name"],
             talosconfig=cast_input(self.talosconfig),
             control_planes=[
-                BootstrapNode(**without_dependencies(vars(one)), server_id=server_of[one.name])
-                for one in self.endpoints
+                BootstrapNode(**without_dependencies(vars(node)), server_id=server_of[node.name])
+                for node in self.endpoints
             ],
             server_of=server_of,
             way_to={
-                one.name: Way(
-                    private_address=one.private_address, public_address=one.public_address
+                node.name: Way(
+                    private_address=node.private_address, public_address=node.public_address
                 )
-                for one in self.endpoints
+                for node in self.endpoints
             },
             subnet_id=cast_input(args["subnet_id"]),
             outside=cast_input(outside),
@@ -392,8 +382,10 @@ class ControlPlane(Part):
             node_names=node_names,
             scope=self._scope,
         )
-        self.gate, self.has_checked_address = access.gate, access.has_checked_address
-        self.kubeconfig, self.provider_kubeconfig = access.kubeconfig, access.provider_kubeconfig
+        self.gate = access.gate
+        self.has_checked_address = access.has_checked_address
+        self.kubeconfig = access.kubeconfig
+        self.provider_kubeconfig = access.provider_kubeconfig
         self.endpoint = access.endpoint
         self.register_outputs(
             {
@@ -406,7 +398,8 @@ class ControlPlane(Part):
 
 
 def _planned(args: ControlPlaneArgs) -> list[PlannedNode]:
-    cluster, locations = args["cluster"], args.get("locations") or [args["location"]]
+    cluster = args["cluster"]
+    locations = args.get("locations") or [args["location"]]
     return [
         PlannedNode(
             name=naming.server_name(cluster["name"], naming.CONTROL_PLANE_POOL, index),
@@ -420,10 +413,7 @@ def _planned(args: ControlPlaneArgs) -> list[PlannedNode]:
 
 
 def _primary_ips(
-    servers: ServerPool,
-    planned: Sequence[PlannedNode],
-    protect: bool,
-    unused: Mapping[str, str] | None,
+    servers: ServerPool, planned: Sequence[PlannedNode], protect: bool, unused: Mapping[str, str]
 ) -> list[hcloud.PrimaryIp | None]:
     """
     Declare a primary IP for each control plane. The entries are None if the servers are private.
@@ -435,7 +425,7 @@ def _primary_ips(
         servers.primary_ip(
             node,
             protect=protect and node.index == 1,
-            moves=(unused or {}).get(node.name, node.location) != node.location,
+            moves=unused.get(node.name, node.location) != node.location,
         )
         if servers.public
         else None
@@ -450,5 +440,6 @@ def _certificate_patches(args: ControlPlaneArgs) -> list[pulumi.Input[str]]:
     """
     if not (balancer := args.get("load_balancer")):
         return []
-    private, public = balancer["private_address"], balancer["public_addresses"]
+    private = balancer["private_address"]
+    public = balancer["public_addresses"]
     return [apply_all(lambda addresses: api_certificate_patch([private, *addresses]), public)]

@@ -1,6 +1,4 @@
-"""The Talos image of a cluster."""
-
-from typing import Final
+"""Holds the Talos version and extensions. `assembly/foundation` declares their snapshots."""
 
 import pulumi
 
@@ -9,8 +7,6 @@ from oxide_components.engine.argument_keys import require_mapping
 
 from .parts.part import Part
 from .parts.spec_types import ImageSpec
-
-_TYPE: Final = "oxide:index:Image"
 
 
 class Image(Part):
@@ -23,6 +19,8 @@ class Image(Part):
     or the extensions, it upgrades the existing nodes in place.
     """
 
+    _type_token = "oxide:index:Image"
+
     ids: pulumi.Output[Images]
     """IDs of the Hetzner snapshots by architecture: `x86` or `arm`."""
 
@@ -30,11 +28,9 @@ class Image(Part):
         self, name: str, args: ImageSpec, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         require_mapping(f"Image {name}", args)
-        super().__init__(_TYPE, name, opts, args)
+        super().__init__(name, opts, args)
 
     def finish(self, ids: pulumi.Input[Images]) -> None:
-        """
-        Set the output `ids`. Called once the cluster's snapshots have been declared or looked up.
-        """
+        """Set the output once the snapshots have been declared. For Oxide's internal use."""
         self.ids = pulumi.Output.from_input(ids)
         self.register_outputs({"ids": self.ids})

@@ -1,19 +1,16 @@
-"""The private network of a cluster."""
+"""Declares the private network of a cluster, with a subnet for each role."""
 
-from typing import NotRequired, TypedDict, cast
+from typing import NotRequired, TypedDict
 
 import pulumi
 import pulumi_hcloud as hcloud
 
 from oxide_components.common.facts import naming
 from oxide_components.components.servers.moved import refuse_if_moved
-from oxide_components.engine.argument_keys import key_problems
-from oxide_components.engine.component import with_run_error
-from oxide_components.errors import refuse
 
-from .parts.forms import is_standalone
 from .parts.part import Part
 from .parts.spec_types import NetworkSpec
+from .standalone.forms import standalone_arguments
 
 
 class NetworkArgs(TypedDict):
@@ -48,6 +45,8 @@ class Network(Part):
         network = Network("network", {"cidr": "10.0.0.0/16"})
     """
 
+    _type_token = naming.TYPE_NETWORK
+
     network_id: pulumi.Output[int]
     """ID of the network."""
     control_subnet_id: pulumi.Output[str]
@@ -71,19 +70,20 @@ class Network(Part):
                 `deletion_protection` also enables this protection.
         """
         self._is_protected = protect
-        if not is_standalone(f"Network {name}", args, NetworkSpec, NetworkArgs):
-            super().__init__(naming.TYPE_NETWORK, name, opts, args)
-            return
-        spec = "remove cluster_name and network_zone if you pass this Network to a ControlPlane"
-        with_run_error(refuse)(f"Network {name}", key_problems(args, NetworkArgs, spec))
-        super().__init__(naming.TYPE_NETWORK, name, opts)
-        self.declare(cast(NetworkArgs, args))
+        standalone = standalone_arguments(f"Network {name}", args, NetworkSpec, NetworkArgs)
+        super().__init__(name, opts, None if standalone else args)
+        if standalone:
+            self.declare(standalone)
 
     def declare(self, args: NetworkArgs, *, protect: bool = False) -> None:
         """Declare the network and its subnets. For Oxide's internal use."""
-        name, existing = self.pulumi_resource_name, args.get("network_id") or 0
-        network = None if existing else self._network(args, protect=protect or self._is_protected)
-        self.network_id = network.id.apply(int) if network else pulumi.Output.from_input(existing)
+        name = self.pulumi_resource_name
+        network = None
+        if existing_id := args.get("network_id"):
+            self.network_id = pulumi.Output.from_input(existing_id)
+        else:
+            network = self._network(args, protect=protect or self._is_protected)
+            self.network_id = network.id.apply(int)
         # Create the route and the subnets one after another. Hetzner allows one change to a network
         # at a time, and the provider waits longer with each retry.
         before: list[pulumi.Resource] = []
@@ -94,7 +94,7 @@ class Network(Part):
                 destination="0.0.0.0/0",
                 gateway=nat_gateway,
                 # Hetzner deletes the routes and subnets of a network together with it.
-                opts=self._child(deleted_with=network),
+                opts=self.child_options(deleted_with=network),
             )
             before = [route]
 
@@ -105,12 +105,14 @@ class Network(Part):
                 type="cloud",
                 ip_range=cidr,
                 network_zone=args["network_zone"],
-                opts=self._child(depends_on=after, deleted_with=network),
+                opts=self.child_options(depends_on=after, deleted_with=network),
             )
 
         control = subnet("control", args["control_subnet_cidr"], before)
         worker = subnet("worker", args["worker_subnet_cidr"], [control])
-        self.control_subnet_id, self.worker_subnet_id, self.last = control.id, worker.id, worker
+        self.control_subnet_id = control.id
+        self.worker_subnet_id = worker.id
+        self.last = worker
         self.register_outputs(
             {
                 "network_id": self.network_id,
@@ -128,7 +130,7 @@ class Network(Part):
             name=args["cluster_name"],
             ip_range=args["cidr"],
             labels=naming.labels(args["cluster_name"]),
-            opts=self._child(protect=protect, ignore_changes=ignored),
+            opts=self.child_options(protect=protect, ignore_changes=ignored),
         )
         refuse_if_moved(self, network, args["cluster_name"])
         return network

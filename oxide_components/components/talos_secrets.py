@@ -1,4 +1,10 @@
-"""The secrets of a Talos cluster: its CAs, tokens and client credentials."""
+"""
+Generates a cluster's CAs, tokens and client credentials with the Talos provider.
+
+`assembly/arguments` puts `machine_secrets` into the `ClusterArgs` that `ControlPlane` and
+`WorkerPool` get. `servers/nodes` generates each machine config from them, which `servers/server`
+passes to Hetzner as `user_data`.
+"""
 
 from typing import NotRequired, TypedDict, cast
 
@@ -11,13 +17,11 @@ from oxide_components.components.servers.provider_functions import (
     ClientConfiguration,
     MachineSecrets,
 )
-from oxide_components.engine.argument_keys import key_problems
-from oxide_components.engine.component import unknown_if_skipped, with_run_error
-from oxide_components.errors import refuse
+from oxide_components.engine.component import unknown_if_skipped
 
-from .parts.forms import is_standalone
 from .parts.part import Part
 from .parts.spec_types import TalosSecretsSpec
+from .standalone.forms import standalone_arguments
 
 
 class TalosSecretsArgs(TypedDict):
@@ -49,6 +53,8 @@ class TalosSecrets(Part):
     `oxide secrets`.
     """
 
+    _type_token = naming.TYPE_TALOS_SECRETS
+
     machine_secrets: pulumi.Output[MachineSecrets]
     """The secrets from which machine configs are generated (secret)."""
     client_configuration: pulumi.Output[ClientConfiguration]
@@ -68,13 +74,11 @@ class TalosSecrets(Part):
                 `deletion_protection` also enables this protection.
         """
         self._is_protected = protect
-        if not is_standalone(f"TalosSecrets {name}", args, TalosSecretsSpec, TalosSecretsArgs):
-            super().__init__(naming.TYPE_TALOS_SECRETS, name, opts, args)
-            return
-        spec = "remove config_contract if you pass this TalosSecrets to a ControlPlane"
-        with_run_error(refuse)(f"TalosSecrets {name}", key_problems(args, TalosSecretsArgs, spec))
-        super().__init__(naming.TYPE_TALOS_SECRETS, name, opts)
-        self.declare(cast(TalosSecretsArgs, args))
+        title = f"TalosSecrets {name}"
+        standalone = standalone_arguments(title, args, TalosSecretsSpec, TalosSecretsArgs)
+        super().__init__(name, opts, None if standalone else args)
+        if standalone:
+            self.declare(standalone)
 
     def declare(
         self,
@@ -87,7 +91,7 @@ class TalosSecrets(Part):
         secrets = talos.machine.Secrets(
             self.pulumi_resource_name,
             talos_version=args["config_contract"],
-            opts=self._child(
+            opts=self.child_options(
                 protect=protect or self._is_protected,
                 import_=args.get("secrets_file"),
                 hooks=hooks,

@@ -1,38 +1,36 @@
 """
-The `WorkerPool` component. It can be declared in the same program as its cluster, or in another
-program.
+Declares the servers of a group of workers.
+
+`join` carries the secrets of `TalosSecrets`. `machine_configuration` generates each worker's config
+from them, and `declare_node` passes it to a Hetzner server as `user_data` (both in
+`servers/nodes`). Each server depends on the `Roster`, which drains and resets a worker before
+Pulumi deletes its server (`provider/nodes/resources/roster`).
 """
 
-from collections.abc import Awaitable, Iterator, Mapping, Sequence
-from typing import Any, Final
+from collections.abc import Mapping, Sequence
+from typing import Any
 
 import pulumi
 
 from oxide_components.common.facts import naming
-from oxide_components.components.parts.standalone_check import after_config_check
-from oxide_components.components.servers.join import JoinArgs, separate_fields
-from oxide_components.components.servers.workers import (
-    PlannedPool,
-    declare_workers,
-    worker_facts,
-    worker_patches,
-)
-from oxide_components.engine.argument_keys import missing_arguments, require_mapping
+from oxide_components.components.servers.join import JoinArgs
+from oxide_components.engine.argument_keys import require_mapping
 from oxide_components.engine.component import with_run_error
-from oxide_components.engine.resource import with_own_provider
-from oxide_components.errors import ConfigError, Problem
-from oxide_components.provider.hetzner.ownership import labelled
+from oxide_components.engine.dependencies import waits_for
+from oxide_components.provider.hetzner.custom_labels import with_custom
 from oxide_components.provider.nodes.node_info import NodeInfo
-from oxide_components.settings.checks.worker_pools import read_pool, read_skipped
-from oxide_components.settings.outputs import after_outputs
+from oxide_components.settings.outputs import hetzner_labels
 
 from .control_plane import ControlPlane
-from .parts import standalone
 from .parts.operations import providers_of
 from .parts.part import Part
 from .parts.spec_types import WorkerPoolSettings
 from .parts.typed_arguments import TaintDict
-from .parts.update_warnings import with_update_warnings
+from .servers.image_selection import image_for
+from .servers.nodes import declare_node, machine_configuration
+from .servers.server import ServerPool
+from .servers.workers import PlannedPool, worker_facts, worker_patches
+from .standalone.worker_pool import declare_pool, planned_pool, pool_options
 
 
 class WorkerPoolSpec(WorkerPoolSettings, total=False):
@@ -60,13 +58,6 @@ class WorkerPoolSpec(WorkerPoolSettings, total=False):
 WorkerPoolArgs = WorkerPoolSpec
 TaintArgs = TaintDict
 
-ONLY_WITH_JOIN: Final = {
-    "join": "remove either join or control_plane",
-    "rdns": "pass it to the Network",
-    "skip_nodes": "pass it to the ControlPlane, in rollout",
-}
-"""The arguments that only a pool with `join` has, and the fix for other pools."""
-
 
 class WorkerPool(Part):
     """
@@ -80,77 +71,73 @@ class WorkerPool(Part):
     down, the workers with the highest numbers are drained and removed.
     """
 
+    _type_token = naming.TYPE_WORKER_POOL
+
     nodes: list[NodeInfo]
     """The workers, in index order."""
     server_ids: pulumi.Output[list[str]]
     """IDs of the servers, in index order."""
 
     def __init__(
-        self,
-        name: str,
-        args: WorkerPoolSpec,
-        opts: pulumi.ResourceOptions | None = None,
+        self, name: str, args: WorkerPoolSpec, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         require_mapping(f"WorkerPool {name}", args)
         if "control_plane" in args:
             plane = open_control_plane(f"WorkerPool {name}", args)
-            opts = pulumi.ResourceOptions.merge(providers_of(plane), opts)
-            super().__init__(naming.TYPE_WORKER_POOL, name, opts, args)
+            super().__init__(name, pulumi.ResourceOptions.merge(providers_of(plane), opts), args)
             plane.pools.append(self)
-            return
-        plan = with_run_error(_planned)(name, args)
-        if "talosconfig" in plan.join or plan.pool.size:
-            opts = with_own_provider(name, opts, form="pool")
-        if (uid := plan.join.get("uid")) is not None:
-            opts = pulumi.ResourceOptions.merge(opts, labelled(lambda: uid))
-            opts = with_update_warnings(opts)
-        super().__init__(naming.TYPE_WORKER_POOL, name, opts)
-        self._declare_standalone(plan)
-
-    def _declare_standalone(self, plan: PlannedPool) -> None:
-        """
-        Declare the workers of a pool that has the argument `join`, and validate their machine
-        config.
-
-        If `join` contains credentials, the pool also gets its own rolling update. Otherwise a
-        warning is logged.
-        """
-        join, pool = plan.join, plan.pool
-        if outputs := after_outputs(pool):
-            after = pulumi.ResourceOptions(depends_on=outputs)
-            self._options = pulumi.ResourceOptions.merge(self.options, after)
-        if pool.size:
-            node = worker_facts(pool, plan.nodes[0].name, join.get("public", True))
-            self._options = after_config_check(self, self.options, join, node, worker_patches(pool))
-        if "talosconfig" in join:
-            self._finish(standalone.declare_pool(plan, self, self.options))
-            return
-        pulumi.log.warn(
-            f"{self.title}: existing workers get no new Talos version, patch or server type, "
-            "because `join` has no credentials; add talosconfig, kubeconfig and control_planes",
-            self,
-        )
-        self.declare(plan)
+        else:
+            plan = with_run_error(planned_pool)(name, args)
+            super().__init__(name, pool_options(name, plan, opts))
+            declare_pool(self, plan)
 
     def declare(self, plan: PlannedPool) -> None:
-        """Declare the servers. For Oxide's internal use."""
-        self._finish(declare_workers(self.pulumi_resource_name, plan, self, self.options))
-
-    def _finish(self, nodes: list[NodeInfo]) -> None:
-        self.nodes = nodes
-        self.server_ids = pulumi.Output.all(*(node["server"].id for node in nodes))
+        """Declare the servers in index order. For Oxide's internal use."""
+        # An empty pool needs no image.
+        self.nodes = self._declare_servers(plan) if plan.pool.size else []
+        self.server_ids = pulumi.Output.all(*(node["server"].id for node in self.nodes))
         self.register_outputs({"server_ids": self.server_ids})
+
+    def _declare_servers(self, plan: PlannedPool) -> list[NodeInfo]:
+        roster = [plan.roster] if plan.roster else []
+        order = pulumi.ResourceOptions(depends_on=[*roster, *waits_for(plan.ordered_after)])
+        options = pulumi.ResourceOptions.merge(self.options, order)
+        servers = self._server_pool(plan).with_types(plan.nodes, options)
+        nodes = []
+        for node in plan.nodes:
+            facts = worker_facts(plan.pool, node.name, plan.join.get("public", True))
+            patches = worker_patches(plan.pool)
+            config = machine_configuration("worker", plan.join, facts, patches, self)
+            nodes.append(declare_node(servers, node, config, options))
+        return nodes
+
+    def _server_pool(self, plan: PlannedPool) -> ServerPool:
+        join = plan.join
+        pool = plan.pool
+        return ServerPool(
+            name=self.pulumi_resource_name,
+            parent=self,
+            opts=self.options,
+            cluster=join["name"],
+            uid=join.get("uid"),
+            labels=with_custom(hetzner_labels(pool), join.get("hetzner_labels")),
+            ssh_key_id=join.get("ssh_key_id"),
+            spreads=join.get("placement_groups"),
+            generation=pool.generation,
+            server_type=pool.server_type,
+            fallback_types=pool.fallback_types,
+            image=image_for(join["images"], pool.server_type),
+            subnet_id=join["subnet_id"],
+            firewall_ids=join["firewall_ids"],
+            public=join.get("public", True),
+            ipv6=join.get("ipv6", True),
+            rdns=plan.rdns,
+            is_composed=plan.is_composed,
+        )
 
 
 def open_control_plane(title: str, args: Mapping[str, Any]) -> ControlPlane:
-    """
-    Return the `ControlPlane` in the argument `control_plane`, and check that workers can still be
-    added to it.
-
-    Raises RunError if the argument has another type, or if the `ControlPlane` was created from IDs
-    and credentials instead of other components. Also raises if the cluster's `CiliumRelease`, which
-    must come last, has already been declared.
-    """
+    """Return the argument `control_plane`. Raises RunError if no pool can be added to it."""
     plane = args["control_plane"]
     if not isinstance(plane, ControlPlane) or plane.spec is None:
         raise pulumi.RunError(
@@ -166,36 +153,3 @@ def open_control_plane(title: str, args: Mapping[str, Any]) -> ControlPlane:
         )
         raise plane.order_error
     return plane
-
-
-def _planned(name: str, args: Mapping[str, Any]) -> PlannedPool:
-    """
-    Validate the arguments of a standalone `WorkerPool`, and return the pool to declare. Raises
-    ConfigError with all problems.
-    """
-    title = f"WorkerPool {name}"
-    problems = [one.text(title) for one in _join_problems(args.get("join"))]
-    own = {key: value for key, value in args.items() if key not in ONLY_WITH_JOIN}
-    # If `join` is invalid, use a placeholder, so that the pool's other arguments are still
-    # validated.
-    join: Any = {"public": False} if problems else separate_fields(title, args["join"])
-    try:
-        pool = read_pool(name, own, join)
-        skipped = read_skipped(name, args.get("skip_nodes"), pool, join.get("name"))
-    except ConfigError as error:
-        problems += error.problems
-    if problems:
-        raise ConfigError(problems)
-    return PlannedPool(join=join, pool=pool, rdns=args.get("rdns"), skip_nodes=skipped)
-
-
-def _join_problems(join: object) -> Iterator[Problem]:
-    if isinstance(join, Mapping):
-        yield from missing_arguments(join, JoinArgs, prefix="join.")
-        for key in ("control_planes", "kubeconfig") if "talosconfig" in join else ():
-            if key not in join:
-                yield Problem(f"join.{key}", "the argument", "is missing", "set it")
-    elif not isinstance(join, pulumi.Output | Awaitable):
-        reason = "is missing" if join is None else "is not a mapping or an output"
-        fix = "pass the `join` of a cluster, or a ControlPlane as control_plane"
-        yield Problem("join", "the argument", reason, fix)

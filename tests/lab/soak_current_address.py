@@ -7,7 +7,7 @@ from .stacks import Stack
 
 FAKE = """
 import pathlib
-from oxide_components.components import foundation
+from oxide_components.components.assembly import foundation
 foundation.current_cidr = pathlib.Path("address").read_text
 """
 HERE, ELSEWHERE = "127.0.0.1/32", "198.51.100.9/32"

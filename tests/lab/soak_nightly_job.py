@@ -11,7 +11,7 @@ from .stacks import Stack, typed
 
 FAKE = """
 import pathlib
-from oxide_components.components import foundation
+from oxide_components.components.assembly import foundation
 foundation.current_cidr = pathlib.Path("address").read_text
 """
 NO_LOOKUP = """

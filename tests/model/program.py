@@ -18,8 +18,9 @@ import pulumi
 from pulumi.output import UNKNOWN
 from pulumi.runtime import mocks
 
+from oxide_components.components import worker_pool
 from oxide_components.components.cluster import Cluster
-from oxide_components.components.servers import server, workers
+from oxide_components.components.servers import server
 from oxide_components.engine.compression import PACKED, pack, unpack
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support import recording
@@ -136,7 +137,10 @@ def _wanted(settings: str) -> tuple[Goal, ...]:
         @mocks.test
         def run() -> None:
             # The mocks cannot show a wait that is not a dependency.
-            with patch.object(workers, "waits_for", list), patch.object(server, "waits_for", list):
+            with (
+                patch.object(worker_pool, "waits_for", list),
+                patch.object(server, "waits_for", list),
+            ):
                 Cluster("cluster", config)
 
         run()

@@ -57,9 +57,7 @@ class Addons:
     """
     Declares a cluster's add-ons, except Cilium.
 
-    The constructor declares the cloud controller, which precedes Cilium because nodes run no
-    ordinary pods until it has initialized them. `in_cluster` holds the provider and `deleted_with`
-    for all Kubernetes resources.
+    `in_cluster` holds the provider and `deleted_with` for all Kubernetes resources.
     """
 
     credentials: Credentials | None = None
@@ -68,22 +66,27 @@ class Addons:
     def __init__(
         self,
         config: ClusterConfig,
-        account: Account,
         network_id: pulumi.Input[int],
         in_cluster: pulumi.ResourceOptions,
         kubeconfig: pulumi.Input[str],
         scope: Scope,
     ) -> None:
-        self._config, self._network_id, self._scope = config, network_id, scope
-        self._in_cluster, self._kubeconfig = in_cluster, kubeconfig
+        self._config = config
+        self._network_id = network_id
+        self._in_cluster = in_cluster
+        self._kubeconfig = kubeconfig
+        self._scope = scope
         self.before_cilium: list[pulumi.Resource] = []
-        if guarded_addons(config):
-            self.credentials = hcloud_credentials(
-                scope.name("hcloud"), account, network_id, in_cluster
-            )
-        if (controller := config.addons.cloud_controller) and self.credentials:
-            values = cloud_controller_values(config, self.credentials)
-            self.before_cilium = [self._release("cloud-controller", controller, values, in_cluster)]
+
+    def declare_early(self, account: Account) -> None:
+        """Declare the cloud controller. Nodes run no ordinary pods until it initializes them."""
+        opts = self._in_cluster
+        if guarded_addons(self._config):
+            name = self._scope.name("hcloud")
+            self.credentials = hcloud_credentials(name, account, self._network_id, opts)
+        if (controller := self._config.addons.cloud_controller) and self.credentials:
+            values = cloud_controller_values(self._config, self.credentials)
+            self.before_cilium = [self._release("cloud-controller", controller, values, opts)]
 
     def release_drift(self, cilium: pulumi.Resource) -> pulumi.Resource:
         """

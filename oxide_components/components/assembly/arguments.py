@@ -1,7 +1,8 @@
 """Translates a cluster's settings into the arguments of the resources that make up the cluster."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from dataclasses import replace
+from typing import Any
 
 import pulumi
 
@@ -14,13 +15,13 @@ from oxide_components.components.parts.control_plane_args import ControlPlaneArg
 from oxide_components.components.servers.cluster_args import ClusterArgs
 from oxide_components.components.servers.image_selection import image_for
 from oxide_components.components.servers.join import JoinArgs
-from oxide_components.components.servers.workers import PlannedPool, planned_workers, worker_facts
+from oxide_components.components.servers.workers import planned_workers, worker_facts
 from oxide_components.engine.component import computed, with_run_error
 from oxide_components.engine.properties import cast_input, dump
 from oxide_components.errors import Problem
 from oxide_components.provider.addons.gateway_api import download_source
 from oxide_components.provider.backups.stored_snapshot import snapshot_file
-from oxide_components.provider.identity.cluster_identity import ClusterIdentity, ClusterIdentityArgs
+from oxide_components.provider.identity.cluster_identity import ClusterIdentityArgs
 from oxide_components.provider.machine_config.config_validation import (
     packed_profiles,
     remaining_problems,
@@ -40,7 +41,7 @@ from oxide_components.settings.outputs import hetzner_labels, input_of
 from oxide_components.settings.schema.invalid_values import Pending, known
 from oxide_components.settings.schema.settings import Settings, WorkerPoolConfig
 
-from .foundation import Foundation
+from .context import Assembly
 
 
 def identity(config: ClusterConfig, profiles: pulumi.Input[str]) -> ClusterIdentityArgs:
@@ -81,6 +82,11 @@ def network_id(config: ClusterConfig) -> pulumi.Input[int | None]:
     return input_of(config.network, lambda network: network.id)
 
 
+def user_image(config: ClusterConfig) -> pulumi.Input[Any]:
+    """Return the setting `talos.image`. None if Oxide builds the snapshots."""
+    return input_of(config.talos, lambda talos: talos.image)
+
+
 def profiles(config: ClusterConfig) -> pulumi.Input[str]:
     """Return the packed profiles with which the machine configs are validated."""
     return config.once_validated(lambda late: packed_profiles(_profiles(late)))
@@ -95,7 +101,8 @@ def talos_problems(settings: Settings, rejected: Collection[str]) -> list[Proble
 def empty_profiles(config: ClusterConfig) -> str:
     """Return packed profiles that have nothing to validate, and only record the pools."""
     pools = [naming.CONTROL_PLANE_POOL, *(pool.name for pool in config.pools if pool.most)]
-    control, worker = str(config.network.control_plane_subnet), str(config.network.worker_subnet)
+    control = str(config.network.control_plane_subnet)
+    worker = str(config.network.worker_subnet)
     return packed_profiles(
         [NodeProfile(pool=pool, control_subnet=control, worker_subnet=worker) for pool in pools]
     )
@@ -109,20 +116,21 @@ def _profiles(config: Settings) -> list[NodeProfile]:
     Each profile also contains the patches that Oxide generates, with the pool's first node as the
     example.
     """
-    cluster, network = facts_of(config, ""), config.network
+    facts = facts_of(config, "")
+    network = config.network
     control_planes, *workers = node_profiles(config)
-    own = [Patch(text=text) for text in _backup_patches(config)]
-    control_planes = replace(control_planes, patches=[*own, *control_planes.patches])
+    backup_patches = [Patch(text=text) for text in _backup_patches(config)]
+    control_planes = replace(control_planes, patches=[*backup_patches, *control_planes.patches])
     name = naming.server_name(config.cluster_name, control_planes.pool, 1)
     node = NodeFacts(name=name, pool=control_planes.pool, public=network.public_control_planes)
-    profiles = [with_own_patch(control_planes, cluster, node)]
+    profiles = [with_own_patch(control_planes, facts, node)]
     pools = {pool.name: pool for pool in config.pools}
     for profile in workers:
         name = naming.server_name(config.cluster_name, profile.pool, 1)
         node = worker_facts(
             pools[profile.pool], name if profile.has_servers else "", network.public_workers
         )
-        profiles.append(with_own_patch(profile, cluster, node))
+        profiles.append(with_own_patch(profile, facts, node))
     return profiles
 
 
@@ -132,32 +140,34 @@ def _backup_patches(config: Settings) -> list[str]:
 
 def _fixed_addresses(config: ClusterConfig) -> dict[str, str]:
     """Return the private IP address of each control plane and the API load balancer, by name."""
-    cluster, plan = config.cluster_name, config.address_plan
-    addresses = enumerate(plan.control_plane_addresses(config.control_planes), start=1)
-    found = {
+    cluster = config.cluster_name
+    plan = config.address_plan
+    numbered = enumerate(plan.control_plane_addresses(config.control_planes), start=1)
+    addresses = {
         naming.server_name(cluster, naming.CONTROL_PLANE_POOL, index): str(address)
-        for index, address in addresses
+        for index, address in numbered
     }
     if config.api.load_balancer != NO_LOAD_BALANCER:
-        found[naming.api_load_balancer_name(cluster)] = str(plan.load_balancer_address)
-    return found
+        addresses[naming.api_load_balancer_name(cluster)] = str(plan.load_balancer_address)
+    return addresses
 
 
-def facts(base: Foundation) -> ClusterArgs:
+def cluster_args(cluster: Assembly) -> ClusterArgs:
     """Return the values that the machine configs of all nodes share."""
-    config, identity = base.config, base.identity
-    hostname = input_of(config, lambda own: own.api_hostname)
+    config = cluster.config
+    identity = cluster.identity
+    hostname = input_of(config, lambda resolved: resolved.api_hostname)
     return ClusterArgs(
         **facts_of(config.but(api_hostname=hostname), identity.talos_version),
         kubernetes_version=identity.kubernetes_version,
         config_contract=identity.contract,
-        machine_secrets=base.secrets.machine_secrets,
+        machine_secrets=cluster.secrets.machine_secrets,
         uid=identity.uid,
-        ssh_key_id=base.ssh_key.key_id,
+        ssh_key_id=cluster.ssh_key.key_id,
         placement_groups=config.placement_groups,
         # Only the patches for all nodes. Those of a role or a pool are applied after them; see
         # `patches_of`.
-        config_patches=input_of(config.talos.patches, lambda own: own.all),
+        config_patches=input_of(config.talos.patches, lambda patches: patches.all),
     )
 
 
@@ -169,7 +179,7 @@ def patches_to_preview(config: ClusterConfig) -> set[tuple[str, tuple[str, ...]]
     Oxide's own patches come first, because a patch may delete one of their values. Nodes without
     patches of the user have no pair.
     """
-    own = {
+    generated = {
         profile.pool: [patch.text for patch in profile.patches if not patch.setting]
         for profile in known(lambda: _profiles(config), list[NodeProfile]())
     }
@@ -178,43 +188,45 @@ def patches_to_preview(config: ClusterConfig) -> set[tuple[str, tuple[str, ...]]
     pairs = set()
     for machine_type, pool, of_pool in groups:
         if patches := (*config.talos.patches.all, *of_pool):
-            pairs.add((machine_type, (*own.get(pool, ()), *patches)))
+            pairs.add((machine_type, (*generated.get(pool, ()), *patches)))
     return pairs
 
 
-def join(base: Foundation, facts: ClusterArgs) -> JoinArgs:
+def join(cluster: Assembly, shared: ClusterArgs) -> JoinArgs:
     """
     Return the values that the cluster's own worker pools need to create servers that join the
     cluster.
     """
     return JoinArgs(
-        # mypy assumes that `facts` can have more keys than it declares.
-        **facts,  # type: ignore[typeddict-item]
-        location=base.config.location,
-        subnet_id=base.network.worker_subnet_id,
-        firewall_ids=[firewall.worker_id for firewall in base.firewalls],
-        images=base.images,
-        public=base.config.network.public_workers,
-        ipv6=base.config.network.ipv6,
+        # mypy assumes that `shared` can have more keys than it declares.
+        **shared,  # type: ignore[typeddict-item]
+        location=cluster.config.location,
+        subnet_id=cluster.network.worker_subnet_id,
+        firewall_ids=[firewall.worker_id for firewall in cluster.firewalls],
+        images=cluster.images,
+        public=cluster.config.network.public_workers,
+        ipv6=cluster.config.network.ipv6,
     )
 
 
-def join_of_others(base: Foundation, join: JoinArgs, rollout: ChangeInputs) -> JoinArgs:
+def join_of_others(cluster: Assembly) -> JoinArgs:
     """
     Return the cluster's `join` output, which users pass to a `WorkerPool` that is declared
     separately, for example in another stack.
 
     Such a pool runs its own rolling update, so the result adds credentials and rollout settings to
-    the given `join`.
+    the values of the cluster's own pools.
     """
-    config = base.config
-    patches = input_of(config.talos.patches, lambda own: [*own.all, *own.workers])
+    config = cluster.config
+    join = cluster.join
+    rollout = cluster.control_plane.rollout
+    patches = input_of(config.talos.patches, lambda patches: [*patches.all, *patches.workers])
     if labels := hetzner_labels(config):
         join = {**join, "hetzner_labels": labels}
     return {
         **join,
         "config_patches": pulumi.Output.secret(patches),
-        "identity": base.identity.urn,
+        "identity": cluster.identity.urn,
         "control_planes": dump(rollout.control_planes),
         "kubeconfig": rollout.kubeconfig,
         "talosconfig": rollout.talosconfig,
@@ -226,29 +238,31 @@ def join_of_others(base: Foundation, join: JoinArgs, rollout: ChangeInputs) -> J
     }
 
 
-def control_plane(base: Foundation, facts: ClusterArgs) -> ControlPlaneArgs:
+def control_plane(cluster: Assembly, shared: ClusterArgs) -> ControlPlaneArgs:
     """
     Return the arguments of the `ControlPlane`.
 
     They also list the desired workers. The `ControlPlane` declares the `Roster` resource, which
     drains and removes a node when it is no longer listed.
     """
-    config = base.config
+    config = cluster.config
     return ControlPlaneArgs(
-        cluster=facts,
+        cluster=shared,
         server_type=config.control_plane_server_type,
         fallback_server_types=config.control_plane_fallback_types,
         location=config.location,
         locations=config.control_plane_locations,
-        image_id=image_for(base.images, config.control_plane_server_type),
-        subnet_id=base.network.control_subnet_id,
-        firewall_ids=[firewall.control_plane_id for firewall in base.firewalls],
+        image_id=image_for(cluster.images, config.control_plane_server_type),
+        subnet_id=cluster.network.control_subnet_id,
+        firewall_ids=[firewall.control_plane_id for firewall in cluster.firewalls],
         public=config.network.public_control_planes,
         ipv6=config.network.ipv6,
         rdns=config.network.rdns,
-        load_balancer=base.balancer.access if base.balancer else None,
-        client_configuration=base.secrets.client_configuration,
-        config_patches=input_of(config, lambda own: [*_backup_patches(own), *own.patches_of()]),
+        load_balancer=cluster.balancer.access if cluster.balancer else None,
+        client_configuration=cluster.secrets.client_configuration,
+        config_patches=input_of(
+            config, lambda resolved: [*_backup_patches(resolved), *resolved.patches_of()]
+        ),
         workers=[
             node for pool in config.pools for node in planned_workers(config.cluster_name, pool)
         ],
@@ -269,26 +283,9 @@ def _snapshot_file(config: ClusterConfig) -> str | None:
 
 def with_all_patches(config: ClusterConfig, pool: WorkerPoolConfig) -> WorkerPoolConfig:
     """Return a copy of a pool whose patches begin with those for all workers."""
-    shared = input_of(config.talos.patches, lambda own: own.workers)
-    own = input_of(pool, lambda one: one.config_patches)
-    return pool.but(config_patches=computed(lambda *both: (*both[0], *both[1]), shared, own))
-
-
-def worker_pool(
-    config: ClusterConfig,
-    pool: WorkerPoolConfig,
-    join: JoinArgs,
-    roster: pulumi.Resource,
-    ordered_after: Sequence[pulumi.Resource],
-) -> PlannedPool:
-    """Return the arguments for a worker pool that is defined in the cluster's settings."""
-    return PlannedPool(
-        join=join,
-        pool=with_all_patches(config, pool),
-        rdns=config.network.rdns if config.network.public_workers else None,
-        roster=roster,
-        ordered_after=ordered_after,
-    )
+    shared = input_of(config.talos.patches, lambda patches: patches.workers)
+    of_pool = input_of(pool, lambda resolved: resolved.config_patches)
+    return pool.but(config_patches=computed(lambda first, last: (*first, *last), shared, of_pool))
 
 
 def held(config: ClusterConfig, *names: pulumi.Input[str]) -> str:
@@ -305,9 +302,9 @@ def held(config: ClusterConfig, *names: pulumi.Input[str]) -> str:
     return "rollout.canary" if waits else ""
 
 
-def rollout(base: Foundation) -> ChangeInputs:
+def rollout(cluster: Assembly) -> ChangeInputs:
     """Return the settings that all resources of the rolling update share, without credentials."""
-    config = base.config
+    config = cluster.config
     return ChangeInputs(
         cluster_name=config.cluster_name,
         drain_timeout=config.rollout.drain_timeout,
@@ -315,19 +312,23 @@ def rollout(base: Foundation) -> ChangeInputs:
         max_unavailable=config.rollout.max_unavailable,
         node_timeout=config.rollout.node_timeout,
         skip_nodes=config.rollout.skip_nodes,
-        load_balancer=base.balancer.load_balancer_name if base.balancer else "",
+        load_balancer=cluster.balancer.load_balancer_name if cluster.balancer else "",
         etcd_snapshot_directory=config.backup.directory,
         etcd_snapshot_bucket=cast_input(
-            input_of(config, lambda own: bucket_of(own.backup.bucket, own.cluster_name))
+            input_of(
+                config, lambda resolved: bucket_of(resolved.backup.bucket, resolved.cluster_name)
+            )
         ),
     )
 
 
-def wanted_system(config: ClusterConfig, identity: ClusterIdentity) -> WantedSystem:
+def wanted_system(cluster: Assembly) -> WantedSystem:
     """
     Return the desired Talos, Kubernetes and Cilium versions, and the desired Image Factory
     schematic. They apply to all nodes.
     """
+    config = cluster.config
+    identity = cluster.identity
     return WantedSystem(
         talos_version=cast_input(identity.talos_version),
         schematic_id=config.talos.schematic_id,

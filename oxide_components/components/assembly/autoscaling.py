@@ -8,11 +8,12 @@ import pulumi
 
 from oxide_components.common.facts import naming
 from oxide_components.components.addons.autoscaler import NodeGroup, autoscaler
-from oxide_components.components.addons.credentials import Credentials, fingerprint
+from oxide_components.components.addons.credentials import fingerprint
 from oxide_components.components.addons.objects import options_after
 from oxide_components.components.servers.image_selection import image_for
 from oxide_components.components.servers.join import JoinArgs
-from oxide_components.components.servers.workers import worker_configuration
+from oxide_components.components.servers.nodes import machine_configuration
+from oxide_components.components.servers.workers import worker_facts, worker_patches
 from oxide_components.engine.component import with_run_error
 from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import cast_input
@@ -24,21 +25,15 @@ from oxide_components.provider.autoscaling.expected_node import ExpectedNode, ex
 from oxide_components.provider.hetzner.custom_labels import with_custom
 from oxide_components.provider.hetzner.image_builder import owned_by
 from oxide_components.provider.hetzner.user_data import user_data
-from oxide_components.provider.nodes.inputs import ChangeInputs
 from oxide_components.settings.outputs import hetzner_labels, input_of
 from oxide_components.settings.schema.settings import WorkerPoolConfig
 
 from .arguments import held, with_all_patches
-from .foundation import Foundation
+from .context import Assembly
 
 
-def autoscaled_pools(
-    base: Foundation,
-    join: JoinArgs,
-    rollout: ChangeInputs,
-    credentials: Credentials | None,
-    in_cluster: pulumi.ResourceOptions,
-    after: Sequence[pulumi.Resource],
+def declare_autoscaled_pools(
+    cluster: Assembly, join: JoinArgs, after: Sequence[pulumi.Resource]
 ) -> list[pulumi.Resource]:
     """
     Declare the cluster autoscaler and its pools, if the cluster has autoscaled pools. Return the
@@ -48,27 +43,29 @@ def autoscaled_pools(
     autoscaler waits for these resources, because the kubelets of its nodes must not be newer than
     the API servers.
     """
-    config, scope = base.config, base.scope
+    config = cluster.config
+    scope = cluster.scope
+    credentials = cluster.addons.credentials
     # The credentials exist only if the cloud controller is enabled. Validation has already rejected
     # autoscaled pools without it.
     if not config.autoscaled_pools or credentials is None:
         return list(after)
-    groups = [_node_group(base, pool, join) for pool in config.autoscaled_pools]
-    has_firewall = base.firewalls and config.network.public_workers
+    groups = [_node_group(cluster, pool, join) for pool in config.autoscaled_pools]
+    firewall = cluster.firewall if config.network.public_workers else None
     running = autoscaler(
         scope.name("autoscaler"),
         config,
         groups,
-        firewall_id=base.firewalls[0].worker_id if has_firewall else None,
-        ssh_key_id=without_dependencies(base.ssh_key.key_id),
+        firewall_id=firewall.worker_id if firewall else None,
+        ssh_key_id=without_dependencies(cluster.ssh_key.key_id),
         credentials=credentials,
-        opts=options_after(in_cluster, waits_for(after)),
+        opts=options_after(cluster.in_cluster, waits_for(after)),
     )
     pools = [
         AutoscaledPool(
             scope.name(f"{group.pool.name}-nodes"),
             AutoscaledPoolProps(
-                **vars(rollout),
+                **vars(cluster.control_plane.rollout),
                 pool=group.pool.name,
                 config=cast_input(group.config),
                 held=held(config, group.pool.name),
@@ -79,21 +76,23 @@ def autoscaled_pools(
             ),
             # A destroy skips this resource. `CloudCleanup` deletes the pool's servers once the
             # control planes are gone.
-            scope.options(depends_on=[running], deleted_with=base.identity),
+            scope.options(depends_on=[running], deleted_with=cluster.identity),
         )
         for group in groups
     ]
     return [*pools, *after]
 
 
-def _node_group(base: Foundation, pool: WorkerPoolConfig, join: JoinArgs) -> NodeGroup:
+def _node_group(cluster: Assembly, pool: WorkerPoolConfig, join: JoinArgs) -> NodeGroup:
     """Return the autoscaler's node group for a pool."""
-    config = base.config
+    config = cluster.config
     group = naming.node_group(config.cluster_name, pool.name)
-    labels = input_of(pool, lambda own: {**own.labels, naming.NODE_GROUP_LABEL: group})
+    labels = input_of(pool, lambda resolved: {**resolved.labels, naming.NODE_GROUP_LABEL: group})
     as_node = with_all_patches(config, pool).but(labels=labels)
+    # The autoscaler names the servers.
+    facts = worker_facts(as_node, "", join.get("public", True))
     machine_config = without_dependencies(
-        worker_configuration(join, as_node, "", base.scope.parent)
+        machine_configuration("worker", join, facts, worker_patches(as_node), cluster.scope.parent)
     )
     made_as = f"{pool.server_type} {pool.location} {pool.generation}"
     # Select Oxide's snapshot by label instead of by ID, because a Talos upgrade deletes the old
@@ -101,17 +100,21 @@ def _node_group(base: Foundation, pool: WorkerPoolConfig, join: JoinArgs) -> Nod
     own_image = (
         "" if config.talos.given("image") else owned_by(config.cluster_name, pool.architecture)
     )
-    image = pulumi.Output.from_input(image_for(base.images, pool.server_type))
+    image = pulumi.Output.from_input(image_for(cluster.images, pool.server_type))
     least = config.memory.get(pool.server_type, 0)
 
     def expected(text: str) -> pulumi.Input[dict[str, Any]]:
-        return input_of(config, lambda own: with_run_error(expected_node)(own, pool, text))
+        return input_of(
+            config, lambda resolved: with_run_error(expected_node)(resolved, pool, text)
+        )
 
     return NodeGroup(
         cluster=config.cluster_name,
         pool=pool,
         hetzner_labels=with_custom(hetzner_labels(pool), hetzner_labels(config)),
-        fallback_types=[one for one in pool.fallback_types if config.memory.get(one, inf) >= least],
+        fallback_types=[
+            name for name in pool.fallback_types if config.memory.get(name, inf) >= least
+        ],
         image=without_dependencies(image.apply(lambda id_: own_image or id_)),
         user_data=machine_config.apply(with_run_error(user_data)),
         expected=machine_config.apply(expected),

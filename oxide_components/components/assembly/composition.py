@@ -1,70 +1,30 @@
 """
-Builds a cluster that a program composes of separate components, such as `Network` and
-`ControlPlane`.
+Collects the components of a composed cluster, such as its `Network` and `ControlPlane`.
 
-The components' arguments are converted to the settings of a `Cluster` and validated together. Then
-the cluster's resources are declared.
+Their arguments are converted to the settings of a `Cluster`, and validated together.
 """
 
-import re
-from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import replace
+from collections.abc import Mapping
 from typing import Any, Final
 from weakref import WeakKeyDictionary
 
 import pulumi
 
-from oxide_components.clients.hetzner.account import Account, account_of
-from oxide_components.clients.hetzner.api import SERVER
-from oxide_components.common.facts.naming import DEFAULT_WORKER_POOL
+from oxide_components.clients.hetzner.account import account_of
 from oxide_components.components.control_plane import ControlPlane
-from oxide_components.components.firewall import Firewall
-from oxide_components.components.image import Image
-from oxide_components.components.network import Network
 from oxide_components.components.parts.operations import Operations
-from oxide_components.components.parts.part import Part
 from oxide_components.components.parts.update_warnings import with_update_warnings
-from oxide_components.components.talos_secrets import TalosSecrets
-from oxide_components.components.worker_pool import ONLY_WITH_JOIN, open_control_plane
-from oxide_components.engine.argument_keys import unknown_arguments
+from oxide_components.components.worker_pool import open_control_plane
 from oxide_components.engine.component import with_run_error
 from oxide_components.engine.program_end import has_ended, running_program
 from oxide_components.engine.program_end_check import require_program_end
-from oxide_components.errors import ConfigError, Problem
 from oxide_components.provider.hetzner.ownership import labelled
-from oxide_components.settings.argument_messages import for_program
 from oxide_components.settings.cluster_config import ClusterConfig
-from oxide_components.settings.component_arguments import (
-    NESTED_GROUPS,
-    argument_at,
-    arguments_of,
-    is_group,
-    owner_advice,
-)
 from oxide_components.settings.outputs import hetzner_labels
-from oxide_components.settings.schema.declaration import from_program, key_of, settings_of
-from oxide_components.settings.schema.settings import WorkerPoolConfig
 
-from .arguments import talos_problems
+from .context import Assembly
 from .pool_aliases import following
-from .steps import Assembly, Parts, declare_identity
-
-_LINKS: Final[Mapping[str, type[Part]]] = {
-    "network": Network,
-    "firewall": Firewall,
-    "image": Image,
-    "secrets": TalosSecrets,
-}
-"""
-The arguments of `ControlPlane` whose values are other components, with the class that each must
-have.
-"""
-
-_STANDALONE_KEYS: Final = {
-    "network": "network_zone and cluster_name (an argument of the ControlPlane)",
-    "firewall": "cluster_name (an argument of the ControlPlane)",
-    "secrets": "config_contract",
-}
+from .specs import LINKS, Specs
 
 _PROGRAM_TIMEOUT: Final = 10.0
 """
@@ -85,26 +45,34 @@ The cluster names that each running program has used. Each name maps to the titl
 
 def compose(cilium_name: str, cilium_spec: Mapping[str, Any]) -> Assembly:
     """
-    Validate the components of a cluster, and declare the resources that must exist before Cilium.
+    Validate the components that the spec of a `CiliumRelease` leads to, and return them.
 
-    The components are found through `control_plane` in `cilium_spec`, the arguments of the
-    `CiliumRelease`. Raises one RunError that lists the problems of all components.
+    Raises one RunError that lists the problems of all components.
     """
     require_program_end()
     title = f"CiliumRelease {cilium_name}"
     plane = open_control_plane(title, cilium_spec)
-    specs, account = _Specs(plane, title, cilium_spec), account_of(plane.options)
+    account = account_of(plane.options)
+    specs = Specs(plane, title)
+    specs.read(cilium_spec)
     config = with_run_error(specs.validated)(account)
     _claim_name(config.cluster_name, plane)
-    labels = labelled(lambda: identity.uid, lambda: hetzner_labels(config))
+    labels = labelled(lambda: cluster.identity.uid, lambda: hetzner_labels(config))
     scope = Operations(plane, with_update_warnings(labels).merge(following(plane.pools))).scope
-    identity = declare_identity(config, scope, pools_so_far=_pools_so_far(plane, config))
-    links: dict[str, Any] = {key: specs.links.get(key) for key in _LINKS}
+    links: dict[str, Any] = {key: specs.links.get(key) for key in LINKS}
     # Skip `config.pools[0]`, the default pool of the setting `workers`. It is empty here, and has
     # no component.
-    pools: Any = list(zip(plane.pools, config.pools[1:], strict=True))
-    parts = Parts(**links, control_plane=plane, pools=pools)
-    return Assembly(config, account, identity, parts, scope)
+    pools = list(zip(plane.pools, config.pools[1:], strict=True))
+    cluster = Assembly(
+        config=config,
+        account=account,
+        scope=scope,
+        **links,
+        control_plane=plane,
+        pools=pools,
+        pools_so_far=_pools_so_far(plane, config),
+    )
+    return cluster
 
 
 def _claim_name(name: str, plane: ControlPlane) -> None:
@@ -137,176 +105,3 @@ def _pools_so_far(plane: ControlPlane, config: ClusterConfig) -> pulumi.Output[l
         return None if is_over else [pool.name for pool in config.pools[1:]]
 
     return has_ended(stuck_after=_PROGRAM_TIMEOUT, timeout=_LONGEST_PROGRAM).apply(pools)
-
-
-class _Specs:
-    """
-    Collects the arguments of one cluster's components, and converts them to the settings of a
-    `Cluster`.
-    """
-
-    def __init__(self, plane: ControlPlane, cilium: str, cilium_spec: Mapping[str, Any]) -> None:
-        self._plane = plane
-        self._problems: list[str] = []
-        self._titles = {"ControlPlane": plane.title, "CiliumRelease": cilium}
-        self._settings: dict[str, Any] = {"workers": 0}
-        self.links: dict[str, Part] = {}
-        self._nested: set[str] = set()
-        self._read("ControlPlane", plane.spec or {}, *_LINKS, *NESTED_GROUPS)
-        for group in NESTED_GROUPS:
-            self._read_nested(group, self._plain(plane.title, group, (plane.spec or {}).get(group)))
-        for key, kind in _LINKS.items():
-            self._read_link(key, kind)
-        self._settings["workerPools"] = [self._read_pool(pool) for pool in plane.pools]
-        self._read("CiliumRelease", cilium_spec, "control_plane")
-        self._report(plane.title, self._conflicts())
-
-    def validated(self, account: Account) -> ClusterConfig:
-        """Validate the collected settings and return them. Raises ConfigError with all problems."""
-        try:
-            config = ClusterConfig.of(
-                pulumi.get_stack(),
-                self._settings,
-                account=account,
-                told=self._translated,
-                talos_check=talos_problems,
-            )
-        except ConfigError as error:
-            self._problems += error.problems
-        self._report(self._plane.title, self._firewall_problems())
-        if self._problems:
-            raise ConfigError(self._problems)
-        return config
-
-    def _report(self, title: str, problems: Iterable[Problem]) -> None:
-        self._problems += (one.text(title) for one in problems)
-
-    def _plain(self, title: str, name: str, value: object) -> Any:
-        """Return a copy of an argument's value. If it is unsupported, record a problem instead."""
-        try:
-            return from_program(title, {name: value}).get(key_of(name))
-        except ConfigError as error:
-            self._problems += error.problems
-            return None
-
-    def _read(self, component: str, spec: Mapping[str, Any], *links: str) -> None:
-        title, known = self._titles[component], arguments_of(component)
-        self._report(title, unknown_arguments(spec, [*known, *links], owner_advice()))
-        for name in (one for one in spec if one in known):
-            self._set(known[name].path, self._plain(title, name, spec[name]))
-
-    def _read_nested(self, path: str, value: Any) -> None:
-        """Read an argument of the `ControlPlane` that is nested like the settings."""
-        plane, argument = self._plane, argument_at(path)
-        if value is None:
-            return
-        if is_group(path) and isinstance(value, dict):
-            for key, inner in value.items():
-                self._read_nested(f"{path}.{key_of(key)}", inner)
-            return
-        if is_group(path):
-            reason, fix = "is not a plain mapping", "use a dictionary"
-        elif argument and argument.component != "ControlPlane":
-            reason = "belongs to a different component"
-            fix = f"pass it to the {argument.component} as {argument.name}"
-        elif argument and (plane.spec or {}).get(argument.name) is not None:
-            reason, fix = f"is also given as {argument.name}", "remove one of them"
-        else:
-            self._nested.add(path)
-            self._set(path, value)
-            return
-        self._report(plane.title, [Problem(path, "the argument", reason, fix).as_argument()])
-
-    def _set(self, path: str, value: Any) -> None:
-        *groups, key = path.split(".")
-        target = self._settings
-        for group in groups:
-            target = target.setdefault(group, {})
-        # `target` is not a dictionary if the user gave an invalid value for a whole group of
-        # settings, such as `backup`. Validation reports that later.
-        if value is not None and isinstance(target, dict):
-            target[key] = value
-
-    def _read_link(self, key: str, kind: type[Part]) -> None:
-        part, name = (self._plane.spec or {}).get(key), kind.__name__
-        if part is None and kind is Firewall:
-            return
-        if not isinstance(part, kind):
-            reason = "is missing" if part is None else f"has the type {type(part).__name__}"
-            fix = f'pass a component, such as oxide.{name}("{key}", {{}})'
-        elif part.spec is None:
-            reason = f"is a standalone {name}, which a ControlPlane cannot use"
-            fix = f"remove {_STANDALONE_KEYS[key]} from the arguments of {part.title}"
-        elif part.identity:
-            reason, fix = "is part of a different cluster", f"declare another {name} for this one"
-        else:
-            self.links[key], self._titles[name] = part, part.title
-            self._read(name, part.spec)
-            return
-        self._report(self._plane.title, [Problem(key, "the argument", reason, fix)])
-
-    def _read_pool(self, pool: Part) -> dict[str, Any]:
-        spec, known = pool.spec or {}, [one.name for one in settings_of(WorkerPoolConfig)]
-        advice = owner_advice() | ONLY_WITH_JOIN
-        self._report(pool.title, unknown_arguments(spec, [*known, "control_plane"], advice))
-        values = {key: self._plain(pool.title, key, spec[key]) for key in spec if key in known}
-        return {**values, "name": values.get("name") or pool.pulumi_resource_name}
-
-    def _conflicts(self) -> Iterator[Problem]:
-        """
-        Yield a problem for each nested setting that must be passed to a different component, and
-        for each component whose hcloud provider differs from that of the `ControlPlane`.
-
-        Such a setting would have no effect. Different providers could spread the cluster over
-        several Hetzner projects.
-        """
-        plane = self._plane
-        for group, key, owner in (
-            ("rollout", "workers_generation", "generation in the WorkerPool"),
-            ("backup", "secrets_file", "secrets_file in the TalosSecrets"),
-        ):
-            given = (plane.spec or {}).get(group)
-            if isinstance(given, Mapping) and key_of(key) in map(key_of, map(str, given)):
-                yield Problem(f"{group}.{key}", "the argument", "is not supported", f"set {owner}")
-        servers = (self.links.get("network"), self.links.get("firewall"), *plane.pools)
-        for part in filter(None, servers):
-            if part.get_provider(SERVER) is not plane.get_provider(SERVER):
-                reason = f"differs from that of {part.title}"
-                fix = "pass the same provider to all components of the cluster"
-                yield Problem("opts", "the hcloud provider", reason, fix)
-
-    def _firewall_problems(self) -> Iterator[Problem]:
-        is_private = str(self._settings.get("network", {}).get("publicNodes", "")).lower() == "none"
-        is_given = (self._plane.spec or {}).get("firewall") is not None
-        if not is_private and not is_given:
-            fix = 'pass a component, such as oxide.Firewall("firewall", {})'
-            yield Problem("firewall", "the argument", "is missing", fix)
-        elif is_given and is_private:
-            reason = "has no effect, because no node has a public IP address"
-            yield Problem("firewall", "the argument", reason, "remove the Firewall")
-
-    def _translated(self, problem: Problem) -> Problem | None:
-        """
-        Reword a validation problem so that it names the component's argument instead of the stack
-        setting.
-
-        Return None if the problem does not apply to a cluster of separate components.
-        """
-        path, title = problem.setting, problem.namespace or self._plane.title
-        if entry := re.match(r"workerPools\[(\d+)\]\.?", path):
-            index, path = int(entry[1]), path[entry.end() :]
-            names = [one["name"] for one in self._settings["workerPools"]]
-            is_first = names[index] not in names[:index]
-            if path == "name" and names[index] == DEFAULT_WORKER_POOL and is_first:
-                # Stack settings reserve this name for the default worker pool. That pool is empty
-                # here, so one `WorkerPool` may use the name.
-                return None
-            title = self._plane.pools[index].title
-        elif path == "workerServerType":
-            # A pool without a server type has the default of this setting.
-            pools = (one for one in self._plane.pools if not (one.spec or {}).get("server_type"))
-            title, path = next(pools, self._plane).title, "server_type"
-        elif (argument := argument_at(path)) and argument.path not in self._nested:
-            title = self._titles.get(argument.component, title)
-            path = argument.name + path.removeprefix(argument.path)
-        return for_program(replace(problem, namespace=title, setting=path), "composed")

@@ -7,8 +7,8 @@ import pulumi
 from oxide_components.common.facts import naming
 from oxide_components.components.addons.objects import id_text
 from oxide_components.components.addons.wiring import guarded_addons
+from oxide_components.components.standalone.updates import ends_of_pools
 from oxide_components.engine.properties import cast_input
-from oxide_components.engine.scope import Scope
 from oxide_components.provider.addons.addon_guard import ENCRYPTION
 from oxide_components.provider.hetzner.ownership import stack_label
 from oxide_components.provider.teardown.cloud_cleanup import (
@@ -17,12 +17,11 @@ from oxide_components.provider.teardown.cloud_cleanup import (
     ClusterNetwork,
 )
 from oxide_components.provider.teardown.destroy_guard import DestroyGuard, DestroyGuardProps
-from oxide_components.settings.cluster_config import ClusterConfig
+
+from .context import Assembly
 
 
-def cloud_cleanup(
-    config: ClusterConfig, network_id: pulumi.Input[int], opts: pulumi.ResourceOptions, scope: Scope
-) -> pulumi.Resource:
+def declare_cloud_cleanup(cluster: Assembly) -> pulumi.Resource:
     """
     Declare `CloudCleanup`, which deletes the Hetzner resources of the cluster's controllers.
 
@@ -30,53 +29,57 @@ def cloud_cleanup(
     it, and it depends on the subnets. It exists even without add-ons, because a controller may have
     been enabled earlier, or installed by the user.
     """
+    config = cluster.config
     has_routes = config.cilium.routing_mode == "native"
     return CloudCleanup(
-        scope.name("cloud-cleanup"),
+        cluster.scope.name("cloud-cleanup"),
         CloudCleanupProps(
-            **vars(_network(config, network_id)),
+            **vars(_network(cluster)),
             pod_cidr=str(config.pod_cidr),
             route_prefix_length=config.network.node_cidr_mask_size if has_routes else 0,
             delete_volumes=config.delete_volumes,
             encrypted_volumes=ENCRYPTION in guarded_addons(config),
             is_protected=config.deletion_protection,
         ),
-        opts,
+        # Everything that connects to the cluster waits for this resource, and so for the firewalls.
+        # If the operator's IP address has changed, the firewalls allow it by then.
+        cluster.scope.options(depends_on=[cluster.network.last, *cluster.firewalls]),
     )
 
 
-def destroy_guard(
-    config: ClusterConfig,
-    network_id: pulumi.Input[int],
-    last: Sequence[pulumi.Resource],
-    beside: pulumi.Output[Sequence[pulumi.Resource]],
-    scope: Scope,
-) -> None:
+def declare_destroy_guard(cluster: Assembly, after: Sequence[pulumi.Resource]) -> None:
     """
     Declare `DestroyGuard`, which is deleted first and fails if the rest of a destroy would.
 
-    It must depend on all other resources, or Pulumi deletes them even if the guard fails. `last`
-    are the resources that nothing depends on, and `beside` the same for pools outside the
-    component.
+    It must depend on all other resources, or Pulumi deletes them even if the guard fails.
     """
+    config = cluster.config
+    dns_names = [name for node in cluster.nodes for name in node.get("names", ())]
+    # The state does not list these as dependencies of the servers, which need them only once.
+    for_new_servers = [*cluster.snapshots.values(), cluster.ssh_key]
+    last = [*after, *cluster.control_plane.targets, *for_new_servers, *dns_names]
+    other_pools = ends_of_pools(config.cluster_name)
     DestroyGuard(
-        scope.name("destroy-guard"),
+        cluster.scope.name("destroy-guard"),
         DestroyGuardProps(
-            **vars(_network(config, network_id)),
+            **vars(_network(cluster)),
             pools=[naming.CONTROL_PLANE_POOL, *{pool.name: None for pool in config.pools}],
             stack=stack_label(),
             own_network=config.network.given("id") is None,
             delete_volumes=config.delete_volumes,
         ),
         # Protect the guard too, so that deletion protection also stops a destroy without a preview.
-        scope.options(
-            depends_on=beside.apply(lambda others: [*last, *others]),
+        cluster.scope.options(
+            depends_on=other_pools.apply(lambda pools: [*last, *pools]),
             protect=config.deletion_protection,
         ),
     )
 
 
-def _network(config: ClusterConfig, network_id: pulumi.Input[int]) -> ClusterNetwork:
-    subnets = [str(config.network.control_plane_subnet), str(config.network.worker_subnet)]
-    id_ = cast_input(id_text(network_id))
-    return ClusterNetwork(cluster_name=config.cluster_name, network_id=id_, subnets=subnets)
+def _network(cluster: Assembly) -> ClusterNetwork:
+    network = cluster.config.network
+    return ClusterNetwork(
+        cluster_name=cluster.config.cluster_name,
+        network_id=cast_input(id_text(cluster.network.network_id)),
+        subnets=[str(network.control_plane_subnet), str(network.worker_subnet)],
+    )

@@ -1,6 +1,6 @@
-"""The arguments of a standalone `ControlPlane`, and their validation."""
+"""The IDs, credentials and settings from which a `ControlPlane` declares its resources."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, NotRequired, TypedDict
 
 import pulumi
@@ -9,10 +9,7 @@ from oxide_components.common.facts.nodes import PlannedNode
 from oxide_components.components.api_load_balancer import LoadBalancerAccess
 from oxide_components.components.servers.cluster_args import ClusterArgs
 from oxide_components.components.servers.provider_functions import ClientConfiguration
-from oxide_components.engine.argument_keys import key_problems, missing_arguments
-from oxide_components.errors import Problem
 from oxide_components.provider.nodes.node_info import RosterNode
-from oxide_components.settings.checks.rules import parity_problems
 
 
 class ControlPlaneArgs(TypedDict):
@@ -77,29 +74,3 @@ class ControlPlaneArgs(TypedDict):
     The enabled add-ons, out of `cloudController`, `csi` and `csi.encryptedStorageClass`. Removing
     an entry is rejected while objects in the cluster depend on that add-on. Default: none.
     """
-
-
-def explicit_problems(args: Mapping[str, Any]) -> Iterator[Problem]:
-    """
-    Yield a problem for each invalid entry of `ControlPlaneArgs`. This includes mistakes that would
-    otherwise fail only after the servers have been created.
-    """
-    spec = "pass the components network, firewall, image and secrets instead"
-    yield from key_problems(args, ControlPlaneArgs, spec)
-    if (cluster := args.get("cluster")) is None:
-        return
-    if not isinstance(cluster, Mapping):
-        fix = "use a plain dictionary, whose values may be outputs"
-        yield Problem("cluster", "the argument", "is not a mapping", fix)
-        return
-    yield from missing_arguments(cluster, ClusterArgs, prefix="cluster.")
-    addresses = cluster.get("control_plane_addresses")
-    if isinstance(addresses, list | tuple):
-        yield from parity_problems("controlPlaneAddresses", len(addresses))
-    elif addresses is not None:
-        fix = 'use a plain list, such as ["10.0.0.11"]'
-        yield Problem("cluster.control_plane_addresses", "the argument", "is not a list", fix)
-    if not args.get("public", True) and not cluster.get("network_gateway"):
-        reason = "leaves nodes without a default route, because cluster.network_gateway is not set"
-        fix = "set cluster.network_gateway to the first IP address of the network, such as 10.0.0.1"
-        yield Problem("public", "false", reason, fix)

@@ -53,7 +53,7 @@ def deferred_configs() -> Iterator[DeferredConfigs]:
         resolve(pulumi.Output.from_input(deferred.declared))
 
 
-def nodes_as_wanted(
+def declare_node_updates(
     stages: Sequence[Sequence[NodeInfo]],
     rollout: ChangeInputs,
     roster: Roster,

@@ -1,20 +1,13 @@
 """
 The base class of the components from which a cluster is composed, such as `Network`.
 
-Each of these components, except for `Image`, accepts two kinds of arguments:
-
-- A spec, such as `NetworkSpec`, makes the component part of a cluster. The constructor only stores
-  the spec. `Assembly` declares the resources later, once the specs of all components have been
-  validated together.
-- Explicit arguments, such as `NetworkArgs`, make the component standalone. The constructor declares
-  the resources immediately.
-
-Both cases share the component's `declare` method, which declares the child resources.
+The constructor only stores the arguments, which are called the spec. Once the specs of all
+components have been validated together, `assembly/steps` calls each component's `declare`.
 """
 
 import inspect
-from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, get_origin
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, Any, ClassVar, Self, get_origin
 
 import pulumi
 
@@ -32,13 +25,13 @@ from .update_warnings import with_update_warnings
 class Part(pulumi.ComponentResource):
     """The base class of components that can be composed into a cluster."""
 
+    _type_token: ClassVar[str]
+    _is_protected = False
+
     def __init__(
-        self,
-        type_token: str,
-        name: str,
-        opts: pulumi.ResourceOptions | None,
-        spec: Mapping[str, Any] | None = None,
+        self, name: str, opts: pulumi.ResourceOptions | None, spec: Mapping[str, Any] | None = None
     ) -> None:
+        """`spec` is None for a standalone component."""
         load_provider_modules()
         # The attribute is private, because `pulumi.export` of a component shows its public
         # attributes, and the arguments can contain credentials.
@@ -53,10 +46,17 @@ class Part(pulumi.ComponentResource):
             # `ControlPlane` would deadlock, because the control plane's `Roster` resource waits for
             # the pool's machine configs.
             opts.depends_on = None
-        super().__init__(type_token, name, {}, opts)
+        super().__init__(self._type_token, name, {}, opts)
         warn_of_ignored_options(self, opts)
         if spec is not None:
             self._attached = at_program_end(self._require_cluster, or_when=self._is_attached)
+
+    @classmethod
+    def of_cluster(cls, name: str, opts: pulumi.ResourceOptions) -> Self:
+        """Create the component for a `Cluster`, whose settings take the place of a spec."""
+        part = cls.__new__(cls)
+        Part.__init__(part, name, opts, spec={})
+        return part
 
     @property
     def spec(self) -> Mapping[str, Any] | None:
@@ -95,15 +95,24 @@ class Part(pulumi.ComponentResource):
         Child resources that are declared afterwards depend on `identity` and `after`, and those at
         Hetzner get the cluster's uid and `labels` as labels.
         """
-        self._identity, self._labels = identity, labels
-        waits = pulumi.ResourceOptions(depends_on=[identity, *after])
-        self._options = pulumi.ResourceOptions.merge(self.options, waits)
+        self._identity = identity
+        self._labels = labels
+        self.wait_for([identity, *after])
 
-    def _child(self, **options: Any) -> pulumi.ResourceOptions:
+    def wait_for(self, resources: Sequence[pulumi.Input[pulumi.Resource]]) -> None:
+        """Make the child resources that are declared afterwards depend on `resources`."""
+        dependencies = pulumi.ResourceOptions(depends_on=resources)
+        self._options = pulumi.ResourceOptions.merge(self.options, dependencies)
+
+    def child_options(self, **options: Any) -> pulumi.ResourceOptions:
         return child_options(self, self.options, **options)
 
     def _uid(self) -> pulumi.Output[str]:
-        return self.identity.uid if self.identity else self._attached.apply(lambda one: one.uid)
+        return (
+            self.identity.uid
+            if self.identity
+            else self._attached.apply(lambda identity: identity.uid)
+        )
 
     def _is_attached(self) -> bool:
         return self.identity is not None
@@ -138,8 +147,10 @@ class Part(pulumi.ComponentResource):
             Returns an output that resolves to the attribute's later value. Raises RunError for an
             attribute that is not an output, because it cannot be deferred.
             """
-            own = (one for one in type(self).__mro__ if issubclass(one, Part) and one is not Part)
-            hints = {key: hint for one in own for key, hint in inspect.get_annotations(one).items()}
+            hints: dict[str, Any] = {}
+            for kind in type(self).__mro__:
+                if issubclass(kind, Part) and kind is not Part:
+                    hints |= inspect.get_annotations(kind)
             if name not in hints or self.spec is None or self.identity:
                 raise AttributeError(f"{type(self).__name__!r} object has no attribute {name!r}")
             if get_origin(hints[name]) is not pulumi.Output:
@@ -161,7 +172,7 @@ def _copied(value: Any, above: tuple[int, ...] = ()) -> Any:
     if id(value) in above:
         return value
     if isinstance(value, Mapping):
-        return {key: _copied(one, (*above, id(value))) for key, one in value.items()}
+        return {key: _copied(item, (*above, id(value))) for key, item in value.items()}
     if isinstance(value, list | tuple):
-        return [_copied(one, (*above, id(value))) for one in value]
+        return [_copied(item, (*above, id(value))) for item in value]
     return set(value) if isinstance(value, set) else value

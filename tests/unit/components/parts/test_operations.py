@@ -13,6 +13,10 @@ from tests.support.recording import Recorder, record
 OLD = "urn:pulumi:test::oxide::own:index:Platform$oxide:index:{}::old"
 
 
+class Plane(Part):
+    _type_token = "oxide:index:ControlPlane"
+
+
 @pytest.mark.parametrize(
     "alias",
     [
@@ -34,7 +38,7 @@ def test_operations_gets_the_alias(
 
     def program() -> None:
         opts = pulumi.ResourceOptions(aliases=[alias()])
-        operations.Operations(Part("oxide:index:ControlPlane", "new", opts))
+        operations.Operations(Plane("new", opts))
 
     monkeypatch.setattr(Recorder, "RegisterResource", noting)
     record(program)

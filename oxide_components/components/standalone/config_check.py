@@ -6,6 +6,7 @@ from typing import Any
 import pulumi
 
 from oxide_components.common.facts.naming import CONTROL_PLANE_POOL
+from oxide_components.components.parts.part import Part
 from oxide_components.components.servers.cluster_args import ClusterArgs
 from oxide_components.components.servers.given_patches import GivenPatches, patch_texts
 from oxide_components.components.servers.secret_patch_gate import generate_after
@@ -22,14 +23,10 @@ from oxide_components.provider.machine_config.documents import (
 from oxide_components.settings.checks.node_profiles import NodeProfile, named_patches
 
 
-def after_config_check(
-    component: pulumi.ComponentResource,
-    opts: pulumi.ResourceOptions | None,
-    cluster: ClusterArgs,
-    node: NodeFacts,
-    patches: Sequence[GivenPatches],
-) -> pulumi.ResourceOptions:
-    """Declare a `ConfigCheck`, and return `opts` with a dependency on it, for the servers."""
+def check_config_first(
+    component: Part, cluster: ClusterArgs, node: NodeFacts, patches: Sequence[GivenPatches]
+) -> None:
+    """Declare a `ConfigCheck`, for which the component's later resources wait."""
     # Pulumi interrupts the program if the check fails.
     exit_on_interrupt()
     facts = {key: one for key, one in cluster.items() if key in ClusterFacts.__annotations__}
@@ -61,4 +58,4 @@ def after_config_check(
         f"{name}-config-check", properties, pulumi.ResourceOptions(parent=component)
     )
     generate_after(component, check)
-    return pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(depends_on=[check]))
+    component.wait_for([check])

@@ -1,0 +1,114 @@
+"""Declares a cluster's servers, and the rolling update of its nodes."""
+
+from collections.abc import Sequence
+
+import pulumi
+
+from oxide_components.components.parts.order import DeferredConfigs, declare_node_updates
+from oxide_components.components.servers.join import JoinArgs
+from oxide_components.components.servers.patch_preview import preview_patches
+from oxide_components.components.servers.workers import PlannedPool
+from oxide_components.components.standalone.updates import ends_of_pools
+from oxide_components.engine.dependencies import waits_for
+from oxide_components.settings.cluster_config import ClusterConfig
+
+from . import arguments
+from .autoscaling import declare_autoscaled_pools
+from .context import Assembly
+from .destroy_steps import declare_cloud_cleanup
+
+
+def preview_config_patches(cluster: Assembly) -> None:
+    def preview(validated: ClusterConfig) -> None:
+        preview_patches(
+            arguments.patches_to_preview(validated),
+            machine_secrets=cluster.secrets.machine_secrets,
+            config_contract=cluster.identity.contract,
+            kubernetes_version=cluster.identity.kubernetes_version,
+            parent=cluster.scope.parent,
+        )
+
+    cluster.config.once_validated(preview)
+
+
+def declare_control_planes(
+    cluster: Assembly, configs: pulumi.Output[Sequence[pulumi.Resource]]
+) -> JoinArgs:
+    """Return the values with which workers join the cluster."""
+    shared = arguments.cluster_args(cluster)
+    cluster.control_plane.declare(
+        arguments.control_plane(cluster, shared),
+        arguments.rollout(cluster),
+        configs,
+        protect=cluster.config.deletion_protection,
+        after=[declare_cloud_cleanup(cluster)],
+        unused_addresses=cluster.config.unused_addresses,
+        upgrade_held=arguments.held(cluster.config),
+    )
+    return arguments.join(cluster, shared)
+
+
+def declare_workers(cluster: Assembly) -> None:
+    """The control planes' servers come first, in case Hetzner's capacity or the quota runs out."""
+    # A pool with fallback types tests which type is available by creating temporary servers. The
+    # result is unreliable while another pool creates servers, so pools then go one by one.
+    one_by_one = any(settings.size and settings.fallback_types for _, settings in cluster.pools)
+    network = cluster.config.network
+    earlier_nodes = cluster.control_plane.nodes
+    for pool, settings in cluster.pools:
+        plan = PlannedPool(
+            join=_join_before_upgrade(cluster),
+            pool=arguments.with_all_patches(cluster.config, settings),
+            rdns=network.rdns if network.public_workers else None,
+            roster=cluster.control_plane.roster,
+            ordered_after=[node["server"] for node in earlier_nodes],
+            is_composed=cluster.is_composed,
+        )
+        pool.declare(plan)
+        if one_by_one and pool.nodes:
+            earlier_nodes = pool.nodes
+
+
+def declare_node_configs(cluster: Assembly, configs: DeferredConfigs) -> None:
+    system = arguments.wanted_system(cluster)
+    configs.declare(cluster.nodes, cluster.config.cluster_name, system, cluster.scope)
+
+
+def declare_rolling_update(cluster: Assembly, after: pulumi.Resource) -> list[pulumi.Resource]:
+    """Update control planes, workers, Kubernetes and autoscaled pools. Return what ends last."""
+    plane = cluster.control_plane
+    prerequisites = [
+        plane.gate,
+        cluster.addons.release_drift(after),
+        *cluster.addons.before_configs(after),
+        *waits_for(plane.targets),
+    ]
+    updated = declare_node_updates(
+        [component.nodes for component in cluster.with_nodes],
+        plane.rollout,
+        plane.roster,
+        arguments.wanted_system(cluster),
+        after=prerequisites,
+        scope=cluster.scope,
+    )
+    # The autoscaler is updated after the Kubernetes upgrade, so its nodes get the desired version.
+    # While the upgrade is paused, they get the running version.
+    join = _join_before_upgrade(cluster) if arguments.held(cluster.config) else cluster.join
+    return declare_autoscaled_pools(cluster, join, updated)
+
+
+def declare_rotation_pass(
+    cluster: Assembly, after: Sequence[pulumi.Resource]
+) -> list[pulumi.Resource]:
+    if not cluster.rotation:
+        return []
+    plane = cluster.control_plane
+    plane.provider_guard.enforce(plane.gate)
+    names = [node["name"] for node in cluster.nodes]
+    other_pools = ends_of_pools(cluster.config.cluster_name)
+    return [cluster.rotation.finish(plane.rollout, names, after, other_pools)]
+
+
+def _join_before_upgrade(cluster: Assembly) -> JoinArgs:
+    """New workers get the Kubernetes version that the API servers run before this update."""
+    return {**cluster.join, "kubernetes_version": cluster.control_plane.kubernetes_version}

@@ -1,0 +1,44 @@
+"""Sets the outputs that a program exports for a cluster."""
+
+from collections.abc import Sequence
+
+import pulumi
+
+from oxide_components.components.servers.join import for_export
+from oxide_components.engine.component import none_if_skipped
+from oxide_components.provider.identity.admin_address import warn_of_new_address
+from oxide_components.provider.identity.running_versions import RunningVersions
+from oxide_components.provider.nodes.node_info import node_table
+from oxide_components.settings.outputs import pending_paths
+
+from . import arguments
+from .context import Assembly
+from .summary import print_summary, what_next
+
+
+def set_outputs(
+    cluster: Assembly, versions: RunningVersions, after: Sequence[pulumi.Resource]
+) -> None:
+    """Set `join` and `outputs` of the `ControlPlane`, and log the summary at the end of the run."""
+    config = cluster.config
+    plane = cluster.control_plane
+    plane.join = arguments.join_of_others(cluster)
+    if cluster.rotation:
+        plane.join["machine_secrets"] = cluster.rotation.secrets_after(after)
+    unknown_settings = config.once_validated(pending_paths)
+    plane.outputs = {
+        "endpoint": plane.endpoint,
+        "adminCidrs": none_if_skipped(cluster.admin_cidrs),
+        "nodes": none_if_skipped(node_table(cluster.nodes)),
+        "kubeconfig": plane.kubeconfig,
+        "talosconfig": plane.talosconfig,
+        # Make the whole value secret: YAML programs do not keep nested values secret, and the value
+        # is too long to display.
+        "join": pulumi.Output.secret(for_export(plane.join, unknown_settings)),
+        "versions": versions.after(after, is_held=bool(arguments.held(config))),
+        # Pulumi sorts the outputs by name, so this one is shown last.
+        "whatNext": what_next(plane.kubeconfig),
+    }
+    if config.given("admin_cidrs") is None:
+        warn_of_new_address(cluster.identity.admin_cidrs)
+    print_summary(config.cluster_name, cluster.nodes, plane.outputs, after, cluster.scope.parent)
