@@ -3,7 +3,7 @@ Report words that users would not search for, in the manual and in the product's
 
     .venv/bin/python -m scripts.check_words
 
-The strings include messages, help texts and docstrings. CONTRIBUTING.md has the whole glossary.
+The strings include messages, help texts and docstrings.
 """
 
 import ast

@@ -178,8 +178,7 @@ def test_the_documented_limits_are_those_of_the_code() -> None:
 @pytest.mark.parametrize("page", ["CONTRIBUTING.md", "docs/architecture.md"])
 def test_the_paths_in_the_contributors_pages_exist(page: str) -> None:
     paths = set(re.findall(r"`([a-z_]+/[a-z_/]*(?:\.py)?)`", (ROOT / page).read_text()))
-    # A table row may name a path relative to its directory.
-    bases = [ROOT, ROOT / "lab", *(PACKAGE / one for one in ("", "commands", "nodes", "settings"))]
+    bases = [ROOT, PACKAGE]
 
     def exists(path: str) -> bool:
         return any((base / f"{path}{end}").exists() for base in bases for end in ("", ".py"))
