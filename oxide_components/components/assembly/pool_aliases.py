@@ -25,8 +25,9 @@ def following(pools: Sequence[Any]) -> pulumi.ResourceOptions:
             given = pool.options and pool.options.aliases
             if given and any(node["resource_name"] == args.name for node in pool.nodes):
                 of_node = partial(_node_alias, pool.pulumi_resource_name, args.name)
-                own = pulumi.ResourceOptions(aliases=[computed(of_node, one) for one in given])
-                return pulumi.ResourceTransformationResult(args.props, args.opts.merge(own))
+                aliases = [computed(of_node, alias) for alias in given]
+                options = args.opts.merge(pulumi.ResourceOptions(aliases=aliases))
+                return pulumi.ResourceTransformationResult(args.props, options)
         return None
 
     return pulumi.ResourceOptions(transformations=[aliased])

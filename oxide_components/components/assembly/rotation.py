@@ -52,9 +52,10 @@ class Rotation:
         *,
         protect: bool,
     ) -> None:
-        self._scope, original = scope, secrets.machine_secrets
+        self._scope = scope
+        original = secrets.machine_secrets
         recorded = without_dependencies(none_if_unknown(identity.first_generation))
-        first = recorded.apply(lambda found: int(found or 1))
+        first = recorded.apply(lambda generation: int(generation or 1))
         self._props = props = AuthoritiesProps(
             cluster_name=config.cluster_name,
             generation=config.credentials.generation,
@@ -97,7 +98,7 @@ class Rotation:
         if pulumi.runtime.is_dry_run():
             # In a preview, waiting for the nodes would make the secrets unknown.
             return self.machine_secrets
-        return apply_all(lambda found, *_: found, self.machine_secrets, *waits_for(nodes))
+        return apply_all(lambda secrets, *_: secrets, self.machine_secrets, *waits_for(nodes))
 
     def finish(
         self,
@@ -160,7 +161,7 @@ def _keyring_of(authorities: Authorities, props: AuthoritiesProps) -> pulumi.Out
         text = apply_all(
             lambda first: or_none if first == 1 else authorities.keyring, props.first_generation
         )
-    return pulumi.Output.secret(text.apply(lambda found: Keyring.load(found) if found else None))
+    return pulumi.Output.secret(text.apply(lambda keys: Keyring.load(keys) if keys else None))
 
 
 def _authorities_of(secrets: MachineSecrets) -> str:

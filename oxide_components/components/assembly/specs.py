@@ -119,12 +119,14 @@ class Specs:
                 self._read_nested(f"{path}.{key_of(key)}", inner)
             return
         if is_group(path):
-            reason, fix = "is not a plain mapping", "use a dictionary"
+            reason = "is not a plain mapping"
+            fix = "use a dictionary"
         elif argument and argument.component != "ControlPlane":
             reason = "belongs to a different component"
             fix = f"pass it to the {argument.component} as {argument.name}"
         elif argument and (plane.spec or {}).get(argument.name) is not None:
-            reason, fix = f"is also given as {argument.name}", "remove one of them"
+            reason = f"is also given as {argument.name}"
+            fix = "remove one of them"
         else:
             self._nested.add(path)
             self._set(path, value)
@@ -153,7 +155,8 @@ class Specs:
             reason = f"is a standalone {name}, which a ControlPlane cannot use"
             fix = f"remove {_STANDALONE_KEYS[key]} from the arguments of {part.title}"
         elif part.identity:
-            reason, fix = "is part of a different cluster", f"declare another {name} for this one"
+            reason = "is part of a different cluster"
+            fix = f"declare another {name} for this one"
         else:
             self.links[key] = part
             self._titles[name] = part.title

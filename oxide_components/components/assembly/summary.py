@@ -42,7 +42,7 @@ def print_summary(
         pulumi.log.info(f"To use kubectl and talosctl, run: {_access(kubeconfig)}", parent)
 
     ids = none_if_skipped([node["server"].id for node in nodes])
-    pulumi.Output.all(outputs["versions"], ids, *(one.urn for one in finished)).apply(tell)
+    pulumi.Output.all(outputs["versions"], ids, *(step.urn for step in finished)).apply(tell)
 
 
 def what_next(kubeconfig: pulumi.Output[str]) -> pulumi.Output[str]:
