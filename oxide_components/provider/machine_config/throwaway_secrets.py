@@ -1,8 +1,6 @@
 """Dummy machine secrets for validating configs that are never applied to a node."""
 
-import base64
 from collections.abc import Mapping
-from datetime import UTC, datetime, timedelta
 from typing import Any
 
 
@@ -14,27 +12,9 @@ def throwaway_secrets() -> Mapping[str, Any]:
     generates a config.
     """
     # Import lazily: few previews need it.
-    from cryptography import x509
-    from cryptography.hazmat.primitives import hashes, serialization
-    from cryptography.hazmat.primitives.asymmetric import ec
+    from oxide_components.clients.talos.key_pairs import new_authority
 
-    key, now = ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC)
-    name = x509.Name([x509.NameAttribute(x509.NameOID.ORGANIZATION_NAME, "preview")])
-    certificate = (
-        x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number())
-        .not_valid_before(now - timedelta(days=1))
-        .not_valid_after(now + timedelta(days=1))
-        .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
-        .sign(key, hashes.SHA256())
-    )
-    pem = serialization.Encoding.PEM
-    private = key.private_bytes(
-        pem, serialization.PrivateFormat.TraditionalOpenSSL, serialization.NoEncryption()
-    )
-    authority = {
-        "cert": base64.b64encode(certificate.public_bytes(pem)).decode(),
-        "key": base64.b64encode(private).decode(),
-    }
+    authority = new_authority("preview", "preview")
     authorities = dict.fromkeys(("etcd", "k8s", "k8s_aggregator", "os"), authority)
     return {
         "cluster": {"id": "preview", "secret": "preview"},
