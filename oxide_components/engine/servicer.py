@@ -16,6 +16,7 @@ from pulumi.provider.server import ProviderServicer
 from pulumi.runtime import proto, rpc
 from pulumi.runtime.proto import provider_pb2, status_pb2
 
+from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
 from oxide_components.common.private_names import require
 from oxide_components.common.process.progress import end_progress, interrupt, log_warning, word_with
 from oxide_components.errors import OxideError
@@ -34,9 +35,6 @@ THREADS: Final = 64
 The maximum number of concurrent calls to lifecycle handlers. Each call runs in a thread, because it
 can block for minutes.
 """
-
-_SECRET: Final = {"4dabf18193072939515e22adb298388d": "1b47061264138c4ac30d75fd1eb44270"}
-"""The signature of a secret value in Pulumi's protocol."""
 
 
 class ComponentInputs(dict[str, Any]):
@@ -295,7 +293,7 @@ def _recorded(life_cycle: LifeCycle[Any], properties: Properties) -> Any:
     left_out = NOT_RECORDED if life_cycle.shares_credentials else ()
     values = {name: value for name, value in dump(properties).items() if name not in left_out}
     for name in filter(values.get, life_cycle.secret_outputs):
-        values[name] = {**_SECRET, "value": values[name]}
+        values[name] = {**SECRET_SIGNATURE, "value": values[name]}
     return asyncio.run(rpc.serialize_properties(values, {}))
 
 

@@ -8,8 +8,15 @@ from hcloud.servers import BoundServer
 
 from oxide_components.clients.hetzner.api import PRIMARY_IP, SERVER
 from oxide_components.commands.state.accounts import Accounts
-from oxide_components.commands.state.recorded_cluster import unwrapped
-from oxide_components.commands.state.stack import PulumiCli, exported, identities_of, resources_of
+from oxide_components.commands.state.stack import (
+    PulumiCli,
+    Resource,
+    exported,
+    identities_of,
+    of_type,
+    resources_of,
+    unwrapped,
+)
 from oxide_components.common.facts.certificates import has_expired
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.engine.properties import load
@@ -38,20 +45,19 @@ def targets_of(
     The settings come from `NodeConfig` and `Roster`, which a run records before it changes a node.
     A failed or killed run may never have reached the node's own `Node` resource.
     """
-    state = _State(pulumi)
-    found = [target for name in names if (target := state.target(name, new_address=new_address))]
-    return sorted(found, key=lambda one: not one.props.is_control_plane)
+    deployment = exported(pulumi, "--show-secrets")
+    finder = _TargetFinder(deployment, Accounts(pulumi, deployment))
+    targets = filter(None, (finder.target(name, new_address=new_address) for name in names))
+    return sorted(targets, key=lambda target: not target.props.is_control_plane)
 
 
-class _State:
-    def __init__(self, pulumi: PulumiCli) -> None:
-        self._deployment = exported(pulumi, "--show-secrets")
-        self._accounts = Accounts(pulumi, self._deployment)
-        self._resources = resources_of(self._deployment)
-        self._configs, self._nodes = (
-            {one["inputs"]["node_name"]: one for one in self._of_type(kind)}
-            for kind in ("NodeConfig", "Node")
-        )
+class _TargetFinder:
+    def __init__(self, deployment: Mapping[str, Any], accounts: Accounts) -> None:
+        self._deployment = deployment
+        self._accounts = accounts
+        self._resources = resources_of(deployment)
+        self._configs = self._by_node("NodeConfig")
+        self._nodes = self._by_node("Node")
         self._clusters: dict[str, tuple[RosterProps, dict[str, BoundServer]]] = {}
 
     def target(self, name: str, *, new_address: bool) -> Target | None:
@@ -65,7 +71,7 @@ class _State:
         cluster, servers = self._clusters[roster["urn"]]
         if (server := servers.get(name)) is None or server.status == "deleting":
             return None
-        if all(one.get("id") != str(server.id) for one in self._of_type(SERVER)):
+        if all(one.get("id") != str(server.id) for one in of_type(self._resources, SERVER)):
             raise OxideError(f"The server of {name} is not in the state. Run `oxide recover`")
         if edits_state and not cluster.kubeconfig:
             # An interrupted change has left the only control plane off, or at another address.
@@ -93,12 +99,12 @@ class _State:
             is_bootstrapped=self._is_bootstrapped(cluster.cluster_name),
             retains_address=any(
                 one.get("retainOnDelete") and one["inputs"].get("name") == f"{name}-ipv4"
-                for one in self._of_type(PRIMARY_IP)
+                for one in of_type(self._resources, PRIMARY_IP)
             ),
         )
 
-    def _of_type(self, kind: str) -> list[Any]:
-        return [one for one in self._resources if one["type"] in (kind, f"oxide:index:{kind}")]
+    def _by_node(self, kind: str) -> dict[str, Resource]:
+        return {one["inputs"]["node_name"]: one for one in of_type(self._resources, kind)}
 
     def _settings(self, name: str) -> tuple[NodeConfigProps, Mapping[str, Any]]:
         if name not in self._configs:
@@ -110,7 +116,7 @@ class _State:
         inputs = unwrapped(self._configs[name]["inputs"])
         rosters = [
             one
-            for one in self._of_type("Roster")
+            for one in of_type(self._resources, "Roster")
             if one["inputs"]["cluster_name"] == inputs["cluster_name"]
         ]
         if not (rosters and inputs.get("image_id")):
@@ -160,5 +166,5 @@ class _State:
             (one["inputs"]["cluster_name"], one["inputs"]["role"]) == (cluster, ROLE_CONTROL_PLANE)
             for one in self._configs.values()
         )
-        names = (one["inputs"]["cluster_name"] for one in self._of_type("Bootstrap"))
+        names = (one["inputs"]["cluster_name"] for one in of_type(self._resources, "Bootstrap"))
         return cluster in names or not has_control_planes

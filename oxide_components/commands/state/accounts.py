@@ -11,17 +11,13 @@ from hcloud import Client
 from oxide_components.clients.hetzner import api
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.commands.recovery.lost_objects import View
+from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
 from oxide_components.engine.resource import HCLOUD_PROVIDER, PACKAGE, TOKEN
 
-from .stack import PulumiCli, resources_of
-
-Resource = Mapping[str, Any]
+from .stack import PulumiCli, Resource, of_type, resources_of, secret_value
 
 _HCLOUD: Final = "pulumi:providers:hcloud"
 _OXIDE: Final = f"pulumi:providers:{PACKAGE}"
-
-_SECRET: Final = {"4dabf18193072939515e22adb298388d": "1b47061264138c4ac30d75fd1eb44270"}
-"""The marker of a secret in an exported state."""
 
 
 class Accounts:
@@ -41,9 +37,8 @@ class Accounts:
         pass its result as `of_stack`, so that the stack's config is not read again.
         """
         self._pulumi, self._resources, self._of_stack = pulumi, resources_of(deployment), of_stack
-        self._providers = {
-            one["urn"]: one for one in self._resources if one["type"] in (_HCLOUD, _OXIDE)
-        }
+        providers = of_type(self._resources, _HCLOUD, _OXIDE)
+        self._providers = {provider["urn"]: provider for provider in providers}
 
     @cached_property
     def of_stack(self) -> Account:
@@ -102,7 +97,7 @@ class Accounts:
             recorded = _plain(provider, key)
             if recorded and account in self.of_clusters and recorded != account.token:
                 for properties in (provider["inputs"], provider.get("outputs") or {}):
-                    properties[key] = {**_SECRET, "plaintext": json.dumps(account.token)}
+                    properties[key] = {**SECRET_SIGNATURE, "plaintext": json.dumps(account.token)}
                 renewed = True
         return renewed
 
@@ -151,4 +146,4 @@ def _at_hetzner(resources: Iterable[Resource]) -> list[Resource]:
 
 def _plain(provider: Resource, key: str) -> str:
     value = (provider.get("inputs") or {}).get(key) or ""
-    return str(json.loads(value["plaintext"]) if isinstance(value, Mapping) else value)
+    return str(secret_value(value) if isinstance(value, Mapping) else value)

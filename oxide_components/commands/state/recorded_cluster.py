@@ -1,6 +1,5 @@
 """Read a cluster from the stack's state: its desired nodes and any unfinished operations."""
 
-import json
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -8,7 +7,7 @@ from typing import Any, Final
 
 from oxide_components.clients.hetzner.api import FIREWALL, SERVER
 from oxide_components.common.facts import naming
-from oxide_components.common.facts.firewall_rules import FOR_CURRENT
+from oxide_components.common.facts.firewall_rules import FOR_ADMINISTRATORS, FOR_CURRENT
 from oxide_components.common.facts.nodes import Endpoint, WantedNode
 from oxide_components.engine.compression import unpack
 from oxide_components.engine.properties import load
@@ -20,13 +19,19 @@ from oxide_components.settings.schema.wait_conditions import WaitCondition
 
 from .accounts import Accounts, stack_account
 from .rotated import current_outputs, keyring_of
-from .stack import PulumiCli, exported, identities_of, outputs_of, resources_of
+from .stack import (
+    TYPE_PREFIX,
+    PulumiCli,
+    Resource,
+    exported,
+    identities_of,
+    of_type,
+    outputs_of,
+    resources_of,
+    unwrapped,
+)
 
-Resource = Mapping[str, Any]
-
-_OWN: Final = "oxide:index:"
 _NEEDED: Final = ("nodes", "kubeconfig", "talosconfig")
-_SECRET_MARK: Final = "4dabf18193072939515e22adb298388d"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -75,12 +80,11 @@ class RecordedCluster:
         self.identity: Mapping[str, Any] = next(
             iter(self._properties("ClusterIdentity", "outputs")), {}
         )
-        rosters = (one for one in self._resources if one["type"] == f"{_OWN}Roster")
-        self.account = self.accounts.of(next(rosters, {}))
+        self.account = self.accounts.of(next(iter(of_type(self._resources, "Roster")), {}))
         self.server_ids = {
             naming.node_name(given["name"], given.get("labels") or {}): str(one.get("id"))
-            for one in self._resources
-            if one["type"] == SERVER and (given := unwrapped(one["inputs"]))
+            for one in of_type(self._resources, SERVER)
+            if (given := unwrapped(one["inputs"]))
         }
         """The ID of each server in the state, by node name. Includes removed nodes."""
         self.nodes = list(self._nodes())
@@ -114,15 +118,14 @@ class RecordedCluster:
         cidrs = (
             cidr
             for rule in (rule for one in firewalls for rule in one.get("rules") or ())
-            if str(rule.get("description")).endswith((" for administrators", FOR_CURRENT))
+            if str(rule.get("description")).endswith((FOR_ADMINISTRATORS, FOR_CURRENT))
             for cidr in rule.get("sourceIps") or ()
         )
         return list(dict.fromkeys(cidrs)) or self.outputs.get("adminCidrs") or []
 
     @property
     def is_protected(self) -> bool:
-        identities = (one for one in self._resources if one["type"] == f"{_OWN}ClusterIdentity")
-        return any(one.get("protect") for one in identities)
+        return any(one.get("protect") for one in of_type(self._resources, "ClusterIdentity"))
 
     def inputs(self, kind: str) -> list[dict[str, Any]]:
         """Return the inputs of the cluster's resources of a type. `oxide:index:` is optional."""
@@ -164,8 +167,7 @@ class RecordedCluster:
         return [_name(one["resource"]) for one in begun]
 
     def _properties(self, kind: str, part: str) -> list[dict[str, Any]]:
-        found = (one for one in self._resources if one["type"] in (kind, f"{_OWN}{kind}"))
-        return [unwrapped(one.get(part) or {}) for one in found]
+        return [unwrapped(one.get(part) or {}) for one in of_type(self._resources, kind)]
 
     def _by_node(self, kind: str, part: str) -> dict[str, dict[str, Any]]:
         return {one.get("node_name", ""): one for one in self._properties(kind, part)}
@@ -219,31 +221,25 @@ class RecordedCluster:
 
 
 class _State:
-    """A stack's exported state, with secrets in plain text."""
+    """The clusters in a stack's exported state, which has its secrets in plain text."""
 
-    def __init__(self, pulumi: PulumiCli) -> None:
-        # Read the stack's config and export its state in parallel, because each `pulumi` command
-        # can take a second.
-        with ThreadPoolExecutor() as threads:
-            account = threads.submit(stack_account, pulumi)
-            self.deployment = exported(pulumi, "--show-secrets")
-        self.stack, self.resources = pulumi.stack, resources_of(self.deployment)
-        self.accounts = Accounts(pulumi, self.deployment, account.result())
-        self._ways_in = [
-            unwrapped(one["inputs"])
-            for one in self.resources
-            if one["type"] in (f"{_OWN}Roster", f"{_OWN}ApiGate", f"{_OWN}ClusterIdentity")
-        ]
-        self.names = list(dict.fromkeys(one["cluster_name"] for one in self._ways_in))
+    def __init__(self, stack: str | None, deployment: dict[str, Any], accounts: Accounts) -> None:
+        self.stack = stack
+        self.deployment = deployment
+        self.accounts = accounts
+        self.resources = resources_of(deployment)
+        sources = of_type(self.resources, "Roster", "ApiGate", "ClusterIdentity")
+        self._inputs = [unwrapped(resource["inputs"]) for resource in sources]
+        self.names = list(dict.fromkeys(inputs["cluster_name"] for inputs in self._inputs))
         """Names of the clusters in which the stack has nodes."""
 
     def outputs(self) -> dict[str, Any]:
-        roots = (one for one in self.resources if one["type"] == "pulumi:pulumi:Stack")
-        return dict(unwrapped(next(roots, {}).get("outputs") or {}))
+        root: Resource = next(iter(of_type(self.resources, "pulumi:pulumi:Stack")), {})
+        return dict(unwrapped(root.get("outputs") or {}))
 
     def unexported(self, name: str, *, partial: bool = False) -> RecordedCluster | None:
         """Read a cluster without the outputs. None if a credential is missing, unless `partial`."""
-        own = [one for one in self._ways_in if one["cluster_name"] == name]
+        own = [one for one in self._inputs if one["cluster_name"] == name]
         found = {key: one[key] for one in own for key in CREDENTIALS if one.get(key)}
         if partial:
             found = dict.fromkeys(CREDENTIALS, "") | found
@@ -251,9 +247,18 @@ class _State:
         return RecordedCluster(outputs, self) if found.keys() == CREDENTIALS else None
 
 
+def _read_state(pulumi: PulumiCli) -> _State:
+    # Read the stack's config and export its state in parallel, because each `pulumi` command can
+    # take a second.
+    with ThreadPoolExecutor() as threads:
+        account = threads.submit(stack_account, pulumi)
+        deployment = exported(pulumi, "--show-secrets")
+    return _State(pulumi.stack, deployment, Accounts(pulumi, deployment, account.result()))
+
+
 def recorded_cluster(pulumi: PulumiCli, *, partial: bool = False) -> RecordedCluster:
     """Return the selected or only cluster. With `partial`, it need not have credentials yet."""
-    state = _State(pulumi)
+    state = _read_state(pulumi)
     try:
         return RecordedCluster(outputs_of(state.outputs(), pulumi.cluster, _NEEDED), state)
     except OxideError:
@@ -266,7 +271,7 @@ def recorded_cluster(pulumi: PulumiCli, *, partial: bool = False) -> RecordedClu
 
 def recorded_clusters(pulumi: PulumiCli) -> list[RecordedCluster]:
     """Return all clusters in which the stack has nodes, with or without stack outputs."""
-    state = _State(pulumi)
+    state = _read_state(pulumi)
     return list(filter(None, map(state.unexported, state.names)))
 
 
@@ -278,7 +283,7 @@ def _of_cluster(state: _State, name: str) -> Iterator[Resource]:
         inputs = one.get("inputs") or {}
         if one.get("parent") in inside:
             inside.add(one["urn"])
-        if _OWN in one["urn"] and not one.get("delete"):
+        if TYPE_PREFIX in one["urn"] and not one.get("delete"):
             # Also match by the cluster name in the inputs or labels, because a separately declared
             # worker pool is not a child of its cluster's component.
             label = (unwrapped(inputs.get("labels")) or {}).get(naming.LABEL_CLUSTER)
@@ -290,14 +295,3 @@ def _of_cluster(state: _State, name: str) -> Iterator[Resource]:
 def _name(resource: Resource) -> str:
     node = (resource.get("inputs") or {}).get("node_name")
     return str(node or resource["urn"].rpartition("::")[2])
-
-
-def unwrapped(value: Any) -> Any:
-    """Recursively replace secrets with their plain values, in a state from `--show-secrets`."""
-    if isinstance(value, list):
-        return [unwrapped(one) for one in value]
-    if not isinstance(value, dict):
-        return value
-    if _SECRET_MARK in value and "plaintext" in value:
-        return unwrapped(json.loads(value["plaintext"]))
-    return {key: unwrapped(one) for key, one in value.items()}

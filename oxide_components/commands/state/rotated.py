@@ -5,7 +5,6 @@ The credentials in the stack outputs can be outdated, because a run that fails d
 does not update the outputs.
 """
 
-import json
 from collections.abc import Mapping
 from typing import Any
 
@@ -15,9 +14,7 @@ from oxide_components.provider.rotation.keyring import (
     rotated_talosconfig,
 )
 
-from .stack import PulumiCli, exported, identities_of, resources_of
-
-AUTHORITIES = "oxide:index:Authorities"
+from .stack import PulumiCli, exported, identities_of, of_type, resources_of, secret_value
 
 
 def with_keyrings(pulumi: PulumiCli) -> dict[str, Any]:
@@ -28,7 +25,7 @@ def with_keyrings(pulumi: PulumiCli) -> dict[str, Any]:
     then does the state hold rotated CAs to read.
     """
     state = exported(pulumi)
-    has_rotated = any(one["type"] == AUTHORITIES for one in resources_of(state))
+    has_rotated = bool(of_type(resources_of(state), "Authorities"))
     return exported(pulumi, "--show-secrets") if has_rotated else state
 
 
@@ -41,9 +38,9 @@ def keyring_of(state: Mapping[str, Any], outputs: Mapping[str, Any]) -> Keyring 
     """
     name = (outputs.get("join") or {}).get("name")
     is_only = name is None and len(identities_of(state)) == 1
-    for one in resources_of(state):
-        if one["type"] == AUTHORITIES and (is_only or one["inputs"]["cluster_name"] == name):
-            return Keyring.load(json.loads(one["outputs"]["keyring"]["plaintext"]))
+    for authorities in of_type(resources_of(state), "Authorities"):
+        if is_only or authorities["inputs"]["cluster_name"] == name:
+            return Keyring.load(secret_value(authorities["outputs"]["keyring"]))
     return None
 
 

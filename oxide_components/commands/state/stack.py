@@ -6,13 +6,19 @@ import shlex
 import shutil
 import signal
 import subprocess
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
 from oxide_components.errors import OxideError
 from oxide_components.own_command import spelled
+
+Resource = Mapping[str, Any]
+"""A resource in an exported state."""
+
+TYPE_PREFIX: Final = "oxide:index:"
 
 _ADVISED: Final = re.compile(
     r"(?:`pulumi (?:config (?:set|rm)|up|refresh|destroy|state unprotect)"
@@ -171,12 +177,31 @@ def resources_of(deployment: Mapping[str, Any]) -> list[dict[str, Any]]:
     return deployment.get("deployment", {}).get("resources") or []
 
 
-def identities_of(deployment: Mapping[str, Any]) -> list[dict[str, Any]]:
-    """
-    Return the `ClusterIdentity` resources in an exported state. Each of them records the UID,
-    versions and immutable settings of one cluster.
-    """
-    return [one for one in resources_of(deployment) if one["type"] == "oxide:index:ClusterIdentity"]
+def of_type(resources: Iterable[Resource], *types: str) -> list[Resource]:
+    """Select resources by type token. The prefix `oxide:index:` is optional."""
+    tokens = {token if ":" in token else TYPE_PREFIX + token for token in types}
+    return [resource for resource in resources if resource["type"] in tokens]
+
+
+def identities_of(deployment: Mapping[str, Any]) -> list[Resource]:
+    """Return the resources that record each cluster's UID, versions and immutable settings."""
+    return of_type(resources_of(deployment), "ClusterIdentity")
+
+
+def secret_value(secret: Mapping[str, str]) -> Any:
+    """Decode a secret in a state from `--show-secrets`."""
+    return json.loads(secret["plaintext"])
+
+
+def unwrapped(value: Any) -> Any:
+    """Recursively replace secrets with their plain values, in a state from `--show-secrets`."""
+    if isinstance(value, list):
+        return [unwrapped(entry) for entry in value]
+    if not isinstance(value, dict):
+        return value
+    if value.keys() >= {*SECRET_SIGNATURE, "plaintext"}:
+        return unwrapped(secret_value(value))
+    return {key: unwrapped(entry) for key, entry in value.items()}
 
 
 def apis_of(
@@ -186,9 +211,8 @@ def apis_of(
 
     The state must have been exported with `--show-secrets`.
     """
-    for resource in resources_of(deployment):
-        if resource["type"] == "oxide:index:ApiGate":
-            # Skip a cluster whose kubeconfig an older release stored in a different format.
-            with suppress(OxideError, OSError, KeyError, TypeError, ValueError):
-                kubeconfig = json.loads(resource["inputs"]["kubeconfig"]["plaintext"])
-                yield resource["inputs"]["cluster_name"], KubernetesApi(kubeconfig, timeout)
+    for gate in of_type(resources_of(deployment), "ApiGate"):
+        # Skip a cluster whose kubeconfig an older release stored in a different format.
+        with suppress(OxideError, OSError, KeyError, TypeError, ValueError):
+            kubeconfig = secret_value(gate["inputs"]["kubeconfig"])
+            yield gate["inputs"]["cluster_name"], KubernetesApi(kubeconfig, timeout)

@@ -10,8 +10,8 @@ from hcloud import Client
 
 from oxide_components.clients.hetzner.billing import look_up_billing
 from oxide_components.clients.hetzner.client import by_id
-from oxide_components.commands.state.recorded_cluster import RecordedCluster, unwrapped
-from oxide_components.commands.state.stack import resources_of
+from oxide_components.commands.state.recorded_cluster import RecordedCluster
+from oxide_components.commands.state.stack import of_type, resources_of, unwrapped
 from oxide_components.common.facts.naming import LABEL_CLUSTER
 from oxide_components.settings.catalogue import Catalogue, catalogue_of
 
@@ -38,8 +38,8 @@ def image_ids(cluster: RecordedCluster) -> dict[str, str | None]:
     """
     built = {
         one["outputs"]["architecture"]: unwrapped(one["outputs"].get("image_id"))
-        for one in resources_of(cluster.deployment)
-        if one["type"] == "oxide:index:TalosImage" and one["inputs"]["cluster_name"] == cluster.name
+        for one in of_type(resources_of(cluster.deployment), "TalosImage")
+        if one["inputs"]["cluster_name"] == cluster.name
     }
     exported = cluster.join.get("images") or {}
     # If talos.image has changed, the nodes' settings have the new ID.

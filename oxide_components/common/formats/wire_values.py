@@ -1,6 +1,9 @@
 """Undoes the changes that Pulumi's protocol makes to a value."""
 
-from typing import Any
+from typing import Any, Final
+
+SECRET_SIGNATURE: Final = {"4dabf18193072939515e22adb298388d": "1b47061264138c4ac30d75fd1eb44270"}
+"""Marks a secret value in Pulumi's protocol and in an exported state."""
 
 
 def with_integers(value: Any) -> Any:
