@@ -10,6 +10,7 @@ from typing import Any
 
 from oxide_components.common.facts.nodes import Endpoint
 
+from .node_api import schematic_in
 from .talosctl import Talosctl, TalosError
 from .volume_status import VolumeStatus, volume_of
 
@@ -41,12 +42,11 @@ class TalosNodes:
         Return the Image Factory schematic ID of each node. The ID is empty if the node's image is
         not from the Image Factory.
         """
-        found = dict.fromkeys(self._addresses, "")
-        for one in self._get("extensions"):
-            metadata = one["spec"].get("metadata") or {}
-            if metadata.get("name") == "schematic":
-                found[one["node"]] = metadata.get("version", "")
-        return found
+        extensions = self._get("extensions")
+        return {
+            address: schematic_in(one for one in extensions if one["node"] == address)
+            for address in self._addresses
+        }
 
     def volumes(self) -> dict[str, list[VolumeStatus]]:
         found: dict[str, list[VolumeStatus]] = {}

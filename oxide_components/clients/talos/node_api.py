@@ -4,8 +4,9 @@ to the node.
 """
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from typing import Any
 
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.common.formats import go_yaml
@@ -62,6 +63,15 @@ def service_of(answer: str) -> Service:
     return Service(state=values["STATE"], event=event, is_given_up=is_given_up)
 
 
+def schematic_in(extensions: Iterable[Mapping[str, Any]]) -> str:
+    """Return the schematic ID among a node's extensions. Empty unless from the Image Factory."""
+    for extension in extensions:
+        metadata = (extension.get("spec") or {}).get("metadata") or {}
+        if metadata.get("name") == "schematic":
+            return str(metadata.get("version", ""))
+    return ""
+
+
 class TalosNode:
     """
     A client for the Talos API of one node. Methods raise TalosError if a call fails or cannot be
@@ -91,12 +101,10 @@ class TalosNode:
     def config(self, timeout: float = 30) -> str:
         """Return the node's running machine config."""
         # In YAML output, the resource's `spec` is the config as a string.
-        answer = self.ask("get", "machineconfig", "v1alpha1", "-o", "yaml", timeout=timeout)
-        try:
-            return str(go_yaml.load(answer)["spec"])
-        except (go_yaml.YAMLError, KeyError, TypeError):
-            # Omit the parser's message, which would quote the config.
-            raise TalosError(f"{self.name} did not return a machine config") from None
+        match self.get("machineconfig", "v1alpha1", what="a machine config", timeout=timeout):
+            case [{"spec": config}]:
+                return str(config)
+        raise TalosError(f"{self.name} did not return a machine config") from None
 
     def apply(self, config: str, *, staged: bool = False) -> bool:
         """
@@ -149,15 +157,7 @@ class TalosNode:
         Return the Image Factory schematic ID of the node's image, or an empty string if the image
         is not from the Image Factory.
         """
-        try:
-            documents = go_yaml.load_all(self.ask("get", "extensions", "-o", "yaml"))
-        except go_yaml.YAMLError:
-            raise TalosError(f"{self.name} did not return its extensions") from None
-        for document in documents:
-            metadata = ((document or {}).get("spec") or {}).get("metadata") or {}
-            if metadata.get("name") == "schematic":
-                return str(metadata.get("version", ""))
-        return ""
+        return schematic_in(self.get("extensions", what="its extensions"))
 
     def reboot(self) -> None:
         """
@@ -170,6 +170,15 @@ class TalosNode:
         except TalosError as error:
             if not is_lost(error):
                 raise
+
+    def get(self, *resource: str, what: str, timeout: float = _PROBE_TIMEOUT) -> list[Any]:
+        """Return the resources that `talosctl get` lists. `what` names them in an error."""
+        answer = self.ask("get", *resource, "-o", "yaml", timeout=timeout)
+        try:
+            return [document for document in go_yaml.load_all(answer) if document]
+        except go_yaml.YAMLError:
+            # Omit the parser's message, which could quote a machine config.
+            raise TalosError(f"{self.name} did not return {what}") from None
 
     def ask(self, *args: str, timeout: float = _PROBE_TIMEOUT) -> str:
         """

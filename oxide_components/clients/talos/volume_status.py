@@ -4,8 +4,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from oxide_components.common.formats import go_yaml
-
 from .node_api import TalosNode
 from .talosctl import TalosError
 
@@ -53,8 +51,4 @@ def volume_of(resource: Mapping[str, Any]) -> VolumeStatus:
 
 def volumes_of(node: TalosNode) -> list[VolumeStatus]:
     """Return all volumes of a node. Raises TalosError if the node does not report them."""
-    try:
-        resources = go_yaml.load_all(node.ask("get", "volumestatus", "-o", "yaml"))
-        return [volume_of(one) for one in resources if one]
-    except go_yaml.YAMLError:
-        raise TalosError(f"{node.name} did not return its volumes") from None
+    return [volume_of(resource) for resource in node.get("volumestatus", what="its volumes")]
