@@ -4,7 +4,6 @@ Makes `Cluster` and `WorkerPool` available to Pulumi programs in languages other
 This module generates the Pulumi package schema, and creates the components on request.
 """
 
-import re
 from collections.abc import Mapping
 from dataclasses import MISSING, is_dataclass
 from typing import Any, Final, Literal, cast, get_args, get_origin
@@ -29,6 +28,7 @@ from oxide_components.settings.schema.declaration import (
     Setting,
     descriptions,
     key_of,
+    name_of,
     settings_of,
     unwrapped,
     without_pages,
@@ -71,7 +71,7 @@ def construct(
         # components receive plain values, and so cannot tell which ones are secret.
         dry_run.send(secrets=[plain_args[key] for key in given.secret_keys - {"join"}])
     if type_token == naming.TYPE_WORKER_POOL:
-        args = {re.sub("([A-Z])", r"_\1", key).lower(): one for key, one in plain_args.items()}
+        args = {name_of(key): value for key, value in plain_args.items()}
         join = pulumi.Output.from_input(given["join"]).apply(lambda _: given.plain["join"])
         # The engine skips provider functions whose arguments depend on a component of a YAML
         # program. So only the pool's resources depend on the cluster, and are deleted before it.

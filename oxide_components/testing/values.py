@@ -4,6 +4,8 @@ from typing import Any
 
 from pulumi.runtime import rpc
 
+from oxide_components.settings.schema.declaration import name_of
+
 CERTIFICATE = {"cert": "Y2VydA==", "key": "c2VjcmV0LWtleQ=="}
 
 MACHINE_SECRETS = {
@@ -43,10 +45,7 @@ current-context: x
 def snake(value: Any) -> Any:
     """Convert a provider's result to snake_case keys, as the SDK does."""
     if isinstance(value, dict):
-        return {
-            "".join(f"_{c.lower()}" if c.isupper() else c for c in key): snake(entry)
-            for key, entry in value.items()
-        }
+        return {name_of(key): snake(entry) for key, entry in value.items()}
     return value
 
 

@@ -5,7 +5,6 @@ Follows what a program's transformations do to a server, whose changes Pulumi mo
 which shows their result only in the outputs of resources that it updates.
 """
 
-import re
 from collections.abc import Callable, Mapping
 from copy import copy
 from functools import partial
@@ -20,6 +19,7 @@ from oxide_components.engine.component import apply_all, computed
 from oxide_components.engine.properties import cast_input
 from oxide_components.errors import listed
 from oxide_components.provider.hetzner.custom_labels import Labels, without_reserved
+from oxide_components.settings.schema.declaration import name_of
 
 Warn = Callable[[str], None]
 
@@ -76,8 +76,9 @@ class TransformedServer:
     def _finish(
         self, args: pulumi.ResourceTransformationArgs
     ) -> pulumi.ResourceTransformationResult:
-        ignored = {*map(_snake_case, args.opts.ignore_changes or ())} - {"labels"}
-        final = {_snake_case(key): value for key, value in args.props.items()}
+        # Pulumi also accepts the provider's spelling of an input, such as `deleteProtection`.
+        ignored = {*map(name_of, args.opts.ignore_changes or ())} - {"labels"}
+        final = {name_of(key): value for key, value in args.props.items()}
         self._ignored = {
             key: value
             for key, value in final.items()
@@ -160,10 +161,5 @@ def _contains(recorded: Any, value: Any) -> bool:
         return all(any(_contains(one, entry) for one in recorded or ()) for entry in value)
     if isinstance(value, Mapping) or hasattr(value, "__dict__"):
         fields = (value if isinstance(value, Mapping) else vars(value)).items()
-        return all(_contains(getattr(recorded, _snake_case(k), None), one) for k, one in fields)
+        return all(_contains(getattr(recorded, name_of(k), None), one) for k, one in fields)
     return value is None or value == recorded or not (value or recorded)
-
-
-def _snake_case(key: str) -> str:
-    """Pulumi also accepts the provider's own spelling of an input, such as `deleteProtection`."""
-    return key if key.islower() else re.sub("[A-Z]", r"_\g<0>", key).lower()

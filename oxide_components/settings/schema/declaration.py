@@ -172,6 +172,11 @@ def key_of(name: str) -> str:
     return first + "".join(map(str.capitalize, others))
 
 
+def name_of(key: str) -> str:
+    """Convert a camelCase key to a Python name: `workerPools` becomes `worker_pools`."""
+    return re.sub("[A-Z]", r"_\g<0>", key).lower()
+
+
 class Unresolved:
     """The placeholder for a Pulumi Output or an awaitable in a component's arguments."""
 
