@@ -95,9 +95,7 @@ class Addons:
         Node updates wait for it, because no node becomes healthy while Cilium's objects are
         missing.
         """
-        addons = self._config.addons
-        charts = (self._config.cilium, addons.cloud_controller, addons.csi, addons.metrics_server)
-        enabled = [chart for chart in charts if chart]
+        enabled = [self._config.cilium, *self._config.addons.enabled]
         values = [input_of(chart, lambda own: own.values) for chart in enabled]
         objects = computed(partial(_objects, enabled), *values)
         props = ReleaseDriftProps(

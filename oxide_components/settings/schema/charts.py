@@ -7,7 +7,7 @@ from typing import Annotated, Any, ClassVar, Final, Literal
 from oxide_components.common.facts import versions
 from oxide_components.common.formats.spellings import chosen
 
-from .declaration import BOOL_OR_MAPPING, INPUT, Between, Format
+from .declaration import BOOL_OR_MAPPING, INPUT, Between, Format, settings_of
 from .invalid_values import SettingsGroup
 from .kinds import ChartVersion, CiliumVersion, Path, Seconds
 
@@ -169,17 +169,6 @@ class CiliumSettings(CiliumModes, Chart):
     """
 
 
-OFFICIAL: Final = frozenset({_HCLOUD_CHARTS, MetricsServer.official, CiliumSettings.official})
-"""The URLs of the official Helm repositories of Cilium and the add-ons."""
-
-SETTING_OF_RELEASE: Final = {
-    CiliumSettings.chart: "cilium",
-    CloudController.chart: "addons.cloudController",
-    CsiAddon.chart: "addons.csi",
-    MetricsServer.chart: "addons.metricsServer",
-}
-
-
 @dataclass(frozen=True, kw_only=True)
 class Addons(SettingsGroup):
     """The optional add-ons of a cluster. An add-on that is not set is disabled."""
@@ -196,3 +185,19 @@ class Addons(SettingsGroup):
     Installs metrics-server, for `kubectl top` and pod autoscaling (HPA). Also installs a controller
     that approves the kubelets' requests for serving certificates.
     """
+
+    @property
+    def enabled(self) -> list[Chart]:
+        charts = (getattr(self, addon.name) for addon in settings_of(Addons))
+        return [chart for chart in charts if chart]
+
+
+_CHARTS: Final[Mapping[str, type[Chart]]] = {
+    "cilium": CiliumSettings,
+    **{f"addons.{addon.key}": addon.type for addon in settings_of(Addons)},
+}
+
+OFFICIAL: Final = frozenset(chart.official for chart in _CHARTS.values())
+"""The URLs of the official Helm repositories of Cilium and the add-ons."""
+
+SETTING_OF_RELEASE: Final = {chart.chart: setting for setting, chart in _CHARTS.items()}
