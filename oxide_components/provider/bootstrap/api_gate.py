@@ -118,7 +118,7 @@ def _obstacle(props: ApiGateProps) -> str:
         return gone
     with Talosctl(props.talosconfig) as talosctl:
         machine = TalosNode(talosctl, node.name, node.private_address, [node])
-        blocked = blocked_reason(machine, node.public_address * node.is_public)
+        blocked = blocked_reason(machine, node.public_address if node.is_public else "")
         return blocked or startup_obstacle(machine, is_control_plane=True)
 
 

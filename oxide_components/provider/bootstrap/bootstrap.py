@@ -1,7 +1,13 @@
 """
-Bootstrap etcd on the first control plane, without ever starting a second etcd cluster.
+Bootstraps etcd on the first control plane, once in a cluster's life.
 
-Only a new cluster is bootstrapped with an empty etcd. Any later bootstrap restores a snapshot.
+`talosctl bootstrap` starts a new etcd cluster, which the other control planes then join. Running it
+again on an empty node, such as a replaced first control plane, would start a second cluster beside
+the first. Two rules prevent that:
+
+1. Only the creation of the `Bootstrap` resource starts an empty etcd. An update bootstraps only to
+   restore a snapshot.
+2. `_bootstrap_once` proceeds only if every control plane confirms that it has no etcd data.
 """
 
 import re
@@ -45,8 +51,6 @@ ETCD_TIMEOUT = 600.0
 RESTORE_TIMEOUT = 600.0
 """Timeout in seconds for uploading a snapshot to a control plane."""
 
-_ALREADY = re.compile(r"AlreadyExists|already bootstrapped|etcd data directory is not empty")
-
 _MAYBE_LOCKED_OUT = (
     ". If they are running, the firewall may be blocking this machine: add its public IPv4 "
     "address to adminCidrs (docs/troubleshooting.md, 'Locked out')"
@@ -59,36 +63,52 @@ _MAYBE_NOT_BOOTED = (
     f"{DESTROY}. Create it again with the corrected settings"
 )
 
-_NO_LONGER = "backup.restoreFrom is no longer needed: `pulumi config rm --path backup.restoreFrom`"
+_CLEAN_UP = "backup.restoreFrom is no longer needed: `pulumi config rm --path backup.restoreFrom`"
 
-_NOT_YET = re.compile(r"FailedPrecondition|Unavailable")
+_ALREADY_DONE = re.compile(r"AlreadyExists|already bootstrapped|etcd data directory is not empty")
+
+_STILL_BOOTING = re.compile(r"FailedPrecondition|Unavailable")
 """Errors from a node that is still booting: its clock is not synced, or containerd is not up."""
 
 
+class _StillBootingError(TalosError):
+    """A node cannot be bootstrapped yet."""
+
+
 class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
-    """
-    Bootstraps etcd only if every control plane confirms that it has no etcd data.
-
-    A replaced first control plane therefore never starts a second cluster, even while the existing
-    cluster is restarting.
-    """
-
     reads_inputs = True
+
+    def create(self, props: BootstrapProps) -> BootstrapProps:
+        _bootstrap_once(props, is_new=True)
+        return props
+
+    def update(self, _olds: BootstrapProps, news: BootstrapProps) -> BootstrapProps:
+        if not news.restore_from:
+            _attach_servers(news)
+        elif data_holder := _bootstrap_once(news, is_new=False):
+            log_warning(
+                news.urn,
+                f"nothing was restored by this run, because {data_holder} already has etcd data; "
+                f"{_CLEAN_UP}",
+            )
+        else:
+            log_info(news.urn, f"etcd was restored from {news.restore_from}; {_CLEAN_UP}")
+        return news
 
     def filled(self, olds: BootstrapProps | None, news: BootstrapProps) -> BootstrapProps:
         """Keep `contact` unless its server is off or deleted; then choose the first running one."""
         if olds is None or not olds.control_planes:
             return news
-        running = {name for name, one in (olds.seen() or {}).items() if one.status != "off"}
+        servers = olds.list_servers() or {}
         names = [node.name for node in news.control_planes if is_known(node.name)]
-        usable = [name for name in names if name in running]
-        if not usable or (olds.contact or names[0]) in usable:
+        running = [name for name in names if name in servers and servers[name].status != "off"]
+        if not running or (olds.contact or names[0]) in running:
             return replace(news, contact=olds.contact)
-        return replace(news, contact=usable[0])
+        return replace(news, contact=running[0])
 
     def check(self, olds: BootstrapProps | None, news: BootstrapProps) -> Iterable[str]:
         """Reject recreating control planes if etcd would lose its data or its quorum."""
-        refusal = refusals.refused(olds, news)
+        refusal = refusals.creation_refusal(olds, news)
         return [refusal] if refusal else []
 
     def diff(self, olds: BootstrapProps, news: BootstrapProps) -> bool:
@@ -102,37 +122,22 @@ class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
                 f"backup.restoreFrom: etcd will be restored from {news.restore_from}, unless a "
                 "control plane already has etcd data",
             )
-        is_outside = is_known(news.outside) and bool(news.outside) and news.outside != olds.outside
-        return bool(news.restore_from) or is_outside or olds.contact != news.contact
-
-    def create(self, props: BootstrapProps) -> BootstrapProps:
-        _bootstrap(props, is_new=True)
-        return props
-
-    def update(self, _olds: BootstrapProps, news: BootstrapProps) -> BootstrapProps:
-        if not news.restore_from:
-            _attach(news)
-        elif holder := _bootstrap(news):
-            log_warning(
-                news.urn,
-                f"nothing was restored by this run, because {holder} already has etcd data; "
-                f"{_NO_LONGER}",
-            )
-        else:
-            log_info(news.urn, f"etcd was restored from {news.restore_from}; {_NO_LONGER}")
-        return news
+            return True
+        if is_known(news.outside) and news.outside and news.outside != olds.outside:
+            return True
+        return olds.contact != news.contact
 
     def read(self, props: BootstrapProps) -> BootstrapProps:
         """Reject another project's token, and warn if etcd has lost its quorum."""
-        if (seen := props.seen()) is None:
+        if (servers := props.list_servers()) is None:
             return props
         # Fail the refresh, which would otherwise remove all Hetzner resources from the state.
-        if refusal := refusals.another_project(props, seen):
+        if refusal := refusals.wrong_project_refusal(props, servers):
             raise OxideError(refusal)
         nodes = props.control_planes
-        left = [node for node in nodes if node.name in seen]
-        gone = [node.name for node in nodes if node not in left]
-        if reason := refusals.lost_quorum(gone, len(nodes), left, props.talosconfig):
+        remaining = [node for node in nodes if node.name in servers]
+        deleted = [node.name for node in nodes if node.name not in servers]
+        if reason := refusals.lost_quorum_reason(deleted, len(nodes), remaining, props.talosconfig):
             # This explains why the refresh of Kubernetes objects fails.
             log_warning(props.urn, reason)
         return props
@@ -149,110 +154,141 @@ class Bootstrap(
     """The control plane from which the kubeconfig is fetched. None means the first one."""
 
 
-def _bootstrap(props: BootstrapProps, *, is_new: bool = False) -> str | None:
-    """Bootstrap etcd, or return the name of a control plane that already has etcd data."""
-    nodes, urn, snapshot = props.control_planes, props.urn, props.restore_from
-    first = nodes[0]
+def _bootstrap_once(props: BootstrapProps, *, is_new: bool) -> str | None:
+    """Bootstrap etcd, unless a control plane already has etcd data. Then return that one's name."""
+    first = props.control_planes[0]
     with props.locked() as talosctl:
-        _attach(props)
-        holder = _holder_of_data(talosctl, props, is_new=is_new)
+        _attach_servers(props)
+        data_holder = _find_data_holder(talosctl, props, is_new=is_new)
         if is_new:
             _end_first_boot(props)
-        if holder is None:
-            if snapshot:
-                log_progress(urn, f"restoring etcd from {snapshot}")
+        if data_holder is None:
+            if props.restore_from:
+                log_progress(props.urn, f"restoring etcd from {props.restore_from}")
             wait_until(
                 f"the bootstrap of {first.name}",
-                urn,
+                props.urn,
                 ETCD_TIMEOUT,
-                lambda: _bootstrap_refusal(talosctl, first, snapshot),
+                lambda: _talosctl_bootstrap(talosctl, first, props.restore_from),
+                silence=(_StillBootingError,),
             )
-        # If a restore was skipped, mention the node that has etcd data in the progress message. If
-        # its etcd has no quorum, this wait times out, and that data is what blocks the restore.
-        where = f"etcd with its data on {holder}" if snapshot and holder else "etcd"
-        machine = TalosNode(talosctl, first.name, first.private_address, [first])
-        wait_for(
-            where,
-            urn,
-            ETCD_TIMEOUT,
-            # After a bootstrap, check only the first control plane. The others wait to join it.
-            lambda: _no_member_reason(talosctl, nodes if holder else [first]),
-            lambda: None if holder else _bootstrap_again(talosctl, machine, props),
-            lambda: _stop_if_blocked(machine, first),
-        )
-        # Wait for the kubelet, which starts the API server that the rest of the run needs.
-        wait_for(
-            first.name,
-            urn,
-            BOOT_TIMEOUT,
-            lambda: _no_kubelet_reason(machine),
-            lambda: revive_kubelet(machine, urn),
-        )
-        if snapshot and holder is None:
-            # Wait for all members here: if a restore reuses the existing servers, no other resource
-            # waits for them.
-            wait_until(
-                "the control planes to join etcd",
-                urn,
-                ETCD_TIMEOUT,
-                lambda: "; ".join(etcd.unhealthy_reasons(talosctl, nodes)) or None,
-            )
-    return holder
+        _wait_for_startup(talosctl, props, data_holder)
+    return data_holder
 
 
-def _attach(props: BootstrapProps) -> None:
-    """Attach servers whose creation failed partway: the API load balancer accepts no others."""
+def _talosctl_bootstrap(talosctl: Talosctl, node: Endpoint, snapshot: str | None) -> None:
+    flags = [f"--recover-from={snapshot}"] if snapshot else []
+    if snapshot and is_copied(snapshot):
+        flags.append("--recover-skip-hash-check")
     try:
-        servers = {
-            str(one.id): one for one in Project.of(props.run, props.cluster_name).all("server")
-        }
-    except HetznerError:
-        # Continue: usually all servers are attached already.
-        return
-    for node in props.control_planes:
-        if (server := servers.get(node.server_id)) is not None:
-            say = partial(log_warning, props.urn)
-            attached(server, props.subnet_id, node.private_address, say)
+        ask(talosctl, node, "bootstrap", *flags, timeout=RESTORE_TIMEOUT if snapshot else 60)
+    except TalosError as error:
+        output = str(error) + error.output
+        # An earlier call succeeded, but its response was lost.
+        if _ALREADY_DONE.search(output):
+            return
+        if _STILL_BOOTING.search(output):
+            raise _StillBootingError(str(error)) from error
+        raise
 
 
-def _holder_of_data(talosctl: Talosctl, props: BootstrapProps, *, is_new: bool) -> str | None:
-    """Return a control plane that has etcd data, or None once all confirm that they have none."""
-    holds: dict[str, bool] = {}
-    looked_at: set[str] = set()
+def _find_data_holder(talosctl: Talosctl, props: BootstrapProps, *, is_new: bool) -> str | None:
+    """
+    Return a control plane that has etcd data, or None once all confirm that they have none.
+
+    An unreachable control plane may have data, so the wait for it times out with an error.
+    """
+    answers: dict[str, bool] = {}
+    checked_servers: set[str] = set()
     has_data = etcd.has_data_unless_resetting if props.restore_from else etcd.has_data
-    begin = time.monotonic()
+    power_check_time = time.monotonic() + POWER_CHECK_AFTER
 
-    def silent_reason() -> str | None:
+    def unreachable_reason() -> str | None:
         reason = None
         for node in props.control_planes:
             try:
-                if node.name not in holds:
-                    holds[node.name] = has_data(talosctl, node)
-                if holds[node.name]:
+                if node.name not in answers:
+                    answers[node.name] = has_data(talosctl, node)
+                if answers[node.name]:
                     return None
             except TalosError as error:
                 reason = reason or f"{node.name}: {error}"
-                if node.name not in looked_at and time.monotonic() - begin >= POWER_CHECK_AFTER:
-                    looked_at.add(node.name)
-                    _look_at_server(props, node.name, is_new=is_new)
+                if node.name not in checked_servers and time.monotonic() >= power_check_time:
+                    checked_servers.add(node.name)
+                    _power_on_server(props, node.name, is_new=is_new)
         return reason
 
     def hint() -> str:
-        may_be_locked_out = props.control_planes[0].is_public and not holds
-        return _MAYBE_LOCKED_OUT * may_be_locked_out + _MAYBE_NOT_BOOTED * is_new
+        advice = _MAYBE_LOCKED_OUT if props.control_planes[0].is_public and not answers else ""
+        return advice + _MAYBE_NOT_BOOTED if is_new else advice
 
     wait_until(
-        "the control planes",
+        "the control planes", props.urn, BOOT_TIMEOUT, unreachable_reason, interval=1, hint=hint
+    )
+    return next((name for name in answers if answers[name]), None)
+
+
+def _wait_for_startup(talosctl: Talosctl, props: BootstrapProps, data_holder: str | None) -> None:
+    """Wait for etcd and the first kubelet, and after a restore for all etcd members."""
+    nodes = props.control_planes
+    first = nodes[0]
+    machine = TalosNode(talosctl, first.name, first.private_address, [first])
+    # If a restore was skipped, mention the node that has etcd data in the progress message. If its
+    # etcd has no quorum, this wait times out, and that data is what blocks the restore.
+    wait_for(
+        f"etcd with its data on {data_holder}" if props.restore_from and data_holder else "etcd",
+        props.urn,
+        ETCD_TIMEOUT,
+        # After a bootstrap, check only the first control plane. The others wait to join it.
+        reason=lambda: _no_member_reason(talosctl, nodes if data_holder else [first]),
+        revive=lambda: None if data_holder else _retry_failed_bootstrap(talosctl, machine, props),
+        cause=lambda: _stop_if_blocked(machine, first),
+    )
+    # Wait for the kubelet, which starts the API server that the rest of the run needs.
+    wait_for(
+        first.name,
         props.urn,
         BOOT_TIMEOUT,
-        silent_reason,
-        interval=1,
-        hint=hint,
+        reason=lambda: _no_kubelet_reason(machine),
+        revive=lambda: revive_kubelet(machine, props.urn),
     )
-    return next((name for name, is_holder in holds.items() if is_holder), None)
+    if props.restore_from and data_holder is None:
+        # Wait for all members here: if a restore reuses the existing servers, no other resource
+        # waits for them.
+        wait_until(
+            "the control planes to join etcd",
+            props.urn,
+            ETCD_TIMEOUT,
+            lambda: "; ".join(etcd.unhealthy_reasons(talosctl, nodes)) or None,
+        )
 
 
-def _look_at_server(props: BootstrapProps, name: str, *, is_new: bool) -> None:
+def _retry_failed_bootstrap(talosctl: Talosctl, machine: TalosNode, props: BootstrapProps) -> None:
+    """Repeat the bootstrap if Talos has given up starting etcd and no control plane has data."""
+    service = machine.service("etcd")
+    # Do not retry with a snapshot that etcd could not read.
+    if not service.is_given_up or "snapshot" in service.event:
+        return
+    if not any(etcd.has_data(talosctl, node) for node in props.control_planes):
+        log_warning(props.urn, f"{machine.name}: bootstrapping etcd again: {service.event}")
+        # This starts no second cluster: it is the same node, and Talos rejects it if it has data.
+        _talosctl_bootstrap(talosctl, props.control_planes[0], props.restore_from)
+
+
+def _attach_servers(props: BootstrapProps) -> None:
+    """Attach servers whose creation failed partway: the API load balancer accepts no others."""
+    try:
+        servers = Project.of(props.run, props.cluster_name).all("server")
+    except HetznerError:
+        # Continue: usually all servers are attached already.
+        return
+    by_id = {str(server.id): server for server in servers}
+    for node in props.control_planes:
+        if (server := by_id.get(node.server_id)) is not None:
+            attached(server, props.subnet_id, node.private_address, partial(log_warning, props.urn))
+
+
+def _power_on_server(props: BootstrapProps, name: str, *, is_new: bool) -> None:
     """Power on an unreachable control plane's server, or warn that the server does not exist."""
     project = Project.of(props.run, props.cluster_name)
     # Servers without public IPs are created powered off, so a killed run can leave one off.
@@ -267,46 +303,15 @@ def _look_at_server(props: BootstrapProps, name: str, *, is_new: bool) -> None:
 
 
 def _end_first_boot(props: BootstrapProps) -> None:
-    """End the entries of `_look_at_server`, before the servers can hold etcd's data."""
+    """End the journal entries of `_power_on_server`, before the servers can hold etcd's data."""
     for server in Project.of(props.run, props.cluster_name).servers():
         if (entry := journal.entry_of(server)) and entry.action == journal.Do.BOOTSTRAP:
             journal.write(server, replace(entry, action=journal.Do.START) if entry.goal else None)
 
 
-def _bootstrap_refusal(talosctl: Talosctl, node: Endpoint, snapshot: str | None) -> str | None:
-    """Call `talosctl bootstrap`. Return None on success, or the error if it should be retried."""
-    recover = [f"--recover-from={snapshot}"] if snapshot else []
-    if snapshot and is_copied(snapshot):
-        recover.append("--recover-skip-hash-check")
-    try:
-        ask(talosctl, node, "bootstrap", *recover, timeout=RESTORE_TIMEOUT if snapshot else 60)
-    except TalosError as error:
-        said = str(error) + error.output
-        # An earlier call succeeded, but its response was lost.
-        if _ALREADY.search(said):
-            return None
-        if _NOT_YET.search(said):
-            return str(error)
-        raise
-    return None
-
-
-def _bootstrap_again(talosctl: Talosctl, machine: TalosNode, props: BootstrapProps) -> None:
-    """Repeat the bootstrap if Talos has given up starting etcd and no control plane has data."""
-    nodes, snapshot = props.control_planes, props.restore_from
-    service = machine.service("etcd")
-    # Do not retry with a snapshot that etcd could not read.
-    if not service.is_given_up or "snapshot" in service.event:
-        return
-    if not any(etcd.has_data(talosctl, node) for node in nodes):
-        log_warning(props.urn, f"{machine.name}: bootstrapping etcd again: {service.event}")
-        # This starts no second cluster: it is the same node, and Talos rejects it if it has data.
-        _bootstrap_refusal(talosctl, nodes[0], snapshot)
-
-
 def _stop_if_blocked(machine: TalosNode, node: Endpoint) -> str:
     """End the wait for etcd if its image cannot be pulled. Otherwise the cause is unknown."""
-    if reason := blocked_reason(machine, node.public_address * node.is_public):
+    if reason := blocked_reason(machine, node.public_address if node.is_public else ""):
         raise OxideError(reason)
     return ""
 

@@ -1,7 +1,8 @@
 """
 Checks that stop a run if recreating control planes would lose etcd's data or quorum.
 
-The checks run in the preview, and again just before Pulumi deletes a server.
+The checks run in the preview, and again just before Pulumi deletes a server. Each returns an
+error message, or None if the run may continue.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -36,12 +37,12 @@ _ALL_LOST = (
     "(docs/backups.md, 'All control planes are lost'). If there is no snapshot in any bucket or "
     "on any machine, the cluster's objects are lost and you have to create a new cluster."
 )
-_SILENT = (
+_HETZNER_UNREACHABLE = (
     "The stack's state has no control plane servers, and Hetzner cannot be reached to check "
     "whether they still exist. Nothing was changed: run `pulumi up` again when Hetzner answers."
 )
 
-Seen = Mapping[str, BoundServer]
+Servers = Mapping[str, BoundServer]
 """The cluster's Hetzner servers, by node name."""
 
 
@@ -51,12 +52,14 @@ class BootstrapNode(Endpoint):
 
     server_id: str = ""
 
-    def is_among(self, seen: Seen) -> bool:
-        return self.name in seen and str(seen[self.name].id) == self.server_id
+    def has_server_in(self, servers: Servers) -> bool:
+        return self.name in servers and str(servers[self.name].id) == self.server_id
 
 
 @dataclass(frozen=True, kw_only=True)
 class Way:
+    """The IP addresses of a control plane."""
+
     private_address: str
     public_address: str
 
@@ -80,20 +83,21 @@ class BootstrapProps(ClusterAccess):
     contact: str | None = None
     """The control plane from which the kubeconfig is fetched. None means the first one."""
 
-    def seen(self) -> Seen | None:
+    def list_servers(self) -> Servers | None:
         """Return the cluster's servers by node name, or None if Hetzner is unreachable."""
-        return self._seen
+        return self._servers
 
     @cached_property
-    def _seen(self) -> Seen | None:
-        recorded = {node.name: node.server_id for node in self.control_planes}
+    def _servers(self) -> Servers | None:
+        recorded_ids = {node.name: node.server_id for node in self.control_planes}
         with suppress(OxideError):
             project = Project.of(self.run, self.cluster_name, ANSWER_TIMEOUT)
-            servers = project.all("server")
-            seen = by_node(servers, {self.cluster_name: project.uid}, recorded)
-            run = self.run.cluster(self.cluster_name)
-            run.server_ids, run.with_server = {str(one.id) for one in servers}, set(seen)
-            return seen
+            all_servers = project.all("server")
+            servers = by_node(all_servers, {self.cluster_name: project.uid}, recorded_ids)
+            cluster = self.run.cluster(self.cluster_name)
+            cluster.server_ids = {str(server.id) for server in all_servers}
+            cluster.with_server = set(servers)
+            return servers
         return None
 
     def has_leftovers(self) -> bool:
@@ -102,68 +106,71 @@ class BootstrapProps(ClusterAccess):
 
         If they exist, the token belongs to the right project even though the servers are gone.
         """
-        public = {node.public_address for node in self.control_planes if node.is_public}
+        addresses = {node.public_address for node in self.control_planes if node.is_public}
         with suppress(OxideError):
             project = Project.of(self.run, self.cluster_name, ANSWER_TIMEOUT)
             # Prefer primary IPs, because an IP address identifies this cluster exactly. If the
             # cluster has none, look for placement groups with its label.
-            if public:
-                return any(one.ip in public for one in project.all("primary IP"))
+            if addresses:
+                return any(primary.ip in addresses for primary in project.all("primary IP"))
             return bool(project.all("placement group", f"{LABEL_CLUSTER}={self.cluster_name}"))
         return True
 
 
-def refused(olds: BootstrapProps | None, news: BootstrapProps) -> str | None:
-    """Return an error message if creating or recreating the control planes is unsafe, else None."""
+def creation_refusal(olds: BootstrapProps | None, news: BootstrapProps) -> str | None:
+    """Reject creating or recreating the control planes if that is unsafe."""
     if olds is None and news.restore_from and news.moved_from:
-        own = [value for one in news.control_planes for value in vars(one).values()]
-        return running_refusal(news.run, news.cluster_name, news.moved_from, own)
+        new_values = [value for node in news.control_planes for value in vars(node).values()]
+        return running_refusal(news.run, news.cluster_name, news.moved_from, new_values)
     if olds is None or not olds.control_planes:
         return None
-    if (seen := olds.seen()) is None:
-        return _SILENT if _all_new(olds, news) and not news.restore_from else None
-    return _view_refusal(olds, news, seen) or _majority_refusal(olds, news, seen)
+    if (servers := olds.list_servers()) is not None:
+        return _mismatch_refusal(olds, news, servers) or _majority_refusal(olds, news, servers)
+    if _are_all_servers_new(olds, news) and not news.restore_from:
+        return _HETZNER_UNREACHABLE
+    return None
 
 
-def _view_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) -> str | None:
+def _mismatch_refusal(olds: BootstrapProps, news: BootstrapProps, servers: Servers) -> str | None:
     """
-    Return an error message if the state and Hetzner's servers differ in an unsafe way.
+    Reject an unsafe difference between the state and Hetzner's servers.
 
     Missing servers need not be lost: the token may belong to another project. After a refresh with
     such a token, existing servers are missing from the state.
     """
-    existing = {node.name for node in olds.control_planes if node.is_among(seen)}
+    existing = {node.name for node in olds.control_planes if node.has_server_in(servers)}
     unknown = {node.name for node in news.control_planes if not is_known(node.server_id)}
     # Exclude servers that Pulumi is replacing: their IDs are unknown too, but were checked in
     # `diff`.
-    if forgotten := sorted(existing & unknown - news.run.cluster(news.cluster_name).replacing):
+    unknown -= news.run.cluster(news.cluster_name).replacing
+    if forgotten := sorted(existing & unknown):
         return (
             "These servers exist at Hetzner but are missing from the stack's state: "
             f"{', '.join(forgotten)}. Nothing was changed. Run `oxide recover` to import them"
         )
     if existing or news.restore_from:
-        return _address_refusal(olds, news, seen)
-    if answering := another_project(olds, seen):
-        return answering
+        return _address_refusal(olds, news, servers)
+    if refusal := wrong_project_refusal(olds, servers):
+        return refusal
     if not olds.has_leftovers():
         return (
             "The Hetzner project has none of the cluster's servers, primary IPs or placement "
             "groups. Nothing was changed. If the API token belongs to the wrong project, "
-            f"{_set_token(olds)}. If these resources were all deleted, set backup.restoreFrom to "
+            f"{_token_advice(olds)}. If these resources were all deleted, set backup.restoreFrom to "
             "an etcd snapshot to restore the cluster (docs/backups.md, 'All control planes are "
             "lost')"
         )
-    return _ALL_LOST if _all_new(olds, news) else None
+    return _ALL_LOST if _are_all_servers_new(olds, news) else None
 
 
-def _address_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) -> str | None:
+def _address_refusal(olds: BootstrapProps, news: BootstrapProps, servers: Servers) -> str | None:
     """Warn of a public IP changed outside Oxide, or reject it if an unused IP would be created."""
-    wanted = {node.name: node for node in news.control_planes}
+    desired = {node.name: node for node in news.control_planes}
     for old in olds.control_planes:
-        new = wanted.get(old.name)
-        if new is None or new.server_id != old.server_id or not old.is_among(seen):
+        new = desired.get(old.name)
+        if new is None or new.server_id != old.server_id or not old.has_server_in(servers):
             continue
-        address = public_address(seen[old.name])
+        address = public_address(servers[old.name])
         if old.public_address in (address, old.private_address) or new.public_address == address:
             continue
         problem = (
@@ -186,67 +193,69 @@ def _address_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) -> 
     return None
 
 
-def another_project(recorded: BootstrapProps, seen: Seen) -> str | None:
-    """Return an error message if a control plane responds although Hetzner lists none of them."""
-    nodes = recorded.control_planes
-    for node in nodes:
-        found = seen.get(node.name)
+def wrong_project_refusal(recorded: BootstrapProps, servers: Servers) -> str | None:
+    """Reject the token if a control plane responds although Hetzner lists none of them."""
+    for node in recorded.control_planes:
+        if node.has_server_in(servers):
+            return None
         # The node may run on a newer server with the same IP address.
-        if found and (node.is_among(seen) or public_address(found) in ("", node.public_address)):
+        if node.name in servers and public_address(servers[node.name]) in ("", node.public_address):
             return None
     # A node that responds belongs to this cluster, because no other accepts these credentials.
     with Talosctl(str(recorded.talosconfig)) as talosctl:
-        for node in nodes:
+        for node in recorded.control_planes:
             with suppress(TalosError):
                 ask(talosctl, node, "version", timeout=ANSWER_TIMEOUT)
                 return (
                     f"Hetzner shows none of the cluster's servers, but {node.name} answers, so "
                     "the token belongs to another project. Nothing was changed. To continue, "
-                    f"{_set_token(recorded)}"
+                    f"{_token_advice(recorded)}"
                 )
     return None
 
 
-def _set_token(props: BootstrapProps) -> str:
+def _token_advice(props: BootstrapProps) -> str:
     return f"use the token of the cluster's project ({props.run.account.token_setting})"
 
 
-def _all_new(olds: BootstrapProps, news: BootstrapProps) -> bool:
+def _are_all_servers_new(olds: BootstrapProps, news: BootstrapProps) -> bool:
     """Return whether no old server is still used. An unknown ID counts as a new server."""
-    before = {node.server_id for node in olds.control_planes} - {""}
-    return bool(before) and before.isdisjoint(node.server_id for node in news.control_planes)
+    old_ids = {node.server_id for node in olds.control_planes} - {""}
+    return bool(old_ids) and old_ids.isdisjoint(node.server_id for node in news.control_planes)
 
 
-def _majority_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) -> str | None:
-    """Return an error message if recreated control planes could not join etcd without a quorum."""
-    if _all_new(olds, news):
+def _majority_refusal(olds: BootstrapProps, news: BootstrapProps, servers: Servers) -> str | None:
+    """Reject recreated control planes that could not join, because etcd has lost its quorum."""
+    if _are_all_servers_new(olds, news):
         return None
-    before, nodes = {node.name: node for node in olds.control_planes}, news.control_planes
-    gone = [
-        old.name
-        for node in nodes
+    old_nodes = {node.name: node for node in olds.control_planes}
+    deleted = []
+    for node in news.control_planes:
+        old = old_nodes.get(node.name)
         # Count only deleted servers. `replacement_refusal` checks those that Pulumi replaces.
-        if (old := before.get(node.name))
-        and old.server_id != node.server_id
-        and not old.is_among(seen)
-    ]
+        if old and old.server_id != node.server_id and not old.has_server_in(servers):
+            deleted.append(old.name)
     # With `--skip-preview`, the new servers already exist and may have joined etcd.
-    made = [node for node in nodes if all(map(is_known, vars(node).values()))]
-    return lost_quorum(gone, len(before), made, olds.talosconfig)
+    existing = [node for node in news.control_planes if _has_known_fields(node)]
+    return lost_quorum_reason(deleted, len(old_nodes), existing, olds.talosconfig)
 
 
-def lost_quorum(
-    gone: Sequence[str], members: int, left: Sequence[Endpoint], talosconfig: str
+def _has_known_fields(value: object) -> bool:
+    return is_known(value) and all(map(is_known, vars(value).values()))
+
+
+def lost_quorum_reason(
+    deleted: Sequence[str], members: int, remaining: Sequence[Endpoint], talosconfig: str
 ) -> str | None:
-    """Return an error message if etcd lost its quorum with the servers of the `gone` nodes."""
-    if not gone or etcd.Quorum(members=members, voting=members - len(gone)).holds:
+    """Report if etcd lost its quorum with the servers of the `deleted` nodes."""
+    if not deleted or etcd.Quorum(members=members, voting=members - len(deleted)).holds:
         return None
     # Confirm the loss with etcd: some of the deleted nodes may never have been members.
     with Talosctl(str(talosconfig)) as talosctl:
-        if not _missing_quorum(talosctl, left):
+        if not _no_quorum_reasons(talosctl, remaining):
             return None
     return (
-        f"the servers of {', '.join(gone)} are gone, so etcd has lost its quorum and new control "
+        f"the servers of {', '.join(deleted)} are gone, so etcd has lost its quorum and new control "
         "planes cannot join it. If a control plane still exists, back up its etcd data. Then "
         "follow docs/backups.md, 'All control planes are lost'"
     )
@@ -254,7 +263,7 @@ def lost_quorum(
 
 def replacement_refusal(olds: BootstrapProps, news: BootstrapProps) -> str | None:
     """
-    Return an error message if replacing a server would lose etcd's data or quorum.
+    Reject replacing a server if that would lose etcd's data or quorum.
 
     Before Pulumi deletes a server to replace it, it calls `diff` on each dependent resource, with
     the dependent properties unknown. Only such a call is checked.
@@ -263,73 +272,76 @@ def replacement_refusal(olds: BootstrapProps, news: BootstrapProps) -> str | Non
         return None
     replaced = {name for name, id_ in news.server_of.items() if not is_known(id_)}
     # Ignore servers that an interrupted run has already deleted. Pulumi only recreates those.
-    if replaced and (seen := olds.seen()) is not None:
-        replaced &= seen.keys()
+    if replaced and (servers := olds.list_servers()) is not None:
+        replaced &= servers.keys()
     if not replaced:
         return None
+    names = ", ".join(sorted(replaced))
     if replaced == news.server_of.keys():
         return (
-            f"{', '.join(sorted(replaced))} is the only control plane, and replacing its server "
-            "would delete etcd's data. The server was not touched. Take a snapshot, then follow "
-            "docs/backups.md, 'All control planes are lost'."
+            f"{names} is the only control plane, and replacing its server would delete etcd's "
+            "data. The server was not touched. Take a snapshot, then follow docs/backups.md, 'All "
+            "control planes are lost'."
         )
-    begun = news.run.cluster(news.cluster_name).replacing
-    if begun - replaced:
+    cluster = news.run.cluster(news.cluster_name)
+    if cluster.replacing - replaced:
         return (
-            f"{', '.join(sorted(begun | replaced))} would be replaced in one run, and etcd would "
-            f"lose its quorum. The server of {', '.join(sorted(replaced))} was not touched. "
-            "Replace one control plane per run. If this run has already deleted a server, run "
-            "`pulumi up` to recreate it."
+            f"{', '.join(sorted(cluster.replacing | replaced))} would be replaced in one run, and "
+            f"etcd would lose its quorum. The server of {names} was not touched. Replace one "
+            "control plane per run. If this run has already deleted a server, run `pulumi up` to "
+            "recreate it."
         )
-    begun |= replaced
+    cluster.replacing.update(replaced)
     return _quorum_refusal(news, replaced)
 
 
 def _quorum_refusal(news: BootstrapProps, replaced: Collection[str]) -> str | None:
-    """Return an error message if etcd has no quorum without the `replaced` control planes."""
-    others = [
-        Endpoint(name=name, **vars(way))
-        for name, way in sorted(news.way_to.items())
+    """Reject a replacement if etcd has no quorum without the `replaced` control planes."""
+    remaining = [
+        Endpoint(name=name, **vars(addresses))
+        for name, addresses in sorted(news.way_to.items())
         # Skip new control planes: they have no address yet, and do not vote.
-        if name not in replaced and is_known(way) and all(map(is_known, vars(way).values()))
+        if name not in replaced and _has_known_fields(addresses)
     ]
     names = ", ".join(sorted(replaced))
-    found: list[str] = []
+    last_reason = ""
     with Talosctl(news.talosconfig) as talosctl:
 
         def reason() -> str | None:
-            found[:] = _missing_quorum(talosctl, others)
-            return "; ".join(found) or None
+            nonlocal last_reason
+            last_reason = "; ".join(_no_quorum_reasons(talosctl, remaining))
+            return last_reason or None
 
         try:
             wait_until(f"etcd without {names}", news.urn, QUORUM_TIMEOUT, reason)
         except OxideError:
             return (
-                f"{names} cannot be replaced, because etcd would lose its quorum: "
-                f"{'; '.join(found)}. The server of {names} was not touched. Repair the other "
-                "control planes first, for example with `hcloud server reset` "
-                "(docs/troubleshooting.md). If etcd has already lost its quorum, restore a "
-                "snapshot: docs/backups.md, 'All control planes are lost'."
+                f"{names} cannot be replaced, because etcd would lose its quorum: {last_reason}. "
+                f"The server of {names} was not touched. Repair the other control planes first, "
+                "for example with `hcloud server reset` (docs/troubleshooting.md). If etcd has "
+                "already lost its quorum, restore a snapshot: docs/backups.md, 'All control planes "
+                "are lost'."
             )
     return None
 
 
-def _missing_quorum(talosctl: Talosctl, nodes: Sequence[Endpoint]) -> list[str]:
+def _no_quorum_reasons(talosctl: Talosctl, nodes: Sequence[Endpoint]) -> list[str]:
     """Return the reasons why these control planes alone do not form an etcd quorum, if any."""
-    unhealthy, healthy = [], []
+    problems = []
+    healthy = []
     try:
         for node in nodes:
             reasons = etcd.unhealthy_reasons(talosctl, [node])
-            unhealthy += reasons
+            problems += reasons
             if not reasons:
                 healthy.append(node)
         quorum = etcd.quorum_of(etcd.members_of_any(talosctl, healthy), healthy)
     except OxideError as error:
-        return [*unhealthy, str(error)]
+        return [*problems, str(error)]
     if quorum.holds:
         return []
     return [
         f"it needs {quorum.needed} of its {quorum.members} members to be healthy, and would have "
         f"only {quorum.voting}",
-        *unhealthy,
+        *problems,
     ]

@@ -106,7 +106,7 @@ def _server(id_: str, address: str) -> Any:
 def _sees(monkeypatch: pytest.MonkeyPatch, ids: dict[int, str] | None) -> None:
     """Make Hetzner list control planes with these server IDs. None makes it unreachable."""
     seen = ids and {f"demo-cp-{i}": _server(id_, f"192.0.2.{i}") for i, id_ in ids.items()}
-    monkeypatch.setattr(BootstrapProps, "seen", lambda *_: seen)
+    monkeypatch.setattr(BootstrapProps, "list_servers", lambda *_: seen)
 
 
 ALL = {1: "1001", 2: "1002", 3: "1003"}
@@ -345,15 +345,14 @@ def test_no_second_etcd_is_founded_and_no_broken_snapshot_tried_again(
     monkeypatch.setattr(bootstrap, "ETCD_TIMEOUT", 1.0)
     answers = {**_answers(EMPTY), "10.0.0.11 service etcd": service_text(event)}
     talos.answer(answers, pulls_that_fail=9)
-    refusal = bootstrap._bootstrap_refusal
+    original = bootstrap._talosctl_bootstrap
 
-    def bootstrapped(*args: Any) -> str | None:
-        reason = refusal(*args)
+    def bootstrapped(*args: Any) -> None:
+        original(*args)
         found = {f"10.0.0.1{i} list /var/lib/etcd": "NODE   NAME\n.\nmember" for i in holders}
         talos.answer({**answers, **found}, pulls_that_fail=9)
-        return reason
 
-    monkeypatch.setattr(bootstrap, "_bootstrap_refusal", bootstrapped)
+    monkeypatch.setattr(bootstrap, "_talosctl_bootstrap", bootstrapped)
     with pytest.raises(OxideError, match="etcd after 1 s"):
         ByText(BootstrapLifeCycle()).create(_props())
 
@@ -598,7 +597,7 @@ def test_a_newer_server_without_a_public_address_is_of_the_same_project(
     talos: FakeTalos, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     talos.answer({"10.0.0.12 version": "v1.13.9"})
-    monkeypatch.setattr(BootstrapProps, "seen", lambda *_: {"demo-cp-1": _server("9", "")})
+    monkeypatch.setattr(BootstrapProps, "list_servers", lambda *_: {"demo-cp-1": _server("9", "")})
     assert ByText(BootstrapLifeCycle()).read("demo", _props()).outs == _props()
 
 
@@ -634,7 +633,7 @@ def test_no_address_is_made_for_a_control_plane_that_has_got_a_different_one(
     monkeypatch.setattr(bootstrap_refusals, "log_warning", lambda _urn, text: said.append(text))
     seen = {f"demo-cp-{i}": _server(id_, f"192.0.2.{i}") for i, id_ in ALL.items()}
     seen["demo-cp-2"] = _server("1002", shown)
-    monkeypatch.setattr(BootstrapProps, "seen", lambda *_: seen)
+    monkeypatch.setattr(BootstrapProps, "list_servers", lambda *_: seen)
     olds = news = _on_servers(*ALL.values())
     first, second, third = news["control_planes"]
     news = {**news, "control_planes": [first, {**second, "public_address": wanted}, third]}
@@ -658,7 +657,7 @@ def test_a_cluster_that_answers_while_hetzner_does_not_know_it_has_another_token
 ) -> None:
     talos.answer({"10.0.0.12 version": "v1.13.9"})
     others = {f"demo-cp-{i}": _server(id_, f"198.51.100.{i}") for i, id_ in shown.items()}
-    monkeypatch.setattr(BootstrapProps, "seen", lambda *_: others)
+    monkeypatch.setattr(BootstrapProps, "list_servers", lambda *_: others)
     (refusal,) = _refusals(_props(), _on_servers(*ids))
 
     assert "demo-cp-2 answers, so the token belongs to another project" in refusal

@@ -167,7 +167,7 @@ def test_only_what_carries_the_label_is_seen_and_addresses_outlive_servers(cloud
     new_server(cloud, "other-cp-1", labels={"cluster": "other"})
     address = server.public_net.ipv4.ip
 
-    seen = _recorded(address).seen()
+    seen = _recorded(address).list_servers()
     assert {name: (one.id, public_address(one)) for name, one in seen.items()} == {
         "demo-cp-1": (server.id, address)
     }
@@ -217,7 +217,7 @@ def test_nothing_is_known_while_hetzner_is_silent(monkeypatch: pytest.MonkeyPatc
     this_run().account = Account(token=TOKEN, endpoint="http://127.0.0.1:9/v1")
     monkeypatch.setattr(bootstrap_refusals, "ANSWER_TIMEOUT", 0)
 
-    assert _recorded("192.0.2.1").seen() is None
+    assert _recorded("192.0.2.1").list_servers() is None
     assert _recorded("192.0.2.1").has_leftovers()
     with pytest.raises(api.HetznerError, match="servers of demo: Hetzner: "):
         Project.of(this_run(), "demo", 0).servers()
