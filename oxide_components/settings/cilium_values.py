@@ -1,4 +1,10 @@
-"""Builds Cilium's Helm values for Talos on Hetzner, and merges the user's values into them."""
+"""
+Builds Cilium's Helm values for Talos on Hetzner, and merges the user's values into them.
+
+Cilium reaches the Kubernetes API through KubePrism, Talos' load balancer on each node, at
+`localhost:7445`. `KUBEPRISM_HOST` and `KUBEPRISM_PORT` become the values `k8sServiceHost` and
+`k8sServicePort`.
+"""
 
 from collections.abc import Mapping
 from typing import Any, Final
@@ -76,47 +82,26 @@ def cilium_values(
         pod_cidr: The pod CIDR. In tunnel mode, traffic to it is not masqueraded.
         user_values: Helm values to deep-merge into the result. Lists are replaced, not merged.
     """
-    native = modes.routing_mode == "native"
     values: dict[str, Any] = {
         "ipam": {"mode": "kubernetes"},
         "k8s": {"requireIPv4PodCIDR": True},
         "kubeProxyReplacement": True,
+        # Without kube-proxy, the API's Service works only once Cilium runs. KubePrism does not need
+        # it, and `provider/machine_config/documents` enables it on the same port.
         "k8sServiceHost": kubeprism_host,
         "k8sServicePort": kubeprism_port,
         # Autodetection would use the public interface, whose MTU is larger than the private
         # network's.
         "MTU": PRIVATE_NETWORK_MTU,
-        "bpf": {
-            "masquerade": True,
-            # IPsec packets must pass through the kernel's network stack.
-            **({"hostLegacyRouting": True} if modes.encryption == "ipsec" else {}),
-        },
+        "bpf": _bpf(modes.encryption),
         # Native acceleration fails where the network card lacks XDP. With XDP, a request that one
         # node forwards to another bypasses the encryption.
         "loadBalancer": {
             "acceleration": "best-effort" if modes.encryption == "none" else "disabled"
         },
-        # Talos mounts cgroups itself. It also denies the capability SYS_MODULE, so the capabilities
-        # below omit it.
+        # Talos mounts cgroups itself.
         "cgroup": {"autoMount": {"enabled": False}, "hostRoot": "/sys/fs/cgroup"},
-        "securityContext": {
-            "capabilities": {
-                "ciliumAgent": [
-                    "CHOWN",
-                    "KILL",
-                    "NET_ADMIN",
-                    "NET_RAW",
-                    "IPC_LOCK",
-                    "SYS_ADMIN",
-                    "SYS_RESOURCE",
-                    "DAC_OVERRIDE",
-                    "FOWNER",
-                    "SETGID",
-                    "SETUID",
-                ],
-                "cleanCiliumState": ["NET_ADMIN", "SYS_ADMIN", "SYS_RESOURCE"],
-            }
-        },
+        "securityContext": {"capabilities": _capabilities()},
         "operator": {
             # The replicas have anti-affinity, so a second one would stay pending on a single node.
             "replicas": 2 if control_plane_count + worker_count >= 2 else 1,
@@ -130,8 +115,7 @@ def cilium_values(
         "routingMode": modes.routing_mode,
         # Hetzner networks are layer 3: nodes reach each other only through the gateway.
         "autoDirectNodeRoutes": False,
-        "ipv4NativeRoutingCIDR": network_cidr if native else pod_cidr,
-        **({} if native else {"tunnelProtocol": "vxlan"}),
+        **_routing(modes, network_cidr, pod_cidr),
         "encryption": _ENCRYPTION[modes.encryption],
         "hubble": _hubble(modes.hubble),
         # With `auto`, the GatewayClass would depend on whether Helm has discovered the CRDs yet.
@@ -143,18 +127,52 @@ def cilium_values(
         "bandwidthManager": {"enabled": modes.bandwidth_manager},
         "nodeIPAM": {"enabled": modes.node_ipam},
     }
-    return merge(merge(values, _renewal(modes.hubble, version)), user_values or {})
+    values = merge(values, _certificate_renewal(modes.hubble, version))
+    return merge(values, user_values or {})
 
 
 def merge(base: Mapping[str, Any], over: Mapping[str, Any]) -> dict[str, Any]:
     """Deep-merge `over` into a copy of `base`. Mappings are merged; other values are replaced."""
     merged = dict(base)
     for key, value in over.items():
-        below = merged.get(key)
-        if isinstance(below, Mapping) and isinstance(value, Mapping):
-            value = merge(below, value)
+        base_value = merged.get(key)
+        if isinstance(base_value, Mapping) and isinstance(value, Mapping):
+            value = merge(base_value, value)
         merged[key] = value
     return merged
+
+
+def _bpf(encryption: Encryption) -> Mapping[str, Any]:
+    if encryption == "ipsec":
+        # IPsec packets must pass through the kernel's network stack.
+        return {"masquerade": True, "hostLegacyRouting": True}
+    return {"masquerade": True}
+
+
+def _capabilities() -> Mapping[str, list[str]]:
+    """Omit SYS_MODULE, which Talos denies."""
+    return {
+        "ciliumAgent": [
+            "CHOWN",
+            "KILL",
+            "NET_ADMIN",
+            "NET_RAW",
+            "IPC_LOCK",
+            "SYS_ADMIN",
+            "SYS_RESOURCE",
+            "DAC_OVERRIDE",
+            "FOWNER",
+            "SETGID",
+            "SETUID",
+        ],
+        "cleanCiliumState": ["NET_ADMIN", "SYS_ADMIN", "SYS_RESOURCE"],
+    }
+
+
+def _routing(modes: CiliumModes, network_cidr: str, pod_cidr: str) -> Mapping[str, Any]:
+    if modes.routing_mode == "native":
+        return {"ipv4NativeRoutingCIDR": network_cidr}
+    return {"ipv4NativeRoutingCIDR": pod_cidr, "tunnelProtocol": "vxlan"}
 
 
 def _hubble(hubble: Hubble) -> Mapping[str, Any]:
@@ -168,14 +186,11 @@ def _hubble(hubble: Hubble) -> Mapping[str, Any]:
     }
 
 
-def _renewal(hubble: Hubble, version: str) -> Mapping[str, Any]:
+def _certificate_renewal(hubble: Hubble, version: str) -> Mapping[str, Any]:
     """
     Return the Helm values for a CronJob that renews Hubble's TLS certificates every four months.
 
-    By default, the chart creates the certificates once, and they expire after a year. The result is
-    empty if Hubble Relay is disabled. It is also empty before Cilium 1.19, where the installation
-    would deadlock: Helm waits for the relay before it starts the job that creates the relay's
-    certificates.
+    By default, the chart creates the certificates once, and they expire after a year.
     """
     chart = parse(version)
     if hubble not in ("relay", "ui") or chart is None or chart.series < _CERTIFICATE_JOB:
