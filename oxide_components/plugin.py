@@ -1,7 +1,8 @@
 """
 The Pulumi provider plugin `oxide`, which implements Oxide's custom resources.
 
-The Pulumi engine starts this plugin in every run.
+The Pulumi engine starts this process in every run. The program only declares resources. Here, the
+`Servicer` passes each of the engine's calls to a life cycle in `provider/resource_types`.
 """
 
 # ruff: noqa: E402  the imports have to follow the settings of the process
@@ -56,25 +57,21 @@ class Components(Provider):
     version = VERSION
 
     def __init__(self) -> None:
-        """
-        Skip the base constructor. It takes the package schema, which is built only on request.
-        """
+        """Skip the base constructor, which takes the schema. That is built only on request."""
 
     @property
     def schema(self) -> str:  # type: ignore[override]
-        """The Pulumi package schema as JSON."""
         from .programs.languages import package_schema
 
         return json.dumps(package_schema(VERSION))
 
     def construct(self, name: str, resource_type: str, inputs: Any, options: Any = None) -> Any:
-        """Create a component resource."""
         from .programs.languages import construct
 
         return construct(name, resource_type, inputs, options)
 
 
-def own_life_cycles() -> LifeCycles:
+def load_life_cycles() -> LifeCycles:
     """
     Import and return the handlers of Oxide's resource types.
 
@@ -93,21 +90,17 @@ def update_warnings(kind: str, olds: Properties, news: Properties) -> Iterable[s
     return protections.update_warnings(kind, vars(olds), vars(news))
 
 
-def main(life_cycles: Callable[[], LifeCycles] = own_life_cycles) -> None:
-    """
-    Run the plugin's gRPC server until the Pulumi engine exits.
-
-    The first command-line argument is the address of the engine.
-    """
+def main(life_cycles: Callable[[], LifeCycles] = load_life_cycles) -> None:
+    """Run the plugin's gRPC server until the Pulumi engine exits."""
     parser = argparse.ArgumentParser(prog="pulumi-resource-oxide")
     parser.add_argument("engine", help="address of Pulumi's engine")
-    engine = parser.parse_known_args()[0].engine
-    report_to(engine)
-    watch_engine(engine)
-    for number in (signal.SIGINT, signal.SIGTERM):
+    arguments, _ = parser.parse_known_args()
+    report_to(arguments.engine)
+    watch_engine(arguments.engine)
+    for signal_number in (signal.SIGINT, signal.SIGTERM):
         # Exit immediately: waiting threads would keep the process alive.
-        signal.signal(number, lambda *_: os._exit(0))
-    asyncio.run(_serve(engine, life_cycles))
+        signal.signal(signal_number, lambda *_: os._exit(0))
+    asyncio.run(_serve(arguments.engine, life_cycles))
 
 
 async def _serve(engine: str, life_cycles: Callable[[], LifeCycles]) -> None:
@@ -116,6 +109,7 @@ async def _serve(engine: str, life_cycles: Callable[[], LifeCycles]) -> None:
     provider_pb2_grpc.add_ResourceProviderServicer_to_server(servicer, server)
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
+    # The engine reads the port from the first line of stdout.
     print(port, flush=True)
     await server.wait_for_termination()
 

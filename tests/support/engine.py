@@ -14,7 +14,7 @@ from pulumi.runtime.proto import provider_pb2, status_pb2
 
 from oxide_components.engine.resource import ENDPOINT, TOKEN, Resource
 from oxide_components.engine.servicer import Servicer
-from oxide_components.plugin import Components, own_life_cycles
+from oxide_components.plugin import Components, load_life_cycles
 from tests.support.by_text import this_run
 
 _R = TypeVar("_R")
@@ -102,7 +102,7 @@ class Engine:
 
     def _started(self) -> Servicer:
         """The plugin of one run."""
-        servicer = Servicer(own_life_cycles, Components(), "127.0.0.1:1")
+        servicer = Servicer(load_life_cycles, Components(), "127.0.0.1:1")
         account = this_run().account
         values = {TOKEN: account.token, ENDPOINT: account.endpoint}
         request = provider_pb2.ConfigureRequest(args=_struct(values))

@@ -18,7 +18,7 @@ from oxide_components import Cluster
 from oxide_components.clients.hetzner.api import FIREWALL, KINDS, SERVER
 from oxide_components.components.parts import update_warnings as hooks
 from oxide_components.engine.properties import load
-from oxide_components.plugin import own_life_cycles, update_warnings
+from oxide_components.plugin import load_life_cycles, update_warnings
 from oxide_components.provider.identity.protections import PROTECTIONS
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support import production_example
@@ -80,7 +80,7 @@ class Preview:
             olds = state.get(key)
             if olds is None or olds == news:
                 continue
-            if life_cycle := own_life_cycles().get(key[0]):
+            if life_cycle := load_life_cycles().get(key[0]):
                 both = (load(life_cycle.kind, one) for one in (olds, news))
                 for text in update_warnings(key[0], *both):
                     self._warn(text)
