@@ -117,7 +117,7 @@ def _run(
 def _with_pods(cluster: RecordedCluster, servers: Servers, wanted: set[Check]) -> Iterator[Result]:
     yield servers.image(cluster)
     if wanted.intersection(network.CHECKS):
-        yield from network.Network(servers, wanted).results()
+        yield from network.run_checks(servers, wanted)
     if Check.LOGS in wanted:
         yield servers.logs()
     balancer = billed.Balancer(cluster, servers) if Check.LOAD_BALANCER in wanted else None

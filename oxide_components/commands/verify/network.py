@@ -1,6 +1,7 @@
 """Send traffic from a pod on each node: to its neighbours, DNS, a Service and the outside."""
 
 from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass
 from typing import Final
 
 from oxide_components.commands.findings.finding import Finding
@@ -28,34 +29,63 @@ _MTU: Final = (
 )
 
 
-class Network:
-    """The answers that a pod on each node got. The constructor runs these pods."""
+def run_checks(servers: Servers, wanted: Collection[Check]) -> list[Result]:
+    """Start a client pod on each node, wait for the pods, and judge the answers that they got."""
+    namespace = servers.namespace
+    namespace.create("services", NAME, SERVICE_SPEC)
+    service = namespace.get("services", NAME)["spec"]["clusterIP"]
+    neighbours = _neighbours(list(servers.running))
+    chains = {
+        node: list(_chains(servers, neighbours[node], service, wanted)) for node in neighbours
+    }
+    pods = {node: namespace.start("client", node, scripts.probing(chains[node])) for node in chains}
+    answers_by_node = {}
+    gaps = servers.gaps
+    for node, pod in namespace.wait("the traffic", pods, _PROBE_TIMEOUT).items():
+        answers = scripts.answers(pod.output or "")
+        if all(chain[0].name in answers for chain in chains[node]):
+            answers_by_node[node] = answers
+        else:
+            gaps.append(unchecked(node, f"its test pod sent no result: {namespace.reason(pod)}"))
+    return _Traffic(servers, wanted, neighbours, answers_by_node, gaps).results()
 
-    def __init__(self, servers: Servers, wanted: Collection[Check]) -> None:
-        self._servers, self._wanted, self._namespace = servers, wanted, servers.namespace
-        ring = list(servers.running)
-        self._neighbours = {
-            node: list(dict.fromkeys([ring[index - 1], ring[(index + 1) % len(ring)]]))
-            for index, node in enumerate(ring)
-        }
-        self._namespace.create("services", NAME, SERVICE_SPEC)
-        self._service = self._namespace.get("services", NAME)["spec"]["clusterIP"]
-        names = {
-            node: self._namespace.start("client", node, scripts.probing(self._chains(node)))
-            for node in ring
-        }
-        self._answers: dict[str, Mapping[str, Answer]] = {}
-        self._gaps = servers.gaps
-        for node, pod in self._namespace.wait("the traffic", names, _PROBE_TIMEOUT).items():
-            answers = scripts.answers(pod.output or "")
-            if all(chain[0].name in answers for chain in self._chains(node)):
-                self._answers[node] = answers
-            else:
-                reason = f"its test pod sent no result: {self._namespace.reason(pod)}"
-                self._gaps.append(unchecked(node, reason))
+
+def _neighbours(ring: list[str]) -> dict[str, list[str]]:
+    return {
+        node: list(dict.fromkeys([ring[index - 1], ring[(index + 1) % len(ring)]]))
+        for index, node in enumerate(ring)
+    }
+
+
+def _chains(
+    servers: Servers, peers: list[str], service: str, wanted: Collection[Check]
+) -> Iterator[list[Probe]]:
+    if Check.POD_NETWORK in wanted:
+        for peer in peers:
+            address = servers.running[peer].address
+            yield [scripts.small(peer, address), scripts.large(f"large.{peer}", address)]
+    probes = {
+        Check.DNS: scripts.dns(Check.DNS, service),
+        Check.SERVICE: scripts.small(Check.SERVICE, service, 80),
+        Check.EGRESS: scripts.egress(Check.EGRESS, f"{_REGISTRY}.", 443),
+        Check.METADATA: scripts.metadata(Check.METADATA, METADATA_ADDRESS.partition("/")[0]),
+    }
+    yield from ([probe] for check, probe in probes.items() if check in wanted)
+
+
+@dataclass(frozen=True)
+class _Traffic:
+    """The answers that a pod on each node got."""
+
+    servers: Servers
+    wanted: Collection[Check]
+    neighbours: Mapping[str, list[str]]
+    answers: Mapping[str, Mapping[str, Answer]]
+    gaps: list[Finding]
+    """A finding for each node without answers."""
 
     def results(self) -> list[Result]:
-        is_single = len(self._servers.nodes) == 1
+        is_single = len(self.servers.nodes) == 1
         between = "two pods of the only node" if is_single else "neighbouring nodes"
         checks = {
             Check.POD_NETWORK: (f"1 MB arrives intact between {between}", self._pod_network),
@@ -64,43 +94,32 @@ class Network:
             Check.EGRESS: (f"pods on each node reach {_REGISTRY}", self._egress),
         }
         results = [
-            judged(check, proof, [*findings(), *self._gaps])
+            judged(check, proof, [*findings(), *self.gaps])
             for check, (proof, findings) in checks.items()
-            if check in self._wanted
+            if check in self.wanted
         ]
-        if Check.METADATA in self._wanted:
+        if Check.METADATA in self.wanted:
             results.append(self._metadata(results))
         return results
 
-    def _chains(self, node: str) -> Iterator[list[Probe]]:
-        if Check.POD_NETWORK in self._wanted:
-            for peer in self._neighbours[node]:
-                address = self._servers.running[peer].address
-                yield [scripts.small(peer, address), scripts.large(f"large.{peer}", address)]
-        others = {
-            Check.DNS: scripts.dns(Check.DNS, self._service),
-            Check.SERVICE: scripts.small(Check.SERVICE, self._service, 80),
-            Check.EGRESS: scripts.egress(Check.EGRESS, f"{_REGISTRY}.", 443),
-            Check.METADATA: scripts.metadata(Check.METADATA, METADATA_ADDRESS.partition("/")[0]),
-        }
-        yield from ([probe] for check, probe in others.items() if check in self._wanted)
-
     def _failures(self, check: Check) -> dict[str, Answer]:
-        return {node: got[check] for node, got in self._answers.items() if got[check].code}
+        return {
+            node: answers[check] for node, answers in self.answers.items() if answers[check].code
+        }
 
     def _pod_network(self) -> Iterator[Finding]:
         checksum = scripts.checksum()
         faults: dict[frozenset[str], tuple[str, str]] = {}
-        for node, got in self._answers.items():
-            for peer in self._neighbours[node]:
-                if fault := _fault(got[peer], got.get(f"large.{peer}"), checksum):
+        for node, answers in self.answers.items():
+            for peer in self.neighbours[node]:
+                if fault := _fault(answers[peer], answers.get(f"large.{peer}"), checksum):
                     faults[frozenset((node, peer))] = fault
-        yield from _located(faults, self._neighbours)
+        yield from _located(faults, self.neighbours)
 
     def _dns(self) -> Iterator[Finding]:
         if not (failures := self._failures(Check.DNS)):
             return
-        coredns = self._namespace.api.call("GET", _COREDNS)
+        coredns = self.servers.namespace.api.call("GET", _COREDNS)
         if coredns and not coredns["spec"]["replicas"]:
             step = "run `kubectl -n kube-system scale deployment coredns --replicas=2`"
             yield Finding("CoreDNS", "is scaled to 0, so pods cannot resolve names", step)
@@ -117,7 +136,7 @@ class Network:
             yield Finding(node, f"pods cannot reach a Service: {answer}", _CILIUM)
 
     def _egress(self) -> Iterator[Finding]:
-        without_dns = self._failures(Check.DNS) if Check.DNS in self._wanted else {}
+        without_dns = self._failures(Check.DNS) if Check.DNS in self.wanted else {}
         step = (
             "check outgoing firewall rules, the node's DNS servers and, without a public IP address, "
             "the NAT gateway. If pods are not meant to reach the internet, add `--skip egress`"
@@ -130,14 +149,14 @@ class Network:
 
     def _metadata(self, others: list[Result]) -> Result:
         """Without a working pod network, silence does not prove that the policy blocks pods."""
-        found = [*_unblocked(self._answers), *self._gaps]
+        findings = [*_unblocked(self.answers), *self.gaps]
         network = next((one.status for one in others if one.check == Check.POD_NETWORK), None)
-        if network is None and not found:
+        if network is None and not findings:
             return skipped(Check.METADATA, "needs the check pod-network")
         if network != Status.PASSED:
             reason = "a blocked request proves nothing without a working pod network"
-            found.append(unchecked("metadata service", reason, "see the check `pod-network`"))
-        return judged(Check.METADATA, "pods cannot reach the metadata service", found)
+            findings.append(unchecked("metadata service", reason, "see the check `pod-network`"))
+        return judged(Check.METADATA, "pods cannot reach the metadata service", findings)
 
 
 def _fault(small: Answer, large: Answer | None, checksum: str) -> tuple[str, str] | None:
@@ -158,7 +177,7 @@ def _located(
     links = {
         node: [frozenset((node, peer)) for peer in peers] for node, peers in neighbours.items()
     }
-    blamed = [node for node, own in links.items() if all(link in faults for link in own)]
+    blamed = [node for node in links if all(link in faults for link in links[node])]
     for node in blamed:
         problem, step = faults[links[node][0]]
         peers = "other nodes" if len(blamed) == len(links) > 1 else " and ".join(neighbours[node])
@@ -168,9 +187,9 @@ def _located(
             yield Finding(" and ".join(sorted(link)), f"{problem} between them", step)
 
 
-def _unblocked(answers: Mapping[str, Mapping[str, Answer]]) -> Iterator[Finding]:
-    for node, got in answers.items():
-        answer = got[Check.METADATA]
+def _unblocked(by_node: Mapping[str, Mapping[str, Answer]]) -> Iterator[Finding]:
+    for node, answers in by_node.items():
+        answer = answers[Check.METADATA]
         if not answer.code or "server returned error" in answer.line:
             yield Finding(
                 node,
