@@ -76,7 +76,8 @@ def _argument(path: str, form: Form, *, is_subject: bool) -> str | None:
     if not _is_setting(path):
         return snake_case(path) if form != "schema" and path in _entry_keys() else None
     if form != "composed":
-        return "Cluster:" * is_subject + (path if form == "schema" else snake_case(path))
+        name = path if form == "schema" else snake_case(path)
+        return f"Cluster:{name}" if is_subject else name
     component, name = "ControlPlane", path
     if path in _OF_POOL:
         component, name = "WorkerPool", _OF_POOL[path]

@@ -58,4 +58,5 @@ class Stage(NamedTuple):
         return self.last_pass != Pass.DROP
 
     def __str__(self) -> str:
-        return f"{self.generation}" + f"-{self.last_pass.name.lower()}" * self.is_rotating
+        suffix = f"-{self.last_pass.name.lower()}" if self.is_rotating else ""
+        return f"{self.generation}{suffix}"

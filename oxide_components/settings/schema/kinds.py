@@ -154,7 +154,7 @@ def _version(example: str, releases: Mapping[versions.Minor, str]) -> tuple[Form
     Parsed versions get a `v` prefix if `example` has one. `releases` maps each minor version to its
     newest release. If a user omits the patch number, the error suggests that release.
     """
-    mark = "v" * example.startswith("v")
+    mark = "v" if example.startswith("v") else ""
 
     def full(text: str) -> str | None:
         number = re.sub(r"^v\s*", "", text.lower())
