@@ -47,11 +47,7 @@ def _talos_problems(settings: Settings, rejected: Collection[str]) -> list[Probl
 
 
 def cluster_of_stack(name: str) -> "Cluster":
-    """
-    Declare the cluster that the stack's settings describe.
-
-    `name` is the prefix of the names of the cluster's Pulumi resources.
-    """
+    """Declare the cluster of the stack's settings. `name` prefixes the names of its resources."""
     config = load_config()
     start_plugin(name, protected=config.deletion_protection)
     # Import the components here, while the plugin starts in parallel. The import takes about as

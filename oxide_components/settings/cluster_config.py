@@ -1,4 +1,10 @@
-"""Loads and validates a cluster's configuration, and returns it as an immutable object."""
+"""
+The entry point of the settings: turns a stack's config or a program's arguments into a
+`ClusterConfig`.
+
+`ClusterConfig.load` reads a stack, and `ClusterConfig.of` takes arguments. Both call `parse`, which
+reads the values (`parsing/`) as `schema/` declares them, queries Hetzner, and runs `checks/`.
+"""
 
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
@@ -51,10 +57,13 @@ _R = TypeVar("_R")
 TalosCheck = Callable[[Settings, Collection[str]], Iterable[Problem]]
 """Returns talosctl's errors for the settings, given the paths of the patches that are rejected."""
 
+Reword = Callable[[Problem], Problem | None]
+"""Rewrites a problem to refer to a component's arguments, or returns None to drop it."""
+
 _PATCH: Final = re.compile(r"(?:talos\.patches\.\w+|workerPools\[\d+\]\.configPatches)\[\d+\]")
 _TOKEN: Final = "hcloud:token"
 _MAY_BE_SECRET: Final = frozenset(
-    key for key, one in SETTINGS_BY_KEY.items() if SECRET in one.notes
+    key for key, setting in SETTINGS_BY_KEY.items() if SECRET in setting.notes
 )
 
 
@@ -65,9 +74,7 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
     network_zone: str
     """The Hetzner network zone of `location`, which all nodes share."""
     secret_keys: frozenset[str] = frozenset()
-    """
-    The top-level settings that are stored as secrets. Values derived from them must be secret too.
-    """
+    """The top-level settings that are secrets. Values derived from them must be secret too."""
     warnings: tuple[str, ...] = ()
     """The validation warnings, one line each."""
     cost: str = ""
@@ -108,17 +115,12 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         return self.late.apply(lambda late: known(lambda: read(late), unknown))
 
     def stored(self, key: str, address: str) -> "pulumi.Input[str]":
-        """
-        Return `address` as a resource input, wrapped in a Pulumi secret if it may contain
-        credentials.
-
-        `address` is a chart name or a URL, and `key` is the top-level setting that it comes from.
-        """
+        """Make the chart name or URL of the setting `key` a secret if it may have credentials."""
         from pulumi import Output
 
-        is_secret = key in self.secret_keys and "://" in address and address not in OFFICIAL
-        is_secret |= without_credentials(address) != address
-        return Output.secret(address) if is_secret else address
+        is_secret_url = key in self.secret_keys and "://" in address and address not in OFFICIAL
+        has_credentials = without_credentials(address) != address
+        return Output.secret(address) if is_secret_url or has_credentials else address
 
     @classmethod
     def load(
@@ -135,7 +137,8 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         """
         from pulumi import get_project, get_root_directory, get_stack
 
-        foreign_keys = _runtime_keys("oxide")[0] & SETTINGS_BY_KEY.keys()
+        config, secrets = _runtime_config()
+        foreign_keys = _keys_in("oxide", config) & SETTINGS_BY_KEY.keys()
         if foreign_keys and source.name != "oxide":
             # The stack file has keys with the prefix `oxide:`, but this project has another name,
             # so it would ignore them.
@@ -144,21 +147,20 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
                 f"to {source.name}:{key} in the stack file"
                 for key in sorted(foreign_keys)
             )
-        keys, secret_keys = _runtime_keys(source.name)
-        keys |= SETTINGS_BY_KEY.keys()
+        keys = _keys_in(source.name, config) | SETTINGS_BY_KEY.keys()
         values = {key: value for key in sorted(keys) if (value := source.get(key)) is not None}
         root = get_root_directory() or project_in_working_directory(get_project())
         file = StackFile.read(Path(root), get_stack(), source.name) if root else StackFile()
-        misplaced = misplaced_keys(source.name, get_stack(), *_runtime_config(), file)
+        misplaced = misplaced_keys(source.name, get_stack(), config, secrets, file)
         return cls.parse(
             values,
-            secret_keys=secret_keys,
+            secret_keys=_keys_in(source.name, secrets),
             texts=file.texts,
             file=file,
             # Report misplaced keys only if the settings use the project's namespace. A program with
             # a custom namespace may read other namespaces on purpose.
             misplaced=list(misplaced) if source.name == get_project() else (),
-            others=_plain_token(),
+            others=_plain_token_warnings(),
             stack=get_stack(),
             namespace=source.name,
             hetzner=_hetzner(account),
@@ -172,7 +174,7 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         args: Mapping[str, Any],
         secret_keys: Collection[str] | None = None,
         account: Account | None = None,
-        told: Callable[[Problem], Problem | None] | None = None,
+        told: Reword | None = None,
         *,
         talos_check: TalosCheck | None = None,
     ) -> Self:
@@ -183,9 +185,7 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
             name: The default of `cluster_name`.
             secret_keys: The settings that are secrets. If None, every setting that is allowed to be
                 a secret is stored as one, but messages still show its value.
-            told: A function that rewrites each problem before it is reported, for components whose
-                arguments are named differently from the settings. It returns None to drop a
-                problem.
+            told: For components whose arguments are named differently from the settings.
 
         Raises one ConfigError that lists all problems.
         """
@@ -193,38 +193,37 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         is_python = secret_keys is None and all(key.islower() for key in args)
         form: Form = "cluster" if is_python else "schema"
         told = told or partial(for_program, form=form)
-        given, hetzner = from_program(title, args), _hetzner(account)
+        arguments = from_program(title, args)
+        has_outputs = bool(outputs_in(arguments))
+        hetzner = _hetzner(account)
 
-        def read(
+        def validate(
             values: Mapping[str, Any],
             had_outputs: Mapping[str, Resolved],
             earlier: Catalogue | None,
         ) -> Any:
-            secret = {
-                re.split(r"[.\[]", path)[0] for path, one in had_outputs.items() if one.is_secret
-            }
             config = cls.parse(
                 from_program(title, values),
-                secret_keys={*(secret_keys or ()), *(secret & _MAY_BE_SECRET)},
-                others=_plain_token(),
+                secret_keys={*(secret_keys or ()), *_keys_with_secrets(had_outputs)},
+                others=_plain_token_warnings(),
                 stack=name,
                 namespace=title,
                 hetzner=hetzner,
                 told=told,
                 had_outputs=had_outputs,
                 earlier=earlier,
-                talos_check=None if outputs_in(given) else talos_check,
+                talos_check=None if has_outputs else talos_check,
             )
-            hidden = _MAY_BE_SECRET if secret_keys is None else config.secret_keys
-            return config.but(secret_keys=hidden, form=form)
+            stored_as_secrets = _MAY_BE_SECRET if secret_keys is None else config.secret_keys
+            return config.but(secret_keys=stored_as_secrets, form=form)
 
-        config: Self = read(given, {}, None)
-        if not outputs_in(given):
+        config: Self = validate(arguments, had_outputs={}, earlier=None)
+        if not has_outputs:
             return config
         from .outputs import validated_later
 
-        again = partial(read, earlier=config.catalogue)
-        return config.but(late=validated_later(config, given, again, title))
+        validate_again = partial(validate, earlier=config.catalogue)
+        return config.but(late=validated_later(config, arguments, validate_again, title))
 
     @classmethod
     def parse(
@@ -239,7 +238,7 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         stack: str = "oxide",
         namespace: str = "oxide",
         hetzner: Hetzner | None = None,
-        told: Callable[[Problem], Problem | None] | None = None,
+        told: Reword | None = None,
         had_outputs: Mapping[str, Resolved] | None = None,
         earlier: Catalogue | None = None,
         talos_check: TalosCheck | None = None,
@@ -256,8 +255,7 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
             others: Problems found elsewhere in the stack config, to report with these.
             stack: The name of the stack, which is the default of `clusterName`.
             hetzner: If given, the settings are also validated against this account.
-            told: A function that rewrites each problem to refer to a component's arguments, or
-                returns None to drop it. Omit it if the values come from a stack file.
+            told: Rewrites each problem. Omit it if the values come from a stack file.
             had_outputs: See `Reader.had_outputs`.
             earlier: The data from Hetzner, if a first pass has queried it.
             talos_check: Adds talosctl's errors if only patches are invalid. For valid settings, a
@@ -268,37 +266,26 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         reader = Reader(secret_keys, from_stack=told is None, file=file)
         reader.had_outputs = had_outputs or {}
         settings = with_defaults(reader.settings(values, texts, stack))
-        try:
-            catalogue = hetzner.look(settings, earlier) if hetzner else None
-        except ERRORS as error:
-            catalogue, location = None, str(settings.given("location"))
-            reason = f"and the server types could not be checked at Hetzner: {error}"
-            reader.add(Problem("location", location, reason, suggested_fix(error), level=WARNING))
+        catalogue = _query_hetzner(hetzner, settings, earlier, reader) if hetzner else None
+
         is_secret = "backup" in reader.secret_keys or not reader.from_stack
         reader.add_all(problems(settings, catalogue, is_secret=is_secret))
-        lost = frozenset[str]()
-        if misplaced and catalogue:
-            meant = {**values, **{one.key: one.value for one in misplaced if one.key}}
-            lost = catalogue.servers & _server_names(meant, stack) - _server_names(values, stack)
-        reader.add_all([*_ignored(misplaced, lost), *others])
+        reader.add_all([*_misplaced_problems(misplaced, values, stack, catalogue), *others])
         is_named = settings.given("cluster_name") is not INVALID
         is_new = hetzner is None or (is_named and catalogue and not catalogue.servers)
-        errors, doubts = reader.problems(may_exist=not is_new)
+        errors, warnings = reader.problems(may_exist=not is_new)
         if talos_check:
             errors += _talos_problems(settings, errors, talos_check)
-        refused, warnings = (
-            tuple(one.text(namespace) for one in (map(told, found) if told else found) if one)
-            for found in (errors, doubts)
-        )
-        if refused:
-            raise ConfigError(refused)
+        if messages := _messages(errors, namespace, told):
+            raise ConfigError(messages)
+
         cost = monthly_cost(settings, catalogue) if catalogue else None
         admin_cidrs = known(lambda: _admin_cidrs(settings), settings.given("admin_cidrs"))
         return cls(
             **{**vars(settings), "admin_cidrs": admin_cidrs},
             network_zone=(catalogue.locations if catalogue else ZONES)[settings.location],
             secret_keys=frozenset(secret_keys),
-            warnings=warnings,
+            warnings=_messages(warnings, namespace, told),
             catalogue=catalogue,
             memory=catalogue.memory if catalogue else {},
             unused_addresses=catalogue.unused_addresses if catalogue else {},
@@ -306,6 +293,29 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
             monthly_cost=cost,
             prices=worker_prices(settings, catalogue) if catalogue else {},
         )
+
+
+def _query_hetzner(
+    hetzner: Hetzner, settings: Settings, earlier: Catalogue | None, reader: Reader
+) -> Catalogue | None:
+    """Return Hetzner's catalog, or add a warning to `reader` if the request fails."""
+    try:
+        return hetzner.look(settings, earlier)
+    except ERRORS as error:
+        location = str(settings.given("location"))
+        reason = f"and the server types could not be checked at Hetzner: {error}"
+        reader.add(Problem("location", location, reason, suggested_fix(error), level=WARNING))
+        return None
+
+
+def _messages(entries: Iterable[Problem], namespace: str, reword: Reword | None) -> tuple[str, ...]:
+    reworded = map(reword, entries) if reword else entries
+    return tuple(problem.text(namespace) for problem in reworded if problem)
+
+
+def _keys_with_secrets(outputs: Mapping[str, Resolved]) -> frozenset[str]:
+    paths = (path for path, output in outputs.items() if output.is_secret)
+    return _MAY_BE_SECRET.intersection(re.split(r"[.\[]", path)[0] for path in paths)
 
 
 def _talos_problems(
@@ -326,30 +336,26 @@ def _admin_cidrs(settings: Settings) -> tuple[str, ...] | None:
 
 
 def _hetzner(account: Account | None) -> Hetzner | None:
-    """
-    Return `account`, or by default the stack's Hetzner account, for validating the settings.
-
-    Return None if the account has no API token, or in a unit test.
-    """
+    """Return a client for `account`, by default the stack's. None without a token, or in a test."""
     if is_offline():
         return None
     account = (account or account_of(None)).with_environment()
     return Hetzner(token=account.token, endpoint=account.endpoint) if account.token else None
 
 
-def _ignored(misplaced: Sequence[Misplaced], lost: Collection[str]) -> Iterator[Problem]:
-    """
-    Yield a problem for each setting that is ignored because it is misplaced in the stack file.
-
-    `lost` has the names of the nodes that would be deleted because these settings are ignored. If
-    there are any, the problems are errors even for an existing cluster.
-    """
-    for one in misplaced:
-        if lost:
-            reason = f"{one.problem.reason}, and {listed(sorted(lost))} would be deleted"
-            yield replace(one.problem, reason=reason, level="refused")
-        else:
-            yield one.problem
+def _misplaced_problems(
+    misplaced: Sequence[Misplaced], values: Mapping[str, Any], stack: str, catalog: Catalogue | None
+) -> list[Problem]:
+    """Report ignored settings. If nodes would be deleted, even an existing cluster fails."""
+    ignored = [entry.problem for entry in misplaced]
+    if not misplaced or not catalog:
+        return ignored
+    intended = {**values, **{entry.key: entry.value for entry in misplaced if entry.key}}
+    undeclared = _server_names(intended, stack) - _server_names(values, stack)
+    if not (deleted := catalog.servers & undeclared):
+        return ignored
+    harm = f"and {listed(sorted(deleted))} would be deleted"
+    return [replace(error, reason=f"{error.reason}, {harm}", level="refused") for error in ignored]
 
 
 def _server_names(values: Mapping[str, Any], stack: str) -> frozenset[str]:
@@ -357,7 +363,7 @@ def _server_names(values: Mapping[str, Any], stack: str) -> frozenset[str]:
     return known(lambda: server_names(settings), frozenset[str]())
 
 
-def _plain_token() -> Iterator[Problem]:
+def _plain_token_warnings() -> Iterator[Problem]:
     config, secrets = _runtime_config()
     if config.get(_TOKEN) and _TOKEN not in secrets:
         command = set_command(_TOKEN, secret=True)
@@ -379,11 +385,6 @@ def _runtime_config() -> tuple[dict[str, Any], set[str]]:
     return config, {name for name in config if name in secrets or runtime.is_config_secret(name)}
 
 
-def _runtime_keys(namespace: str) -> tuple[set[str], set[str]]:
-    """Return the config keys in one namespace, and the subset that are secrets."""
+def _keys_in(namespace: str, full_keys: Iterable[str]) -> set[str]:
     prefix = f"{namespace}:"
-    keys, secret_keys = (
-        {name.removeprefix(prefix) for name in names if name.startswith(prefix)}
-        for names in _runtime_config()
-    )
-    return keys, secret_keys
+    return {key.removeprefix(prefix) for key in full_keys if key.startswith(prefix)}
