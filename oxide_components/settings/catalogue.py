@@ -17,6 +17,7 @@ from oxide_components.common.facts.hetzner_limits import (
     MIN_CONTROL_PLANE,
     MIN_WORKER,
     SERVICE_LABEL,
+    alternatives,
 )
 from oxide_components.common.facts.naming import LABEL_CLUSTER, LABEL_POOL, PLAN_DATA, node_name
 
@@ -130,6 +131,14 @@ class Catalogue:
     def can_stand_in(self, fallback: str, server_type: str) -> bool:
         """Return whether the type `fallback` has at least as much memory as `server_type`."""
         return self.memory.get(fallback, 0) >= self.memory.get(server_type, 0)
+
+    def available_fallbacks(self, server_type: str, location: str) -> list[str]:
+        """Return all types in stock that can stand in for `server_type`."""
+        return [
+            fallback
+            for fallback in alternatives(server_type, self.server_types)
+            if self.can_stand_in(fallback, server_type) and self.is_available(fallback, location)
+        ]
 
     def orderable(
         self, server_type: str, fallback_types: Sequence[str], location: str

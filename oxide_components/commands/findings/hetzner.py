@@ -16,7 +16,6 @@ from oxide_components.commands.state.stack import of_type, resources_of
 from oxide_components.commands.survey.cluster import Survey, Topic
 from oxide_components.commands.survey.hetzner import image_ids
 from oxide_components.commands.survey.nodes import NodeReport
-from oxide_components.common.facts.hetzner_limits import alternatives
 from oxide_components.common.facts.naming import LABEL_POOL, NODE_GROUP_LABEL
 from oxide_components.errors import listed
 from oxide_components.provider.hetzner.manual_changes import added_rules
@@ -190,11 +189,7 @@ def _sold_out(catalogue: Catalogue, types: Sequence[str], location: str, pools: 
     first = types[0]
     state = "is listed as sold out" if catalogue.is_offered(first, location) else "is not sold"
     problem = f"{state} in {location} (pool {pools})"
-    usable = [
-        one
-        for one in alternatives(first, catalogue.server_types)
-        if catalogue.can_stand_in(one, first) and catalogue.is_available(one, location)
-    ]
+    usable = catalogue.available_fallbacks(first, location)
     if stand_in := next((one for one in types if one in usable), None):
         problem += f"; new servers get {_priced(catalogue, stand_in, first, location)}"
         step = "no action is needed: existing servers keep their type"

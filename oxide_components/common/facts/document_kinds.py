@@ -18,6 +18,12 @@ The partitions that every node has: STATE holds the machine config, and EPHEMERA
 data.
 """
 
+ADDED_VOLUME_KINDS: Final = ("UserVolumeConfig", "RawVolumeConfig", "SwapVolumeConfig")
+"""The document kinds that define volumes other than Talos' system volumes."""
+
+MAIN_SECTIONS: Final = ("version", "debug", "persist", "machine", "cluster")
+"""The top-level keys of the main (v1alpha1) document."""
+
 PROVIDER_KINDS: Final = frozenset(
     """
     BlackholeRouteConfig BondConfig BridgeConfig DHCPv4Config DHCPv6Config DummyLinkConfig

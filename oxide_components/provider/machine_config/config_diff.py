@@ -13,6 +13,7 @@ from copy import deepcopy
 from functools import lru_cache
 from typing import Any, Final
 
+from oxide_components.common.facts.document_kinds import MAIN_SECTIONS
 from oxide_components.common.facts.kubernetes_labels import argument_taints
 from oxide_components.common.formats import go_yaml
 from oxide_components.common.formats.paths import value_at
@@ -45,7 +46,6 @@ IMMEDIATE_MACHINE_KEYS: Final = (
 )
 """The keys under `machine` that Talos applies without a reboot."""
 
-_MAIN_SECTIONS: Final = ("version", "debug", "persist", "machine", "cluster")
 _IMMEDIATE: Final = ("debug", "cluster", *(f"machine.{key}" for key in IMMEDIATE_MACHINE_KEYS))
 """The key paths in the main (v1alpha1) config document that Talos applies without a reboot."""
 
@@ -95,9 +95,7 @@ def reboot_keys(keys: Iterable[str]) -> list[str]:
     and 1.13. Talos 1.14 accepts every change without a reboot, but the reboot is still needed,
     because running services keep their old settings.
     """
-    return [
-        key for key in keys if _is_below(key, _MAIN_SECTIONS) and not _is_below(key, _IMMEDIATE)
-    ]
+    return [key for key in keys if _is_below(key, MAIN_SECTIONS) and not _is_below(key, _IMMEDIATE)]
 
 
 def taints_of(config: str) -> list[tuple[str, str, str]]:

@@ -12,7 +12,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, cast
 
-from oxide_components.common.facts.document_kinds import SYSTEM_VOLUMES
+from oxide_components.common.facts.document_kinds import ADDED_VOLUME_KINDS, SYSTEM_VOLUMES
 from oxide_components.common.formats import go_yaml
 from oxide_components.common.formats.newer_documents import newer_parts
 from oxide_components.common.formats.paths import value_at
@@ -24,8 +24,6 @@ _SYSTEM: Final = "VolumeConfig"
 """The document kind that configures Talos' system volumes."""
 
 _ON_EVERY_NODE: Final = tuple(f"{_SYSTEM}/{name}" for name in SYSTEM_VOLUMES)
-_OTHERS: Final = ("UserVolumeConfig", "RawVolumeConfig", "SwapVolumeConfig")
-"""The config document kinds that define volumes other than Talos' system volumes."""
 
 _SELECTOR: Final = "provisioning.diskSelector"
 _AT_CREATION: Final = (
@@ -42,7 +40,7 @@ _MOST: Final = "provisioning.maxSize"
 
 _WITH_THE_NEXT_BOOT: Final = re.compile(
     rf"{_SYSTEM}/(?![^.]+\.(trim|scrub)\b).*|"
-    rf"({'|'.join(_OTHERS)})/[^.]+\.(?!{_SELECTOR})(provisioning|encryption)\b.*"
+    rf"({'|'.join(ADDED_VOLUME_KINDS)})/[^.]+\.(?!{_SELECTOR})(provisioning|encryption)\b.*"
 )
 _ON_THE_SYSTEM_DISK: Final = re.compile(r"(?<!!)\bsystem_disk\b")
 
@@ -132,10 +130,10 @@ def fixed_changes(before: str, after: str) -> Iterator[str]:
                     f"Talos does not migrate data, so {volume} cannot move between a directory on "
                     "EPHEMERAL and a separate partition"
                 )
-        elif name in _ON_EVERY_NODE or (kind in (_SYSTEM, *_OTHERS) and was and wanted):
+        elif name in _ON_EVERY_NODE or (kind in (_SYSTEM, *ADDED_VOLUME_KINDS) and was and wanted):
             grows = kind == _SYSTEM and volume not in DIRECTORY_VOLUMES
             yield from _changes(volume, was, wanted, grows=grows)
-        elif kind in _OTHERS and not was:
+        elif kind in ADDED_VOLUME_KINDS and not was:
             yield from _no_room(volume, wanted, old.get(f"{_SYSTEM}/EPHEMERAL", {}))
 
 
@@ -190,7 +188,8 @@ def _encrypted(config: Mapping[str, Any], other: Mapping[str, Any]) -> set[str]:
     documents = {
         name.partition("/")[2]
         for name, document in config.items()
-        if name in _ON_EVERY_NODE or (name.startswith((_SYSTEM, *_OTHERS)) and name in other)
+        if name in _ON_EVERY_NODE
+        or (name.startswith((_SYSTEM, *ADDED_VOLUME_KINDS)) and name in other)
         if "encryption" in document
     }
     return {name.upper() for name in main} | documents
@@ -233,7 +232,9 @@ def _changes(
 
 def _is_on_hetzner_volume(volume: Mapping[str, Any]) -> bool:
     """Return whether a document adds a partition on a Hetzner volume that it selects by ID."""
-    is_partition = volume.get("kind") in _OTHERS and volume.get("volumeType") in (None, "partition")
+    if volume.get("kind") not in ADDED_VOLUME_KINDS:
+        return False
+    is_partition = volume.get("volumeType") in (None, "partition")
     return is_partition and HETZNER_VOLUME in str(value_at(volume, _SELECTOR))
 
 

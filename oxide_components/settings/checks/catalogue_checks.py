@@ -191,11 +191,7 @@ def _sold_out_warning(group: Group, catalogue: Catalogue, other_fix: str) -> Pro
         fix = f"to wait for {server_type} instead, remove {group.fallback_path}"
         return Problem(group.type_path, server_type, reason, fix, level=WARNING)
     reason += ", so Hetzner may reject new servers"
-    offered = [
-        one
-        for one in alternatives(server_type, catalogue.server_types)
-        if catalogue.can_stand_in(one, server_type) and catalogue.is_available(one, location)
-    ]
+    offered = catalogue.available_fallbacks(server_type, location)
     if not offered:
         fix = f"wait, or {other_fix}" if other_fix else "wait"
         return Problem(group.type_path, server_type, reason, fix, level=WARNING)

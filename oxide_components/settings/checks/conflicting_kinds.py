@@ -10,10 +10,10 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from oxide_components.common.facts.document_kinds import CONFLICTING_KINDS
+from oxide_components.common.facts.kubernetes_labels import CONTROL_PLANE
 from oxide_components.common.formats.paths import value_at
 
 _DELETE: Final = {"$patch": "delete"}
-_CONTROL_PLANE: Final = "node-role.kubernetes.io/control-plane"
 _HOST_DNS: Final = "machine.features.hostDNS"
 _DISCOVERY: Final = "cluster.discovery.enabled"
 _LISTS: Final = ("KubeAdmissionControlConfig", "KubeAuthorizerConfig")
@@ -98,10 +98,10 @@ def _of_key(path: str, value: Any) -> Iterator[dict[str, Any]]:
     if path in ("machine.nodeLabels", "machine.nodeTaints") and isinstance(value, Mapping):
         # In a config with `machine` and `cluster`, Talos sets the control plane label and taint
         # itself. So drop both, and translate the taint to allowSchedulingOnControlPlanes.
-        if path == "machine.nodeTaints" and _CONTROL_PLANE in value:
-            is_allowed = value[_CONTROL_PLANE] == _DELETE
+        if path == "machine.nodeTaints" and CONTROL_PLANE in value:
+            is_allowed = value[CONTROL_PLANE] == _DELETE
             yield _nested("cluster.allowSchedulingOnControlPlanes", is_allowed)
-        value = {key: one for key, one in value.items() if key != _CONTROL_PLANE}
+        value = {key: one for key, one in value.items() if key != CONTROL_PLANE}
     if value != {}:
         yield _nested(path, value)
 

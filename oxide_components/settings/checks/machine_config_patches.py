@@ -18,6 +18,7 @@ from functools import reduce
 from typing import Any, Final
 
 from oxide_components.common.facts import kubernetes_labels as syntax
+from oxide_components.common.facts.document_kinds import MAIN_SECTIONS
 from oxide_components.common.facts.naming import POOL_NODE_LABEL, api_hostname
 from oxide_components.common.facts.ports import KUBEPRISM_PORT
 from oxide_components.common.formats import go_yaml
@@ -31,7 +32,6 @@ from .conflicting_kinds import combined, is_conflicting, main_path, translations
 from .credential_lifetime import lifetime_problems
 
 _DELETE: Final = {"$patch": "delete"}
-_SECTIONS: Final = ("version", "debug", "persist", "machine", "cluster")
 
 _FROM_VERSION: Final = ("is set from the Kubernetes version", "use kubernetesVersion")
 
@@ -261,8 +261,8 @@ def _kind_problems(document: Mapping[str, Any], cluster_name: str) -> Iterator[P
 def _main_document_problems(
     document: Mapping[str, Any], own: Mapping[str, Any]
 ) -> Iterator[Problem]:
-    for key in (key for key in document if key not in (*_SECTIONS, "$patch")):
-        nearest = difflib.get_close_matches(str(key), _SECTIONS, n=1)
+    for key in (key for key in document if key not in (*MAIN_SECTIONS, "$patch")):
+        nearest = difflib.get_close_matches(str(key), MAIN_SECTIONS, n=1)
         fix = f"did you mean {nearest[0]}?" if nearest else "patch machine or cluster"
         yield Problem(str(key), "the key", "is not a section of a machine config", fix)
     for path, value in _touched(document, OWNED_PATHS):

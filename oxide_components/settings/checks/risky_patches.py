@@ -4,17 +4,17 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
+from oxide_components.common.facts.document_kinds import ADDED_VOLUME_KINDS
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION, Version
 from oxide_components.common.formats.paths import value_at
 from oxide_components.errors import WARNING, Problem
 
 from .combined_patches import ADMISSION, HETZNER_VOLUME, Document, by_object, deletes, last_value
 
-_ADDED_VOLUMES: Final = ("UserVolumeConfig", "RawVolumeConfig", "SwapVolumeConfig")
 _DISK: Final = "provisioning.diskSelector.match"
 _MEMBERS: Final = "provisioning.volumeSelector.match"
 _SELECTORS: Final = {
-    **dict.fromkeys((*_ADDED_VOLUMES, "VolumeConfig"), _DISK),
+    **dict.fromkeys((*ADDED_VOLUME_KINDS, "VolumeConfig"), _DISK),
     **dict.fromkeys(("LVMVolumeGroupConfig", "RAIDArrayConfig"), _MEMBERS),
 }
 """The kinds that write to a disk which matches a selector, even one that is attached later."""
@@ -56,7 +56,7 @@ def _volume_warnings(
         reason = "may also match the volume of a PVC, which Hetzner attaches as one more disk"
         fix = f"select each disk by its id: '{HETZNER_VOLUME}ID' in disk.symlinks"
         yield document.problem(path, selector, reason, fix, WARNING)
-    if kind not in _ADDED_VOLUMES:
+    if kind not in ADDED_VOLUME_KINDS:
         return
     if all(map(_SYSTEM_DISK.search, alternatives)) and _fills_system_disk(ephemeral):
         reason = "selects the system disk, which EPHEMERAL fills, so the volume is never created"
