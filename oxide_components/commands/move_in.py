@@ -27,7 +27,7 @@ from oxide_components.common.process.private_files import scratch_directory
 from oxide_components.errors import ConfigError, OxideError
 from oxide_components.own_command import spelled
 from oxide_components.provider.addons.addon_guard import CSI_DRIVER
-from oxide_components.provider.backups.etcd_snapshot import take
+from oxide_components.provider.backups.etcd_snapshot import take_snapshot
 from oxide_components.settings.cluster_config import ClusterConfig
 
 SECRETS: Final = Path("secrets.yaml")
@@ -167,8 +167,7 @@ def _keep_secrets(secrets: str) -> None:
 def _keep_snapshot(talosctl: Talosctl, endpoint: Endpoint, name: str) -> str:
     file = f"{name}-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}.db"
     with scratch_directory(".") as passing:
-        if reasons := take(talosctl, [endpoint], passing / file):
-            raise OxideError(f"taking an etcd snapshot failed: {reasons}")
+        take_snapshot(talosctl, [endpoint], passing / file)
         # Link instead of rename, so that an existing file is never overwritten.
         os.link(passing / file, file)
     return file

@@ -24,6 +24,10 @@ _IGNORED = ("/*.db", f"/*-{'[0-9a-f]' * 12}", f"/{SCRATCH_PREFIX}*/")
 """`.gitignore` patterns for new snapshots, downloaded snapshots and temporary directories."""
 
 
+class SnapshotError(OxideError):
+    """No control plane has delivered a valid etcd snapshot."""
+
+
 @record
 class SnapshotInputs(ClusterAccess):
     """Where to save the etcd snapshot that is taken before an upgrade."""
@@ -34,29 +38,30 @@ class SnapshotInputs(ClusterAccess):
 
 def take_once(talosctl: Talosctl, props: SnapshotInputs) -> None:
     """Save `<cluster>-<UTC time>.db` to the directory, the bucket or both, at most once per run."""
-    cluster, urn = props.cluster_name, props.urn
-    directory, bucket = props.etcd_snapshot_directory or "", props.etcd_snapshot_bucket
-    if props.run.cluster(cluster).has_snapshot or not (directory or bucket):
+    run = props.run.cluster(props.cluster_name)
+    directory = props.etcd_snapshot_directory
+    bucket = props.etcd_snapshot_bucket
+    if run.has_snapshot or not (directory or bucket):
         return
     if directory:
         make_directory(directory)
-    log_progress(urn, "taking an etcd snapshot")
+    log_progress(props.urn, "taking an etcd snapshot")
     # Use a private directory, because talosctl writes world-readable files.
-    with scratch_directory(directory or None) as passing:
-        file = passing / f"{cluster}-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}.db"
-        if reasons := take(talosctl, props.control_planes, file):
-            raise OxideError(
-                f"the change cannot start, because taking an etcd snapshot failed: {reasons}"
-            )
+    with scratch_directory(directory or None) as scratch:
+        file = scratch / f"{props.cluster_name}-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}.db"
+        try:
+            take_snapshot(talosctl, props.control_planes, file)
+        except SnapshotError as error:
+            raise OxideError(f"the change cannot start, because {error}") from None
         places = []
         if directory:
             file = file.rename(Path(directory) / file.name)
             places.append(str(file))
         if bucket:
-            log_progress(urn, f"uploading the etcd snapshot to {bucket['endpoint']}")
-            places.append(_upload(file, bucket, passing))
-    props.run.cluster(cluster).has_snapshot = True
-    log_info(urn, f"etcd snapshot: {', '.join(places)}")
+            log_progress(props.urn, f"uploading the etcd snapshot to {bucket['endpoint']}")
+            places.append(_upload(file, bucket, scratch))
+    run.has_snapshot = True
+    log_info(props.urn, f"etcd snapshot: {', '.join(places)}")
 
 
 def make_directory(directory: str) -> None:
@@ -72,16 +77,17 @@ def make_directory(directory: str) -> None:
 
 def _hide_from_git(directory: Path) -> None:
     """Make Git ignore only the snapshots, because the directory may also hold the user's files."""
-    above = (directory, *directory.parents)
-    if not any(os.path.lexists(one / name) for one in above for name in (".git", ".gitignore")):
+    paths = (directory, *directory.parents)
+    if not any(os.path.lexists(path / name) for path in paths for name in (".git", ".gitignore")):
         return
     file = directory / ".gitignore"
     if not file.exists():
         file.write_text("# Written by Oxide: etcd snapshots contain all Secrets.\n/.gitignore\n")
     text = file.read_text(errors="replace")
     if missing := [pattern for pattern in _IGNORED if pattern not in text.splitlines()]:
+        separator = "" if text.endswith("\n") else "\n"
         with file.open("a") as stream:
-            stream.write("\n" * (not text.endswith("\n")) + "\n".join(missing) + "\n")
+            stream.write(separator + "\n".join(missing) + "\n")
 
 
 def _upload(file: Path, bucket: Bucket, scratch: Path) -> str:
@@ -89,8 +95,9 @@ def _upload(file: Path, bucket: Bucket, scratch: Path) -> str:
     if key := bucket.get("age_public_key"):
         import pyrage
 
-        plain, file = file, scratch / f"{file.name}.age"
-        pyrage.encrypt_file(str(plain), str(file), [pyrage.x25519.Recipient.from_str(key)])
+        encrypted = scratch / f"{file.name}.age"
+        pyrage.encrypt_file(str(file), str(encrypted), [pyrage.x25519.Recipient.from_str(key)])
+        file = encrypted
     try:
         return object_storage.keep(file, bucket)
     except OxideError as error:
@@ -100,9 +107,9 @@ def _upload(file: Path, bucket: Bucket, scratch: Path) -> str:
         ) from None
 
 
-def take(talosctl: Talosctl, control_planes: Sequence[Endpoint], file: Path) -> str:
+def take_snapshot(talosctl: Talosctl, control_planes: Sequence[Endpoint], file: Path) -> None:
     """
-    Write an etcd snapshot from any control plane to `file`. Return the errors, if any.
+    Write an etcd snapshot from any control plane to `file`.
 
     The file's directory must be private, because talosctl writes world-readable files.
     """
@@ -115,6 +122,7 @@ def take(talosctl: Talosctl, control_planes: Sequence[Endpoint], file: Path) -> 
             continue
         file.chmod(0o600)
         if not (problem := snapshot_problem(str(file))):
-            return ""
+            return
         reasons.append(f"the snapshot from {node.name} {problem}")
-    return "; ".join(reasons) or "no control plane is available"
+    reason = "; ".join(reasons) or "no control plane is available"
+    raise SnapshotError(f"taking an etcd snapshot failed: {reason}")

@@ -34,21 +34,23 @@ class Action:
 
 def next_action(cluster: ClusterView) -> Action | None:
     """Return what to do next, or None if every node that has a turn has reached its goal."""
-    found = [
-        replace(one, refusal=gate.refusal(cluster, cluster.node(one.node), one.do))
-        for one in needs(cluster)
-    ]
+    actions = []
+    for action in needed_actions(cluster):
+        refusal = gate.refusal(cluster, cluster.node(action.node), action.do)
+        actions.append(replace(action, refusal=refusal))
     # Change all nodes before waiting for one: a control plane may need another one to recover.
-    return min(found, key=lambda one: (bool(one.refusal), one.do == Do.RECOVER), default=None)
+    actions.sort(key=lambda action: (action.refusal is not None, action.do == Do.RECOVER))
+    return actions[0] if actions else None
 
 
-def needs(cluster: ClusterView) -> Iterator[Action]:
+def needed_actions(cluster: ClusterView) -> Iterator[Action]:
     """Yield the next action of each node that has a turn, most urgent first, safe or not."""
-    yield from _removal([one for one in cluster.nodes if one.goal == Goal.REMOVE])
+    yield from _removal([node for node in cluster.nodes if node.goal == Goal.REMOVE])
     # A voting member can restart only once the other members are back.
-    for node in sorted(
-        cluster.nodes, key=lambda one: (not one.is_control_plane, bool(one.is_voting))
-    ):
+    nodes = sorted(
+        cluster.nodes, key=lambda node: (not node.is_control_plane, bool(node.is_voting))
+    )
+    for node in nodes:
         need: Need = None
         if node.goal in REPLACEMENTS:
             need = _replacement(node)
@@ -57,23 +59,23 @@ def needs(cluster: ClusterView) -> Iterator[Action]:
         elif node.goal in REPAIRS and node.wanted and not node.error:
             need = _repair(cluster, node, node.wanted)
         elif node.goal == Goal.UPDATE:
-            need = _update(cluster, node, announced(node))
+            need = _update(cluster, node, announced_state(node))
         if isinstance(need, Do):
             yield Action(need, node.name)
         elif need:
             yield Action(Do.STOP, node.name, need)
 
 
-def announced(node: NodeView) -> WantedNode:
+def announced_state(node: NodeView) -> WantedNode:
     """Return the desired state, but keep a manual change that the preview did not show."""
-    wanted, recorded = node.wanted, node.recorded
+    wanted = node.wanted
     if wanted is None:
         raise ValueError(f"{node.name} has no desired state")
-    if recorded is None or recorded.journal:
+    if node.recorded is None or node.recorded.journal:
         return wanted
-    if node.server_type and not needs_type(recorded, wanted):
+    if node.server_type and not needs_type(node.recorded, wanted):
         wanted = replace(wanted, fallback_types=[node.server_type])
-    return replace(wanted, is_held=not needs_system(recorded, wanted))
+    return replace(wanted, is_held=not needs_system(node.recorded, wanted))
 
 
 def gone_reason(name: str, server_id: str) -> str:
@@ -85,13 +87,14 @@ def gone_reason(name: str, server_id: str) -> str:
 
 def _removal(leaving: Sequence[NodeView]) -> Iterator[Action]:
     """Cordon all nodes first, so that no pod moves to another one that leaves."""
-    remaining = [one for one in leaving if Do.REMOVE not in one.tried]
+    remaining = [node for node in leaving if Do.REMOVE not in node.tried]
     for node in remaining:
         # Somebody may have uncordoned the node, or it may have registered since.
         if Do.CORDON not in node.tried or (node.node and not node.node.is_cordoned):
             yield Action(Do.CORDON, node.name)
             return
-    for node in remaining[:1]:
+    if remaining:
+        node = remaining[0]
         yield Action(Do.REMOVE if Do.DRAIN in node.since(Do.CORDON) else Do.DRAIN, node.name)
 
 
@@ -107,9 +110,10 @@ def _replacement(node: NodeView) -> Do | None:
 def _new_address(cluster: ClusterView, node: NodeView) -> Need:
     if Do.CHANGE_ADDRESS in node.tried:
         return None
+    if node.power == Power.OFF:
+        return Do.CHANGE_ADDRESS
     if node.power != Power.ON:
-        is_off = node.power == Power.OFF
-        return Do.CHANGE_ADDRESS if is_off else gone_reason(node.name, node.server_id)
+        return gone_reason(node.name, node.server_id)
     if (node.looks_down or node.config is None) and Do.AWAIT not in node.tried:
         return Do.AWAIT
     if node.config is None and not gate.is_known_down(cluster, node):
@@ -122,19 +126,16 @@ def _new_address(cluster: ClusterView, node: NodeView) -> Need:
 
 def _repair(cluster: ClusterView, node: NodeView, wanted: WantedNode) -> Do | None:
     """Update a node that is down. Its own turn reports what this leaves undone."""
-    need: Need
+    need: Need = None
     if node.journal and node.journal.action == Do.REMOVE:
         need = _readmission(cluster, node, wanted)
     elif node.looks_down or node.was_restarted:
         need = _repair_of_down(cluster, node, wanted)
-    elif _mends_controller_manager(node, wanted):
+    elif _fixes_controller_manager(node, wanted):
         need = Do.APPLY
-    else:
-        need = None
     if isinstance(need, Do):
         return need
-    recent = node.since(*RETURNS)
-    if Do.APPLY in recent or node.was_restarted:
+    if Do.APPLY in node.since(*RETURNS) or node.was_restarted:
         can_recover = cluster.is_bootstrapped and node.config is not None
         return Do.RECOVER if can_recover and (node.is_control_plane or node.node) else None
     # A cordon of a failed run would block the updates of the other nodes.
@@ -143,47 +144,43 @@ def _repair(cluster: ClusterView, node: NodeView, wanted: WantedNode) -> Do | No
 
 
 def _repair_of_down(cluster: ClusterView, node: NodeView, wanted: WantedNode) -> Need:
-    if any(
-        _did_not_boot(one) for one in cluster.nodes if one.pool == node.pool and one is not node
-    ):
+    if any(_did_not_boot(peer) for peer in cluster.pool_peers(node)):
         # The change may be what keeps that node from booting.
         return None
-    if node.power == Power.OFF and not _is_missed(cluster, node):
+    if node.power == Power.OFF and not _should_start(cluster, node):
         return None
     todo = steps(node, wanted)
     # Only the node's own turn knows whether the preview has announced a restart for its settings.
     is_unannounced = node.was_healthy and node.power == Power.ON and restarts(todo)
     if (todo or node.was_restarted or node.was_configured_in_this_boot) and not is_unannounced:
         return _change(cluster, node, wanted)
-    others_wait = any(one.is_voting and one.looks_down for one in cluster.control_planes)
+    others_wait = any(peer.is_voting and peer.looks_down for peer in cluster.control_planes)
     is_needed = node.goal == Goal.UNBLOCK or (node.is_control_plane and others_wait)
     return Do.REVIVE if is_needed and node.config and Do.REVIVE not in node.tried[-1:] else None
 
 
 def _did_not_boot(node: NodeView) -> bool:
-    return "Talos" in node.silent and any(one in (Do.REBOOT, Do.CHANGE_TYPE) for one in node.tried)
+    return "Talos" in node.silent and any(do in (Do.REBOOT, Do.CHANGE_TYPE) for do in node.tried)
 
 
-def _is_missed(cluster: ClusterView, node: NodeView) -> bool:
+def _should_start(cluster: ClusterView, node: NodeView) -> bool:
     """Return whether to start a server that may have been powered off on purpose."""
     if node.goal == Goal.UNBLOCK or node.journal:
         return True
-    first = min(one.name for one in cluster.control_planes)
-    return node.is_control_plane and (node.name == first or node.is_registered is None)
+    first_name = min(peer.name for peer in cluster.control_planes)
+    return node.is_control_plane and (node.name == first_name or node.is_registered is None)
 
 
-def _mends_controller_manager(node: NodeView, wanted: WantedNode) -> bool:
+def _fixes_controller_manager(node: NodeView, wanted: WantedNode) -> bool:
     """The Helm releases need the controller manager before any node has its turn."""
     if not node.has_crashing_controller_manager or Do.APPLY in node.tried:
         return False
-    has_fix = any(
-        key.startswith("cluster.controllerManager") for key in config_changes(node, wanted)
-    )
+    keys = config_changes(node, wanted)
+    has_fix = any(key.startswith("cluster.controllerManager") for key in keys)
     return has_fix and steps(node, wanted) == [Do.APPLY]
 
 
 def _update(cluster: ClusterView, node: NodeView, wanted: WantedNode) -> Need:
-    """Return the node's next action, or the reason to stop."""
     if node.power == Power.GONE:
         return gone_reason(node.name, node.server_id)
     if node.journal and node.journal.action == Do.REMOVE:
@@ -215,7 +212,7 @@ def _readmission(cluster: ClusterView, node: NodeView, wanted: WantedNode) -> Do
     if node.power == Power.ON and node.config is None and Do.AWAIT not in node.tried:
         # Talos stops its API before it wipes the disk and powers off.
         return Do.AWAIT
-    members = [one.name for one in cluster.members or ()]
+    members = [member.name for member in cluster.members or ()]
     has_left_etcd = node.is_control_plane and bool(members) and node.name not in members
     # While the local volumes are unknown, the gate holds the rebuild.
     if not (node.power == Power.OFF or has_left_etcd) or node.local_volumes:
@@ -245,7 +242,7 @@ def _change_of_running(
 ) -> Need:
     if _has_rolled_back(node, wanted):
         return _rollback_reason(node, wanted)
-    is_untouched = not {Do.APPLY, Do.CORDON} & {*node.since(*RETURNS)}
+    is_untouched = {Do.APPLY, Do.CORDON}.isdisjoint(node.since(*RETURNS))
     if todo and is_untouched and node.looks_down and not (node.is_down or node.is_new):
         return Do.AWAIT
     if _may_have_leftovers_in_etcd(node) and cluster.is_bootstrapped:
@@ -263,7 +260,7 @@ def _change_of_running(
 
 def _change_of_silent(cluster: ClusterView, node: NodeView, todo: Sequence[Do]) -> Need:
     waits = (Do.AWAIT, Do.START, Do.REBOOT, Do.CHANGE_TYPE)
-    if not any(one in waits for one in node.since(Do.REBUILD, *RETURNS)):
+    if not any(do in waits for do in node.since(Do.REBUILD, *RETURNS)):
         return Do.AWAIT
     if todo and gate.is_known_down(cluster, node):
         return _first_untried(node, todo)
@@ -271,7 +268,7 @@ def _change_of_silent(cluster: ClusterView, node: NodeView, todo: Sequence[Do]) 
 
 
 def _may_have_leftovers_in_etcd(node: NodeView) -> bool:
-    if not node.is_control_plane or {Do.RESUME, Do.APPLY, Do.PREPARE} & {*node.tried}:
+    if not node.is_control_plane or {Do.RESUME, Do.APPLY, Do.PREPARE} & set(node.tried):
         return False
     return node.is_new or node.journal is not None or node.is_voting is False
 
@@ -302,13 +299,13 @@ def _alarm_reason(node: NodeView, wanted: WantedNode) -> str | None:
 
 
 def _has_rolled_back(node: NodeView, wanted: WantedNode) -> bool:
-    has_booted = Do.INSTALL in node.tried and any(one in RESTARTS for one in node.since(Do.INSTALL))
+    has_booted = Do.INSTALL in node.tried and restarts(node.since(Do.INSTALL))
     return has_booted and needs_system(node, wanted) and not node.has_unbooted_talos
 
 
 def _rollback_reason(node: NodeView, wanted: WantedNode) -> str:
-    is_same = node.talos_version == wanted.talos_version
-    image = f" with schematic {wanted.schematic_id[:8]}..." if is_same else ""
+    has_version = node.talos_version == wanted.talos_version
+    image = f" with schematic {wanted.schematic_id[:8]}..." if has_version else ""
     address = node.node.internal_address if node.node else node.name
     return (
         f"{node.name} did not boot Talos {wanted.talos_version}{image} and has rolled back to "
@@ -317,16 +314,14 @@ def _rollback_reason(node: NodeView, wanted: WantedNode) -> str:
 
 
 def _no_restart_reason(node: NodeView, wanted: WantedNode) -> str | None:
-    keys, recorded = summary(config_changes(node, wanted)) or "its settings", node.recorded
+    keys = summary(config_changes(node, wanted)) or "its settings"
     # A second reboot applies a config that only the new Talos accepts.
     if node.tried.count(Do.REBOOT) >= 2:
         return node.error or f"{node.name} has not applied {keys} in two reboots"
-    if (
-        recorded
-        and recorded.config
-        and not recorded.journal
-        and not restarts(steps(recorded, wanted))
-    ):
+    recorded = node.recorded
+    if recorded is None or not recorded.config or recorded.journal:
+        return None
+    if not restarts(steps(recorded, wanted)):
         return (
             f"{node.name} needs a drain and a reboot to apply {keys}, which the preview did not "
             "show. The next preview shows it"
@@ -335,7 +330,7 @@ def _no_restart_reason(node: NodeView, wanted: WantedNode) -> str | None:
 
 
 def _first_untried(node: NodeView, todo: Sequence[Do]) -> Do | None:
-    done = {*node.since(*RESTARTS, *RETURNS)}
+    done = set(node.since(*RESTARTS, *RETURNS))
     if Do.APPLY in node.since(*RESTARTS) and not node.asks_for_reboot:
         done.add(Do.APPLY)
     if not _can_be_cordoned(node):
@@ -346,7 +341,7 @@ def _first_untried(node: NodeView, todo: Sequence[Do]) -> Do | None:
     if node.is_down and not node.is_ready:
         # Its pods cannot terminate. If it recovers before its restart, it is drained after all.
         done.add(Do.DRAIN)
-    return next((one for one in todo if one not in done), None)
+    return next((do for do in todo if do not in done), None)
 
 
 def _can_be_cordoned(node: NodeView) -> bool:

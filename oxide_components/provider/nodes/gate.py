@@ -23,6 +23,7 @@ _TAKES_OUT: Final = (
     Do.CHANGE_ADDRESS,
 )
 
+_NO_API: Final = "the Kubernetes API does not answer"
 _IF_DELETED: Final = " (if its Node object was deleted, `pulumi up --refresh` registers it again)"
 
 
@@ -52,16 +53,16 @@ def refusal(cluster: ClusterView, node: NodeView, do: Do) -> Refusal | None:
     if not is_gated(node, do):
         return None
     if erases(node, do):
-        found = erasure_refusal(cluster, node)
+        objection = erasure_refusal(cluster, node)
         # Only the replacement of a working node also has to pass the checks of a restart.
-        if found or node.is_down or node.goal not in REPLACEMENTS:
-            return found
+        if objection or node.is_down or node.goal not in REPLACEMENTS:
+            return objection
     stops = do != Do.APPLY
     if node.is_down:
         return _vote_refusal(cluster, node) if stops or _risks_vote(node) else None
     check = _control_plane_refusal if node.is_control_plane else _worker_refusal
-    if found := check(cluster, node, stops=stops):
-        return found
+    if objection := check(cluster, node, stops=stops):
+        return objection
     if do == Do.CORDON and node.no_room_reason:
         return Refusal(f"a node for the pods of {node.name}", node.no_room_reason)
     return None
@@ -89,10 +90,10 @@ def erasure_refusal(cluster: ClusterView, node: NodeView) -> Refusal | None:
         return Refusal("", text)
     if node.agreed_volumes is not None:
         if node.local_volumes is None:
-            why = node.silent.get("Kubernetes", "the Kubernetes API does not answer")
-            return Refusal(f"the list of local volumes of {node.name}", why)
-        if new := sorted(node.local_volumes - node.agreed_volumes):
-            return Refusal("", f"{node.name} now has a local volume for PVC {listed(new)}")
+            reason = node.silent.get("Kubernetes", _NO_API)
+            return Refusal(f"the list of local volumes of {node.name}", reason)
+        if volumes := sorted(node.local_volumes - node.agreed_volumes):
+            return Refusal("", f"{node.name} now has a local volume for PVC {listed(volumes)}")
     if node.goal == Goal.REMOVE:
         return _removal_refusal(cluster, node) if node.is_control_plane else None
     if cluster.control_planes == [node]:
@@ -105,35 +106,38 @@ def erasure_refusal(cluster: ClusterView, node: NodeView) -> Refusal | None:
 
 
 def _removal_refusal(cluster: ClusterView, node: NodeView) -> Refusal | None:
-    staying = [one for one in cluster.control_planes if one.goal != Goal.REMOVE]
-    reason = _etcd_reason(staying)
-    reason = reason and f"etcd would lose its quorum: {reason}"
+    awaited = "the remaining control planes"
+    staying = [peer for peer in cluster.control_planes if peer.goal != Goal.REMOVE]
+    if reason := _etcd_reason(staying):
+        return Refusal(awaited, f"etcd would lose its quorum: {reason}")
     # Before Cilium is installed, no node is Ready.
-    if any(one.is_ready for one in cluster.control_planes if one not in staying):
-        reason = reason or next(filter(None, map(_not_serving_reason, staying)), "")
-    if reason := reason or _cordoned_reason([one for one in staying if not one.is_skipped]):
-        return Refusal("the remaining control planes", reason)
+    loses_ready_node = any(peer.is_ready for peer in cluster.control_planes if peer not in staying)
+    if loses_ready_node and (reason := _not_serving_reason(staying)):
+        return Refusal(awaited, reason)
+    if reason := _cordoned_reason([peer for peer in staying if not peer.is_skipped]):
+        return Refusal(awaited, reason)
     return _quorum_refusal(cluster, node, _others(cluster, node), leaves=True)
 
 
 def _control_plane_refusal(cluster: ClusterView, node: NodeView, *, stops: bool) -> Refusal | None:
     others = _others(cluster, node)
-    relied_on = [one for one in others if not one.is_skipped]
-    reason = next(filter(None, map(_not_serving_reason, relied_on)), "")
-    reason = reason or ((why := _etcd_reason(relied_on)) and f"etcd: {why}")
+    relied_on = [peer for peer in others if not peer.is_skipped]
+    reason = _not_serving_reason(relied_on)
+    if not reason and (etcd_reason := _etcd_reason(relied_on)):
+        reason = f"etcd: {etcd_reason}"
     # Wait even if this node is cordoned too: the other run may have passed its gate already.
     if reason := reason or _cordoned_reason(relied_on):
-        what = f"the other control planes before {node.name}" if node.name else "the control planes"
-        return Refusal(what, reason, [one.name for one in relied_on])
+        peers = f"other control planes before {node.name}" if node.name else "control planes"
+        return Refusal(f"the {peers}", reason, [peer.name for peer in relied_on])
     # The unfinished change of a skipped control plane may have broken it, and may break this one.
-    is_at_risk = bool(node.name) and any(one.is_skipped and one.journal for one in others)
+    is_at_risk = bool(node.name) and any(peer.is_skipped and peer.journal for peer in others)
     return _quorum_refusal(cluster, node, relied_on) if others and (stops or is_at_risk) else None
 
 
-def _cordoned_reason(control_planes: Sequence[NodeView]) -> str:
+def _cordoned_reason(control_planes: Sequence[NodeView]) -> str | None:
     """A run on another machine may be about to stop a control plane that Oxide has cordoned."""
-    if not (names := [one.name for one in control_planes if one.is_cordoned_by_oxide]):
-        return ""
+    if not (names := [node.name for node in control_planes if node.is_cordoned_by_oxide]):
+        return None
     return (
         f"Oxide has taken {', '.join(names)} out of service; if no other update or replacement is "
         f"in progress, run `kubectl uncordon {' '.join(names)}`"
@@ -144,11 +148,11 @@ def _vote_refusal(cluster: ClusterView, node: NodeView) -> Refusal | None:
     """A control plane that is down may still vote, for example if only its kubelet has failed."""
     if not (node.is_control_plane and (others := _others(cluster, node))):
         return None
-    if any(one.is_voting for one in others):
+    if any(peer.is_voting for peer in others):
         return _quorum_refusal(cluster, node, others)
     if node.is_voting:
-        is_alone = [one.name for one in cluster.members or ()] == [node.name]
-        reason = "" if is_alone else "no other etcd member is healthy"
+        is_alone = [member.name for member in cluster.members or ()] == [node.name]
+        reason = None if is_alone else "no other etcd member is healthy"
     elif node.member and node.member.leader:
         # It answers, so it lacks only the other members. It may be the last one that runs.
         reason = f"etcd: {_etcd_reason(others)}"
@@ -156,10 +160,10 @@ def _vote_refusal(cluster: ClusterView, node: NodeView) -> Refusal | None:
         reason = "no control plane reports the status of etcd"
     else:
         # An API server that works proves that etcd runs, and that only Talos is unreachable.
-        serving = [one.name for one in others if one.serves_api]
-        reason = f"etcd on {serving[0]} does not report its status" if serving else ""
-    names = [one.name for one in others]
-    return Refusal(f"etcd's quorum without {node.name}", reason, names) if reason else None
+        serving = [peer.name for peer in others if peer.serves_api]
+        reason = f"etcd on {serving[0]} does not report its status" if serving else None
+    blockers = [peer.name for peer in others]
+    return Refusal(f"etcd's quorum without {node.name}", reason, blockers) if reason else None
 
 
 def _risks_vote(node: NodeView) -> bool:
@@ -176,68 +180,75 @@ def _quorum_refusal(
 ) -> Refusal | None:
     """Require that `relied_on` alone is a quorum. A member that `leaves` etcd no longer counts."""
     awaited = f"etcd's quorum without {node.name}" if node.is_control_plane else "etcd's quorum"
-    blockers = [one.name for one in relied_on]
-    voters = {one.name for one in cluster.members or () if not one.learner}
-    voters -= {node.name} if leaves else set()
-    voting = voters & {one.name for one in relied_on if one.is_voting}
-    if len(voting) > len(voters) // 2:
+    voters = {member.name for member in cluster.members or () if not member.learner}
+    if leaves:
+        voters.discard(node.name)
+    healthy_voters = voters & {peer.name for peer in relied_on if peer.is_voting}
+    if len(healthy_voters) > len(voters) // 2:
         return None
+    blockers = [peer.name for peer in relied_on]
+    etcd_reason = _etcd_reason(relied_on)
     if cluster.members is None and relied_on:
-        return Refusal(awaited, _etcd_reason(relied_on) or "etcd lists no members", blockers)
+        return Refusal(awaited, etcd_reason or "etcd lists no members", blockers)
     reason = (
         f"etcd needs {len(voters) // 2 + 1} of its {len(voters)} members for quorum, but only "
-        f"{len(voting)} would be healthy without this node"
+        f"{len(healthy_voters)} would be healthy without this node"
     )
-    skipped = {one.name for one in _others(cluster, node) if one.is_skipped}
-    if not leaves and (missing := sorted(voters & skipped - voting)):
+    skipped = {peer.name for peer in _others(cluster, node) if peer.is_skipped}
+    if not leaves and (missing := sorted((voters & skipped) - healthy_voters)):
         return Refusal(
             "",
             f"{reason}. rollout.skipNodes lists {', '.join(missing)}, and skipped nodes do not "
             "count as healthy. Repair or replace them, and remove them from that list",
         )
-    return Refusal(awaited, "; ".join(filter(None, (reason, _etcd_reason(relied_on)))), blockers)
+    return Refusal(awaited, f"{reason}; {etcd_reason}" if etcd_reason else reason, blockers)
 
 
 def _worker_refusal(cluster: ClusterView, node: NodeView, *, stops: bool) -> Refusal | None:
     if node.is_new:
         return None
-    awaited, most = f"the other workers before {node.name}", cluster.max_unavailable
+    awaited = f"the other workers before {node.name}"
     if node.is_registered is None:
         return Refusal(awaited, node.silent.get("Kubernetes", ""))
-    peers = [one for one in cluster.nodes if one.pool == node.pool and one is not node]
+    peers = [peer for peer in cluster.pool_peers(node) if not peer.is_skipped]
     # A drain also waits for the workers that this run creates, because pods can move to them.
-    peers = [one for one in peers if not one.is_skipped and (one.node or (stops and one.wanted))]
-    out = [one for one in peers if one.is_cordoned_by_oxide or not one.is_ready]
+    peers = [peer for peer in peers if peer.node or (stops and peer.wanted)]
+    unavailable = [peer for peer in peers if peer.is_cordoned_by_oxide or not peer.is_ready]
     if node.is_cordoned_by_oxide:
         # Workers that Oxide has taken out of service must not wait for each other.
-        out = [one for one in out if not one.is_cordoned_by_oxide]
-    if len(out) < most:
+        unavailable = [peer for peer in unavailable if not peer.is_cordoned_by_oxide]
+    if len(unavailable) < cluster.max_unavailable:
         return None
-    names = [one.name for one in out]
-    reason = (
-        f"{', '.join(names)} of pool {node.pool} not in service (rollout.maxUnavailable is {most})"
-    )
-    if ready := " ".join(one.name for one in out if one.is_ready):
-        reason += f"; if no maintenance is in progress, run `kubectl uncordon {ready}`"
+    names = [peer.name for peer in unavailable]
+    limit = f"rollout.maxUnavailable is {cluster.max_unavailable}"
+    reason = f"{', '.join(names)} of pool {node.pool} not in service ({limit})"
+    if cordoned := " ".join(peer.name for peer in unavailable if peer.is_ready):
+        reason += f"; if no maintenance is in progress, run `kubectl uncordon {cordoned}`"
     return Refusal(awaited, reason, names)
 
 
 def _others(cluster: ClusterView, node: NodeView) -> list[NodeView]:
-    return [one for one in cluster.control_planes if one.name != node.name]
+    return [peer for peer in cluster.control_planes if peer.name != node.name]
 
 
-def _not_serving_reason(node: NodeView) -> str:
-    if node.is_registered is None:
-        return node.silent.get("Kubernetes", "the Kubernetes API does not answer")
-    if why := not_ready_reason(node.node):
-        return f"node {node.name} {why}{'' if node.node else _IF_DELETED}"
-    return "" if node.serves_api else f"the Kubernetes API of {node.name}: {node.api_reason}"
+def _not_serving_reason(control_planes: Sequence[NodeView]) -> str | None:
+    for node in control_planes:
+        if node.is_registered is None:
+            return node.silent.get("Kubernetes", _NO_API)
+        if reason := not_ready_reason(node.node):
+            return f"node {node.name} {reason}{'' if node.node else _IF_DELETED}"
+        if not node.serves_api:
+            return f"the Kubernetes API of {node.name}: {node.api_reason}"
+    return None
 
 
-def _etcd_reason(nodes: Sequence[NodeView]) -> str:
-    """Return why these control planes are not all healthy members with the same leader, or ""."""
-    found = {one.name: one.member.unhealthy_reason if one.member else "unknown" for one in nodes}
-    if reasons := [f"{name}: {why}" for name, why in found.items() if why]:
+def _etcd_reason(control_planes: Sequence[NodeView]) -> str | None:
+    """Return why the control planes are not all healthy members with the same leader."""
+    reasons = []
+    for node in control_planes:
+        if reason := node.member.unhealthy_reason if node.member else "unknown":
+            reasons.append(f"{node.name}: {reason}")
+    if reasons:
         return "; ".join(reasons)
-    leaders = sorted({one.member.leader for one in nodes if one.member})
-    return f"no common leader: {', '.join(leaders)}" if len(leaders) > 1 else ""
+    leaders = sorted({node.member.leader for node in control_planes if node.member})
+    return f"no common leader: {', '.join(leaders)}" if len(leaders) > 1 else None

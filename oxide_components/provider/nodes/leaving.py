@@ -1,8 +1,15 @@
-"""Connect to a cluster, check that nodes can leave it, and give them their turn to be removed."""
+"""
+Remove nodes from a cluster, before Pulumi deletes their servers.
 
-from collections.abc import Iterable, Iterator, Sequence
+`remove_nodes` first checks what could fail later: delete protection at Hetzner, the remaining
+control planes, local volumes and room for the pods. Then it runs the node loop, which cordons all
+the nodes, and drains and removes them one at a time in `leaving_order`. Those three actions are in
+`actions/removal`.
+"""
+
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.talos import etcd
@@ -35,6 +42,15 @@ class ProtectedError(UntouchedError):
     """
 
 
+@dataclass(frozen=True)
+class _ControlPlanes:
+    recorded: Sequence[Endpoint]
+    staying: Sequence[Endpoint]
+    reachable: Sequence[Endpoint]
+    """The staying control planes whose Talos API answers."""
+    why_silent: str
+
+
 def leaving_order(nodes: Iterable[PlannedNode]) -> list[PlannedNode]:
     """Sort nodes for removal: workers before control planes, highest index in a pool first."""
     return sorted(nodes, key=lambda node: (node.role == ROLE_CONTROL_PLANE, node.pool, -node.index))
@@ -59,51 +75,19 @@ def remove_nodes(
         raise ProtectedError(refusal)
     with cluster.locked() as talosctl:
         removed = leaving_order(removed)
-        if found := _connect(talosctl, removed, cluster, recorded):
-            _remove(talosctl, *found, removed, Change(leaving=names, staying=staying))
+        project = Project.of(cluster.run, cluster.cluster_name)
+        control_planes = _query_control_planes(talosctl, cluster, recorded)
+        if _has_no_cluster(talosctl, project, control_planes):
+            # The nodes could otherwise join it later.
+            for node in removed:
+                stop_if_interrupted(f"powering off {node.name}")
+                project.power(node.name, on=False)
+        else:
+            _require_staying_servers(project, control_planes, removed)
+            api = _connect(talosctl, project, cluster, control_planes, removed)
+            cluster = replace(cluster, control_planes=_endpoints(control_planes, removed))
+            _remove(talosctl, api, cluster, removed, Change(leaving=names, staying=staying))
     departures.allow_deletion(cluster.run, names)
-
-
-def _connect(
-    talosctl: Talosctl,
-    removed: Sequence[PlannedNode],
-    cluster: DrainInputs,
-    recorded: Sequence[Endpoint],
-) -> tuple[KubernetesApi, DrainInputs] | None:
-    """Return the API and the ways into the cluster. Without a cluster, only power the nodes off."""
-    project, names = Project.of(cluster.run, cluster.cluster_name), [one.name for one in removed]
-    # Ignore control planes that have not been created yet.
-    known = {node.name for node in recorded}
-    staying = [node for node in cluster.control_planes if node.name in known]
-    reachable, why_silent = answering(talosctl, staying)
-    if _has_no_cluster(talosctl, project, recorded, staying, reachable):
-        # They could otherwise join it later.
-        for name in names:
-            stop_if_interrupted(f"powering off {name}")
-            project.power(name, on=False)
-        return None
-    if len(reachable) < len(staying):
-        _refuse_without_server(project, removed, staying, recorded)
-    if not reachable:
-        raise UntouchedError(
-            f"{', '.join(names)} cannot be removed, because no remaining control plane answers: "
-            f"{why_silent}. Nothing was touched. Check that your IP address is in adminCidrs and "
-            f"that the control planes are running, then run `pulumi up` again. {NEVER_UP}"
-        )
-    if not project.with_server({node.name for node in reachable}):
-        raise ProtectedError(
-            f"{', '.join(names)} cannot be removed: {reachable[0].name} answers, but Hetzner lists "
-            "no server for it, so the token belongs to another project. Nothing was touched. Use "
-            f"the token of the cluster's project ({cluster.run.account.token_setting})"
-        )
-    api = working_api(talosctl, reachable, cluster.cluster_name, names)
-    via = reachable[0].public_address
-    leaving = [
-        Endpoint(name=one.name, private_address=one.private_address, public_address=via)
-        for one in removed
-        if one.role == ROLE_CONTROL_PLANE
-    ]
-    return api, replace(cluster, control_planes=[*dict.fromkeys([*reachable, *staying]), *leaving])
 
 
 def _remove(
@@ -113,40 +97,40 @@ def _remove(
     removed: Sequence[PlannedNode],
     change: Change,
 ) -> None:
-    ways = [one for one in cluster.control_planes if one.name in change.leaving]
-    voting = [one.name for one in ways if etcd.member_status(talosctl, one).is_voting]
+    members = [node for node in cluster.control_planes if node.name in change.leaving]
+    voters = [node.name for node in members if etcd.member_status(talosctl, node).is_voting]
     # An unhealthy etcd member leaves first: it counts towards the quorum's size, but has no vote.
-    removed = sorted(removed, key=lambda one: (one.role == ROLE_CONTROL_PLANE, one.name in voting))
-    turns = [_turn(cluster, one) for one in removed]
-    for turn in turns:
+    removed = sorted(
+        removed, key=lambda node: (node.role == ROLE_CONTROL_PLANE, node.name in voters)
+    )
+    names = [node.name for node in removed]
+    turns = [_turn(cluster, node) for node in removed]
+    for name in names:
         # An action that this run has already tried would count as done, even a failed drain.
-        attempts = cluster.run.cluster(cluster.cluster_name).attempts(turn.name)
-        attempts.tried[:], attempts.error = [], ""
-    loop = Loop(talosctl, turns[0].props, turns, api=api, change=change)
-    if first := next((one for one in turns if one.props.is_control_plane), None):
+        attempts = cluster.run.cluster(cluster.cluster_name).attempts(name)
+        attempts.tried.clear()
+        attempts.error = ""
+    if first_member := next((turn for turn in turns if turn.props.is_control_plane), None):
+        # Local volumes get their own message below.
+        trial_turns = [replace(turn, agreed_volumes=None) for turn in turns]
+        trial = Loop(talosctl, first_member.props, trial_turns, api=api)
         try:
-            # Local volumes get their own message below.
-            check = Loop(
-                talosctl, first.props, [replace(one, agreed_volumes=None) for one in turns], api=api
-            )
-            check.await_gate(first.name, Do.REMOVE, removal.DEAD_AFTER)
+            trial.await_gate(first_member.name, Do.REMOVE, removal.DEAD_AFTER)
         except OxideError as error:
             raise UntouchedError(
-                f"{', '.join(one.name for one in ways)} cannot be removed: {error}. Nothing was "
-                "touched. Repair or replace the unhealthy control plane first "
+                f"{', '.join(node.name for node in members)} cannot be removed: {error}. Nothing "
+                "was touched. Repair or replace the unhealthy control plane first "
                 "(docs/troubleshooting.md), then run `pulumi up` again"
             ) from None
-    refuse_left_behind(api, [one.name for one in removed], change, cluster.urn)
-    wait_for_conditions(api, cluster, removed[0].name)
+    refuse_left_behind(api, names, change, cluster.urn)
+    wait_for_conditions(api, cluster, names[0])
     try:
-        loop.run()
+        Loop(talosctl, turns[0].props, turns, api=api, change=change).run()
     except OxideError as error:
-        failures = [*_failures(api, cluster, removed, error)]
+        failures = _uncordon_and_report(api, cluster, names, error)
         if isinstance(error, UnmetConditionError):
             raise
-        head = (
-            f"{len(failures)} of {len(removed)} nodes could not be removed; no server was deleted:"
-        )
+        head = f"{len(failures)} of {len(names)} nodes could not be removed; no server was deleted:"
         fix = (
             "Fix the cause and run `pulumi up` again to resume. To keep the nodes instead, "
             "restore the previous node count: nodes that were already removed are rebuilt and "
@@ -166,66 +150,110 @@ def _turn(cluster: DrainInputs, node: PlannedNode) -> Turn:
     return Turn(props=props, goal=Goal.REMOVE)
 
 
-def _failures(
-    api: KubernetesApi, cluster: DrainInputs, removed: Sequence[PlannedNode], error: OxideError
-) -> Iterator[str]:
-    """Describe each node that has not left, and uncordon those whose drain has not begun."""
+def _uncordon_and_report(
+    api: KubernetesApi, cluster: DrainInputs, names: Sequence[str], error: OxideError
+) -> list[str]:
+    """Uncordon the nodes whose drain has not begun. Return a line per node that has not left."""
     run = cluster.run.cluster(cluster.cluster_name)
-    failed = next((one.name for one in removed if run.attempts(one.name).error), removed[0].name)
-    because = "the run was interrupted" if is_interrupted() else f"{failed} could not be removed"
-    for name in (one.name for one in removed):
-        tried, note = run.attempts(name).tried, ""
+    failed_name = next((name for name in names if run.attempts(name).error), names[0])
+    cause = "the run was interrupted" if is_interrupted() else f"{failed_name} could not be removed"
+    lines = []
+    for name in names:
+        tried = run.attempts(name).tried
+        note = ""
         # Ignore an unreachable API, so that it does not hide the original error.
         with suppress(ApiUnavailableError):
             if Do.DRAIN not in tried:
                 ClusterNode(api, cluster, name).put_back()
-            elif name == failed and (node := api.node(name)) and node.is_cordoned:
+            elif name == failed_name and (node := api.node(name)) and node.is_cordoned:
                 note = "; the node stays cordoned"
-        if name == failed:
-            yield f"{name}: {error}{note}"
+        if name == failed_name:
+            lines.append(f"{name}: {error}{note}")
         elif Do.REMOVE not in tried:
-            yield f"{name}: not tried, because {because}"
+            lines.append(f"{name}: not tried, because {cause}")
+    return lines
 
 
-def _has_no_cluster(
-    talosctl: Talosctl,
-    project: Project,
-    recorded: Sequence[Endpoint],
-    staying: Sequence[Endpoint],
-    reachable: Sequence[Endpoint],
-) -> bool:
+def _query_control_planes(
+    talosctl: Talosctl, cluster: DrainInputs, recorded: Sequence[Endpoint]
+) -> _ControlPlanes:
+    # Ignore control planes that have not been created yet.
+    recorded_names = {node.name for node in recorded}
+    staying = [node for node in cluster.control_planes if node.name in recorded_names]
+    reachable, why_silent = answering(talosctl, staying)
+    return _ControlPlanes(recorded, staying, reachable, why_silent)
+
+
+def _has_no_cluster(talosctl: Talosctl, project: Project, control_planes: _ControlPlanes) -> bool:
     """Return whether etcd was never bootstrapped: each control plane has no server or no data."""
-    if etcd.may_have_data(talosctl, reachable):
+    if etcd.may_have_data(talosctl, control_planes.reachable):
         return False
-    there = project.with_server({node.name for node in recorded})
-    if any(node.name in there and node not in reachable for node in staying):
+    with_server = project.with_server({node.name for node in control_planes.recorded})
+    silent = [node for node in control_planes.staying if node not in control_planes.reachable]
+    if any(node.name in with_server for node in silent):
         return False
     # Finding no servers proves nothing if the token may belong to another project.
-    if not there and not any(project.owns(one) for _, one in project.namesakes()):
+    if not with_server and not any(project.owns(item) for _, item in project.namesakes()):
         return False
     # Also check the removed control planes: they may hold the only copy of etcd's data.
-    return not etcd.may_have_data(talosctl, [node for node in recorded if node.name in there])
+    existing = [node for node in control_planes.recorded if node.name in with_server]
+    return not etcd.may_have_data(talosctl, existing)
 
 
-def _refuse_without_server(
-    project: Project,
-    removed: Sequence[PlannedNode],
-    staying: Sequence[Endpoint],
-    recorded: Sequence[Endpoint],
+def _require_staying_servers(
+    project: Project, control_planes: _ControlPlanes, removed: Sequence[PlannedNode]
 ) -> None:
     """
     Raise if control planes are to be removed while a remaining control plane has no server.
 
     Removals come before Pulumi creates any server, so that server needs a run of its own.
     """
-    if not (names := [node.name for node in removed if node.role == ROLE_CONTROL_PLANE]):
+    names = [node.name for node in removed if node.role == ROLE_CONTROL_PLANE]
+    if not names or len(control_planes.reachable) >= len(control_planes.staying):
         return
-    there = project.with_server({node.name for node in recorded})
-    if there and (gone := [node.name for node in staying if node.name not in there]):
+    with_server = project.with_server({node.name for node in control_planes.recorded})
+    missing = [node.name for node in control_planes.staying if node.name not in with_server]
+    if with_server and missing:
         raise UntouchedError(
-            f"{', '.join(names)} cannot be removed, because {', '.join(gone)} "
-            f"{'has' if len(gone) == 1 else 'have'} no server. "
-            "All remaining control planes must be healthy for a removal. Nothing was changed. "
-            f"Set controlPlanes back to {len(recorded)} and run `pulumi up --refresh`, which "
-            "creates the server. Then lower controlPlanes again"
+            f"{', '.join(names)} cannot be removed, because {', '.join(missing)} "
+            f"{'has' if len(missing) == 1 else 'have'} no server. All remaining control planes "
+            "must be healthy for a removal. Nothing was changed. Set controlPlanes back to "
+            f"{len(control_planes.recorded)} and run `pulumi up --refresh`, which creates the "
+            "server. Then lower controlPlanes again"
         )
+
+
+def _connect(
+    talosctl: Talosctl,
+    project: Project,
+    cluster: DrainInputs,
+    control_planes: _ControlPlanes,
+    removed: Sequence[PlannedNode],
+) -> KubernetesApi:
+    names = [node.name for node in removed]
+    reachable = control_planes.reachable
+    if not reachable:
+        raise UntouchedError(
+            f"{', '.join(names)} cannot be removed, because no remaining control plane answers: "
+            f"{control_planes.why_silent}. Nothing was touched. Check that your IP address is in "
+            "adminCidrs and that the control planes are running, then run `pulumi up` again. "
+            f"{NEVER_UP}"
+        )
+    if not project.with_server({node.name for node in reachable}):
+        raise ProtectedError(
+            f"{', '.join(names)} cannot be removed: {reachable[0].name} answers, but Hetzner lists "
+            "no server for it, so the token belongs to another project. Nothing was touched. Use "
+            f"the token of the cluster's project ({cluster.run.account.token_setting})"
+        )
+    return working_api(talosctl, reachable, cluster.cluster_name, names)
+
+
+def _endpoints(control_planes: _ControlPlanes, removed: Sequence[PlannedNode]) -> list[Endpoint]:
+    """List the reachable control planes first, and reach the removed ones through the first."""
+    proxy = control_planes.reachable[0].public_address
+    leaving = [
+        Endpoint(name=node.name, private_address=node.private_address, public_address=proxy)
+        for node in removed
+        if node.role == ROLE_CONTROL_PLANE
+    ]
+    return [*dict.fromkeys([*control_planes.reachable, *control_planes.staying]), *leaving]

@@ -1,4 +1,9 @@
-"""The loop that every change of a node goes through: look, decide, act, and look again."""
+"""
+The loop that every change of a node goes through: look, decide, act, and look again.
+
+In each round, `observer` builds a view of all nodes, `decision` picks one action, and
+`actions/executor` carries it out. If `gate` refuses the action, the loop waits or raises.
+"""
 
 import threading
 from collections.abc import Callable, Collection, Sequence
@@ -19,6 +24,7 @@ from . import gate, unreachable
 from .actions.executor import CHANGES, Executor
 from .actions.talos_upgrade import STEP_TIMEOUT
 from .decision import Action, next_action
+from .gate import Refusal
 from .inputs import ChangeInputs, inputs_of, inputs_of_server
 from .journal import Do
 from .observer import Observer, Turn
@@ -27,8 +33,8 @@ from .servers import Servers
 from .view import REPAIRS, RESTARTS, ClusterView, Goal, NodeView
 from .waiting import GATE_TIMEOUT, wait_for
 
-_MOST_ROUNDS = 60
-"""A node needs a fifth of these, unless something keeps undoing the actions."""
+_MAX_ROUNDS = 60
+"""Per node. A node needs about 12 rounds, unless something keeps undoing the actions."""
 
 _one_cordon_at_a_time = threading.Lock()
 
@@ -45,12 +51,13 @@ class Loop:
         api: KubernetesApi | None = None,
         change: Change | None = None,
     ) -> None:
-        self._talosctl, self._cluster = talosctl, cluster
+        self._talosctl = talosctl
+        self._cluster = cluster
         self._api = api or KubernetesApi(cluster.kubeconfig)
         self._run = cluster.run.cluster(cluster.cluster_name)
-        self._turns = {one.name: one for one in turns}
+        self._turns = {turn.name: turn for turn in turns}
         self._observer = Observer(talosctl, self._api, cluster)
-        self._executors = {one.name: Executor(talosctl, self._api, one, change) for one in turns}
+        self._executors = {turn.name: Executor(talosctl, self._api, turn, change) for turn in turns}
         self._claimed: set[str] = set()
         self.view = ClusterView(nodes=())
         """The last view."""
@@ -60,14 +67,14 @@ class Loop:
         with ExitStack() as claims:
             for turn in self._turns.values():
                 if turn.goal not in REPAIRS:
-                    comes_true(partial(self._claim, turn.name, claims), float("inf"))
+                    comes_true(partial(self._try_claim, turn.name, claims), float("inf"))
                 self._allow_another_try(turn)
-            for _ in range(_MOST_ROUNDS * len(self._turns) + 1):
+            for _ in range(_MAX_ROUNDS * len(self._turns) + 1):
                 if (action := self._decide()) is None:
                     return
                 if action.node in self._claimed:
                     self._attempt(action)
-                elif not self._claim(action.node, claims):
+                elif not self._try_claim(action.node, claims):
                     # Another thread is changing the node.
                     del self._turns[action.node]
         raise OxideError(
@@ -77,18 +84,19 @@ class Loop:
     def await_gate(self, name: str, do: Do, timeout: float = GATE_TIMEOUT) -> None:
         """Wait until the gate would allow an action, for a caller that checks before it begins."""
 
-        def refusal() -> gate.Refusal | None:
+        def check_gate() -> Refusal | None:
             self.view = self._observer.look([*self._turns.values()], [(name, do)])
             node = self.view.node(name)
             if do in gate.ERASES:
                 return gate.erasure_refusal(self.view, node)
             return gate.refusal(self.view, node, do)
 
-        if first := refusal():
-            self._wait(name, first, refusal, timeout)
+        if refusal := check_gate():
+            self._wait(name, refusal, check_gate, timeout)
 
-    def _claim(self, name: str, claims: ExitStack) -> bool:
-        if (lock := self._run.attempts(name).lock).acquire(blocking=False):
+    def _try_claim(self, name: str, claims: ExitStack) -> bool:
+        lock = self._run.attempts(name).lock
+        if lock.acquire(blocking=False):
             claims.callback(lock.release)
             self._claimed.add(name)
         return name in self._claimed
@@ -107,7 +115,7 @@ class Loop:
             attempts.tried.pop()
         if not attempts.tried:
             attempts.error = ""
-        attempts.tried[:] = [one for one in attempts.tried if one != Do.REVIVE]
+        attempts.tried[:] = [do for do in attempts.tried if do != Do.REVIVE]
 
     def _decide(self) -> Action | None:
         self.view = self._observer.look([*self._turns.values()])
@@ -117,7 +125,7 @@ class Loop:
         name = action.node
         try:
             if action.refusal:
-                self._hold(action, action.refusal)
+                self._repair_peers_and_wait(name, action.refusal)
             elif action.do != Do.CORDON or self._turns[name].goal == Goal.REMOVE:
                 self._execute(action)
             else:
@@ -133,84 +141,80 @@ class Loop:
             log_warning(self._cluster.urn, f"{name} was not repaired: {failure}")
 
     def _execute(self, action: Action) -> None:
-        node, attempts = self.view.node(action.node), self._run.attempts(action.node)
-        is_first = not any(one in CHANGES for one in node.tried)
-        if node.goal in REPAIRS and node.is_down and action.do in CHANGES and is_first:
+        node = self.view.node(action.node)
+        is_first_change = action.do in CHANGES and not any(do in CHANGES for do in node.tried)
+        if node.goal in REPAIRS and node.is_down and is_first_change:
             text = f"{node.name} is down and is updated first: {node.down_reason}"
             log_info(self._cluster.urn, text)
-        attempts.tried.append(action.do)
+        self._run.attempts(node.name).tried.append(action.do)
         if action.do not in (Do.PREPARE, Do.CORDON, Do.RESUME, Do.FINISH):
             self._observer.forget(node.name)
         self._executors[node.name].execute(action, node)
 
-    def _hold(self, action: Action, first: gate.Refusal) -> None:
-        def refusal() -> gate.Refusal | None:
-            now = self._decide()
-            return now.refusal if now and now.node == action.node else None
+    def _repair_peers_and_wait(self, name: str, refusal: Refusal) -> None:
+        def check_gate() -> Refusal | None:
+            action = self._decide()
+            return action.refusal if action and action.node == name else None
 
-        if first.awaited:
-            self._repair_peers(action.node)
-        self._wait(action.node, first, refusal, self._patience(self.view.node(action.node)))
+        if refusal.awaited:
+            self._repair_peers(name)
+        self._wait(name, refusal, check_gate, self._gate_timeout(self.view.node(name)))
 
     def _wait(
-        self,
-        name: str,
-        first: gate.Refusal,
-        refusal: Callable[[], gate.Refusal | None],
-        timeout: float,
+        self, name: str, refusal: Refusal, check_gate: Callable[[], Refusal | None], timeout: float
     ) -> None:
-        last = first
+        """Poll until the gate opens. Raise as soon as waiting cannot help."""
 
         def reason() -> str | None:
-            nonlocal last
-            if last.awaited:
-                if (found := refusal()) is None:
+            nonlocal refusal
+            if refusal.awaited:
+                if (new_refusal := check_gate()) is None:
                     return None
-                last = found
-            if not last.awaited:
-                raise OxideError(last.reason)
-            return last.reason
+                refusal = new_refusal
+            if not refusal.awaited:
+                raise OxideError(refusal.reason)
+            return refusal.reason
 
         def cause() -> str:
-            blockers = [self.view.node(one) for one in last.blockers]
+            blockers = [self.view.node(blocker) for blocker in refusal.blockers]
             return unreachable.hint(self._talosctl, self._api, self._cluster, blockers)
 
-        urn = self._cluster.urn
-        wait_for(first.awaited, urn, timeout, reason, lambda: self._repair_peers(name), cause)
+        repair_peers = partial(self._repair_peers, name)
+        wait_for(refusal.awaited, self._cluster.urn, timeout, reason, repair_peers, cause)
 
     def _repair_peers(self, name: str) -> None:
-        if (turn := self._turns[name]).goal == Goal.UPDATE:
-            wanted = self._run.wanted.copy().values()
-            peers = [one.name for one in wanted if one.role == turn.props.role and one.name != name]
+        turn = self._turns[name]
+        if turn.goal == Goal.UPDATE:
+            nodes = self._run.wanted.copy().values()
+            names = [node.name for node in nodes if node.role == turn.props.role]
+            peers = [peer for peer in names if peer != name]
             repair(self._talosctl, self._cluster, peers, Goal.UNBLOCK)
 
-    def _patience(self, node: NodeView) -> float:
+    def _gate_timeout(self, node: NodeView) -> float:
         cluster = self._cluster
         if not node.is_control_plane and cluster.max_unavailable > 1:
             # A worker may have to wait for another worker's whole update.
             return GATE_TIMEOUT + STEP_TIMEOUT + cluster.drain_timeout + 2 * cluster.node_timeout
-        peers = (one for one in self.view.nodes if one.pool == node.pool and one.wanted)
-        is_growing = not node.is_down and any(one.is_registered is False for one in peers)
+        pool = [peer for peer in self.view.nodes if peer.pool == node.pool and peer.wanted]
+        is_growing = not node.is_down and any(peer.is_registered is False for peer in pool)
         return max(GATE_TIMEOUT, cluster.node_timeout) if is_growing else GATE_TIMEOUT
 
 
 def repair(
     talosctl: Talosctl, cluster: ChangeInputs, names: Collection[str], goal: Goal = Goal.REPAIR
 ) -> ClusterView:
-    """Give a turn to those of the named nodes that are down, and return the last view."""
-    run, servers = cluster.run.cluster(cluster.cluster_name), Servers(cluster).listed()
-    turns = [
-        Turn(
-            props=inputs_of_server(cluster, wanted, server),
-            goal=goal,
-            wanted=wanted,
-            reads_schematic=wanted.pins_schematic,
-        )
-        for name in names
-        if name not in cluster.skip_nodes
-        and (wanted := run.wanted.get(name))
-        and (server := servers.get(name))
-    ]
+    """Update the named nodes if they are down, and return the last view."""
+    run = cluster.run.cluster(cluster.cluster_name)
+    servers = Servers(cluster).listed()
+    turns = []
+    for name in names:
+        wanted = run.wanted.get(name)
+        if wanted and name in servers and name not in cluster.skip_nodes:
+            props = inputs_of_server(cluster, wanted, servers[name])
+            turn = Turn(
+                props=props, goal=goal, wanted=wanted, reads_schematic=wanted.pins_schematic
+            )
+            turns.append(turn)
     loop = Loop(talosctl, cluster, turns)
     if turns:
         loop.run()

@@ -14,7 +14,7 @@ from oxide_components.common.facts.naming import POOL_NODE_LABEL
 from oxide_components.common.facts.nodes import WantedNode
 
 from . import gate, older_releases
-from .decision import needs
+from .decision import needed_actions
 from .health import Health
 from .inputs import ChangeInputs, NodeInputs
 from .journal import Do
@@ -61,7 +61,7 @@ class Observer:
             one.journal and one.journal.action == Do.REMOVE and one.wanted for one in view.nodes
         ):
             view = self._with_etcd(view)
-        asked = [*gated, *((one.node, one.do) for one in needs(view))]
+        asked = [*gated, *((action.node, action.do) for action in needed_actions(view))]
         for name, do in asked:
             if gate.is_gated(view.node(name), do):
                 view = self._for_gate(view, view.node(name), do)

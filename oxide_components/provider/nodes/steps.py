@@ -1,5 +1,6 @@
 """The steps from one node's view to its desired state, for updates, previews and `oxide status`."""
 
+from collections.abc import Iterable
 from typing import Final
 
 from oxide_components.clients.kubernetes.scheduling import Taint
@@ -18,31 +19,32 @@ TAKE_OUT: Final = (Do.PREPARE, Do.CORDON, Do.DRAIN)
 
 def steps(node: NodeView, wanted: WantedNode) -> list[Do]:
     """Return the actions that the node needs, with at most one drain and one restart."""
-    new_type = [Do.CHANGE_TYPE] if needs_type(node, wanted) else []
+    change_type = [Do.CHANGE_TYPE] if needs_type(node, wanted) else []
     if node.power == Power.OFF:
-        return new_type or [Do.START]
+        return change_type or [Do.START]
     if node.config is None:
-        return [*TAKE_OUT, *new_type] if new_type else []
+        return [*TAKE_OUT, *change_type] if change_type else []
     keys = config_changes(node, wanted)
-    needs_reboot = bool(keys_for_reboot(keys, is_control_plane=node.is_control_plane))
-    needs_reboot |= bool(keys) and node.asks_for_reboot
+    reboot_keys = keys_for_reboot(keys, is_control_plane=node.is_control_plane)
+    needs_reboot = bool(reboot_keys or (keys and node.asks_for_reboot))
     # Send even an unchanged config, to overwrite one that an unfinished change has staged.
     apply = [Do.APPLY] if keys or node.was_configured_in_this_boot else []
     evict = [Do.EVICT] if new_evicting_taints(node, wanted) else []
     install = [Do.INSTALL] if needs_system(node, wanted) else []
     reinstall = [Do.REINSTALL] if node.has_unbooted_talos and not install else []
-    if not (needs_reboot or install or new_type):
-        return [*reinstall, *([Do.PREPARE, Do.CORDON, *evict] if evict else []), *apply]
+    if not (needs_reboot or install or change_type):
+        cordon = [Do.PREPARE, Do.CORDON] if evict else []
+        return [*reinstall, *cordon, *evict, *apply]
+    restart = [*TAKE_OUT, *evict, *install, *(change_type or [Do.REBOOT])]
     # The old config of a node that is down may keep it from pulling the Talos installer.
     applies_first = node.is_down and keys and not needs_reboot
-    first = (
-        apply if applies_first and not unreadable_parts(wanted.config, node.talos_version) else []
-    )
-    return [*reinstall, *first, *TAKE_OUT, *evict, *install, *(new_type or [Do.REBOOT])]
+    if applies_first and not unreadable_parts(wanted.config, node.talos_version):
+        return [*reinstall, *apply, *restart]
+    return [*reinstall, *restart]
 
 
-def restarts(actions: list[Do]) -> bool:
-    return any(one in RESTARTS for one in actions)
+def restarts(actions: Iterable[str]) -> bool:
+    return any(do in RESTARTS for do in actions)
 
 
 def needs_type(node: NodeView, wanted: WantedNode) -> bool:
@@ -52,22 +54,22 @@ def needs_type(node: NodeView, wanted: WantedNode) -> bool:
 def needs_system(node: NodeView, wanted: WantedNode) -> bool:
     """Return whether the node needs another Talos version or schematic, and is not paused."""
     has_version = node.talos_version in (None, wanted.talos_version)
-    return not (wanted.is_held or (has_version and node.schematic in (None, wanted.schematic_id)))
+    has_schematic = node.schematic in (None, wanted.schematic_id)
+    return not wanted.is_held and not (has_version and has_schematic)
 
 
 def config_changes(node: NodeView, wanted: WantedNode) -> list[str]:
     """Return the config keys that differ, except the Kubernetes versions."""
-    live = node.config
-    if not live or not wanted.config or live == wanted.config:
+    if not node.config or not wanted.config or node.config == wanted.config:
         return []
-    return changed_keys(live, for_running_node(live, wanted.config))
+    return changed_keys(node.config, for_running_node(node.config, wanted.config))
 
 
 def new_evicting_taints(node: NodeView, wanted: WantedNode) -> list[Taint]:
     """Return the NoExecute taints that the desired config adds to a node that may run pods."""
     if node.is_registered is not None and not node.is_ready:
         return []
-    if not (evicting := taints.evicting(wanted.config)):
+    if not (wanted_taints := taints.evicting(wanted.config)):
         return []
-    present = node.node.taints if node.node else taints.evicting(node.config or "")
-    return taints.added(evicting, present)
+    current_taints = node.node.taints if node.node else taints.evicting(node.config or "")
+    return taints.added(wanted_taints, current_taints)

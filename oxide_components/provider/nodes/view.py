@@ -1,4 +1,8 @@
-"""The view: everything that a decision may know about a cluster's nodes. None means unknown."""
+"""
+The view: everything that a decision may know about a cluster's nodes. None means unknown.
+
+`observer` builds it from Hetzner, Talos, etcd and Kubernetes. `decision` and `gate` read it.
+"""
 
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
@@ -106,12 +110,12 @@ class NodeView:
 
     def since(self, *actions: Do) -> Sequence[str]:
         """Return what was tried after the last of these actions."""
-        last = max((i for i, one in enumerate(self.tried) if one in actions), default=-1)
+        last = max((index for index, do in enumerate(self.tried) if do in actions), default=-1)
         return self.tried[last + 1 :]
 
     @property
     def was_restarted(self) -> bool:
-        return any(one in RESTARTS for one in self.since(*RETURNS))
+        return any(do in RESTARTS for do in self.since(*RETURNS))
 
     @property
     def is_ready(self) -> bool:
@@ -128,8 +132,8 @@ class NodeView:
     @property
     def was_healthy(self) -> bool:
         """Whether the preview saw no reason to announce a repair."""
-        before = self.foreseen
-        return before is not None and not (before.looks_down or before.has_unfinished_change)
+        preview = self.foreseen
+        return preview is not None and not (preview.looks_down or preview.has_unfinished_change)
 
     @property
     def is_voting(self) -> bool | None:
@@ -205,7 +209,10 @@ class ClusterView:
 
     @property
     def control_planes(self) -> list[NodeView]:
-        return [one for one in self.nodes if one.is_control_plane]
+        return [node for node in self.nodes if node.is_control_plane]
+
+    def pool_peers(self, node: NodeView) -> list[NodeView]:
+        return [peer for peer in self.nodes if peer.pool == node.pool and peer is not node]
 
     def node(self, name: str) -> NodeView:
-        return next(one for one in self.nodes if one.name == name)
+        return next(node for node in self.nodes if node.name == name)

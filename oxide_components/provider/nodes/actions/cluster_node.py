@@ -35,7 +35,10 @@ class ClusterNode:
     """Whether a shutdown or reboot has begun, after which a failure leaves the node cordoned."""
 
     def __init__(self, api: KubernetesApi, cluster: DrainInputs, name: str) -> None:
-        self.api, self.cluster, self.name, self.urn = api, cluster, name, cluster.urn
+        self.api = api
+        self.cluster = cluster
+        self.name = name
+        self.urn = cluster.urn
 
     @contextmanager
     def out_of_service(self) -> Iterator[None]:
@@ -56,36 +59,38 @@ class ClusterNode:
             stop_if_interrupted(f"cordoning {self.name}")
             self.api.set_unschedulable(self.name, True)
 
-    def drain(self, found: Placement | None = None, *, comes_back: bool = False) -> bool:
+    def drain(self, placement: Placement | None = None, *, comes_back: bool = False) -> bool:
         """
-        Evict the pods, except `found.staying`, and return whether all were evicted.
+        Evict the pods, except `placement.staying`, and return whether all were evicted.
 
         The node is first excluded from the load balancers of Services, which keep a cordoned node
         as a target. If the node `comes_back`, pods without a controller are not evicted.
         """
-        api, name, urn = self.api, self.name, self.urn
-        found = found or Placement()
-        nodes = {node.name: node for node in api.list_nodes()}
-        if name not in nodes:
+        name = self.name
+        placement = placement or Placement()
+        nodes = self.api.list_nodes()
+        if not any(node.name == name for node in nodes):
             return True
-        targets = {n for n in nodes if NOT_A_LOAD_BALANCER_TARGET not in nodes[n].labels}
-        if staying := found.staying:
-            pods = f"no other node accepts {listed(staying)}"
-            text = f"{name} is not drained completely: {pods}. These pods stop when the node stops"
-            log_warning(urn, text)
-        elif name in targets and any(nodes[other].is_ready for other in targets - {name}):
-            stop_if_interrupted(f"draining {name}")
-            self._exclude_from_services(BY_OXIDE)
-        if comes_back and found.lone_pods:
-            alone = ", ".join(found.lone_pods)
-            log_warning(
-                urn, f"{alone} will be lost in the restart: no controller recreates these pods"
+        targets = {node.name for node in nodes if NOT_A_LOAD_BALANCER_TARGET not in node.labels}
+        ready_peers = {node.name for node in nodes if node.is_ready and node.name != name}
+        if placement.staying:
+            reason = f"no other node accepts {listed(placement.staying)}"
+            text = (
+                f"{name} is not drained completely: {reason}. These pods stop when the node stops"
             )
+            log_warning(self.urn, text)
+        elif name in targets and targets & ready_peers:
+            stop_if_interrupted(f"draining {name}")
+            self._set_exclusion_label(BY_OXIDE)
+        if comes_back and placement.lone_pods:
+            pods = ", ".join(placement.lone_pods)
+            text = f"{pods} will be lost in the restart: no controller recreates these pods"
+            log_warning(self.urn, text)
         # If the drain fails, the remaining pods still serve traffic, so restore the targets.
-        with back_on_failure(urn, name, self._include_in_services):
+        with back_on_failure(self.urn, name, self._include_in_services):
             timeout = self.cluster.drain_timeout
-            drain(api, name, timeout, urn, comes_back=comes_back, stays=found.stays)
-        return not staying
+            drain(self.api, name, timeout, self.urn, comes_back=comes_back, stays=placement.stays)
+        return not placement.staying
 
     def put_back(self) -> None:
         """Undo the cordon and the exclusion from load balancers, unless a user has set them."""
@@ -112,11 +117,12 @@ class ClusterNode:
     def _include_in_services(self) -> KubeNode | None:
         node = self.api.node(self.name)
         if node and node.labels.get(NOT_A_LOAD_BALANCER_TARGET) == BY_OXIDE:
-            self._exclude_from_services(None)
+            self._set_exclusion_label(None)
         return node
 
-    def _exclude_from_services(self, by: str | None) -> None:
-        self.api.patch_node(self.name, {"metadata": {"labels": {NOT_A_LOAD_BALANCER_TARGET: by}}})
+    def _set_exclusion_label(self, value: str | None) -> None:
+        labels = {NOT_A_LOAD_BALANCER_TARGET: value}
+        self.api.patch_node(self.name, {"metadata": {"labels": labels}})
 
 
 @contextmanager
@@ -126,12 +132,16 @@ def back_on_failure(
     undo: Callable[[], object],
     after: tuple[type[Exception], ...] = (Exception,),
 ) -> Iterator[None]:
-    """Call `undo` if the block raises, and raise again. A failure of `undo` is a warning."""
+    """Call `undo` if the block raises, and raise again."""
     try:
         yield
     except after:
-        try:
-            undo()
-        except Exception as error:
-            log_warning(urn, f"{name} is not back in service yet: {error}. Run `pulumi up` again")
+        undo_or_warn(urn, name, undo)
         raise
+
+
+def undo_or_warn(urn: str | None, name: str, undo: Callable[[], object]) -> None:
+    try:
+        undo()
+    except Exception as error:
+        log_warning(urn, f"{name} is not back in service yet: {error}. Run `pulumi up` again")

@@ -1,14 +1,19 @@
-"""The executor: records an action in the journal, and carries it out. It decides nothing."""
+"""
+The executor: records an action in the journal, and carries it out. It decides nothing.
+
+`_ACTIONS` maps each action to its function. The actions of a node that leaves are in `removal`.
+"""
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import cached_property
 from typing import Final
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.errors import OxideError
-from oxide_components.provider.nodes.decision import Action, announced
+from oxide_components.provider.nodes.decision import Action, announced_state
 from oxide_components.provider.nodes.journal import Do
 from oxide_components.provider.nodes.observer import Turn
 from oxide_components.provider.nodes.rescheduling import Change, placement
@@ -24,7 +29,7 @@ from . import (
     talos_upgrade,
     waits,
 )
-from .cluster_node import back_on_failure
+from .cluster_node import undo_or_warn
 from .managed_node import ManagedNode
 from .new_authorities import follow_up
 from .removal import RemovedNode
@@ -32,30 +37,32 @@ from .removal import RemovedNode
 CHANGES: Final = (Do.APPLY, Do.INSTALL, *RESTARTS)
 
 
+@dataclass(repr=False)
 class Executor:
     """Carries out the actions of one turn."""
 
-    def __init__(
-        self, talosctl: Talosctl, api: KubernetesApi, turn: Turn, change: Change | None
-    ) -> None:
-        self._talosctl, self._api, self._turn, self._change = talosctl, api, turn, change
+    talosctl: Talosctl
+    api: KubernetesApi
+    turn: Turn
+    change: Change | None
 
     @cached_property
     def _node(self) -> ManagedNode:
-        return ManagedNode(self._talosctl, self._api, self._turn.props)
+        return ManagedNode(self.talosctl, self.api, self.turn.props)
 
     @cached_property
-    def _removed(self) -> RemovedNode:
-        return RemovedNode(self._talosctl, self._api, self._turn.props, self._change or Change())
+    def _removed_node(self) -> RemovedNode:
+        return RemovedNode(self.talosctl, self.api, self.turn.props, self.change or Change())
 
     def execute(self, action: Action, view: NodeView) -> None:
         if action.refusal:
             raise OxideError(action.refusal.reason)
         if view.goal == Goal.REMOVE:
-            node = self._removed
-            {Do.CORDON: node.cordon, Do.DRAIN: node.empty, Do.REMOVE: node.remove}[action.do]()
+            node = self._removed_node
+            methods = {Do.CORDON: node.cordon, Do.DRAIN: node.drain_if_up, Do.REMOVE: node.remove}
+            methods[action.do]()
             return
-        self._node.see(view, announced(view))
+        self._node.see(view, announced_state(view))
         if action.do != Do.STOP:
             _ACTIONS[action.do](self._node)
         elif view.power != Power.GONE and "Talos" in view.silent:
@@ -67,28 +74,28 @@ class Executor:
 
     def undo(self, view: NodeView, failed: Do, error: OxideError) -> OxideError:
         """Return a node to service if it failed before it went down. Return the error to report."""
-        node, begun = self._node, {*view.since(*RETURNS), failed}
+        node = self._node
         if view.goal == Goal.REMOVE or node.went_down or failed in (Do.AWAIT, *RETURNS):
             return error
-        node.see(view, announced(view))
+        node.see(view, announced_state(view))
         if node.has_installed:
             try:
                 talos_upgrade.reinstall(node)
-            except OxideError as second:
-                error = OxideError(f"{error}. {second}")
-        has_left_service = Do.CORDON in begun or view.is_cordoned_by_oxide or Do.APPLY in begun
-        if has_left_service and not (view.is_down and Do.CORDON not in begun):
-            with suppress(OxideError), back_on_failure(node.urn, node.name, node.put_back):
-                raise error
+            except OxideError as reinstall_error:
+                error = OxideError(f"{error}. {reinstall_error}")
+        begun = {*view.since(*RETURNS), failed}
+        has_left_service = view.is_cordoned_by_oxide or Do.APPLY in begun
+        if Do.CORDON in begun or (has_left_service and not view.is_down):
+            undo_or_warn(node.urn, node.name, node.put_back)
         return error
 
 
 def _prepare(node: ManagedNode) -> None:
-    view, todo = node.view, steps(node.view, node.wanted)
-    if view.goal not in (Goal.REBUILD, Goal.DELETE, Goal.NEW_ADDRESS):
+    todo = steps(node.view, node.wanted)
+    if node.view.goal not in (Goal.REBUILD, Goal.DELETE, Goal.NEW_ADDRESS):
         if Do.CHANGE_TYPE in todo:
             server_type.prepare(node)
-        if view.config:
+        if node.view.config:
             machine_config.checked(node)
         if Do.INSTALL in todo:
             talos_upgrade.prepare(node)

@@ -1,4 +1,13 @@
-"""The actions that remove a node from its cluster. Each can be repeated."""
+"""
+The three actions that remove a node, in order. Each can be repeated.
+
+1. `cordon` marks the node unschedulable.
+2. `drain_if_up` evicts its pods, with `ClusterNode.drain` in `cluster_node`.
+3. `remove` takes a control plane out of etcd, wipes the node's disk with `talosctl reset`, powers
+   its server off, and deletes its Node object. A node that does not answer is not wiped.
+
+None of them deletes the server. Pulumi does that at the end of the run.
+"""
 
 from dataclasses import replace
 
@@ -37,13 +46,17 @@ class RemovedNode(ClusterNode):
         self, talosctl: Talosctl, api: KubernetesApi, props: NodeInputs, change: Change
     ) -> None:
         super().__init__(api, props, props.node_name)
-        self._talosctl, self._props, self._change = talosctl, props, change
-        self._staying = [one for one in props.control_planes if one.name not in change.leaving]
-        me = next((one for one in props.control_planes if one.name == self.name), None)
-        self._etcd = Membership(talosctl, me, self._staying, self.urn) if me else None
+        self._talosctl = talosctl
+        self._props = props
+        self._change = change
+        self._staying = [node for node in props.control_planes if node.name not in change.leaving]
+        endpoint = next((node for node in props.control_planes if node.name == self.name), None)
+        self._etcd = Membership(talosctl, endpoint, self._staying, self.urn) if endpoint else None
         self._address = props.private_address
         """Empty for a worker, until it is read from the Node object."""
-        self._has_left = self._is_alive = self._is_drained = False
+        self._has_left = False
+        self._is_alive = False
+        self._is_drained = False
 
     def cordon(self) -> None:
         """Record the cordon first, so that a later run undoes it if the node is wanted again."""
@@ -53,8 +66,8 @@ class RemovedNode(ClusterNode):
             journal.write(server, journal.Entry(action=journal.Do.CORDON))
         super().cordon()
 
-    def empty(self) -> None:
-        """Find out whether the node lives, and drain it if it may run pods."""
+    def drain_if_up(self) -> None:
+        """Drain the node if it may run pods, and note its state for `remove`."""
         with back_on_failure(self.urn, self.name, self.put_back):
             stop_if_interrupted(f"draining {self.name}")
             wait_for_conditions(self.api, self.cluster, self.name)
@@ -63,15 +76,17 @@ class RemovedNode(ClusterNode):
             self._has_left = True
             return
         self._address = self._address or (node.internal_address if node else "")
-        reported = self.api.last_report(self.name) if self._address else None
-        self._is_alive = bool(self._address) and self._lives()
+        last_report = None
+        if self._address:
+            last_report = self.api.last_report(self.name)
+            self._is_alive = self._wait_for_answer()
         # Drain also if only the Talos API is unreachable and the kubelet still renews its lease.
         has_pods = node is not None and (
-            self._is_alive or self.api.last_report(self.name) not in (None, reported)
+            self._is_alive or self.api.last_report(self.name) not in (None, last_report)
         )
         # Check again: other nodes may have failed since the first check.
-        found = wait_for_removal(self.api, [self.name], self._change, self.urn)
-        self._is_drained = has_pods and self.drain(found)
+        placement = wait_for_removal(self.api, [self.name], self._change, self.urn)
+        self._is_drained = self.drain(placement) if has_pods else False
 
     def remove(self) -> None:
         """Remove the node from etcd, wipe its disk, power it off and delete its Node object."""
@@ -81,30 +96,30 @@ class RemovedNode(ClusterNode):
         if self._has_left:
             log_progress(self.urn, f"{self.name} is already removed")
         else:
-            self._wipe()
+            self._leave_etcd_and_wipe()
         # A node that has not joined yet could otherwise join after its removal.
         power_off(self.project, self.name, self._etcd)
         stop_if_interrupted("deleting its Node object")
         self.api.delete_node(self.name)
         log_progress(self.urn, f"removed {self.name}")
 
-    def _wipe(self) -> None:
+    def _leave_etcd_and_wipe(self) -> None:
         if self._etcd:
             self.set_balancer_target(on=False)
             self._etcd.end(by_itself=self._is_alive and self._etcd.is_healthy())
         if not self._is_alive:
-            what = "etcd and Kubernetes" if self._etcd else "Kubernetes"
+            systems = "etcd and Kubernetes" if self._etcd else "Kubernetes"
             log_warning(
                 self.urn,
-                f"{self.name} does not answer, so it is removed from {what} without a reset, and "
-                "its disk is not wiped",
+                f"{self.name} does not answer, so it is removed from {systems} without a reset, "
+                "and its disk is not wiped",
             )
+            return
         # Never reset a control plane gracefully: it would try to leave etcd again, and stay powered
         # on when that fails.
-        elif self._reset(graceful=self._is_drained and not self._etcd):
-            self._wait_off()
+        self._reset(graceful=self._is_drained and not self._etcd)
 
-    def _lives(self) -> bool:
+    def _wait_for_answer(self) -> bool:
         """
         Return whether the node itself answers at its private IP address.
 
@@ -114,18 +129,18 @@ class RemovedNode(ClusterNode):
         if not comes_true(self._answers, DEAD_AFTER):
             return False
 
-        def is_same() -> bool:
+        def is_same_boot() -> bool:
             node = self.api.node(self.name)
             return node is not None and node.boot_id == self._machine().boot_id()
 
-        silence = (ApiUnavailableError, TalosError)
+        outages = (ApiUnavailableError, TalosError)
         try:
-            if self._props.private_address or comes_true(is_same, DEAD_AFTER, silence=silence):
+            if self._props.private_address or comes_true(is_same_boot, DEAD_AFTER, silence=outages):
                 return True
-        except silence as silent:
+        except outages as error:
             raise OxideError(
                 "its IP address answered, but the check whether that address still belongs to the "
-                f"node timed out after {DEAD_AFTER:.0f} s ({silent}). Run `pulumi up` again"
+                f"node timed out after {DEAD_AFTER:.0f} s ({error}). Run `pulumi up` again"
             ) from None
         text = (
             f"the IP address of {self.name} now belongs to another server, so the server at "
@@ -134,8 +149,7 @@ class RemovedNode(ClusterNode):
         log_warning(self.urn, text)
         return False
 
-    def _reset(self, *, graceful: bool) -> bool:
-        """Return whether Talos has accepted to wipe and power off the node."""
+    def _reset(self, *, graceful: bool) -> None:
         stop_if_interrupted("wiping its disk")
         log_progress(self.urn, f"wiping the disk of {self.name}")
         try:
@@ -155,10 +169,10 @@ class RemovedNode(ClusterNode):
             # Only warn: the disk is deleted with the server, and the cluster no longer needs the
             # node.
             log_warning(self.urn, f"{self.name} is not wiped: {error}")
-            return False
-        return True
+        else:
+            self._wait_for_power_off()
 
-    def _wait_off(self) -> None:
+    def _wait_for_power_off(self) -> None:
         """
         Wait until Hetzner reports the server as off, and only warn if it stays on.
 
@@ -175,8 +189,8 @@ class RemovedNode(ClusterNode):
             return None if has_rejoined else "its server is still on"
 
         try:
-            what = f"{self.name} to power off"
-            wait_until(what, self.urn, RESET_TIMEOUT, reason, interval=5, silence=(OxideError,))
+            awaited = f"{self.name} to power off"
+            wait_until(awaited, self.urn, RESET_TIMEOUT, reason, interval=5, silence=(OxideError,))
         except OxideError as error:
             stop_if_interrupted("its server was off")
             log_warning(self.urn, f"{self.name} may not be wiped: {error}")
@@ -186,8 +200,10 @@ class RemovedNode(ClusterNode):
 
     def _is_off(self) -> bool:
         servers = self.project.servers([self.name])
-        own = [one for one in servers if node_name(one.name, one.labels) == self.name]
-        return bool(own) and all(one.status == one.STATUS_OFF for one in own)
+        matches = [
+            server for server in servers if node_name(server.name, server.labels) == self.name
+        ]
+        return bool(matches) and all(server.status == server.STATUS_OFF for server in matches)
 
     def _answers(self) -> bool:
         return self._machine().silent_reason() is None

@@ -10,7 +10,7 @@ from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner.attachment import restore_missing
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.nodes.actions.executor import CHANGES
-from oxide_components.provider.nodes.decision import announced
+from oxide_components.provider.nodes.decision import announced_state
 from oxide_components.provider.nodes.inputs import failure
 from oxide_components.provider.nodes.journal import Entry
 from oxide_components.provider.nodes.loop import Loop
@@ -90,7 +90,7 @@ def _may_have_older_image(news: NodeProps) -> bool:
 def _recorded(news: NodeProps, had: NodeProps | None, seen: NodeView | None) -> NodeProps:
     """Return the properties after a successful update. A paused upgrade stays to be done."""
     before, config = had or news, news.wanted.config
-    is_held = seen is None or announced(seen).is_held
+    is_held = seen is None or announced_state(seen).is_held
     if seen:
         _warn_of_changes_by_hand(news, seen)
     return replace(

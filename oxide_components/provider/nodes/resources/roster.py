@@ -1,8 +1,14 @@
 """
 The `Roster` resource: the list of desired nodes.
 
-Before any server is changed, its update repairs the nodes that are down, and removes those that are
-no longer listed. Pulumi deletes their servers at the end of a successful run.
+Its update runs before any server is changed. It repairs the nodes that are down, and removes those
+that are no longer listed. For example, if `workers` goes from 5 to 2:
+
+1. The program lists only workers 1 and 2, so `nodes_to_remove` returns workers 3 to 5.
+2. `diff` announces their removal in the preview, and blocks the deletion of their servers.
+3. `update` calls `remove_nodes` in `nodes/leaving`, which drains and wipes them, worker 5 first,
+   and lifts the block.
+4. Pulumi deletes their servers at the end of the run, because the program no longer declares them.
 """
 
 from collections.abc import Iterable, Sequence
@@ -41,7 +47,7 @@ from .roster_refusals import (
     taken_refusal,
 )
 
-_STEPS = "reset and removed from Kubernetes. Then its server is deleted"
+_LAST_STEPS = "reset and removed from Kubernetes. Then its server is deleted"
 
 
 class RosterLifeCycle(LifeCycle[RosterProps]):
@@ -52,16 +58,17 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
 
     def check(self, olds: RosterProps | None, news: RosterProps) -> Iterable[str]:
         olds = olds or RosterProps(cluster_name=news.cluster_name, run=news.run)
-        before, after = olds.planned, news.planned
         # Record that `Roster` is part of this run. If `--target` excludes it, this call never
         # happens, and no server may be deleted.
         departures.block_deletion(news.run)
         refusal = (
-            taken_refusal(after, news.taken_pools)
+            taken_refusal(news.planned, news.taken_pools)
             or project_refusal(olds, news)
-            or kind_refusal(before, after, olds.autoscaled_pools, news.autoscaled_pools)
-            or quorum_refusal(before, after, olds.with_server)
-            or move_refusal(bound_to_location(olds, news), after)
+            or kind_refusal(
+                olds.planned, news.planned, olds.autoscaled_pools, news.autoscaled_pools
+            )
+            or quorum_refusal(olds.planned, news.planned, olds.with_server)
+            or move_refusal(bound_to_location(olds, news), news.planned)
             or protection_refusal(olds, news)
             or name_refusal(olds, news)
         )
@@ -73,30 +80,20 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             # Node names are unknown if the preview does not know the cluster's name. That does not
             # mean that any node is removed.
             return True
-        news.run.cluster(olds.cluster_name).staying.extend(_staying(olds, news))
+        run = news.run.cluster(olds.cluster_name)
+        run.staying.extend(_staying(olds, news))
         try:
             olds = _with_restarted(olds, news, LOOKUP_TIMEOUT)
         except OxideError:
             # Keep the servers of removed nodes until Hetzner confirms that they are off.
-            departures.block_deletion(news.run, {n.name for n in olds.leaving or ()} - news.names)
+            departures.block_deletion(news.run, _names(olds.leaving) - news.names)
         # Block deletions here: Pulumi always calls `diff`, but skips `update` after an earlier
         # failure.
         if news.run.has_program:
-            earlier = {node.name for node in olds.with_server(olds.superseded or ())}
-            departures.block_deletion(news.run, (earlier | olds.names) - news.names)
-            recorded = olds.names.union(node.name for node in olds.superseded or ())
-            news.run.cluster(olds.cluster_name).removed.update(recorded - news.names)
-        if (
-            set(olds.planned) == set(news.planned)
-            and olds.autoscaled_pools == news.autoscaled_pools
-            and is_known(news.control_planes)
-            and set(olds.control_planes) == set(news.control_planes)
-            # Record new credentials, because removals use the ones in the state.
-            and olds.talosconfig == news.talosconfig
-            and not _readmitted(olds, news)
-            and not needs_room(olds, news)
-            and not _needs_repairs(olds, news)
-        ):
+            superseded = _names(olds.with_server(olds.superseded or ()))
+            departures.block_deletion(news.run, (olds.names | superseded) - news.names)
+            run.removed.update((olds.names | _names(olds.superseded)) - news.names)
+        if not _needs_update(olds, news):
             return False
         # If Hetzner is unreachable, assume that all servers still exist.
         with suppress(OxideError):
@@ -112,7 +109,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         return replace(news, superseded=()) if is_same else news
 
     def create(self, props: RosterProps) -> RosterProps:
-        props = _repaired(props, props.control_planes)
+        props = _repair_nodes(props, props.control_planes)
         if props.run.cluster(props.cluster_name).uid:
             make_room(props, (), props.names)
         return replace(props, superseded=(), leaving=())
@@ -125,17 +122,18 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             raise OxideError(refusal)
         _require_servers(news)
         # A node whose server is gone can still have a primary IP.
-        left = {node.name for node in olds.leaving or ()}
+        former_names = _names(olds.leaving)
         olds = _with_restarted(_without_finished(olds, news), news, REQUEST_TIMEOUT)
-        now, superseded = nodes_to_remove(olds, news)
-        began = {node.name: node for node in [*(olds.leaving or ()), *now]}.values()
-        left = left.union(node.name for node in began) - news.names
-        roster_repairs.keep(news, _readmitted(olds, news))
-        news = _repaired(news, olds.control_planes)
+        removed, superseded = nodes_to_remove(olds, news)
+        leaving = {node.name: node for node in [*(olds.leaving or ()), *removed]}
+        former_names = former_names.union(leaving) - news.names
+        roster_repairs.keep(news, [node.name for node in _readmitted(olds, news)])
+        news = _repair_nodes(news, olds.control_planes)
+        staying = _staying(olds, news)
         try:
-            remove_nodes(now, news, recorded=olds.control_planes, staying=_staying(olds, news))
-            if left:
-                make_room(news, left, [node.name for node in _staying(olds, news)])
+            remove_nodes(removed, news, recorded=olds.control_planes, staying=staying)
+            if former_names:
+                make_room(news, former_names, [node.name for node in staying])
         except UntouchedError:
             # Leave the state unchanged. No removal has started, so the user must be able to restore
             # the previous node count even if the cluster is unreachable.
@@ -143,10 +141,10 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         except OxideError as error:
             # Record the started removals, so that restoring the previous node count adds these
             # nodes back. The engine would save the old bucket in plain text if `news` has none.
-            unfinished = replace(olds, leaving=tuple(began), etcd_snapshot_bucket=None)
+            unfinished = replace(olds, leaving=tuple(leaving.values()), etcd_snapshot_bucket=None)
             raise UnfinishedError(str(error), unfinished) from None
-        leaving = tuple(node for node in began if node.name not in news.names)
-        return replace(news, superseded=tuple(superseded), leaving=leaving)
+        unwanted = tuple(node for node in leaving.values() if node.name not in news.names)
+        return replace(news, superseded=tuple(superseded), leaving=unwanted)
 
 
 class Roster(Resource[RosterProps], life_cycle=RosterLifeCycle):
@@ -166,16 +164,30 @@ def nodes_to_remove(
     """
     wanted = news.names
     # Keep deferring these: the run that should have created their replacements may have failed.
-    earlier = [node for node in olds.superseded or () if node.name not in wanted]
+    deferred = [node for node in olds.superseded or () if node.name not in wanted]
     addresses = {node.name: node.private_address for node in olds.control_planes}
     removed = [
         replace(node, private_address=addresses.get(node.name, node.private_address))
         for node in olds.planned
         if node.name not in wanted
     ]
-    is_relieved = any(node.role == ROLE_WORKER for node in new_nodes(olds, news))
-    superseded = [node for node in removed if is_relieved and node.role == ROLE_WORKER]
-    return [node for node in removed if node not in superseded], [*earlier, *superseded]
+    adds_worker = any(node.role == ROLE_WORKER for node in new_nodes(olds, news))
+    superseded = [node for node in removed if adds_worker and node.role == ROLE_WORKER]
+    return [node for node in removed if node not in superseded], [*deferred, *superseded]
+
+
+def _needs_update(olds: RosterProps, news: RosterProps) -> bool:
+    return (
+        set(olds.planned) != set(news.planned)
+        or olds.autoscaled_pools != news.autoscaled_pools
+        or not is_known(news.control_planes)
+        or set(olds.control_planes) != set(news.control_planes)
+        # Record new credentials, because removals use the ones in the state.
+        or olds.talosconfig != news.talosconfig
+        or bool(_readmitted(olds, news))
+        or needs_room(olds, news)
+        or _needs_repairs(olds, news)
+    )
 
 
 def _require_servers(props: RosterProps) -> None:
@@ -186,7 +198,7 @@ def _require_servers(props: RosterProps) -> None:
         raise UntouchedError(f"{error}. Nothing was touched; run Pulumi again") from None
 
 
-def _repaired(props: RosterProps, recorded: Sequence[Endpoint]) -> RosterProps:
+def _repair_nodes(props: RosterProps, recorded: Sequence[Endpoint]) -> RosterProps:
     is_done = roster_repairs.repair_first(props, props.names, recorded)
     return props if is_done else replace(props, wanted="not reached")
 
@@ -197,26 +209,34 @@ def _without_finished(olds: RosterProps, news: RosterProps) -> RosterProps:
 
     A superseded worker stays while it has a Node object, which `ReplacedWorkers` has to delete.
     """
-    left = olds.without_deleted(REQUEST_TIMEOUT)
-    known = news.names.union(node.name for node in left.departing)
-    if not (gone := [node for node in olds.superseded or () if node.name not in known]):
-        return left
+    pruned = olds.without_deleted(REQUEST_TIMEOUT)
+    kept_names = news.names | _names(pruned.departing)
+    dropped = [node for node in olds.superseded or () if node.name not in kept_names]
+    if not dropped:
+        return pruned
     with suppress(OxideError), news.locked() as talosctl:
-        if reachable := answering(talosctl, olds.control_planes)[0]:
-            api = working_api(talosctl, reachable, olds.cluster_name, [one.name for one in gone])
-            gone = [node for node in gone if api.node(node.name)]
-    return replace(left, superseded=[*(left.superseded or ()), *gone])
+        reachable, _ = answering(talosctl, olds.control_planes)
+        if reachable:
+            names = [node.name for node in dropped]
+            api = working_api(talosctl, reachable, olds.cluster_name, names)
+            dropped = [node for node in dropped if api.node(node.name)]
+    return replace(pruned, superseded=[*(pruned.superseded or ()), *dropped])
 
 
 def _with_restarted(olds: RosterProps, news: RosterProps, timeout: float) -> RosterProps:
     """List removed nodes again if their servers run: they rejoin, and need another removal."""
     listed = olds.names | news.names
-    left = [node for node in olds.leaving or () if node.name not in listed]
-    if not (left and news.run.has_program):
+    removed = [node for node in olds.leaving or () if node.name not in listed]
+    if not (removed and news.run.has_program):
         return olds
     servers = olds.project(timeout).by_node()
-    running = {name for name, one in servers.items() if one.status not in ("off", "deleting")}
-    return replace(olds, nodes=[*olds.planned, *(node for node in left if node.name in running)])
+    running = {name for name in servers if servers[name].status not in ("off", "deleting")}
+    restarted = [node for node in removed if node.name in running]
+    return replace(olds, nodes=[*olds.planned, *restarted])
+
+
+def _names(nodes: Iterable[PlannedNode] | None) -> set[str]:
+    return {node.name for node in nodes or ()}
 
 
 def _staying(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:
@@ -225,42 +245,41 @@ def _staying(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:
 
 
 def _announce(olds: RosterProps, news: RosterProps) -> None:
-    now, superseded = nodes_to_remove(olds, news)
-    for node in leaving_order(now):
+    removed, superseded = nodes_to_remove(olds, news)
+    for node in leaving_order(removed):
         from_etcd = "removed from etcd, " if node.role == ROLE_CONTROL_PLANE else ""
-        log_info(news.urn, f"{node.name} will be removed: drained, {from_etcd}{_STEPS}")
+        log_info(news.urn, f"{node.name} will be removed: drained, {from_etcd}{_LAST_STEPS}")
     has_journal = news.run.has_program and Servers(olds).are_known()
-    begun = roster_repairs.unfinished(olds, news.names) if has_journal else {}
-    for name in sorted({*_readmitted(olds, news), *(x for x in begun if begun[x] == Do.REMOVE)}):
+    journal = roster_repairs.unfinished(olds, news.names) if has_journal else {}
+    half_removed = {name for name, action in journal.items() if action == Do.REMOVE}
+    readmitted = _readmitted(olds, news)
+    for name in sorted(_names(readmitted) | half_removed):
         log_info(
             news.urn,
             f"{name} stays in the cluster. If an earlier run has already wiped it or removed it "
             "from etcd, its server will be rebuilt",
         )
     for node in leaving_order(superseded):
-        log_info(
-            news.urn,
-            f"{node.name} will be removed once the new workers are Ready: drained, {_STEPS}",
-        )
-    leaving = {node.name for node in [*now, *superseded]}
-    ended = {*olds.autoscaled_pools} - {*news.autoscaled_pools}
-    if leaving or ended:
-        readmitted = [node for node in olds.departing if node.name in news.names]
+        text = f"{node.name} will be removed once the new workers are Ready: drained, {_LAST_STEPS}"
+        log_info(news.urn, text)
+    leaving = _names([*removed, *superseded])
+    ended_pools = set(olds.autoscaled_pools) - set(news.autoscaled_pools)
+    if leaving or ended_pools:
         foresee(
             olds,
             leaving,
             news,
             coming=[*new_nodes(olds, news), *readmitted],
             staying=_staying(olds, news),
-            ended_pools=ended,
+            ended_pools=ended_pools,
             # Workers that an earlier run replaced are removed only after the new ones are healthy.
-            after_repairs=not ended and leaving.isdisjoint(olds.names),
+            after_repairs=not ended_pools and leaving.isdisjoint(olds.names),
         )
 
 
-def _readmitted(olds: RosterProps, news: RosterProps) -> list[str]:
-    """Return the names of partly or fully removed nodes that are desired again."""
-    return [node.name for node in olds.departing if node.name in news.names]
+def _readmitted(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:
+    """Return the partly or fully removed nodes that are desired again."""
+    return [node for node in olds.departing if node.name in news.names]
 
 
 def _needs_repairs(olds: RosterProps, news: RosterProps) -> bool:
