@@ -44,7 +44,7 @@ from oxide_components.provider.hetzner.project import (
     remove_server,
 )
 from oxide_components.provider.nodes import journal
-from oxide_components.provider.nodes.actions.cluster_node import ClusterNode, back_on_failure
+from oxide_components.provider.nodes.actions.cluster_node import ClusterNode, undo_on_failure
 from oxide_components.provider.nodes.actions.waits import DOWN_AFTER
 from oxide_components.provider.nodes.conditions import (
     OF_REMOVED_POOL,
@@ -167,7 +167,8 @@ class AutoscaledNode(ClusterNode):
             f". Pool {pool.pool} is at autoscale.max, so no replacement node can be created "
             "first. Increase autoscale.max"
         )
-        with self.out_of_service():
+        with undo_on_failure(self.urn, self.name, self.put_back):
+            self.cordon()
             self._keep("true")
             self.empty(hint="" if has_room else is_full)
             if has_room:
@@ -233,9 +234,8 @@ class AutoscaledNode(ClusterNode):
     def _keep(self, value: str | None) -> None:
         """Set or remove `scale-down-disabled`, which keeps a drained node until its pods run."""
         if (node := self.api.node(self.name)) and node.has_cordon_annotation:
-            self.api.patch_node(
-                self.name, {"metadata": {"annotations": {_SCALE_DOWN_DISABLED: value}}}
-            )
+            annotations = {_SCALE_DOWN_DISABLED: value}
+            self.api.patch_node(self.name, {"metadata": {"annotations": annotations}})
 
 
 class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
@@ -317,11 +317,9 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
         except OxideError:
             # A refresh must succeed even if the cluster is down.
             return props
-        return (
-            replace(props, config=_INTERRUPTED)
-            if any(node.has_cordon_annotation for node in nodes)
-            else props
-        )
+        if any(node.has_cordon_annotation for node in nodes):
+            return replace(props, config=_INTERRUPTED)
+        return props
 
     def delete(self, props: AutoscaledPoolProps) -> None:
         """Drain and delete all nodes. On failure, resume the pool: the user may want to keep it."""
@@ -348,7 +346,7 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
                     ClusterNode.put_back(node)
                     node.record(None)
 
-            with back_on_failure(props.urn, f"pool {props.pool}", undo):
+            with undo_on_failure(props.urn, f"pool {props.pool}", undo):
                 autoscaler_groups.dismiss(api, before, list(props.groups), props.urn)
                 last = nodes()
                 for node in last:

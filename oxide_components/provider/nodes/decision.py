@@ -46,11 +46,7 @@ def next_action(cluster: ClusterView) -> Action | None:
 def needed_actions(cluster: ClusterView) -> Iterator[Action]:
     """Yield the next action of each node that has a turn, most urgent first, safe or not."""
     yield from _removal([node for node in cluster.nodes if node.goal == Goal.REMOVE])
-    # A voting member can restart only once the other members are back.
-    nodes = sorted(
-        cluster.nodes, key=lambda node: (not node.is_control_plane, bool(node.is_voting))
-    )
-    for node in nodes:
+    for node in sorted(cluster.nodes, key=_turn_order):
         need: Need = None
         if node.goal in REPLACEMENTS:
             need = _replacement(node)
@@ -64,6 +60,11 @@ def needed_actions(cluster: ClusterView) -> Iterator[Action]:
             yield Action(need, node.name)
         elif need:
             yield Action(Do.STOP, node.name, need)
+
+
+def _turn_order(node: NodeView) -> tuple[bool, bool]:
+    """Control planes come first. A voting member can restart only once the others are back."""
+    return not node.is_control_plane, bool(node.is_voting)
 
 
 def announced_state(node: NodeView) -> WantedNode:

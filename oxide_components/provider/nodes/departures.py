@@ -2,8 +2,8 @@
 Block the deletion of a server until its node has been removed from the cluster.
 
 With `--continue-on-error`, Pulumi deletes servers even after `Roster` has failed, and `--target`
-can skip `Roster`. So the deletion of each `Node` checks first. The server's `Deletion` repeats the
-check, because a failed scale-up leaves servers without a `Node`.
+can skip `Roster`. So the deletion of each `Node` calls `Run.refuse_deletion` first. The server's
+`Deletion` repeats the check, because a failed scale-up leaves servers without a `Node`.
 """
 
 from collections.abc import Iterable
@@ -24,8 +24,3 @@ def allow_deletion(run: Run, names: Iterable[str]) -> None:
 
 def is_blocked(run: Run, names: Iterable[str]) -> bool:
     return not run.departing.isdisjoint(names)
-
-
-def refuse_deletion(run: Run, name: str) -> None:
-    """Raise if the node may still be part of the cluster, so that Pulumi keeps its server."""
-    run.refuse_deletion(name, needs_roster=True)

@@ -14,14 +14,8 @@ from .steps import config_changes
 from .view import REPLACEMENTS, ClusterView, Goal, NodeView, Power
 
 ERASES: Final = (Do.REMOVE, Do.REBUILD, Do.DELETE)
-_TAKES_OUT: Final = (
-    Do.PREPARE,
-    Do.CORDON,
-    Do.INSTALL,
-    Do.REBOOT,
-    Do.CHANGE_TYPE,
-    Do.CHANGE_ADDRESS,
-)
+_GATED: Final = (Do.PREPARE, Do.CORDON, Do.INSTALL, Do.REBOOT, Do.CHANGE_TYPE, Do.CHANGE_ADDRESS)
+"""The actions that take a running node out of service, or lead up to that."""
 
 _NO_API: Final = "the Kubernetes API does not answer"
 _IF_DELETED: Final = " (if its Node object was deleted, `pulumi up --refresh` registers it again)"
@@ -40,7 +34,7 @@ def is_gated(node: NodeView, do: Do) -> bool:
         return True
     if node.goal == Goal.REMOVE or node.power == Power.OFF:
         return False
-    return do in _TAKES_OUT or (do == Do.APPLY and not node.was_restarted)
+    return do in _GATED or (do == Do.APPLY and not node.was_restarted)
 
 
 def erases(node: NodeView, do: Do) -> bool:

@@ -42,15 +42,6 @@ class ProtectedError(UntouchedError):
     """
 
 
-@dataclass(frozen=True)
-class _ControlPlanes:
-    recorded: Sequence[Endpoint]
-    staying: Sequence[Endpoint]
-    reachable: Sequence[Endpoint]
-    """The staying control planes whose Talos API answers."""
-    why_silent: str
-
-
 def leaving_order(nodes: Iterable[PlannedNode]) -> list[PlannedNode]:
     """Sort nodes for removal: workers before control planes, highest index in a pool first."""
     return sorted(nodes, key=lambda node: (node.role == ROLE_CONTROL_PLANE, node.pool, -node.index))
@@ -75,17 +66,16 @@ def remove_nodes(
         raise ProtectedError(refusal)
     with cluster.locked() as talosctl:
         removed = leaving_order(removed)
-        project = Project.of(cluster.run, cluster.cluster_name)
         control_planes = _query_control_planes(talosctl, cluster, recorded)
-        if _has_no_cluster(talosctl, project, control_planes):
+        if control_planes.have_no_cluster():
             # The nodes could otherwise join it later.
             for node in removed:
                 stop_if_interrupted(f"powering off {node.name}")
-                project.power(node.name, on=False)
+                control_planes.project.power(node.name, on=False)
         else:
-            _require_staying_servers(project, control_planes, removed)
-            api = _connect(talosctl, project, cluster, control_planes, removed)
-            cluster = replace(cluster, control_planes=_endpoints(control_planes, removed))
+            control_planes.require_servers(removed)
+            api = control_planes.connect(cluster, [node.name for node in removed])
+            cluster = replace(cluster, control_planes=control_planes.endpoints(removed))
             _remove(talosctl, api, cluster, removed, Change(leaving=names, staying=staying))
     departures.allow_deletion(cluster.run, names)
 
@@ -100,11 +90,9 @@ def _remove(
     members = [node for node in cluster.control_planes if node.name in change.leaving]
     voters = [node.name for node in members if etcd.member_status(talosctl, node).is_voting]
     # An unhealthy etcd member leaves first: it counts towards the quorum's size, but has no vote.
-    removed = sorted(
-        removed, key=lambda node: (node.role == ROLE_CONTROL_PLANE, node.name in voters)
-    )
-    names = [node.name for node in removed]
-    turns = [_turn(cluster, node) for node in removed]
+    order = sorted(removed, key=lambda node: (node.role == ROLE_CONTROL_PLANE, node.name in voters))
+    names = [node.name for node in order]
+    turns = [_turn(cluster, node) for node in order]
     for name in names:
         # An action that this run has already tried would count as done, even a failed drain.
         attempts = cluster.run.cluster(cluster.cluster_name).attempts(name)
@@ -174,86 +162,88 @@ def _uncordon_and_report(
     return lines
 
 
+@dataclass(frozen=True, repr=False)
+class _ControlPlanes:
+    """The control planes through which the nodes are removed."""
+
+    talosctl: Talosctl
+    project: Project
+    recorded: Sequence[Endpoint]
+    staying: Sequence[Endpoint]
+    reachable: Sequence[Endpoint]
+    """The staying control planes whose Talos API answers."""
+    why_silent: str
+
+    def have_no_cluster(self) -> bool:
+        """Return whether etcd was never bootstrapped: each of them has no server or no data."""
+        project = self.project
+        if etcd.may_have_data(self.talosctl, self.reachable):
+            return False
+        with_server = project.with_server({node.name for node in self.recorded})
+        silent = [node for node in self.staying if node not in self.reachable]
+        if any(node.name in with_server for node in silent):
+            return False
+        # Finding no servers proves nothing if the token may belong to another project.
+        if not with_server and not any(project.owns(item) for _, item in project.namesakes()):
+            return False
+        # Also check the removed control planes: they may hold the only copy of etcd's data.
+        existing = [node for node in self.recorded if node.name in with_server]
+        return not etcd.may_have_data(self.talosctl, existing)
+
+    def require_servers(self, removed: Sequence[PlannedNode]) -> None:
+        """
+        Raise if control planes are to be removed while a remaining control plane has no server.
+
+        Removals come before Pulumi creates any server, so that server needs a run of its own.
+        """
+        names = [node.name for node in removed if node.role == ROLE_CONTROL_PLANE]
+        if not names or len(self.reachable) >= len(self.staying):
+            return
+        with_server = self.project.with_server({node.name for node in self.recorded})
+        missing = [node.name for node in self.staying if node.name not in with_server]
+        if with_server and missing:
+            raise UntouchedError(
+                f"{', '.join(names)} cannot be removed, because {', '.join(missing)} "
+                f"{'has' if len(missing) == 1 else 'have'} no server. All remaining control planes "
+                "must be healthy for a removal. Nothing was changed. Set controlPlanes back to "
+                f"{len(self.recorded)} and run `pulumi up --refresh`, which creates the server. "
+                "Then lower controlPlanes again"
+            )
+
+    def connect(self, cluster: DrainInputs, names: Sequence[str]) -> KubernetesApi:
+        if not self.reachable:
+            raise UntouchedError(
+                f"{', '.join(names)} cannot be removed, because no remaining control plane "
+                f"answers: {self.why_silent}. Nothing was touched. Check that your IP address is "
+                "in adminCidrs and that the control planes are running, then run `pulumi up` "
+                f"again. {NEVER_UP}"
+            )
+        if not self.project.with_server({node.name for node in self.reachable}):
+            token_setting = cluster.run.account.token_setting
+            raise ProtectedError(
+                f"{', '.join(names)} cannot be removed: {self.reachable[0].name} answers, but "
+                "Hetzner lists no server for it, so the token belongs to another project. Nothing "
+                f"was touched. Use the token of the cluster's project ({token_setting})"
+            )
+        return working_api(self.talosctl, self.reachable, cluster.cluster_name, names)
+
+    def endpoints(self, removed: Sequence[PlannedNode]) -> list[Endpoint]:
+        """List the reachable control planes first, and reach the removed ones through the first."""
+        proxy = self.reachable[0].public_address
+        leaving = [
+            Endpoint(name=node.name, private_address=node.private_address, public_address=proxy)
+            for node in removed
+            if node.role == ROLE_CONTROL_PLANE
+        ]
+        return [*dict.fromkeys([*self.reachable, *self.staying]), *leaving]
+
+
 def _query_control_planes(
     talosctl: Talosctl, cluster: DrainInputs, recorded: Sequence[Endpoint]
 ) -> _ControlPlanes:
+    project = Project.of(cluster.run, cluster.cluster_name)
     # Ignore control planes that have not been created yet.
     recorded_names = {node.name for node in recorded}
     staying = [node for node in cluster.control_planes if node.name in recorded_names]
     reachable, why_silent = answering(talosctl, staying)
-    return _ControlPlanes(recorded, staying, reachable, why_silent)
-
-
-def _has_no_cluster(talosctl: Talosctl, project: Project, control_planes: _ControlPlanes) -> bool:
-    """Return whether etcd was never bootstrapped: each control plane has no server or no data."""
-    if etcd.may_have_data(talosctl, control_planes.reachable):
-        return False
-    with_server = project.with_server({node.name for node in control_planes.recorded})
-    silent = [node for node in control_planes.staying if node not in control_planes.reachable]
-    if any(node.name in with_server for node in silent):
-        return False
-    # Finding no servers proves nothing if the token may belong to another project.
-    if not with_server and not any(project.owns(item) for _, item in project.namesakes()):
-        return False
-    # Also check the removed control planes: they may hold the only copy of etcd's data.
-    existing = [node for node in control_planes.recorded if node.name in with_server]
-    return not etcd.may_have_data(talosctl, existing)
-
-
-def _require_staying_servers(
-    project: Project, control_planes: _ControlPlanes, removed: Sequence[PlannedNode]
-) -> None:
-    """
-    Raise if control planes are to be removed while a remaining control plane has no server.
-
-    Removals come before Pulumi creates any server, so that server needs a run of its own.
-    """
-    names = [node.name for node in removed if node.role == ROLE_CONTROL_PLANE]
-    if not names or len(control_planes.reachable) >= len(control_planes.staying):
-        return
-    with_server = project.with_server({node.name for node in control_planes.recorded})
-    missing = [node.name for node in control_planes.staying if node.name not in with_server]
-    if with_server and missing:
-        raise UntouchedError(
-            f"{', '.join(names)} cannot be removed, because {', '.join(missing)} "
-            f"{'has' if len(missing) == 1 else 'have'} no server. All remaining control planes "
-            "must be healthy for a removal. Nothing was changed. Set controlPlanes back to "
-            f"{len(control_planes.recorded)} and run `pulumi up --refresh`, which creates the "
-            "server. Then lower controlPlanes again"
-        )
-
-
-def _connect(
-    talosctl: Talosctl,
-    project: Project,
-    cluster: DrainInputs,
-    control_planes: _ControlPlanes,
-    removed: Sequence[PlannedNode],
-) -> KubernetesApi:
-    names = [node.name for node in removed]
-    reachable = control_planes.reachable
-    if not reachable:
-        raise UntouchedError(
-            f"{', '.join(names)} cannot be removed, because no remaining control plane answers: "
-            f"{control_planes.why_silent}. Nothing was touched. Check that your IP address is in "
-            "adminCidrs and that the control planes are running, then run `pulumi up` again. "
-            f"{NEVER_UP}"
-        )
-    if not project.with_server({node.name for node in reachable}):
-        raise ProtectedError(
-            f"{', '.join(names)} cannot be removed: {reachable[0].name} answers, but Hetzner lists "
-            "no server for it, so the token belongs to another project. Nothing was touched. Use "
-            f"the token of the cluster's project ({cluster.run.account.token_setting})"
-        )
-    return working_api(talosctl, reachable, cluster.cluster_name, names)
-
-
-def _endpoints(control_planes: _ControlPlanes, removed: Sequence[PlannedNode]) -> list[Endpoint]:
-    """List the reachable control planes first, and reach the removed ones through the first."""
-    proxy = control_planes.reachable[0].public_address
-    leaving = [
-        Endpoint(name=node.name, private_address=node.private_address, public_address=proxy)
-        for node in removed
-        if node.role == ROLE_CONTROL_PLANE
-    ]
-    return [*dict.fromkeys([*control_planes.reachable, *control_planes.staying]), *leaving]
+    return _ControlPlanes(talosctl, project, recorded, staying, reachable, why_silent)

@@ -211,10 +211,8 @@ def repair(
         wanted = run.wanted.get(name)
         if wanted and name in servers and name not in cluster.skip_nodes:
             props = inputs_of_server(cluster, wanted, servers[name])
-            turn = Turn(
-                props=props, goal=goal, wanted=wanted, reads_schematic=wanted.pins_schematic
-            )
-            turns.append(turn)
+            is_pinned = wanted.pins_schematic
+            turns.append(Turn(props=props, goal=goal, wanted=wanted, reads_schematic=is_pinned))
     loop = Loop(talosctl, cluster, turns)
     if turns:
         loop.run()
@@ -222,12 +220,7 @@ def repair(
 
 
 def await_others(
-    talosctl: Talosctl,
-    api: KubernetesApi,
-    cluster: ChangeInputs,
-    role: str,
-    name: str = "",
-    pool: str = "",
+    talosctl: Talosctl, api: KubernetesApi, cluster: ChangeInputs, role: str, name: str, pool: str
 ) -> None:
     """Wait at the gate for an autoscaled node or, without a name, for a Kubernetes upgrade."""
     turn = Turn(props=inputs_of(cluster, node_name=name, role=role, pool=pool), goal=None)

@@ -30,6 +30,11 @@ from .waiting import is_api_down, wait_for
 QUORUM_TIMEOUT = 60.0
 """Seconds to wait for the other etcd members to be healthy, for example after an election."""
 
+_AFTER_TIMEOUT = (
+    ". Check that your IP address is in adminCidrs, and repair the control planes. If the quorum "
+    f"is lost, {RESTORE}"
+)
+
 
 @dataclass(frozen=True, kw_only=True)
 class Target:
@@ -81,10 +86,7 @@ class Replacement:
             self._loop(None, agreed_volumes=None).await_gate(self.name, Do.REBUILD, QUORUM_TIMEOUT)
         except OxideError as error:
             stop_if_interrupted("the replacement")
-            fix = (
-                ". Check that your IP address is in adminCidrs, and repair the control planes. If "
-                f"the quorum is lost, {RESTORE}"
-            ) * isinstance(error, WaitTimeoutError)
+            fix = _AFTER_TIMEOUT if isinstance(error, WaitTimeoutError) else ""
             verb = "replaced" if new_server else "rebuilt"
             raise UntouchedError(f"{node.name} cannot be {verb}: {error}{fix}") from None
         if not new_server:

@@ -31,26 +31,11 @@ class DrainInputs(ClusterAccess):
 class ClusterNode:
     """Takes a node out of service and back. Each method is idempotent and needs no Node object."""
 
-    went_down = False
-    """Whether a shutdown or reboot has begun, after which a failure leaves the node cordoned."""
-
     def __init__(self, api: KubernetesApi, cluster: DrainInputs, name: str) -> None:
         self.api = api
         self.cluster = cluster
         self.name = name
         self.urn = cluster.urn
-
-    @contextmanager
-    def out_of_service(self) -> Iterator[None]:
-        """Cordon the node, and uncordon it if the block raises before the node went down."""
-
-        def undo() -> None:
-            if not self.went_down:
-                self.put_back()
-
-        with back_on_failure(self.urn, self.name, undo):
-            self.cordon()
-            yield
 
     def cordon(self) -> None:
         """Mark the node unschedulable. If a user has already cordoned it, change nothing."""
@@ -75,10 +60,8 @@ class ClusterNode:
         ready_peers = {node.name for node in nodes if node.is_ready and node.name != name}
         if placement.staying:
             reason = f"no other node accepts {listed(placement.staying)}"
-            text = (
-                f"{name} is not drained completely: {reason}. These pods stop when the node stops"
-            )
-            log_warning(self.urn, text)
+            text = f"{name} is not drained completely: {reason}"
+            log_warning(self.urn, f"{text}. These pods stop when the node stops")
         elif name in targets and targets & ready_peers:
             stop_if_interrupted(f"draining {name}")
             self._set_exclusion_label(BY_OXIDE)
@@ -87,7 +70,7 @@ class ClusterNode:
             text = f"{pods} will be lost in the restart: no controller recreates these pods"
             log_warning(self.urn, text)
         # If the drain fails, the remaining pods still serve traffic, so restore the targets.
-        with back_on_failure(self.urn, name, self._include_in_services):
+        with undo_on_failure(self.urn, name, self._include_in_services):
             timeout = self.cluster.drain_timeout
             drain(self.api, name, timeout, self.urn, comes_back=comes_back, stays=placement.stays)
         return not placement.staying
@@ -126,7 +109,7 @@ class ClusterNode:
 
 
 @contextmanager
-def back_on_failure(
+def undo_on_failure(
     urn: str | None,
     name: str,
     undo: Callable[[], object],

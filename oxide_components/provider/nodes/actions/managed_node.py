@@ -37,6 +37,8 @@ class ManagedNode(ClusterNode):
         self.machine = TalosNode(talosctl, self.name, props.private_address, props.control_planes)
         self.health = Health(talosctl, api, props.control_planes)
         self.boot_id = ""
+        self.went_down = False
+        """Whether a shutdown or reboot has begun, after which a failure leaves it cordoned."""
         self.has_taints = False
         self.has_installed = False
         """Whether this turn may have installed a Talos that is not booted yet."""

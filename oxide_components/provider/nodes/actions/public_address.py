@@ -6,7 +6,7 @@ from oxide_components.provider.nodes.journal import Do
 from oxide_components.provider.nodes.view import Power
 
 from . import server_type, waits
-from .cluster_node import back_on_failure
+from .cluster_node import undo_on_failure
 from .managed_node import ManagedNode
 
 
@@ -22,7 +22,7 @@ def change(node: ManagedNode) -> None:
         server_type.shut_down(node, node.server())
     node.went_down = True
     node.say(f"changing the IP address of {node.name}")
-    with back_on_failure(node.urn, node.name, lambda: _back_in_service(node), (OxideError,)):
+    with undo_on_failure(node.urn, node.name, lambda: _back_in_service(node), (OxideError,)):
         swap_of(node).exchange(node.server())
     node.project.power(node.name, on=True)
 

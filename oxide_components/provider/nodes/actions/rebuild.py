@@ -31,7 +31,7 @@ from oxide_components.provider.nodes.journal import Do
 from oxide_components.provider.nodes.servers import Servers
 from oxide_components.provider.nodes.view import REPLACEMENTS, Power
 
-from .cluster_node import back_on_failure
+from .cluster_node import undo_on_failure
 from .etcd_membership import Membership, power_off
 from .managed_node import ManagedNode
 
@@ -86,7 +86,7 @@ def _started_if_refused(node: ManagedNode) -> AbstractContextManager[None]:
         if node.view.power == Power.ON:
             node.project.power(node.name, on=True)
 
-    return back_on_failure(node.urn, node.name, start, (APIException, HetznerError))
+    return undo_on_failure(node.urn, node.name, start, (APIException, HetznerError))
 
 
 def _take_down(node: ManagedNode, do: Do) -> BoundServer:

@@ -29,7 +29,7 @@ from oxide_components.provider.nodes.inputs import NodeInputs
 from oxide_components.provider.nodes.rescheduling import Change, wait_for_removal
 from oxide_components.provider.nodes.servers import Servers
 
-from .cluster_node import ClusterNode, back_on_failure
+from .cluster_node import ClusterNode, undo_on_failure
 from .etcd_membership import Membership, power_off
 
 DEAD_AFTER = 20.0
@@ -68,7 +68,7 @@ class RemovedNode(ClusterNode):
 
     def drain_if_up(self) -> None:
         """Drain the node if it may run pods, and note its state for `remove`."""
-        with back_on_failure(self.urn, self.name, self.put_back):
+        with undo_on_failure(self.urn, self.name, self.put_back):
             stop_if_interrupted(f"draining {self.name}")
             wait_for_conditions(self.api, self.cluster, self.name)
         node = self.api.node(self.name)
@@ -199,11 +199,10 @@ class RemovedNode(ClusterNode):
             log_warning(self.urn, text)
 
     def _is_off(self) -> bool:
-        servers = self.project.servers([self.name])
-        matches = [
-            server for server in servers if node_name(server.name, server.labels) == self.name
-        ]
-        return bool(matches) and all(server.status == server.STATUS_OFF for server in matches)
+        name = self.name
+        candidates = self.project.servers([name])
+        servers = [server for server in candidates if node_name(server.name, server.labels) == name]
+        return bool(servers) and all(server.status == server.STATUS_OFF for server in servers)
 
     def _answers(self) -> bool:
         return self._machine().silent_reason() is None

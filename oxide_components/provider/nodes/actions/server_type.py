@@ -25,7 +25,7 @@ from oxide_components.provider.nodes.journal import Do
 from oxide_components.provider.nodes.server_type_checks import obstacles
 
 from . import waits
-from .cluster_node import back_on_failure
+from .cluster_node import undo_on_failure, undo_or_warn
 from .managed_node import ManagedNode
 from .talos_upgrade import STEP_TIMEOUT
 
@@ -50,13 +50,10 @@ def checked(node: ManagedNode) -> BoundServer:
         obstacle, _ = obstacles(node.project.client, server, node.wanted.server_type, node.props)
     if not obstacle:
         return server
-
-    def back_in_service() -> None:
-        if server.status == "off":
-            _back_in_service(node)
-
-    with back_on_failure(node.urn, node.name, back_in_service):
-        raise OxideError(f"{node.name} stays {server.server_type.name}: {obstacle}")
+    error = OxideError(f"{node.name} stays {server.server_type.name}: {obstacle}")
+    if server.status == "off":
+        undo_or_warn(node.urn, node.name, lambda: _back_in_service(node))
+    raise error
 
 
 def shut_down(node: ManagedNode, server: BoundServer) -> None:
@@ -81,7 +78,7 @@ def change_and_start(node: ManagedNode, server: BoundServer) -> None:
     node.say(f"{server.server_type.name} -> {node.wanted.server_type}")
     with (
         explained(node.name),
-        back_on_failure(node.urn, node.name, lambda: _back_in_service(node), refused),
+        undo_on_failure(node.urn, node.name, lambda: _back_in_service(node), refused),
     ):
         node.record(Do.CHANGE_TYPE)
         _change(node, server)

@@ -167,8 +167,8 @@ def _wait(node: ManagedNode, revival: Revival, reason: Callable[[], str | None])
             node.boot_id = ""
 
     def cause() -> str:
-        address = node.props.public_address
-        blocked = blocked_reason(node.machine, address * (address != node.props.private_address))
+        has_public_ip = node.props.public_address != node.props.private_address
+        blocked = blocked_reason(node.machine, node.props.public_address if has_public_ip else "")
         # A node that was restarted may still come back with the images that it has.
         if blocked and (node.view.is_new or not node.went_down):
             raise OxideError(blocked)

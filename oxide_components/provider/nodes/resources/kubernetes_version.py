@@ -202,7 +202,8 @@ def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
             raise OxideError(
                 "rollout.skipNodes lists all control planes; remove a healthy one from the list"
             )
-        await_others(talosctl, api, replace(props, skip_nodes=sorted(absent)), ROLE_CONTROL_PLANE)
+        cluster = replace(props, skip_nodes=sorted(absent))
+        await_others(talosctl, api, cluster, ROLE_CONTROL_PLANE, name="", pool="")
         # Kubernetes cannot be downgraded to an older minor version, so take a snapshot first.
         etcd_snapshot.take_once(talosctl, replace(props, control_planes=present))
         stop_if_interrupted("the Kubernetes upgrade")

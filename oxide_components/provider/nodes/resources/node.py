@@ -23,7 +23,6 @@ from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.hetzner.sold_out import IGNORE_STOCK, sold_out_reason
 from oxide_components.provider.nodes import (
     config_change,
-    departures,
     journal,
     older_releases,
     server_type_checks,
@@ -104,7 +103,7 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
         return take_turn(news, _with_journal(_with_older_record(olds)))
 
     def delete(self, props: NodeProps) -> None:
-        departures.refuse_deletion(props.run, props.node_name)
+        props.run.refuse_deletion(props.node_name, needs_roster=True)
         ids = props.run.cluster(props.cluster_name).recorded_ids
         ids["server", props.node_name] = props.server_id
         if not props.has_deletion and _is_gone(props):

@@ -37,7 +37,6 @@ from . import roster_repairs
 from .roster_props import RosterProps, new_nodes
 from .roster_quota import make_room, needs_room
 from .roster_refusals import (
-    bound_to_location,
     kind_refusal,
     move_refusal,
     name_refusal,
@@ -62,13 +61,11 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         # happens, and no server may be deleted.
         departures.block_deletion(news.run)
         refusal = (
-            taken_refusal(news.planned, news.taken_pools)
+            taken_refusal(news)
             or project_refusal(olds, news)
-            or kind_refusal(
-                olds.planned, news.planned, olds.autoscaled_pools, news.autoscaled_pools
-            )
-            or quorum_refusal(olds.planned, news.planned, olds.with_server)
-            or move_refusal(bound_to_location(olds, news), news.planned)
+            or kind_refusal(olds, news)
+            or quorum_refusal(olds, news)
+            or move_refusal(olds, news)
             or protection_refusal(olds, news)
             or name_refusal(olds, news)
         )
@@ -116,7 +113,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
 
     def update(self, olds: RosterProps, news: RosterProps) -> RosterProps:
         """Repair the nodes that are down, remove those that are no longer desired, and record."""
-        if refusal := quorum_refusal(olds.planned, news.planned, olds.with_server):
+        if refusal := quorum_refusal(olds, news):
             # Check again: after a failed run, `check` gets that run's inputs as `olds`, not the
             # existing nodes.
             raise OxideError(refusal)

@@ -62,11 +62,9 @@ class RosterProps(ChangeInputs):
         """Drop the nodes without a server from `superseded` and `leaving`."""
         if not self.departing:
             return self
-        there = self.project(timeout).with_server({node.name for node in self.departing})
-        superseded, leaving = (
-            tuple(node for node in nodes or () if node.name in there)
-            for nodes in (self.superseded, self.leaving)
-        )
+        existing = self.project(timeout).with_server({node.name for node in self.departing})
+        superseded = tuple(node for node in self.superseded or () if node.name in existing)
+        leaving = tuple(node for node in self.leaving or () if node.name in existing)
         return replace(self, superseded=superseded, leaving=leaving)
 
 

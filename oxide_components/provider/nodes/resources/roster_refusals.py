@@ -1,6 +1,5 @@
 """Reject changes to the list of nodes before anything is changed. Each check returns a message."""
 
-from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 
 from oxide_components.common.facts import naming
@@ -16,52 +15,41 @@ from .roster_props import RosterProps, new_nodes
 _MOST_AT_ONCE = 2
 
 
-def taken_refusal(nodes: Iterable[PlannedNode], taken_pools: Sequence[str]) -> str | None:
+def taken_refusal(news: RosterProps) -> str | None:
     """Reject a standalone `WorkerPool` that has the name of one of the cluster's own pools."""
-    taken = taken_pools if is_known(taken_pools) else ()
-    both = sorted({node.pool for node in nodes}.intersection(taken))
-    if not both:
+    taken_pools = news.taken_pools if is_known(news.taken_pools) else ()
+    if not (duplicates := sorted({node.pool for node in news.planned}.intersection(taken_pools))):
         return None
     return (
-        f"The cluster already has a pool {both[0]}, and pool names must be unique in a cluster. "
-        "Give this WorkerPool a different name."
+        f"The cluster already has a pool {duplicates[0]}, and pool names must be unique in a "
+        "cluster. Give this WorkerPool a different name."
     )
 
 
-def kind_refusal(
-    before: Iterable[PlannedNode],
-    after: Iterable[PlannedNode],
-    scaled_before: Iterable[str],
-    scaled_after: Iterable[str],
-) -> str | None:
+def kind_refusal(olds: RosterProps, news: RosterProps) -> str | None:
     """Reject the conversion of a pool between fixed-size and autoscaled."""
-    was_fixed, is_fixed = ({node.pool for node in nodes} for nodes in (before, after))
-    changed = sorted((was_fixed & {*scaled_after}) | ({*scaled_before} & is_fixed))
-    if not changed:
+    to_autoscaled = {node.pool for node in olds.planned}.intersection(news.autoscaled_pools)
+    to_fixed = {node.pool for node in news.planned}.intersection(olds.autoscaled_pools)
+    if not (pools := sorted(to_autoscaled | to_fixed)):
         return None
-    way = "autoscaled to fixed-size" if changed[0] in scaled_before else "fixed-size to autoscaled"
+    was_autoscaled = pools[0] in olds.autoscaled_pools
+    direction = "autoscaled to fixed-size" if was_autoscaled else "fixed-size to autoscaled"
     return (
-        f"Pool {changed[0]} cannot be converted from {way}: its nodes would be removed before new "
-        "ones exist. Add a pool with a different name, and remove the old pool once the new nodes "
-        "run pods."
+        f"Pool {pools[0]} cannot be converted from {direction}: its nodes would be removed before "
+        "new ones exist. Add a pool with a different name, and remove the old pool once the new "
+        "nodes run pods."
     )
 
 
-def quorum_refusal(
-    olds: Sequence[PlannedNode],
-    news: Sequence[PlannedNode],
-    with_server: Callable[[Sequence[PlannedNode]], Sequence[PlannedNode]],
-) -> str | None:
+def quorum_refusal(olds: RosterProps, news: RosterProps) -> str | None:
     """
     Reject the removal of all control planes, or of more than two in one run.
 
     More are allowed if one has no server, as after a failed scale-up: each smaller step would need
     all remaining servers.
     """
-    before, after = (
-        {node.name for node in nodes if node.role == naming.ROLE_CONTROL_PLANE}
-        for nodes in (olds, news)
-    )
+    before = {node.name for node in olds.planned if node.role == naming.ROLE_CONTROL_PLANE}
+    after = {node.name for node in news.planned if node.role == naming.ROLE_CONTROL_PLANE}
     gone = before - after
     if not gone:
         return None
@@ -71,8 +59,8 @@ def quorum_refusal(
             "which destroys the cluster. Keep at least one, or delete the whole cluster with "
             "`pulumi destroy`."
         )
-    removed = [node for node in olds if node.name in gone]
-    if len(gone) > _MOST_AT_ONCE and len(with_server(removed)) == len(removed):
+    removed = [node for node in olds.planned if node.name in gone]
+    if len(gone) > _MOST_AT_ONCE and len(olds.with_server(removed)) == len(removed):
         steps = range(len(before), len(after), -_MOST_AT_ONCE)
         way = " -> ".join(str(step) for step in [*steps, len(after)])
         return (
@@ -83,15 +71,15 @@ def quorum_refusal(
     return None
 
 
-def move_refusal(bound: Iterable[PlannedNode], news: Sequence[PlannedNode]) -> str | None:
-    """Reject a new location for a node that is `bound_to_location`."""
-    before = {node.name: node.location for node in bound}
-    for node in news:
+def move_refusal(olds: RosterProps, news: RosterProps) -> str | None:
+    """Reject a new location for a node that is bound to its old location."""
+    before = {node.name: node.location for node in _bound_to_location(olds, news)}
+    for node in news.planned:
         here, there = before.get(node.name), node.location
         if not (here and there and is_known(here) and is_known(there)) or here == there:
             continue
         if node.role == naming.ROLE_CONTROL_PLANE:
-            control_planes = (one for one in news if one.role == node.role)
+            control_planes = (one for one in news.planned if one.role == node.role)
             kept = ",".join(str(before.get(one.name) or one.location) for one in control_planes)
             return (
                 f"Control plane {node.name} has its server or primary IP in {here} and cannot "
@@ -112,7 +100,7 @@ def move_refusal(bound: Iterable[PlannedNode], news: Sequence[PlannedNode]) -> s
     return None
 
 
-def bound_to_location(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:
+def _bound_to_location(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:
     """Return the nodes that would move, but have a server or primary IP in the old location."""
     wanted = {node.name: node.location for node in news.planned}
     moved = [

@@ -13,7 +13,7 @@ from oxide_components.provider.nodes.actions import cluster_node
 from oxide_components.provider.nodes.actions.cluster_node import (
     ClusterNode,
     DrainInputs,
-    back_on_failure,
+    undo_on_failure,
 )
 from oxide_components.provider.nodes.rescheduling import Answer, Placement, Verdict
 
@@ -170,7 +170,7 @@ def test_the_reason_of_a_failure_is_told_whatever_becomes_of_the_way_back(
     _in_hand(api, "one").cordon()
     with (
         pytest.raises(OxideError, match="budget web holds pod default/web"),
-        back_on_failure(None, "one", undo),
+        undo_on_failure(None, "one", undo),
     ):
         raise OxideError("budget web holds pod default/web")
 
