@@ -232,16 +232,10 @@ class ControlPlane(Part):
         return {cast_input(node["name"]): node for node in self.nodes}
 
     def _server_pool(self, args: ControlPlaneArgs) -> ServerPool:
-        cluster = args["cluster"]
         public = bool(args.get("public", True))
         return ServerPool(
-            name=self.pulumi_resource_name,
             parent=self,
-            opts=self.options,
-            cluster=cluster["name"],
-            uid=cluster.get("uid"),
-            ssh_key_id=cluster.get("ssh_key_id"),
-            spreads=cluster.get("placement_groups"),
+            cluster=args["cluster"],
             server_type=args["server_type"],
             fallback_types=args.get("fallback_server_types", ()),
             image=args["image_id"],

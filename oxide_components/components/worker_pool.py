@@ -115,14 +115,9 @@ class WorkerPool(Part):
         join = plan.join
         pool = plan.pool
         return ServerPool(
-            name=self.pulumi_resource_name,
             parent=self,
-            opts=self.options,
-            cluster=join["name"],
-            uid=join.get("uid"),
+            cluster=join,
             labels=with_custom(hetzner_labels(pool), join.get("hetzner_labels")),
-            ssh_key_id=join.get("ssh_key_id"),
-            spreads=join.get("placement_groups"),
             generation=pool.generation,
             server_type=pool.server_type,
             fallback_types=pool.fallback_types,

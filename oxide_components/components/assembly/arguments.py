@@ -267,8 +267,6 @@ def control_plane(cluster: Assembly, shared: ClusterArgs) -> ControlPlaneArgs:
             node for pool in config.pools for node in planned_workers(config.cluster_name, pool)
         ],
         autoscaled_pools=[pool.name for pool in config.autoscaled_pools],
-        drain_timeout=config.rollout.drain_timeout,
-        wait_for=dump(config.rollout.wait_for),
         restore_from=config.backup.restore_from
         and cast_input(config.once_validated(_snapshot_file)),
         moved_from=config.backup.moved_from,

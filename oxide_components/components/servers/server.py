@@ -15,11 +15,11 @@ import pulumi_hcloud as hcloud
 
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.nodes import PlannedNode
+from oxide_components.components.parts.part import Part
 from oxide_components.engine.component import (
     apply_all,
     child_options,
     computed,
-    title_of,
     with_run_error,
 )
 from oxide_components.engine.dependencies import waits_for, without_dependencies
@@ -31,6 +31,7 @@ from oxide_components.provider.hetzner.ownership import with_stack_label, with_u
 from oxide_components.provider.hetzner.server_types import ServerTypes, ServerTypesProps
 from oxide_components.provider.hetzner.user_data import user_data
 
+from .cluster_args import ClusterArgs
 from .moved import refuse_if_moved
 from .retention import retention
 from .transformations import TransformedGroup, TransformedServer
@@ -68,28 +69,11 @@ network, firewalls, labels and name that Oxide needs, and applies the custom lab
 class ServerPool:
     """Declares the servers of the control planes or of one worker pool."""
 
-    name: str
-    """
-    The Pulumi name of the `parent` component. It is the prefix of the names of all resources that
-    this class declares.
-    """
-    parent: pulumi.Resource
-    opts: pulumi.ResourceOptions | None
-    """The resource options of the `parent` component."""
-    cluster: pulumi.Input[str]
-    uid: pulumi.Input[str | None]
-    """
-    The cluster's unique ID. A transformation from the `ownership` module adds it to new servers as
-    a label.
-    """
+    parent: Part
+    """The component, whose name is the prefix of the resources' names."""
+    cluster: ClusterArgs
     labels: pulumi.Input[Labels | None] = None
-    """The pool's custom labels. The transformation that adds `uid` also adds the cluster's."""
-    ssh_key_id: pulumi.Input[str | None] = None
-    spreads: pulumi.Input[bool | None] = None
-    """
-    Whether new servers are added to spread placement groups. None means true. If false, the groups
-    are still declared, because existing servers may be in them.
-    """
+    """The pool's custom labels. A transformation in `ownership` adds the cluster's, and its uid."""
     generation: int = 1
     server_type: pulumi.Input[str]
     fallback_types: Sequence[str] = ()
@@ -116,8 +100,12 @@ class ServerPool:
     _custom_labels: dict[int, pulumi.Input[Labels | None]] = field(default_factory=dict)
     _warnings: set[str] = field(default_factory=set)
 
+    @property
+    def _prefix(self) -> str:
+        return naming.generation_name(self.parent.pulumi_resource_name, self.generation)
+
     def resource_name(self, node: PlannedNode) -> str:
-        return f"{naming.generation_name(self.name, self.generation)}-{node.index}"
+        return f"{self._prefix}-{node.index}"
 
     def with_types(self, nodes: Sequence[PlannedNode], opts: pulumi.ResourceOptions) -> Self:
         """
@@ -129,16 +117,18 @@ class ServerPool:
         if not self.fallback_types:
             return self
         props = ServerTypesProps(
-            cluster_name=cast_input(self.cluster),
-            uid=cast_input(self.uid),
+            cluster_name=cast_input(self.cluster["name"]),
+            uid=cast_input(self.cluster.get("uid")),
             pool=nodes[0].pool,
             nodes=nodes,
             server_type=cast_input(self.server_type),
             fallback_types=self.fallback_types,
-            ssh_key_id=cast_input(self.ssh_key_id),
+            ssh_key_id=cast_input(self.cluster.get("ssh_key_id")),
         )
         options = child_options(self.parent, opts, depends_on=[self._image_built()])
-        return replace(self, _types=ServerTypes(f"{self.name}-types", props, options))
+        return replace(
+            self, _types=ServerTypes(f"{self.parent.pulumi_resource_name}-types", props, options)
+        )
 
     def _image_built(self) -> Any:
         """
@@ -164,9 +154,7 @@ class ServerPool:
             auto_delete=False,
             location=node.location,
             labels=self._labels(node),
-            opts=child_options(
-                self.parent,
-                self.opts,
+            opts=self.parent.child_options(
                 protect=protect and not moves,
                 ignore_changes=ignored,
                 # Names are unique, so the old IP must be deleted first.
@@ -199,10 +187,11 @@ class ServerPool:
         group_id = apply_all(
             lambda id_, spreads: None if spreads is False else int(id_),
             group.id,
-            without_dependencies(self.spreads),
+            # The group is declared in any case, because existing servers may be in it.
+            without_dependencies(self.cluster.get("placement_groups")),
         )
         deletion = DeletionProps(
-            cluster_name=cast_input(self.cluster),
+            cluster_name=cast_input(self.cluster["name"]),
             name=node.name,
             labels=cast_input(self._all_labels(node)),
             uses_subnet=cast_input(self.subnet_id),
@@ -211,6 +200,7 @@ class ServerPool:
             is_composed=self.is_composed or None,
         )
         address = node.private_address or None
+        ssh_key_id = without_dependencies(self.cluster.get("ssh_key_id"))
         public_net = hcloud.ServerPublicNetArgs(
             ipv4_enabled=self.public,
             ipv4=primary_ip.id.apply(int) if primary_ip else None,
@@ -223,9 +213,7 @@ class ServerPool:
             location=node.location,
             image=without_dependencies(self.image),
             user_data=without_dependencies(config.apply(with_run_error(user_data))),
-            ssh_keys=computed(
-                lambda key: [key] if key else None, without_dependencies(self.ssh_key_id)
-            ),
+            ssh_keys=computed(lambda key: [key] if key else None, ssh_key_id),
             # No direct dependency on the subnet and the firewalls is needed: the server's
             # `Deletion` resource has it.
             networks=[
@@ -342,13 +330,15 @@ class ServerPool:
         """
         number = naming.group_index(node.index)
         if number not in self._groups:
-            name = f"{naming.generation_name(self.name, self.generation)}-group-{number}"
-            labels = computed(partial(naming.labels, role=node.role, pool=node.pool), self.cluster)
+            name = f"{self._prefix}-group-{number}"
+            labels = computed(
+                partial(naming.labels, role=node.role, pool=node.pool), self.cluster["name"]
+            )
             props = DeletionProps(
-                cluster_name=cast_input(self.cluster),
+                cluster_name=cast_input(self.cluster["name"]),
                 kind="placement group",
                 name=cast_input(self._group_name(node)),
-                labels=cast_input(computed(with_uid_label, labels, self.uid)),
+                labels=cast_input(computed(with_uid_label, labels, self.cluster.get("uid"))),
             )
             declare = partial(
                 hcloud.PlacementGroup,
@@ -357,7 +347,9 @@ class ServerPool:
                 labels=self._with_custom(labels),
             )
             transformed = TransformedGroup(self._warn)
-            group = self._with_deletion(name, declare, props, self.opts, transformed.watch)
+            group = self._with_deletion(
+                name, declare, props, self.parent.options, transformed.watch
+            )
             self._groups[number] = group, transformed
         return self._groups[number]
 
@@ -381,11 +373,11 @@ class ServerPool:
 
     def _group_name(self, node: PlannedNode) -> pulumi.Input[str]:
         name = partial(naming.placement_group_name, generation=self.generation)
-        return computed(name, self.cluster, node.pool, naming.group_index(node.index))
+        return computed(name, self.cluster["name"], node.pool, naming.group_index(node.index))
 
     def _labels(self, node: PlannedNode) -> pulumi.Input[Mapping[str, str]]:
         labels = partial(naming.labels, role=node.role, pool=node.pool, index=node.index)
-        return computed(partial(labels, generation=self.generation), self.cluster)
+        return computed(partial(labels, generation=self.generation), self.cluster["name"])
 
     def _with_custom(self, labels: pulumi.Input[Labels]) -> pulumi.Input[Labels]:
         # Pass a copy, because a transformation may change the labels in place.
@@ -395,10 +387,12 @@ class ServerPool:
         """Log a warning once for the whole pool."""
         if text not in self._warnings:
             self._warnings.add(text)
-            pulumi.log.warn(f"{title_of(self.parent)}: {text}", self.parent)
+            pulumi.log.warn(f"{self.parent.title}: {text}", self.parent)
 
     def _all_labels(self, node: PlannedNode) -> pulumi.Input[Mapping[str, str]]:
-        return computed(with_uid_label, computed(with_stack_label, self._labels(node)), self.uid)
+        return computed(
+            with_uid_label, computed(with_stack_label, self._labels(node)), self.cluster.get("uid")
+        )
 
     def _firewalls(self) -> pulumi.Input[Sequence[int]]:
         """
