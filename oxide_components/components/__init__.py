@@ -1,5 +1,7 @@
 """
 The Pulumi components that users' programs import, and the code that builds a cluster from them.
+
+`assembly/steps` lists the order in which a cluster is declared.
 """
 
 from oxide_components.engine.host_errors import report_host_errors

@@ -3,7 +3,7 @@ Builds Cilium's Helm values for Talos on Hetzner, and merges the user's values i
 
 Cilium reaches the Kubernetes API through KubePrism, Talos' load balancer on each node, at
 `localhost:7445`. `KUBEPRISM_HOST` and `KUBEPRISM_PORT` become the values `k8sServiceHost` and
-`k8sServicePort`.
+`k8sServicePort`. `checks/helm_values` rejects user values that change them.
 """
 
 from collections.abc import Mapping

@@ -192,14 +192,14 @@ def patches_to_preview(config: ClusterConfig) -> set[tuple[str, tuple[str, ...]]
     return pairs
 
 
-def join(cluster: Assembly, shared: ClusterArgs) -> JoinArgs:
+def join(cluster: Assembly) -> JoinArgs:
     """
     Return the values that the cluster's own worker pools need to create servers that join the
     cluster.
     """
     return JoinArgs(
         # mypy assumes that `shared` can have more keys than it declares.
-        **shared,  # type: ignore[typeddict-item]
+        **cluster.shared,  # type: ignore[typeddict-item]
         location=cluster.config.location,
         subnet_id=cluster.network.worker_subnet_id,
         firewall_ids=[firewall.worker_id for firewall in cluster.firewalls],
@@ -238,7 +238,7 @@ def join_of_others(cluster: Assembly) -> JoinArgs:
     }
 
 
-def control_plane(cluster: Assembly, shared: ClusterArgs) -> ControlPlaneArgs:
+def control_plane(cluster: Assembly) -> ControlPlaneArgs:
     """
     Return the arguments of the `ControlPlane`.
 
@@ -247,7 +247,7 @@ def control_plane(cluster: Assembly, shared: ClusterArgs) -> ControlPlaneArgs:
     """
     config = cluster.config
     return ControlPlaneArgs(
-        cluster=shared,
+        cluster=cluster.shared,
         server_type=config.control_plane_server_type,
         fallback_server_types=config.control_plane_fallback_types,
         location=config.location,

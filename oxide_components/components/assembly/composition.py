@@ -1,7 +1,8 @@
 """
 Collects the components of a composed cluster, such as its `Network` and `ControlPlane`.
 
-Their arguments are converted to the settings of a `Cluster`, and validated together.
+Their arguments are converted to the settings of a `Cluster`, and validated together. `steps` then
+declares the resources.
 """
 
 from collections.abc import Mapping

@@ -13,6 +13,7 @@ from oxide_components.components.control_plane import ControlPlane
 from oxide_components.components.firewall import Firewall
 from oxide_components.components.image import Image
 from oxide_components.components.network import Network
+from oxide_components.components.servers.cluster_args import ClusterArgs
 from oxide_components.components.servers.image_selection import Images
 from oxide_components.components.servers.join import JoinArgs
 from oxide_components.components.talos_secrets import TalosSecrets
@@ -59,7 +60,10 @@ class Assembly:
     ssh_key: SshKey = field(init=False)
     snapshots: Mapping[str, TalosImage] = field(init=False)
     images: pulumi.Input[Images] = field(init=False)
+    shared: ClusterArgs = field(init=False)
+    """The values for all machine configs, including the secrets."""
     join: JoinArgs = field(init=False)
+    """`shared`, and what else a worker needs."""
     in_cluster: pulumi.ResourceOptions = field(init=False)
     """The options for Kubernetes objects, with the cluster's provider."""
     addons: Addons = field(init=False)

@@ -90,21 +90,23 @@ def declare_load_balancer(cluster: Assembly) -> ApiLoadBalancer | None:
     return ApiLoadBalancer(cluster.scope.name("api"), args, options)
 
 
-def declare_secrets(cluster: Assembly) -> Rotation | None:
-    """If `credentials.generation` is above 1, `TalosSecrets` gets the outputs of a `Rotation`."""
+def declare_secrets(cluster: Assembly) -> pulumi.Resource:
     config = cluster.config
-    secrets = cluster.secrets
     args = TalosSecretsArgs(
         config_contract=cluster.identity.contract, secrets_file=config.backup.secrets_file
     )
-    hooks = unless_running(
-        secrets, config.cluster_name, is_restored=bool(config.backup.restore_from)
-    )
-    resource = secrets.declare(args, protect=config.deletion_protection, hooks=hooks)
-    if config.credentials.generation == 1:
+    is_restored = bool(config.backup.restore_from)
+    hooks = unless_running(cluster.secrets, config.cluster_name, is_restored=is_restored)
+    return cluster.secrets.declare(args, protect=config.deletion_protection, hooks=hooks)
+
+
+def declare_rotation(cluster: Assembly, original: pulumi.Resource) -> Rotation | None:
+    """If `credentials.generation` is above 1, `TalosSecrets` gets the rotated CAs as outputs."""
+    if cluster.config.credentials.generation == 1:
         return None
-    protect = is_protected(resource)
-    rotation = Rotation(config, cluster.identity, secrets, cluster.scope, protect=protect)
+    secrets = cluster.secrets
+    protect = is_protected(original)
+    rotation = Rotation(cluster.config, cluster.identity, secrets, cluster.scope, protect=protect)
     secrets.machine_secrets = rotation.machine_secrets
     secrets.client_configuration = rotation.client_configuration
     return rotation
@@ -122,7 +124,7 @@ def declare_ssh_key(cluster: Assembly) -> SshKey:
     return key
 
 
-def declare_snapshots(cluster: Assembly) -> dict[str, TalosImage]:
+def declare_talos_snapshots(cluster: Assembly) -> dict[str, TalosImage]:
     """Declare a Talos snapshot for each architecture, unless the user has their own."""
     if arguments.user_image(cluster.config):
         return {}

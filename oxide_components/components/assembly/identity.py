@@ -41,7 +41,7 @@ def declare_identity(cluster: Assembly) -> ClusterIdentity:
     return ClusterIdentity(scope.name("identity"), args, options)
 
 
-def declare_check(cluster: Assembly) -> pulumi.Resource:
+def declare_settings_check(cluster: Assembly) -> pulumi.Resource:
     """Return the resource that validates the settings once their Outputs have resolved."""
     if not _has_own_check(cluster):
         return cluster.identity

@@ -33,11 +33,9 @@ def preview_config_patches(cluster: Assembly) -> None:
 
 def declare_control_planes(
     cluster: Assembly, configs: pulumi.Output[Sequence[pulumi.Resource]]
-) -> JoinArgs:
-    """Return the values with which workers join the cluster."""
-    shared = arguments.cluster_args(cluster)
+) -> None:
     cluster.control_plane.declare(
-        arguments.control_plane(cluster, shared),
+        arguments.control_plane(cluster),
         arguments.rollout(cluster),
         configs,
         protect=cluster.config.deletion_protection,
@@ -45,7 +43,6 @@ def declare_control_planes(
         unused_addresses=cluster.config.unused_addresses,
         upgrade_held=arguments.held(cluster.config),
     )
-    return arguments.join(cluster, shared)
 
 
 def declare_workers(cluster: Assembly) -> None:

@@ -11,7 +11,7 @@ import pulumi
 
 from oxide_components.components.parts.order import deferred_configs
 
-from . import foundation, identity, in_cluster, nodes
+from . import arguments, foundation, identity, in_cluster, nodes
 from .context import Assembly
 from .destroy_steps import declare_destroy_guard
 from .outputs import set_outputs
@@ -22,21 +22,25 @@ def declare_cluster(
 ) -> None:
     # Everything depends on the identity, which rejects changes of immutable settings.
     cluster.identity = identity.declare_identity(cluster)
-    cluster.check = identity.declare_check(cluster)
+    cluster.check = identity.declare_settings_check(cluster)
     identity.attach_components(cluster)
 
     foundation.declare_network(cluster)
     cluster.admin_cidrs = foundation.declare_firewalls(cluster)
     cluster.balancer = foundation.declare_load_balancer(cluster)
-    cluster.rotation = foundation.declare_secrets(cluster)
+    secrets = foundation.declare_secrets(cluster)
+    cluster.rotation = foundation.declare_rotation(cluster, secrets)
     cluster.ssh_key = foundation.declare_ssh_key(cluster)
-    cluster.snapshots = foundation.declare_snapshots(cluster)
+    cluster.snapshots = foundation.declare_talos_snapshots(cluster)
     cluster.images = foundation.select_images(cluster)
+    cluster.shared = arguments.cluster_args(cluster)
+    cluster.join = arguments.join(cluster)
 
     # The servers boot with their machine configs. `ControlPlane` also bootstraps etcd.
     nodes.preview_config_patches(cluster)
+    # The control plane's `Roster` waits for the configs of all nodes, which are declared later.
     with deferred_configs() as configs:
-        cluster.join = nodes.declare_control_planes(cluster, configs.output)
+        nodes.declare_control_planes(cluster, configs.output)
         nodes.declare_workers(cluster)
         nodes.declare_node_configs(cluster, configs)
 

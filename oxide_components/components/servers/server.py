@@ -212,6 +212,7 @@ class ServerPool:
             server_type=self._type_to_order(node),
             location=node.location,
             image=without_dependencies(self.image),
+            # The secret machine config, with the cluster's CAs. Talos reads it at its first boot.
             user_data=without_dependencies(config.apply(with_run_error(user_data))),
             ssh_keys=computed(lambda key: [key] if key else None, ssh_key_id),
             # No direct dependency on the subnet and the firewalls is needed: the server's

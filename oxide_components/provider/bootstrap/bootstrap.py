@@ -8,6 +8,8 @@ the first. Two rules prevent that:
 1. Only the creation of the `Bootstrap` resource starts an empty etcd. An update bootstraps only to
    restore a snapshot.
 2. `_bootstrap_once` proceeds only if every control plane confirms that it has no etcd data.
+
+`_retry_failed_bootstrap` repeats a bootstrap that Talos has accepted but not carried out.
 """
 
 import re

@@ -1,4 +1,4 @@
-"""Converts a Talos machine config to the user data of a Hetzner server."""
+"""Fits a machine config into Hetzner's size limit. `components/servers/server` passes it on."""
 
 from oxide_components.common.facts.hetzner_limits import USER_DATA_LIMIT, packed
 from oxide_components.errors import OxideError

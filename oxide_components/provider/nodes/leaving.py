@@ -3,8 +3,8 @@ Remove nodes from a cluster, before Pulumi deletes their servers.
 
 `remove_nodes` first checks what could fail later: delete protection at Hetzner, the remaining
 control planes, local volumes and room for the pods. Then it runs the node loop, which cordons all
-the nodes, and drains and removes them one at a time in `leaving_order`. Those three actions are in
-`actions/removal`.
+the nodes, and drains and removes them one at a time in `leaving_order`, except that an unhealthy
+etcd member precedes the healthy ones. Those three actions are in `actions/removal`.
 """
 
 from collections.abc import Iterable, Sequence

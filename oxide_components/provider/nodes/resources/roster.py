@@ -9,6 +9,7 @@ that are no longer listed. For example, if `workers` goes from 5 to 2:
 3. `update` calls `remove_nodes` in `nodes/leaving`, which drains and wipes them, worker 5 first,
    and lifts the block.
 4. Pulumi deletes their servers at the end of the run, because the program no longer declares them.
+   Each server's `Deletion` resource sends that request.
 """
 
 from collections.abc import Iterable, Sequence
