@@ -173,10 +173,7 @@ def normalise(cidrs: Iterable[str]) -> tuple[str, ...]:
 
 def is_public(cidrs: Iterable[str]) -> bool:
     """Return whether these CIDRs together cover all IPv4 addresses or all IPv6 addresses."""
-    networks = [ip_network(cidr) for cidr in cidrs]
-    v4 = collapse_addresses(n for n in networks if isinstance(n, IPv4Network))
-    v6 = collapse_addresses(n for n in networks if isinstance(n, IPv6Network))
-    return any(n.prefixlen == 0 for n in v4) or any(n.prefixlen == 0 for n in v6)
+    return any(network.prefixlen == 0 for network in _collapsed(cidrs))
 
 
 def is_private(cidr: str) -> bool:
@@ -188,13 +185,17 @@ def is_private(cidr: str) -> bool:
 
 def is_wide(cidrs: Iterable[str]) -> bool:
     """Return whether CIDRs together cover a large part of the internet."""
+    public = [network for network in _collapsed(cidrs) if not is_private(str(network))]
+    v4 = sum(network.num_addresses for network in public if network.version == 4)
+    v6 = sum(network.num_addresses for network in public if network.version == 6)
+    return v4 >= _WIDE[4] or v6 >= _WIDE[6]
+
+
+def _collapsed(cidrs: Iterable[str]) -> list[IPv4Network | IPv6Network]:
     networks = [ip_network(cidr) for cidr in cidrs]
     v4 = collapse_addresses(n for n in networks if isinstance(n, IPv4Network))
     v6 = collapse_addresses(n for n in networks if isinstance(n, IPv6Network))
-    return (
-        sum(n.num_addresses for n in v4 if not is_private(str(n))) >= _WIDE[4]
-        or sum(n.num_addresses for n in v6 if not is_private(str(n))) >= _WIDE[6]
-    )
+    return [*v4, *v6]
 
 
 def covers_port(ports: str, port: int) -> bool:
