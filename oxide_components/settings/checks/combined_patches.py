@@ -193,6 +193,12 @@ def last_value(documents: Sequence[Document], path: str) -> tuple[Document | Non
     return None, None
 
 
+def pod_security_plugins(document: Document) -> list[Document]:
+    """Return the entries of `admissionControl` that configure Pod Security."""
+    plugins = (Document(document.patch, entry) for entry in document.entries(ADMISSION))
+    return [plugin for plugin in plugins if plugin.at("name") == "PodSecurity"]
+
+
 def _duplicates(main: Sequence[Document], path: str) -> Iterator[Problem]:
     keys, effect = _UNIQUE[path]
     seen: set[str] = set()
@@ -220,11 +226,7 @@ def _repeated_exemptions(main: Sequence[Document], key: str) -> Iterator[Problem
         "API server does not start"
     )
     for document in main:
-        plugins = [
-            Document(document.patch, plugin)
-            for plugin in document.entries(ADMISSION)
-            if value_at(plugin, "name") == "PodSecurity"
-        ]
+        plugins = pod_security_plugins(document)
         is_reset = any("$patch" in one.content or deletes(one, inner) for one in plugins)
         if is_reset or deletes(document, ADMISSION):
             seen.clear()

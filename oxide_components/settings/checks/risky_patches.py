@@ -6,10 +6,17 @@ from typing import Any, Final
 
 from oxide_components.common.facts.document_kinds import ADDED_VOLUME_KINDS
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION, Version
-from oxide_components.common.formats.paths import value_at
 from oxide_components.errors import WARNING, Problem
 
-from .combined_patches import ADMISSION, HETZNER_VOLUME, Document, by_object, deletes, last_value
+from .combined_patches import (
+    ADMISSION,
+    HETZNER_VOLUME,
+    Document,
+    by_object,
+    deletes,
+    last_value,
+    pod_security_plugins,
+)
 
 _DISK: Final = "provisioning.diskSelector.match"
 _MEMBERS: Final = "provisioning.volumeSelector.match"
@@ -118,13 +125,10 @@ def _enforced_levels(main: Sequence[Document]) -> Iterator[tuple[Document, Any]]
     for document in main:
         if deletes(document, ADMISSION):
             yield document, None
-        for plugin in document.entries(ADMISSION):
-            if value_at(plugin, "name") == "PodSecurity":
-                is_set, level = last_value(
-                    [Document(document.patch, plugin)], "configuration.defaults.enforce"
-                )
-                if is_set or "$patch" in plugin:
-                    yield document, level
+        for plugin in pod_security_plugins(document):
+            is_set, level = last_value([plugin], "configuration.defaults.enforce")
+            if is_set or "$patch" in plugin.content:
+                yield document, level
 
 
 def _dns_warnings(main: Sequence[Document], own: Sequence[Document]) -> Iterator[Problem]:
