@@ -16,7 +16,7 @@ from oxide_components.common.formats import go_yaml
 from oxide_components.common.process.private_files import scratch_directory
 from oxide_components.errors import OxideError
 from oxide_components.own_command import spelled
-from oxide_components.provider.machine_config.secret_drift import secrets_patch
+from oxide_components.provider.machine_config.secret_drift import as_secrets_file, secrets_patch
 
 from .state.recorded_cluster import recorded_cluster
 from .state.rotated import current_outputs, keyring_of, with_keyrings
@@ -188,18 +188,4 @@ def secrets(pulumi: PulumiCli, patch_for: str | None = None) -> str:
         recorded = keyring.lasting_secrets(recorded)
     if patch_for:
         return secrets_patch(recorded, patch_for)
-    return go_yaml.dump(_as_talos_writes(recorded))
-
-
-def _as_talos_writes(recorded: Any) -> Any:
-    """
-    Convert the machine secrets from the format of Pulumi's Talos provider to that of secrets.yaml.
-    Keys become lowercase and lose their underscores, and `cert` becomes `crt`.
-    """
-    if not isinstance(recorded, Mapping):
-        return recorded
-    return {
-        "crt" if key == "cert" else key.replace("_", "").lower(): _as_talos_writes(value)
-        for key, value in recorded.items()
-        if value is not None
-    }
+    return go_yaml.dump(as_secrets_file(recorded))

@@ -10,7 +10,7 @@ and changed profiles are validated.
 import json
 import re
 from bisect import bisect_left
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import asdict, replace
@@ -53,6 +53,7 @@ from oxide_components.settings.checks.machine_config_patches import documents
 from oxide_components.settings.checks.node_profiles import NodeProfile, Patch
 from oxide_components.settings.checks.profile_checks import profile_problems
 
+from .secret_drift import as_secrets_file
 from .throwaway_secrets import throwaway_secrets
 
 _FOR_CONTROL_PLANES: Final = "give this patch to control planes only (talos.patches.controlPlanes)"
@@ -194,9 +195,7 @@ def decoding_error(machine_type: str, contract: str, patches: Sequence[str]) -> 
         try:
             _Validator(talosctl, contract).generated(patches, is_worker=machine_type == "worker")
         except TalosError as error:
-            if not error.output:
-                raise
-            return "\n".join(_parsed(error.output)) or "talosctl gives no reason"
+            return "\n".join(_messages(error))
     return None
 
 
@@ -416,7 +415,7 @@ class _Validator:
 
     def __init__(self, talosctl: Talosctl, contract: str) -> None:
         self._talosctl, self._contract = talosctl, contract
-        self._secrets = json.dumps(_as_secrets_file(throwaway_secrets()))
+        self._secrets = json.dumps(as_secrets_file(throwaway_secrets()))
 
     def rejections(self, profile: NodeProfile) -> list[tuple[str, Patch]]:
         """
@@ -467,9 +466,7 @@ class _Validator:
             with self._talosctl.file(self.generated(texts, is_worker=profile.is_worker)) as config:
                 self._talosctl.offline("validate", "--mode=cloud", f"--config={config}")
         except TalosError as error:
-            if not error.output:
-                raise
-            return _parsed(error.output) or ["talosctl gives no reason"]
+            return _messages(error)
         return []
 
     def generated(self, patches: Sequence[str], *, is_worker: bool) -> str:
@@ -493,24 +490,14 @@ class _Validator:
             )
 
 
-def _parsed(output: str) -> list[str]:
-    """Return the errors in talosctl's output."""
+def _messages(error: TalosError) -> list[str]:
+    """Return the errors in talosctl's output. Raise `error` if it has no output."""
+    if not (output := error.output):
+        raise error
     if decoding := _DECODING.search(output):
         # A decoding failure is a single error, which may list unknown keys as YAML. Remove its line
         # numbers, because they do not refer to the user's patch.
         return [_POSITION.sub("", output[decoding.start() :]).strip()]
     lines = (line.strip().removeprefix("* ") for line in output.splitlines())
-    return [line.removeprefix("v1alpha1.Config: ") for line in lines if not _NOISE.fullmatch(line)]
-
-
-def _as_secrets_file(value: Any) -> Any:
-    """
-    Convert machine secrets from the format of Pulumi's Talos provider to the format of talosctl's
-    secrets.yaml. Only the key names differ.
-    """
-    if not isinstance(value, Mapping):
-        return value
-    return {
-        "crt" if key == "cert" else key.replace("_", ""): _as_secrets_file(entry)
-        for key, entry in value.items()
-    }
+    found = [line.removeprefix("v1alpha1.Config: ") for line in lines if not _NOISE.fullmatch(line)]
+    return found or ["talosctl gives no reason"]

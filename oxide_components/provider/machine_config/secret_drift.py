@@ -129,3 +129,17 @@ def _secret(document: Mapping[str, Any], path: str) -> object:
     if isinstance(value, Mapping):
         value = {key: part for key, part in value.items() if part}
     return value or None
+
+
+def as_secrets_file(recorded: Any) -> Any:
+    """
+    Convert the machine secrets from the format of Pulumi's Talos provider to that of secrets.yaml.
+    Keys become lowercase and lose their underscores, and `cert` becomes `crt`.
+    """
+    if not isinstance(recorded, Mapping):
+        return recorded
+    return {
+        "crt" if key == "cert" else key.replace("_", "").lower(): as_secrets_file(value)
+        for key, value in recorded.items()
+        if value is not None
+    }
