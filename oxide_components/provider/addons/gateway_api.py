@@ -122,11 +122,13 @@ class GatewayApiLifeCycle(LifeCycle[GatewayApiProps]):
 
     def create(self, props: GatewayApiProps) -> GatewayApiProps:
         urn, api = props.urn, KubernetesApi(props.kubeconfig)
-        applied = [
-            definition["metadata"]["name"]
-            for definition in definitions(props.version, props.manifest, urn)
-            if _apply_one(api, definition, urn)
-        ]
+        applied = []
+        for definition in definitions(props.version, props.manifest, urn):
+            name = definition["metadata"]["name"]
+            if reason := _apply_or_keep(api, definition):
+                log_warning(urn, f"CRD {name} was not updated: {reason}")
+            else:
+                applied.append(name)
 
         def first_missing() -> str | None:
             return next(filter(None, (missing_reason(api, name) for name in applied)), None)
@@ -250,13 +252,6 @@ def _denied_reason(props: GatewayApiProps) -> str | None:
     except OxideError as error:
         return str(error) if isinstance(error, _DeniedError) else None
     return None
-
-
-def _apply_one(api: KubernetesApi, definition: Mapping[str, Any], urn: str | None) -> bool:
-    """Apply one CRD to the cluster, and return whether it was applied."""
-    if reason := _apply_or_keep(api, definition):
-        log_warning(urn, f"CRD {definition['metadata']['name']} was not updated: {reason}")
-    return reason is None
 
 
 def _apply_or_keep(
