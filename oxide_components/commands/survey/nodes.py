@@ -56,7 +56,7 @@ class NodeReport:
 
     @property
     def is_ready(self) -> bool:
-        return bool(self.observed.node and self.observed.node.is_ready)
+        return self.observed.is_ready
 
     @property
     def is_stopped(self) -> bool:

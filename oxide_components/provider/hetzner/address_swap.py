@@ -96,7 +96,7 @@ class AddressSwap:
     def cancel(self, server: BoundServer) -> None:
         """Delete the new IP if the server still has its old one."""
         if (new := self.new()) and not new.assignee_id and server.public_net.primary_ipv4:
-            delete(new)
+            remove_primary_ip(new)
 
     def exchange(self, server: BoundServer) -> None:
         """Assign the new IP to a server that is off. If Hetzner refuses, it keeps its old IP."""
@@ -156,7 +156,7 @@ class AddressSwap:
                     old.update(labels={k: v for k, v in old.labels.items() if k not in ours})
                 kept.append(old.ip)
             else:
-                delete(old)
+                remove_primary_ip(old)
         return kept
 
     def end(self) -> None:
@@ -173,6 +173,6 @@ class AddressSwap:
         return f"{self.node}-ipv4"
 
 
-def delete(address: BoundPrimaryIP) -> None:
+def remove_primary_ip(address: BoundPrimaryIP) -> None:
     with explained(f"primary IP {address.name} cannot be deleted"), unless_gone():
         address.delete()

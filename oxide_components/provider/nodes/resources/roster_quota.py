@@ -4,10 +4,10 @@ from collections.abc import Collection
 from contextlib import suppress
 from typing import Any
 
-from oxide_components.clients.hetzner.api import explained, unless_gone
 from oxide_components.common.facts.naming import LABEL_UID, ROLE_CONTROL_PLANE, node_name
 from oxide_components.common.process.progress import log_info, stop_if_interrupted
 from oxide_components.errors import OxideError
+from oxide_components.provider.hetzner.address_swap import remove_primary_ip
 from oxide_components.provider.hetzner.deletion_refusals import is_protected
 from oxide_components.provider.hetzner.project import REMOVAL_TIMEOUT, Project, remove_server
 
@@ -29,8 +29,7 @@ def make_room(news: RosterProps, left: Collection[str], staying: Collection[str]
         remove_server(server)
     for address in _spare_addresses(project, news, left):
         stop_if_interrupted(f"deleting {address.name}")
-        with explained(f"primary IP {address.name} cannot be deleted"), unless_gone():
-            address.delete()
+        remove_primary_ip(address)
         log_info(
             news.urn,
             f"deleted the primary IP {address.name} to free quota. If this update fails and you "
