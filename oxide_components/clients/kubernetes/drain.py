@@ -15,6 +15,7 @@ from oxide_components.common.process.progress import (
 from oxide_components.errors import listed
 
 from .api import ApiUnavailableError, KubernetesApi
+from .objects import qualified_name
 from .scheduling import CORDON, Pod, tolerations_of
 
 _MIRROR = "kubernetes.io/config.mirror"
@@ -66,11 +67,6 @@ def is_finished(pod: Mapping[str, Any]) -> bool:
 def has_controller(pod: Mapping[str, Any]) -> bool:
     """Return whether the pod has a controller that recreates it after an eviction."""
     return any(owner.get("controller") for owner in pod["metadata"].get("ownerReferences") or ())
-
-
-def pod_name(pod: Mapping[str, Any]) -> str:
-    """Return the pod's name as `namespace/name`."""
-    return f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
 
 
 def drain(
@@ -180,9 +176,9 @@ def _evicted(api: KubernetesApi, pods: Sequence[Mapping[str, Any]]) -> str | Non
         metadata = pod["metadata"]
         reason = None
         if not metadata.get("deletionTimestamp"):
-            stop_if_interrupted(f"evicting pod {pod_name(pod)}")
+            stop_if_interrupted(f"evicting pod {qualified_name(pod)}")
             reason = api.evict(metadata["namespace"], metadata["name"])
-        holding[pod_name(pod)] = reason or _ENDING
+        holding[qualified_name(pod)] = reason or _ENDING
     # List blocked pods first: they matter more than pods that are already terminating.
     ordered = sorted(holding.items(), key=lambda item: item[1] == _ENDING)
     return listed([f"pod {name} ({reason.rstrip('.')})" for name, reason in ordered]) or None
@@ -195,4 +191,4 @@ def _uid(pod: Mapping[str, Any]) -> str:
 def _owner(pod: Mapping[str, Any]) -> str:
     """Return the UID of the pod's owner, or the pod's name if it has no owner."""
     owners = pod["metadata"].get("ownerReferences")
-    return str(owners[0].get("uid", "")) if owners else pod_name(pod)
+    return str(owners[0].get("uid", "")) if owners else qualified_name(pod)

@@ -127,6 +127,12 @@ def not_ready_reason(node: KubeNode | None) -> str | None:
     return None if node.is_ready else f"not ready: {ready.get('message') or ready.get('reason')}"
 
 
+def qualified_name(thing: Mapping[str, Any]) -> str:
+    """Return an object's `namespace/name`, or only its name if it has no namespace."""
+    metadata = thing["metadata"]
+    return "/".join(filter(None, (metadata.get("namespace"), metadata["name"])))
+
+
 def ready_condition(thing: Mapping[str, Any]) -> Mapping[str, Any]:
     """Return the Ready condition of a Node or Pod, or an empty mapping if it has none."""
     conditions = (thing.get("status") or {}).get("conditions") or ()

@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import Any, Final
 
+from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.commands.state.stack import for_stack
 from oxide_components.commands.survey.cluster import Survey, Topic
@@ -198,10 +199,8 @@ def _budgets(survey: Survey) -> Iterator[Finding]:
         status, metadata = budget.get("status") or {}, budget["metadata"]
         if not status.get("expectedPods") or status.get("disruptionsAllowed"):
             continue
-        subject, healthy = (
-            f"PDB {metadata['namespace']}/{metadata['name']}",
-            status.get("currentHealthy", 0),
-        )
+        subject = f"PDB {qualified_name(budget)}"
+        healthy = status.get("currentHealthy", 0)
         if healthy >= status["expectedPods"] and _is_of_operator(metadata):
             problem = (
                 "allows no eviction, so a drain waits until the operator that manages these pods "

@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.errors import OxideError, listed
 from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES
 
@@ -81,13 +82,8 @@ def switch_off_refusals(before: Sequence[str], after: Sequence[str], kubeconfig:
                 "or keep the setting enabled"
             )
             continue
-        if names := [_name(one["metadata"]) for one in found if users.are(one["spec"])]:
+        if names := [qualified_name(one) for one in found if users.are(one["spec"])]:
             count = f"{len(names)} {users.kind}{'s' if len(names) > 1 else ''}"
             reason = users.refusal.format(count=count, names=listed(names, 5, " and "))
             refusals.append(f"oxide:addons.{name} cannot be disabled: {reason}")
     return refusals
-
-
-def _name(metadata: Mapping[str, Any]) -> str:
-    namespace = metadata.get("namespace")
-    return f"{namespace}/{metadata['name']}" if namespace else str(metadata["name"])

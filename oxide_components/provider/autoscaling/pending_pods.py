@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Any, Final
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
-from oxide_components.clients.kubernetes.drain import pod_name
+from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.clients.kubernetes.scheduling import Place
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError, listed
@@ -86,7 +86,7 @@ def waiting_pods(api: KubernetesApi, owners: Collection[str]) -> set[str]:
     restarting autoscaler removes the taint that keeps pods off it.
     """
     pending = api.items("/api/v1/pods?fieldSelector=status.phase%3DPending")
-    return {pod_name(pod) for pod in pending if not owners_of([pod]).isdisjoint(owners)}
+    return {qualified_name(pod) for pod in pending if not owners_of([pod]).isdisjoint(owners)}
 
 
 def owners_of(pods: Iterable[Mapping[str, Any]]) -> set[str]:

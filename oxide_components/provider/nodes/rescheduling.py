@@ -11,13 +11,8 @@ from enum import Enum, auto
 from typing import Any, Final
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
-from oxide_components.clients.kubernetes.drain import (
-    has_controller,
-    is_evictable,
-    pod_name,
-    pods_on,
-)
-from oxide_components.clients.kubernetes.objects import KubeNode, claims_of
+from oxide_components.clients.kubernetes.drain import has_controller, is_evictable, pods_on
+from oxide_components.clients.kubernetes.objects import KubeNode, claims_of, qualified_name
 from oxide_components.clients.kubernetes.scheduling import (
     HOST,
     LOCATION,
@@ -152,7 +147,7 @@ class Placement:
         return [one.pod for one in self.verdicts if one.stays]
 
     def stays(self, pod: Pod) -> bool:
-        return pod_name(pod) in self.staying
+        return qualified_name(pod) in self.staying
 
     def not_now_reason(self) -> str | None:
         """
@@ -404,7 +399,7 @@ def _verdict(
         return all(place.suits(terms) for _, terms in bonds)
 
     tolerated = [place for place in others if place.is_tolerated_by(pod)]
-    verdict = Verdict(pod=pod_name(pod), node=node, answer=Answer.YES, stays=not tolerated)
+    verdict = Verdict(pod=qualified_name(pod), node=node, answer=Answer.YES, stays=not tolerated)
     problems = [(place.name, place.problem_for(pod)) for place in tolerated if fits(place)]
     if problems and all(problem for _, problem in problems):
         return replace(verdict, answer=Answer.NOT_NOW, blocked_by=dict(reversed(problems)))

@@ -9,6 +9,7 @@ from typing import Any
 from urllib.parse import urlencode
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.common.formats.json_path import values_at
 from oxide_components.errors import listed
 from oxide_components.settings.schema.wait_conditions import WaitCondition
@@ -33,7 +34,9 @@ class ConditionCheck:
         """Return a message that lists the objects violating the condition, or None if it holds."""
         wanted = self.condition
         reasons = [
-            f"{_name(one)} {reason}" for one in self._objects() if (reason := self._violation(one))
+            f"{qualified_name(one)} {reason}"
+            for one in self._objects()
+            if (reason := self._violation(one))
         ]
         if not reasons:
             return None
@@ -119,11 +122,6 @@ def unmet_conditions(api: KubernetesApi, conditions: Sequence[WaitCondition]) ->
         if reason:
             lines.append(f"rollout.waitFor[{index}]: {reason}")
     return lines
-
-
-def _name(one: Mapping[str, Any]) -> str:
-    metadata = one["metadata"]
-    return "/".join(filter(None, (metadata.get("namespace"), metadata["name"])))
 
 
 def _comparable(value: str) -> str:
