@@ -6,9 +6,9 @@ MAIN_JOB := tests/lab/test_life.py tests/lab/test_errors.py
 # What `make test` runs. Its lab files use only the tools that `make up` installs.
 DEFAULT_TESTS := $(MAIN_JOB) tests/lab/test_day_two.py $(QUICK_TESTS)
 OTHER_TESTS := $(filter-out $(DEFAULT_TESTS),$(sort $(wildcard tests/lab/test_*.py))) tests/model lab/tests
-# Several files at a time, each in order, because tests that share a cluster build on each other. They mostly wait.
+# More processes than cores, because lab tests mostly wait.
 # On a busy machine, Go programs take an eighth less time with GOMAXPROCS=1.
-PYTEST := GOMAXPROCS=1 $(PYTHON) -m pytest -n 4 --dist loadfile --no-loadscope-reorder --durations=15 --summary
+PYTEST := GOMAXPROCS=1 $(PYTHON) -m pytest -n 4 --durations=15 --summary
 # Real nodes need most of two cores: beside other labs, Cilium compiles for longer than pods wait, or the API servers of those labs time out.
 REAL := -n 0 -m real_nodes
 EMULATED := -m "not real_nodes"
@@ -89,7 +89,7 @@ test-lowest: venv ## Run the quick tests with the lowest allowed version of each
 	@$(PYTHON) -m uv venv --quiet --clear --python $(PYTHON) $(LOWEST)
 	@$(PYTHON) -m uv pip install --quiet --python $(LOWEST) --compile-bytecode \
 	  --resolution lowest-direct --requirements pyproject.toml --extra dev --editable .
-	@$(LOWEST)/bin/python -m pytest -n 2 --dist loadfile $(QUICK_TESTS)
+	@$(LOWEST)/bin/python -m pytest -n 2 $(QUICK_TESTS)
 
 test-go: install ## Vet and test the lab's Go code
 	@cd lab && $(GO) vet ./... && $(GO) test ./...
