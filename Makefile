@@ -12,8 +12,9 @@ PYTEST := GOMAXPROCS=1 $(PYTHON) -m pytest -n 4 --durations=15 --summary
 # Real nodes need most of two cores: beside other labs, Cilium compiles for longer than pods wait, or the API servers of those labs time out.
 REAL := -n 0 -m real_nodes
 EMULATED := -m "not real_nodes"
+SOAK_FILES := $(sort $(wildcard tests/lab/soak_*.py lab/tests/soak_*.py))
 # The soak files, and the tests that cover more cases in a soak than in `make test-all`.
-SOAK_TESTS := tests/model tests/unit $(sort $(wildcard tests/lab/soak_*.py lab/tests/soak_*.py lab/tests/test_hetzner_*.py)) \
+SOAK_TESTS := tests/model $(QUICK_TESTS) $(SOAK_FILES) $(sort $(wildcard lab/tests/test_hetzner_*.py)) \
   $(shell grep -l -e tests.support.soak -e small_cluster tests/lab/test_*.py)
 # The flags of the installation, so that checks find its compiled packages.
 GO := GOFLAGS="-mod=readonly -trimpath -buildvcs=false -gcflags=all=-dwarf=false" CGO_ENABLED=0 GOWORK=off go
@@ -30,7 +31,7 @@ export GOGC ?= 400
 export GOMEMLIMIT ?= 1GiB
 
 .DEFAULT_GOAL := help
-.PHONY: help install install-all install-emulated venv lock up down env recover status check smoke soak lint test test-all test-rest test-real test-lab test-lowest test-go bench acceptance
+.PHONY: help install install-all install-emulated collect-soak venv lock up down env recover status check smoke soak lint test test-all test-rest test-real test-lab test-lowest test-go bench acceptance
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -65,10 +66,10 @@ smoke: install lint ## Run check, and test one cluster from creation to deletion
 test: install lint ## Run smoke and the day-two tests (minutes)
 	@LAB_INSTALL=never $(PYTEST) $(DEFAULT_TESTS)
 
-test-all: install-emulated lint ## Run test, the model, all other tests with emulated nodes, and the lab's own tests
+test-all: install-emulated lint collect-soak ## Run test, the model, all other tests with emulated nodes, and the lab's own tests
 	@$(PYTEST) $(EMULATED) tests lab/tests
 
-test-rest: install-emulated ## Run the part of test-all that test omits
+test-rest: install-emulated collect-soak ## Run the part of test-all that test omits
 	@$(PYTEST) $(EMULATED) $(OTHER_TESTS)
 
 test-real: ## Run the tests with real Talos nodes (needs root and Linux 6.15 or newer)
@@ -108,6 +109,10 @@ lock: venv ## Update the lock files to the newest versions; with UPGRADE=, make 
 
 install-emulated:
 	@$(PYTHON3) -m lab install --all --no-real-nodes
+
+# Fails if a file that pytest does not find by itself no longer imports, or needs a fixture that is gone.
+collect-soak: venv
+	@plan=$$($(PYTHON) -m pytest --setup-plan -q $(SOAK_FILES) tests/lab/official_charts.py) || { echo "$$plan"; exit 1; }
 
 venv:
 	@$(PYTHON3) -m lab install virtualenv
