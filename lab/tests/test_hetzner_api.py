@@ -16,9 +16,9 @@ from hcloud.ssh_keys import SSHKey
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, ask, running
-from tests.lab.hetzner_support import client, finish, new_network, new_server, refusal, talos
+from tests.support.hetzner_steps import client, finish, new_network, new_server, refusal, talos
 
-pytest_plugins = ["tests.lab.hetzner_fixtures"]
+pytest_plugins = ["tests.support.hetzner_fixtures"]
 
 PUBLIC_KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEB lab"
 

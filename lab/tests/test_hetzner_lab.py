@@ -21,9 +21,9 @@ from lab import instance
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, ask, running
 from lab.instance import Lab
-from tests.lab.hetzner_support import finish, new_server, refusal, talos
+from tests.support.hetzner_steps import finish, new_server, refusal, talos
 
-pytest_plugins = ["tests.lab.hetzner_fixtures"]
+pytest_plugins = ["tests.support.hetzner_fixtures"]
 
 ROOT = Path(__file__).parents[2]
 

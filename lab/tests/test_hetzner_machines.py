@@ -21,7 +21,7 @@ from hcloud.server_types import ServerType
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, FakeMachines, ask, fake_machines, running
-from tests.lab.hetzner_support import client, finish, new_network, new_server, talos
+from tests.support.hetzner_steps import client, finish, new_network, new_server, talos
 
 
 @pytest.fixture

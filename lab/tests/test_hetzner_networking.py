@@ -13,9 +13,9 @@ from hcloud.networks import NetworkRoute, NetworkSubnet
 from hcloud.servers import ServerCreatePublicNetwork
 
 from lab.hetzner.testing import ask
-from tests.lab.hetzner_support import finish, new_network, new_server, refusal
+from tests.support.hetzner_steps import finish, new_network, new_server, refusal
 
-pytest_plugins = ["tests.lab.hetzner_fixtures"]
+pytest_plugins = ["tests.support.hetzner_fixtures"]
 
 
 def test_addresses_are_freed_with_a_server_unless_they_were_the_user_s(cloud: Client) -> None:

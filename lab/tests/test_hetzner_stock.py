@@ -11,9 +11,9 @@ from hcloud.locations import Location
 from hcloud.server_types import ServerType
 
 from lab.hetzner.testing import ask
-from tests.lab.hetzner_support import finish, new_server, refusal
+from tests.support.hetzner_steps import finish, new_server, refusal
 
-pytest_plugins = ["tests.lab.hetzner_fixtures"]
+pytest_plugins = ["tests.support.hetzner_fixtures"]
 
 
 def plan(root: str, kind: str, **fields: Any) -> None:

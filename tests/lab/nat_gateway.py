@@ -12,7 +12,8 @@ from hcloud.networks import BoundNetwork, NetworkSubnet
 from hcloud.server_types import ServerType
 from hcloud.servers import BoundServer
 
-from .hetzner_support import finish
+from tests.support.hetzner_steps import finish
+
 from .stacks import Stack
 from .talos_support import eventually
 

@@ -7,8 +7,8 @@ from hcloud.networks import NetworkRoute
 
 from lab import vpn
 from lab.instance import Lab
+from tests.support.hetzner_steps import finish
 
-from .hetzner_support import finish
 from .nat_gateway import nat_gateway, own_network, up_with_gateway
 from .node_events import of_stack
 from .stacks import Stack

@@ -20,6 +20,7 @@ from hcloud.locations import Location
 from lab import api
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from tests.support import recipes
+from tests.support.documented_commands import ROOT
 
 from .addons import (
     ALL,
@@ -29,7 +30,6 @@ from .addons import (
     switch_on,
 )
 from .cilium_agents import gateway_manifest
-from .documented_commands import ROOT
 from .stacks import TRACEBACK, Stack, typed
 from .talos_support import eventually
 

@@ -18,10 +18,10 @@ from lab.hetzner.testing import TOKEN, ask, running
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
 from oxide_components.provider.teardown.cloud_cleanup import CloudCleanupLifeCycle
-from tests.lab.hetzner_support import client, finish, refusal
 from tests.support.by_text import ByText
+from tests.support.hetzner_steps import client, finish, refusal
 
-pytest_plugins = ["tests.lab.hetzner_fixtures"]
+pytest_plugins = ["tests.support.hetzner_fixtures"]
 
 SLOW = 2.0
 """An action duration that is long enough to observe a running deletion."""

@@ -20,9 +20,9 @@ from oxide_components.provider.hetzner import conflicts
 from oxide_components.provider.hetzner.deletion_refusals import deletion_refusal
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.teardown.destroy_guard import DestroyGuardProps, obstacles
-from tests.lab.hetzner_support import finish, new_network, new_server
+from tests.support.hetzner_steps import finish, new_network, new_server
 
-pytest_plugins = ["tests.lab.hetzner_fixtures"]
+pytest_plugins = ["tests.support.hetzner_fixtures"]
 
 OWN = {"cluster": "demo"}
 _PLACE = Location("nbg1")

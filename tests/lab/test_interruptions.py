@@ -14,9 +14,9 @@ from typing import Any
 import pytest
 
 from lab import orphans
+from tests.support.documented_commands import documented
 
 from .cilium_agents import agent_config
-from .documented_commands import documented
 from .ended_runs import UP, killed
 from .stacks import TRACEBACK, Stack
 

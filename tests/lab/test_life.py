@@ -21,8 +21,8 @@ from oxide_components.clients.kubernetes.objects import CORDONED
 from oxide_components.engine.compression import PACKED
 from oxide_components.engine.shared_credentials import CREDENTIALS
 from tests.support import recipes, vault
+from tests.support.documented_commands import NOT_RUN, documented, position
 
-from .documented_commands import NOT_RUN, documented, position
 from .stacks import NODE, SERVER, TRACEBACK, Stack, ready_rows, typed
 
 ROOT = Path(__file__).parents[2]

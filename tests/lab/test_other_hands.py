@@ -24,9 +24,9 @@ from lab.api import clear_faults, plan_fault
 from lab.program import copy_program
 from oxide_components.commands.findings.cluster import _restoring
 from oxide_components.commands.survey.workloads import Component
+from tests.support.hetzner_steps import new_server
 
 from .availability import NAME, run_application
-from .hetzner_support import new_server
 from .killed_engines import server_ids
 from .node_events import last_order, of_stack
 from .stacks import HEALTHY, SERVER, TRACEBACK, Run, Stack, typed

@@ -11,8 +11,8 @@ import pytest
 
 from lab.instance import Lab
 from oxide_components.provider.addons.metadata_policy import METADATA_ADDRESS, metadata_rules
+from tests.support.documented_commands import documented
 
-from .documented_commands import documented
 from .documented_restore import perform, restoring, take_snapshot
 from .pod_readiness import assert_ready_is_restored
 from .real_nodes import (

@@ -2,7 +2,7 @@
 
 import re
 
-from tests.lab.documented_commands import NOT_RUN, ROOT, RUN, documented
+from tests.support.documented_commands import NOT_RUN, ROOT, RUN, documented
 
 
 def test_every_documented_command_has_a_rule() -> None:
@@ -12,7 +12,7 @@ def test_every_documented_command_has_a_rule() -> None:
         for command, place in documented().items()
         if not any(re.match(pattern, command) for pattern in known)
     }
-    assert unknown == {}, "tests/lab/documented_commands.py says what becomes of a command"
+    assert unknown == {}, "tests/support/documented_commands.py says what becomes of a command"
 
 
 def test_what_is_not_run_of_the_documents_has_a_reason_that_holds() -> None:

@@ -17,8 +17,8 @@ from oxide_components.commands.survey import cluster as survey
 from oxide_components.common.facts import naming
 from oxide_components.engine.shared_credentials import CREDENTIALS
 from oxide_components.provider.machine_config.secret_drift import secrets_patch
-from tests.lab.hetzner_support import client, talos
 from tests.support.certificates import kubeconfig, talosconfig
+from tests.support.hetzner_steps import client, talos
 from tests.support.recording import FACTS
 from tests.support.stored_objects import StoredObjects
 

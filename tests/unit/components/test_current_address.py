@@ -18,8 +18,8 @@ from oxide_components.errors import ConfigError
 from oxide_components.provider.identity import admin_address
 from oxide_components.provider.identity import cluster_identity as identity
 from oxide_components.settings.cluster_config import ClusterConfig
-from tests.lab.hetzner_support import client
 from tests.support.by_text import ByText, this_run
+from tests.support.hetzner_steps import client
 from tests.support.recording import Recorder, record
 from tests.support.stack_values import raw
 

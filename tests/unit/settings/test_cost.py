@@ -17,7 +17,7 @@ from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
 from oxide_components.common.facts.naming import PLAN_DATA
 from oxide_components.settings.catalogue import Hetzner
 from oxide_components.settings.cluster_config import ClusterConfig
-from tests.lab.hetzner_support import client, finish
+from tests.support.hetzner_steps import client, finish
 from tests.support.stack_values import raw
 
 Parse = Callable[[dict[str, Any]], ClusterConfig]

@@ -8,7 +8,7 @@ from lab.hetzner.testing import TOKEN, ask, running
 from oxide_components.clients.hetzner.client import hetzner_client, is_permanent
 from oxide_components.provider.hetzner.deletion_refusals import used_by_others
 from oxide_components.provider.hetzner.project import Project
-from tests.lab.hetzner_support import client, finish, new_server
+from tests.support.hetzner_steps import client, finish, new_server
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ from hcloud.server_types import ServerType
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, ask, running
 from oxide_components.provider.hetzner.project import remove_server
-from tests.lab.hetzner_support import client
+from tests.support.hetzner_steps import client
 
 
 def test_a_slow_deletion_is_polled_with_growing_pauses() -> None:

@@ -20,8 +20,8 @@ from oxide_components.provider.hetzner import deletion_resource as deletion
 from oxide_components.provider.hetzner.deletion_resource import DeletionLifeCycle
 from oxide_components.provider.nodes import departures
 from oxide_components.provider.nodes.resources import node
-from tests.lab.hetzner_support import client, finish, new_network, new_server
 from tests.support.by_text import ByText, new_run, this_run
+from tests.support.hetzner_steps import client, finish, new_network, new_server
 from tests.support.recording import record
 
 NAME = "demo-worker-1"

@@ -4,8 +4,8 @@ import pytest
 from hcloud import Client
 
 from oxide_components.provider.hetzner import image_builder
-from tests.lab.hetzner_fixtures import cloud, root
-from tests.lab.hetzner_support import finish, new_server
+from tests.support.hetzner_fixtures import cloud, root
+from tests.support.hetzner_steps import finish, new_server
 
 __all__ = ["cloud", "root"]
 

@@ -20,9 +20,9 @@ from oxide_components.provider.hetzner.image_resource import TalosImageLifeCycle
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.identity import cluster_identity as identity
 from oxide_components.provider.identity.cluster_identity import ClusterIdentityLifeCycle
-from tests.lab.hetzner_support import client, finish, new_server
 from tests.support import recording
 from tests.support.by_text import ByText, this_run
+from tests.support.hetzner_steps import client, finish, new_server
 from tests.unit.provider.identity.test_cluster_identity import BORN
 
 SCHEMATIC = "376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba"

@@ -19,8 +19,8 @@ from oxide_components.provider.hetzner import server_types
 from oxide_components.provider.hetzner.image_builder import remove_snapshots
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.hetzner.sold_out import sold_out_reason
-from tests.lab.hetzner_support import client
 from tests.support.by_text import ByText, this_run
+from tests.support.hetzner_steps import client
 
 LIFE_CYCLE = ByText(server_types.ServerTypesLifeCycle())
 WANTED: dict[str, Any] = {

@@ -14,9 +14,9 @@ from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.hetzner.api import SERVER
 from oxide_components.provider.hetzner.ssh_key import SshKeyLifeCycle, _is_on_curve, public_key
 from oxide_components.provider.identity.cluster_identity import ClusterIdentityLifeCycle
-from tests.lab.hetzner_support import client
 from tests.support import recording
 from tests.support.by_text import ByText, this_run
+from tests.support.hetzner_steps import client
 from tests.unit.provider.identity.test_cluster_identity import BORN
 
 KEY = {"cluster_name": "demo", "uid": "own", "urn": ""}

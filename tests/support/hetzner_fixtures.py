@@ -9,7 +9,7 @@ from hcloud import Client
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
-from tests.lab.hetzner_support import client
+from tests.support.hetzner_steps import client
 
 
 @pytest.fixture
