@@ -94,7 +94,7 @@ def today(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Recorder, 
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("HCLOUD_TOKEN", "planted")
         patch.setitem(recording.IDENTITY, "uid", "planted")
-        patch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
+        recording.skip_hetzner_checks(patch)
         recorder = record(lambda: made.append(Cluster("full", cluster(manifest))))
     yield recorder, made[0]
     pulumi.runtime.set_all_config({})

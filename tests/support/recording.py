@@ -12,6 +12,7 @@ from collections.abc import Callable
 from typing import Any
 
 import pulumi
+import pytest
 from pulumi.runtime import mocks, test
 
 from oxide_components import testing
@@ -73,6 +74,11 @@ class _ProviderMocks(testing.Mocks):
     def call(self, args: mocks.MockCallArgs) -> dict[str, Any]:
         self._recorder.invokes.append((args.token, args.args))
         return super().call(args)
+
+
+def skip_hetzner_checks(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Validate settings without Hetzner, which a program under `Recorder` would otherwise ask."""
+    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
 
 
 def prepare() -> Recorder:

@@ -1,13 +1,15 @@
-"""Shared inputs of the component tests."""
+"""Fixtures of the quick tests."""
 
+from collections.abc import Iterator
 from pathlib import Path
 from typing import cast
 
+import pulumi
 import pytest
 
 from oxide_components import ClusterArgs, JoinArgs
 from tests.support.living import Living
-from tests.support.recording import CLIENT_CONFIGURATION, FACTS, JOIN, snake
+from tests.support.recording import CLIENT_CONFIGURATION, FACTS, JOIN, skip_hetzner_checks, snake
 
 
 @pytest.fixture
@@ -32,3 +34,18 @@ def client_configuration() -> dict[str, str]:
 def living(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Living:
     """A running fake cluster with a fake clock."""
     return Living(monkeypatch, tmp_path)
+
+
+@pytest.fixture
+def no_hetzner(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """Settings are validated without requests to Hetzner."""
+    skip_hetzner_checks(monkeypatch)
+    yield
+    # The SDK keeps one configuration for the process, and other tests read it.
+    pulumi.runtime.set_all_config({})
+
+
+@pytest.fixture
+def offline(no_hetzner: None, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Like `no_hetzner`, with the token that add-ons need."""
+    monkeypatch.setenv("HCLOUD_TOKEN", "planted")

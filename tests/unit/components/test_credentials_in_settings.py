@@ -76,8 +76,8 @@ def test_a_plain_password_in_an_address_gets_a_warning() -> None:
 
 
 @pytest.mark.parametrize("secrets", [[], ["hcloud:token"]])
-def test_a_plain_token_gets_a_warning(secrets: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
+@pytest.mark.usefixtures("no_hetzner")
+def test_a_plain_token_gets_a_warning(secrets: list[str]) -> None:
     pulumi.runtime.set_all_config({"hcloud:token": "hush"}, secrets)
 
     for config in (ClusterConfig.load(pulumi.Config("oxide")), ClusterConfig.of("prod", {})):

@@ -1,10 +1,8 @@
 """`current` in adminCidrs. The look-up of the address is faked."""
 
 import json
-from collections.abc import Iterator
 from typing import Any
 
-import pulumi
 import pytest
 from hcloud.firewalls import FirewallRule
 
@@ -27,11 +25,8 @@ HOME, HOTEL, OFFICE = "93.184.216.34", "93.184.217.9", "203.0.113.7/32"
 
 
 @pytest.fixture(autouse=True)
-def _offline(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
+def _at_home(monkeypatch: pytest.MonkeyPatch, no_hetzner: None) -> None:
     monkeypatch.setattr(admin_address, "_fetch", lambda _url: HOME)
-    yield
-    pulumi.runtime.set_all_config({})
 
 
 def _program(*admin_cidrs: str) -> Recorder:

@@ -122,11 +122,11 @@ def test_labels_can_be_an_output_and_never_replace_oxides() -> None:
     assert journal.LABEL not in server.inputs["labels"]
 
 
+@pytest.mark.usefixtures("no_hetzner")
 def test_the_autoscaler_gets_the_labels_and_its_nodes_stay_up_to_date(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv("HCLOUD_TOKEN", TOKEN)
-    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
 
     def declared(**labels: str) -> tuple[dict[str, Any], dict[str, str]]:
         pool = {"name": "burst", "autoscale": {"max": 2}, "hetzner_labels": labels}

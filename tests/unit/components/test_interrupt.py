@@ -18,12 +18,11 @@ from .assembly.test_composition import _compose
 @pytest.mark.parametrize(
     "build", [_compose, lambda: oxide.Cluster("c", {"admin_cidrs": ["203.0.113.7"]})]
 )
+@pytest.mark.usefixtures("offline")
 def test_a_cluster_handles_the_signal_only_in_a_process_that_pulumi_started(
     build, owns_process, monkeypatch
 ):
     handled = []
-    monkeypatch.setenv("HCLOUD_TOKEN", "planted")
-    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
     monkeypatch.setattr(own_process, "owns_process", lambda: owns_process)
     monkeypatch.setattr(signal, "signal", lambda number, _: handled.append(number))
 

@@ -25,6 +25,8 @@ from tests.support.recording import JOIN, Recorder, record
 
 from .assembly.test_composition import _compose, _failure
 
+pytestmark = pytest.mark.usefixtures("offline")
+
 PATCH = "machine: {sysctls: {vm.swappiness: '1'}}"
 AGE_KEY = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
 SERVER, FIREWALL = "hcloud:index/server:Server", "hcloud:index/firewall:Firewall"
@@ -32,14 +34,6 @@ PLANTED = "planted-output-secret"
 
 Wrap = Callable[[Any], Any]
 output, secret = pulumi.Output.from_input, pulumi.Output.secret
-
-
-@pytest.fixture(autouse=True)
-def _offline(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    monkeypatch.setenv("HCLOUD_TOKEN", "planted")
-    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
-    yield
-    pulumi.runtime.set_all_config({})
 
 
 def everything(wrap: Wrap) -> dict[str, Any]:

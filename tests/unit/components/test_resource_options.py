@@ -9,7 +9,9 @@ import pytest
 import oxide_components as oxide
 from tests.support.recording import JOIN, record
 
-from .assembly.test_composition import ADMINS, _offline  # noqa: F401  `_offline` is a fixture
+from .assembly.test_composition import ADMINS
+
+pytestmark = pytest.mark.usefixtures("offline")
 
 PARTS = ["network", "firewall", "image", "secrets", "cp", "worker", "cilium"]
 OPEN = {"deletion_protection": False, "credentials": {"generation": 2}}

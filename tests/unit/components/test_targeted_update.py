@@ -46,11 +46,10 @@ def _program(arguments: dict[str, Any]) -> Cluster:
 
 @pytest.mark.parametrize("as_unknown", [True, False], ids=["unknown", "None"])
 @pytest.mark.parametrize("addition", [*ADDITIONS, "the whole cluster"])
+@pytest.mark.usefixtures("offline")
 def test_the_program_ends_if_the_engine_skips_new_resources(
     addition: str, as_unknown: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setenv("HCLOUD_TOKEN", "planted")
-    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
     before = record(lambda: _program(SMALL) and None).registrations
     existing = {one.urn for one in before if addition in ADDITIONS or "Firewall" in one.type}
     register, skipped = Recorder.RegisterResource, []

@@ -85,10 +85,10 @@ class _Paths(recording.Recorder):
 
 
 @pytest.fixture
-def full(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[dict[str, Any]]:
+def full(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, offline: None
+) -> Iterator[dict[str, Any]]:
     """Arguments of a cluster with all add-ons."""
-    monkeypatch.setenv("HCLOUD_TOKEN", "planted")
-    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
     monkeypatch.setattr(recording, "Recorder", _Paths)
     manifest = tmp_path / "api.yaml"
     manifest.write_text("kind: CustomResourceDefinition\n")

@@ -6,7 +6,6 @@ import asyncio
 import json
 import re
 import runpy
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -62,14 +61,10 @@ def _run(settings: dict[str, str], folder: Path = ROOT) -> Recorder:
 
 
 @pytest.fixture(autouse=True)
-def _leave_no_traces(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+def _leave_no_traces(monkeypatch: pytest.MonkeyPatch, no_hetzner: None) -> None:
     monkeypatch.setattr("signal.signal", lambda *_: None)
     # Do not use a real account, and do not send the fake token to Hetzner.
     monkeypatch.delenv("HCLOUD_TOKEN", raising=False)
-    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
-    yield
-    # The SDK keeps one configuration for the process, and other tests read it.
-    pulumi.runtime.set_all_config({})
 
 
 @pytest.mark.parametrize("topology", TOPOLOGIES)

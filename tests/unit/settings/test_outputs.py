@@ -14,15 +14,16 @@ from oxide_components.provider.hetzner.deletion_resource import Deletion
 from tests.support.engine import Engine, FailedError
 from tests.support.recording import Recorder, record, resolve
 from tests.unit.components.assembly.test_composition import _failure
-from tests.unit.components.test_output_arguments import (  # noqa: F401  `_offline` is a fixture
+from tests.unit.components.test_output_arguments import (
     PLANTED,
-    _offline,
     cluster,
     everything,
     inputs,
     output,
     secret,
 )
+
+pytestmark = pytest.mark.usefixtures("offline")
 
 SCALARS = [250, 0, -3, True, False, "250", "true", "1.10", ""]
 STRUCTURES = [1.5, [], [1, "a", True], {}, {"a": {"b": [7]}, "c": False, "d": 2.5, "e": "x"}]

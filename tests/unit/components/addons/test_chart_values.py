@@ -16,14 +16,10 @@ from oxide_components.components.addons.credentials import Credentials
 from oxide_components.settings.checks.helm_values import weaknesses
 from oxide_components.settings.cluster_config import ClusterConfig
 
+pytestmark = pytest.mark.usefixtures("no_hetzner")
+
 CREDENTIALS = Credentials(cast(Any, "hcloud"), cast(Any, "abc"))
 """The credentials as they resolve once the Secret exists."""
-
-
-@pytest.fixture(autouse=True)
-def _no_hetzner(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.delenv("HCLOUD_ENDPOINT", raising=False)
-    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
 
 
 def _config(**settings: Any) -> ClusterConfig:

@@ -7,6 +7,8 @@ import pytest
 from oxide_components import Cluster
 from tests.support.recording import Recorder, record
 
+pytestmark = pytest.mark.usefixtures("no_hetzner")
+
 CRON_JOB = "kubernetes:batch/v1:CronJob"
 SECRET_KEY = "planted-secret-key"
 BUCKET = {
@@ -16,11 +18,6 @@ BUCKET = {
     "secret_key": SECRET_KEY,
     "age_public_key": "age1c4w3ndvhave89m8jk3peh2yuluxgamg6n86jaj9ajwjd2hrxxyusktw8k3",
 }
-
-
-@pytest.fixture(autouse=True)
-def _no_hetzner(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
 
 
 def _made(**backup: Any) -> Recorder:

@@ -1,7 +1,6 @@
 """The resources that a cluster declares for its add-ons."""
 
 import json
-from collections.abc import Iterator
 from typing import Any
 
 import pulumi
@@ -19,11 +18,8 @@ TOKEN = "planted-token-of-many-characters"
 
 
 @pytest.fixture(autouse=True)
-def _token(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+def _token(monkeypatch: pytest.MonkeyPatch, no_hetzner: None) -> None:
     monkeypatch.setenv("HCLOUD_TOKEN", TOKEN)
-    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
-    yield
-    pulumi.runtime.set_all_config({})
 
 
 def _made(**addons: Any) -> Recorder:

@@ -33,20 +33,14 @@ from tests.support.recording import (
     snake,
 )
 
+pytestmark = pytest.mark.usefixtures("offline")
+
 ADMINS = ["203.0.113.7/32"]
 PATCH = "machine: {sysctls: {vm.swappiness: '1'}}"
 SERVER = "hcloud:index/server:Server"
 
 # As in Pulumi's host: after a program has failed, each of its outputs would log the error.
 logging.getLogger("asyncio").setLevel(logging.CRITICAL)
-
-
-@pytest.fixture(autouse=True)
-def _offline(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    monkeypatch.setenv("HCLOUD_TOKEN", "planted")
-    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
-    yield
-    pulumi.runtime.set_all_config({})
 
 
 def _plane(name: str = "c", **specs: Any) -> oxide.ControlPlane:

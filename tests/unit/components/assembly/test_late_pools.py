@@ -20,7 +20,9 @@ from tests.support import recording
 from tests.support.engine import Engine, FailedError
 from tests.support.recording import record
 
-from .test_composition import _compose, _failure, _offline, _plane  # noqa: F401
+from .test_composition import _compose, _failure, _plane
+
+pytestmark = pytest.mark.usefixtures("offline")
 
 
 @pytest.fixture(autouse=True)

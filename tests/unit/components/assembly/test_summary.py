@@ -10,11 +10,10 @@ SMALL = {"control_planes": 1, "workers": 2, "admin_cidrs": ["203.0.113.7/32"]}
 
 
 @pytest.fixture
-def said(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+def said(monkeypatch: pytest.MonkeyPatch, no_hetzner: None) -> list[str]:
     found: list[str] = []
     for level in ("info", "warn"):
         monkeypatch.setattr(f"pulumi.log.{level}", lambda text, *_, **__: found.append(text))
-    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
     return found
 
 

@@ -20,9 +20,9 @@ def _received(build: Callable[[], None], monkeypatch: pytest.MonkeyPatch) -> dry
     return received
 
 
+@pytest.mark.usefixtures("no_hetzner")
 def test_the_reported_configs_are_those_of_the_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HCLOUD_TOKEN", "t" * 64)
-    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
     clusters = []
     pools = [{"name": "burst", "autoscale": {"max": 2}}]
     settings = {**SETTINGS, "worker_pools": pools, "addons": {"cloud_controller": True}}

@@ -1,6 +1,5 @@
 """The preview compares an add-on's objects and the CRDs that its values need with the cluster."""
 
-import pulumi
 import pytest
 from pulumi.output import Unknown
 
@@ -35,13 +34,10 @@ def cluster(monkeypatch):
 
 
 @pytest.fixture(autouse=True)
-def warnings(monkeypatch):
-    monkeypatch.setenv("HCLOUD_TOKEN", "planted")
-    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
+def warnings(monkeypatch, offline):
     logged = []
     monkeypatch.setattr(release_drift, "log_warning", lambda _, text: logged.append(text))
-    yield logged
-    pulumi.runtime.set_all_config({})
+    return logged
 
 
 def inputs(**settings):

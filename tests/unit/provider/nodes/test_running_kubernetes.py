@@ -1,9 +1,7 @@
 """Which Kubernetes version new machine configs get. tests/model has whole updates."""
 
-from collections.abc import Iterator
 from typing import Any
 
-import pulumi
 import pytest
 
 from oxide_components import Cluster, WorkerPool
@@ -19,7 +17,7 @@ OLD, NEW = "1.35.4", "1.36.1"
 
 
 @pytest.fixture
-def _runs_old(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+def _runs_old(monkeypatch: pytest.MonkeyPatch, offline: None) -> None:
     real = recording._ProviderMocks.call
 
     def call(mocks: Any, args: Any) -> Any:
@@ -27,10 +25,6 @@ def _runs_old(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
     monkeypatch.setattr(recording._ProviderMocks, "call", call)
     monkeypatch.setitem(recording.IDENTITY, "kubernetes_version", NEW)
-    monkeypatch.setenv("HCLOUD_TOKEN", "planted")
-    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
-    yield
-    pulumi.runtime.set_all_config({})
 
 
 @pytest.mark.usefixtures("_runs_old")

@@ -20,17 +20,14 @@ from tests.support.stack_values import raw
 from tests.support.stored_objects import StoredObjects
 from tests.unit.components.addons.test_chart_values import CREDENTIALS, controller, csi
 
+pytestmark = pytest.mark.usefixtures("no_hetzner")
+
 ENCRYPTED = {
     "addons.csi.encryptedStorageClass": True,
     "addons.csi.defaultStorageClass": "hcloud-volumes-encrypted",
 }
 KEPT = {"name": "kept", "reclaimPolicy": "Retain"}
 GPU = {"key": "gpu", "operator": "Exists"}
-
-
-@pytest.fixture(autouse=True)
-def _no_hetzner(monkeypatch):
-    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
 
 
 def messages(settings):
