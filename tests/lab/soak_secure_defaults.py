@@ -13,7 +13,7 @@ from cryptography import x509
 from lab import paths
 from lab.instance import Lab
 from oxide_components.commands.new.first_settings import SECURE_SETTINGS
-from tests.unit.settings.checks.test_node_profiles import document
+from tests.support.patch_settings import document
 
 from .addons import ALL, objects
 from .real_nodes import (

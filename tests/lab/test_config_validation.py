@@ -10,20 +10,16 @@ from typing import Any
 
 import pytest
 
-from lab import paths
 from oxide_components.clients.talos import talosctl
 from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 from oxide_components.common.formats import go_yaml
 from oxide_components.components.assembly import arguments
 from oxide_components.errors import ConfigError
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
-from oxide_components.provider.machine_config import config_validation
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.parsing.stack_file import StackFile
-from tests.support.engine import Engine, FailedError
-from tests.support.recipes import blocks, settings_of
-from tests.support.stack_values import pool, raw
-from tests.unit.settings.checks.test_node_profiles import (
+from tests.support.engine import Engine
+from tests.support.patch_settings import (
     TAINT,
     TAINTS,
     WEB,
@@ -33,6 +29,12 @@ from tests.unit.settings.checks.test_node_profiles import (
     outbound,
     patches,
 )
+from tests.support.recipes import blocks, settings_of
+from tests.support.stack_values import pool, raw
+
+from .validated_identity import Stack, identity_inputs, stack
+
+__all__ = ["stack"]
 
 ETCD = {"cluster": {"etcd": {"extraArgs": {"listen-metrics-urls": "http://0.0.0.0:2381"}}}}
 API_ACCESS = {"machine": {"features": {"kubernetesTalosAPIAccess": {"enabled": True}}}}
@@ -47,60 +49,6 @@ AUTOSCALED = {
     "workerPools": [{"name": "burst", "autoscale": {"max": 2}}],
     "addons.cloudController": True,
 }
-
-
-def _identity(config: ClusterConfig) -> dict[str, Any]:
-    return dict(arguments.identity(config, arguments.profiles(config)))
-
-
-class Stack:
-    """The identity of one cluster through several runs."""
-
-    def __init__(self, calls: Path) -> None:
-        self.engine, self._calls = Engine(ClusterIdentity), calls
-        self.warnings: list[str] = []
-
-    def up(self, settings: dict[str, Any], secret_keys: tuple[str, ...] = ()) -> list[str]:
-        """Run with these settings; returns the first word of each call of talosctl."""
-        self._calls.write_text("")
-        self.warnings.clear()
-        self.engine.up(self.inputs(settings, secret_keys))
-        return self._calls.read_text().split()
-
-    def rejection(self, settings: dict[str, Any], secret_keys: tuple[str, ...] = ()) -> str:
-        with pytest.raises(FailedError) as raised:
-            self.up(settings, secret_keys)
-        return str(raised.value)
-
-    def created_by_earlier_release(self, settings: dict[str, Any]) -> None:
-        inputs = {**self.inputs(settings), "node_profiles": ""}
-        self.engine.up(inputs)
-
-    @staticmethod
-    def inputs(settings: dict[str, Any], secret_keys: tuple[str, ...] = ()) -> dict[str, Any]:
-        values = raw({"adminCidrs": ["203.0.113.7/32"], **settings})
-        with pytest.MonkeyPatch.context() as patch:
-            # Simulate a running cluster, for which possibly existing values only cause warnings.
-            patch.setattr(
-                "oxide_components.settings.parsing.report.Report.problems",
-                lambda *_, **__: ([], []),
-            )
-            return _identity(ClusterConfig.parse(values, secret_keys=secret_keys))
-
-
-@pytest.fixture
-def stack(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
-    calls, wrapper = tmp_path / "calls", tmp_path / "talosctl"
-    wrapper.write_text(f'#!/bin/sh\necho "$1" >>"{calls}"\nexec "{paths.BIN}/talosctl" "$@"\n')
-    wrapper.chmod(0o700)
-    monkeypatch.setenv("PATH", str(tmp_path))
-    made = Stack(calls)
-    monkeypatch.setattr(
-        config_validation, "log_warning", lambda _, text: made.warnings.append(text)
-    )
-    talosctl.client_problem.cache_clear()
-    yield made
-    talosctl.client_problem.cache_clear()
 
 
 @pytest.mark.parametrize(
@@ -168,7 +116,7 @@ def test_every_recipe_passes(stack: Stack) -> None:
     assert with_patches
     for values in with_patches:
         Engine(ClusterIdentity).up(
-            {**_identity(ClusterConfig.parse(values)), "detect_admin_cidrs": False}
+            {**identity_inputs(ClusterConfig.parse(values)), "detect_admin_cidrs": False}
         )
     assert stack.warnings == []
 

@@ -12,10 +12,10 @@ from oxide_components.common.formats import go_yaml
 from oxide_components.common.formats.newer_documents import split_patches, with_documents
 from oxide_components.provider.machine_config import config_validation
 from oxide_components.provider.machine_config.config_diff import changed_keys
-from tests.unit.common.formats.test_newer_documents import TRANSLATED
-from tests.unit.settings.checks.test_node_profiles import OLDER_TALOS, document, patches
+from tests.support.patch_settings import OLDER_TALOS, document, patches
+from tests.support.translated_documents import TRANSLATED
 
-from .test_config_validation import Stack, stack
+from .validated_identity import Stack, stack
 
 __all__ = ["stack"]
 

@@ -16,8 +16,8 @@ from oxide_components.errors import ConfigError
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.parsing.misplaced_keys import misplaced_keys
 from oxide_components.settings.parsing.stack_file import StackFile
+from tests.support.bad_settings import BAD
 from tests.support.stack_values import pool, raw
-from tests.unit.settings.test_config_problems import BAD
 
 RELEASE = {"example.com/release": 1.1, "tier": "2026-12-20 00:00:00 +0000 UTC"}
 

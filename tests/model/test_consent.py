@@ -9,7 +9,7 @@ from .fake_kubernetes import FakeKubernetesApi
 from .flaws import BAD, Flaw
 from .harm import ERASES
 from .life import Life, Trouble, interrupt_at
-from .test_ways_back import SINGLE, THREE, WITH_POOL, _reverts, _started, _with_pool
+from .small_clusters import SINGLE, THREE, WITH_POOL, assert_reverts, started, with_pool
 from .wish import Pool
 
 TWO_WORKERS = replace(SINGLE, pools={"worker": Pool(count=2)})
@@ -26,7 +26,7 @@ def _replacement(messages) -> Advice:
 
 def _after_two_bad_upgrades(good, *hanging: str) -> Life:
     """The first hangs the worker. The second brings new extensions, which hang a control plane."""
-    life = _started(good, Flaw("talos", "boot", hanging[0]), Flaw("extensions", "boot", hanging[1]))
+    life = started(good, Flaw("talos", "boot", hanging[0]), Flaw("extensions", "boot", hanging[1]))
     assert not life.up(replace(good, talos=BAD)).ok
     assert not life.up(replace(good, talos=BAD, extensions=BAD)).ok
     life.world.touched.clear()
@@ -45,11 +45,11 @@ def test_a_rollback_names_all_nodes_that_hang_in_one_command(control_plane: str)
     assert fix.command == f"oxide replace {control_plane} demo-worker-1"
     fix.follow(life)
     assert _erased(life) == [control_plane, "demo-worker-1"]
-    _reverts(life, good)
+    assert_reverts(life, good)
 
 
 def test_a_replacement_says_which_settings_it_uses() -> None:
-    life = _started(SINGLE, Flaw("talos", "boot", "demo-worker-1"))
+    life = started(SINGLE, Flaw("talos", "boot", "demo-worker-1"))
     assert not life.up(replace(SINGLE, talos=BAD)).ok
     assert not life.up(SINGLE).ok
 
@@ -59,7 +59,7 @@ def test_a_replacement_says_which_settings_it_uses() -> None:
 
 
 def test_a_node_that_hangs_after_a_killed_run_is_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
-    life = _started(WITH_POOL, Flaw("pool_udev", "boot"))
+    life = started(WITH_POOL, Flaw("pool_udev", "boot"))
     touch = life.world.touch
 
     def killing(name: str, what: str) -> None:
@@ -69,7 +69,7 @@ def test_a_node_that_hangs_after_a_killed_run_is_replaced(monkeypatch: pytest.Mo
 
     with monkeypatch.context() as patch:
         patch.setattr(life.world, "touch", killing)
-        assert life.up(_with_pool(WITH_POOL, pool_udev=BAD)).killed
+        assert life.up(with_pool(WITH_POOL, pool_udev=BAD)).killed
     life.killed = False
     life.world.sleep(1000)
 
@@ -77,23 +77,23 @@ def test_a_node_that_hangs_after_a_killed_run_is_replaced(monkeypatch: pytest.Mo
 
     assert _erased(life) == []
     _replacement(run.failures.values()).follow(life)
-    _reverts(life, WITH_POOL)
+    assert_reverts(life, WITH_POOL)
 
 
 def test_a_node_that_no_update_has_reached_is_replaced() -> None:
-    life = _started(SINGLE, Flaw("pool_udev", "boot"))
-    assert not life.up(_with_pool(WITH_POOL, pool_udev=BAD)).ok
+    life = started(SINGLE, Flaw("pool_udev", "boot"))
+    assert not life.up(with_pool(WITH_POOL, pool_udev=BAD)).ok
     assert not life.up(WITH_POOL).ok
 
     fix = _replacement(life.engine.last.failures.values())
     assert fix.command == "oxide replace demo-a-1 demo-a-2"
     fix.follow(life)
-    _reverts(life, WITH_POOL)
+    assert_reverts(life, WITH_POOL)
 
 
 @pytest.mark.parametrize("is_off", [False, True], ids=["cut off", "off"])
 def test_a_node_without_a_node_object_keeps_its_disk(is_off: bool) -> None:
-    life = _started(TWO_WORKERS)
+    life = started(TWO_WORKERS)
     server = life.world.server_named("demo-worker-2")
     server.dead, server.on = True, not is_off
     life.world.sleep(600)
@@ -106,7 +106,7 @@ def test_a_node_without_a_node_object_keeps_its_disk(is_off: bool) -> None:
 
 @pytest.mark.parametrize("how", ["drained", "deleted"])
 def test_a_replaced_worker_that_the_user_has_powered_off_keeps_its_disk(how: str) -> None:
-    life = _started(TWO_WORKERS)
+    life = started(TWO_WORKERS)
     second = replace(SINGLE, pools={"worker": Pool(count=2, generation=2)})
     assert not life.up(second, Trouble(no_stock=9)).ok
     life.world.server_named("demo-worker-2").on = False
@@ -117,23 +117,23 @@ def test_a_replaced_worker_that_the_user_has_powered_off_keeps_its_disk(how: str
         life.cordoned_by_hand.add("demo-worker-2")
     life.world.sleep(100)
 
-    _reverts(life, TWO_WORKERS)
+    assert_reverts(life, TWO_WORKERS)
     assert "demo-worker-2" not in _erased(life)
 
 
 def test_a_replaced_worker_that_oxide_has_wiped_is_rebuilt(monkeypatch: pytest.MonkeyPatch) -> None:
-    life = _started(TWO_WORKERS)
+    life = started(TWO_WORKERS)
     interrupt_at(life, monkeypatch, "demo-worker-2", "Node object deleted")
     assert not life.up(replace(SINGLE, pools={"worker": Pool(count=2, generation=2)})).ok
 
-    _reverts(life, TWO_WORKERS)
+    assert_reverts(life, TWO_WORKERS)
 
     assert ("demo-worker-2", "rebuilt") in life.world.touched
     assert not any("unfinished" in one.labels for one in life.world.servers.values())
 
 
 def test_a_record_of_a_removal_alone_erases_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
-    life = _started(TWO_WORKERS)
+    life = started(TWO_WORKERS)
     server = life.world.server_named("demo-worker-2")
     interrupt_at(life, monkeypatch, "demo-worker-2", "cordoned")
     assert not life.up(SINGLE).ok
@@ -146,7 +146,7 @@ def test_a_record_of_a_removal_alone_erases_nothing(monkeypatch: pytest.MonkeyPa
 
 
 def test_several_healthy_nodes_are_replaced_one_at_a_time() -> None:
-    life = _started(replace(THREE, pools={"worker": Pool(count=2)}))
+    life = started(replace(THREE, pools={"worker": Pool(count=2)}))
     names = ["demo-cp-2", "demo-cp-1", "demo-worker-1", "demo-worker-2"]
 
     assert life.replace_node(*names[2:], *names[:2]).code == 0
@@ -158,7 +158,7 @@ def test_several_healthy_nodes_are_replaced_one_at_a_time() -> None:
 
 @pytest.mark.parametrize("flags", [(), ("--new-server",)])
 def test_two_of_five_control_planes_that_hang_are_replaced(flags) -> None:
-    life = _started(replace(SINGLE, control_planes=5))
+    life = started(replace(SINGLE, control_planes=5))
     for name in (names := ["demo-cp-2", "demo-cp-4"]):
         life.world.server_named(name).dead = True
     life.world.sleep(100)
@@ -170,7 +170,7 @@ def test_two_of_five_control_planes_that_hang_are_replaced(flags) -> None:
 
 
 def test_the_command_that_resumes_omits_finished_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
-    life = _started(TWO_WORKERS)
+    life = started(TWO_WORKERS)
     interrupt_at(life, monkeypatch, "demo-worker-2", "powered off")
     stopped = life.replace_node("demo-worker-1", "demo-worker-2")
 
@@ -181,14 +181,14 @@ def test_the_command_that_resumes_omits_finished_nodes(monkeypatch: pytest.Monke
 
 
 def test_one_unknown_name_replaces_no_node() -> None:
-    life = _started(TWO_WORKERS)
+    life = started(TWO_WORKERS)
 
     assert "demo-worker-9 is not a node" in life.replace_node("demo-worker-1", "demo-worker-9").text
     assert life.world.touched == []
 
 
 def test_without_a_quorum_the_advice_is_the_restore() -> None:
-    life = _started(SINGLE, Flaw("udev", "boot"))
+    life = started(SINGLE, Flaw("udev", "boot"))
     assert not life.up(replace(SINGLE, udev=BAD)).ok
 
     for said in (str(life.up(SINGLE).failures), life.replace_node("demo-cp-1").text):
@@ -213,7 +213,7 @@ def test_before_the_bootstrap_the_advice_is_a_destroy() -> None:
 def test_volumes_of_other_csi_drivers_are_named_and_block_nothing(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    life, items = _started(TWO_WORKERS), FakeKubernetesApi.items
+    life, items = started(TWO_WORKERS), FakeKubernetesApi.items
     volumes = [
         {
             "spec": {"csi": {"driver": driver}, "claimRef": {"namespace": "db", "name": name}},
@@ -236,7 +236,7 @@ def test_volumes_of_other_csi_drivers_are_named_and_block_nothing(
 
 
 def test_a_removal_that_an_earlier_run_has_deferred_is_announced_again() -> None:
-    life, second = _started(SINGLE), replace(SINGLE, pools={"worker": Pool(count=1, generation=2)})
+    life, second = started(SINGLE), replace(SINGLE, pools={"worker": Pool(count=1, generation=2)})
     assert not life.up(second, Trouble(no_stock=9)).ok
 
     run = life.up(second)
@@ -247,9 +247,9 @@ def test_a_removal_that_an_earlier_run_has_deferred_is_announced_again() -> None
 
 def test_the_upgrade_of_a_server_that_an_earlier_run_has_replaced_is_announced() -> None:
     good = replace(THREE, extensions=0)
-    life = _started(good, Flaw("extensions", "kubelet", "demo-cp-1"))
+    life = started(good, Flaw("extensions", "kubelet", "demo-cp-1"))
     assert not life.up(replace(good, extensions=BAD), replace=["demo-worker-1"]).ok
 
-    _reverts(life, good)
+    assert_reverts(life, good)
 
     assert ("demo-worker-1", "upgrade") in life.world.touched

@@ -10,7 +10,7 @@ from .advice import advice_in
 from .flaws import BAD, Flaw
 from .life import Life, Trouble
 from .program import wanted
-from .test_ways_back import SINGLE, THREE, _reverts, _started
+from .small_clusters import SINGLE, THREE, assert_reverts, started
 from .wish import Pool
 
 BOTH = ("Talos", "Kubernetes")
@@ -27,17 +27,17 @@ CHANGES = {
 @pytest.mark.parametrize("good", [SINGLE, THREE], ids=["one", "three"])
 @pytest.mark.parametrize("apis", [BOTH, ("Talos",), ("Kubernetes",)], ids=" and ".join)
 def test_an_operator_who_is_locked_out_changes_no_node(good, apis) -> None:
-    life = _started(good)
+    life = started(good)
 
     for name, change in CHANGES.items():
         for _ in range(2):
             assert not life.up(replace(good, **change), Trouble(locked_out=apis)).ok, name
             assert life.world.touched == [], name
-    _reverts(life, good)
+    assert_reverts(life, good)
 
 
 def test_a_refresh_while_locked_out_is_no_evidence() -> None:
-    life = _started(SINGLE)
+    life = started(SINGLE)
     life.world.server_named("demo-cp-1").type = "cx53"
     life.world.locked_out = BOTH
     life.refresh()
@@ -47,7 +47,7 @@ def test_a_refresh_while_locked_out_is_no_evidence() -> None:
 
 
 def test_a_finished_type_change_is_no_evidence() -> None:
-    life = _started(SINGLE)
+    life = started(SINGLE)
     assert life.up(replace(SINGLE, control_plane_type=1)).ok
     life.world.touched.clear()
 
@@ -77,7 +77,7 @@ def _started_slowly():
 def test_a_lockout_after_the_observation_shuts_down_no_control_plane(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    life = _started(THREE, Flaw("kubelet_argument", "kubelet", "demo-cp-1"))
+    life = started(THREE, Flaw("kubelet_argument", "kubelet", "demo-cp-1"))
     assert not life.up(replace(THREE, kubelet_argument=BAD)).ok
     life.world.server_named("demo-cp-3").dead = True
     life.world.touched.clear()
@@ -94,7 +94,7 @@ def test_a_lockout_after_the_observation_shuts_down_no_control_plane(
 
 
 def test_a_control_plane_that_recovers_out_of_sight_is_not_rebooted() -> None:
-    life = _started(SINGLE, Flaw("api_argument", "api"))
+    life = started(SINGLE, Flaw("api_argument", "api"))
     assert not life.up(replace(SINGLE, api_argument=BAD)).ok
 
     assert not life.up(SINGLE, Trouble(locked_out=("Kubernetes",))).ok
@@ -104,7 +104,7 @@ def test_a_control_plane_that_recovers_out_of_sight_is_not_rebooted() -> None:
 
 
 def test_an_api_server_that_runs_unreachably_is_restarted_after_the_advised_poweroff() -> None:
-    life, changed = _started(SINGLE), replace(SINGLE, api_argument=1)
+    life, changed = started(SINGLE), replace(SINGLE, api_argument=1)
     locked_out = Trouble(locked_out=("Kubernetes",))
     assert not life.up(changed, locked_out).ok
     (fix,) = (one for one in advice_in(life.messages) if "poweroff" in one.command)
@@ -119,7 +119,7 @@ def test_an_api_server_that_runs_unreachably_is_restarted_after_the_advised_powe
 
 
 def test_a_server_that_the_user_powers_off_gets_its_type() -> None:
-    life = _started(THREE, Flaw("type", "boot", "demo-cp-2"))
+    life = started(THREE, Flaw("type", "boot", "demo-cp-2"))
     assert not life.up(replace(THREE, control_plane_type=BAD)).ok
     other = life.world.server_named("demo-cp-3")
     other.dead = True
@@ -136,7 +136,7 @@ def test_a_server_that_the_user_powers_off_gets_its_type() -> None:
 
 
 def test_a_skipped_server_that_is_off_stays_off() -> None:
-    life = _started(SINGLE)
+    life = started(SINGLE)
     life.world.server_named("demo-worker-1").on = False
     life.world.sleep(100)
     changed = replace(SINGLE, skip=frozenset({"demo-worker-1"}), **CHANGES["worker type"])
@@ -146,7 +146,7 @@ def test_a_skipped_server_that_is_off_stays_off() -> None:
 
 
 def test_a_reboot_that_the_preview_did_not_show_waits_for_the_next_run() -> None:
-    life = _started(SINGLE)
+    life = started(SINGLE)
     server = life.world.server_named("demo-worker-1")
     # A change by hand, whose revert needs a reboot.
     server.config = server.config.replace("machine:\n", "machine:\n  udev: {rules: [own]}\n", 1)
@@ -154,5 +154,5 @@ def test_a_reboot_that_the_preview_did_not_show_waits_for_the_next_run() -> None
 
     assert "which the preview did not show" in str(life.up(changed).failures)
     assert server.boot == 1
-    _reverts(life, changed)
+    assert_reverts(life, changed)
     assert server.boot == 2

@@ -11,33 +11,10 @@ from .cloud import GROUP
 from .flaws import BAD, Flaw
 from .life import Life, Trouble, interrupt_at
 from .machine_config_text import kubelet_version
+from .small_clusters import SINGLE, THREE, WITH_POOL, assert_reverts, started, with_pool
 from .stock import Stock
 from .wish import Pool, Wish
 from .world import KilledError
-
-SINGLE = Wish(control_planes=1, pools={"worker": Pool(count=1)})
-WITH_POOL = replace(SINGLE, pools={"worker": Pool(count=1), "a": Pool(count=2)})
-THREE = replace(SINGLE, control_planes=3)
-
-
-def _started(wish: Wish, *flaws: Flaw) -> Life:
-    life = Life(1)
-    life.world.flaws += flaws
-    assert life.up(wish).ok
-    life.world.sleep(100)
-    life.world.touched.clear()
-    return life
-
-
-def _with_pool(wish: Wish, **values: int) -> Wish:
-    return replace(wish, pools={**wish.pools, "a": replace(wish.pools["a"], **values)})
-
-
-def _reverts(life: Life, good: Wish) -> None:
-    run = life.up(good)
-    assert run.ok, run.failures
-    life.check_agreement()
-    life.check_repeated()
 
 
 def _reverts_with(life: Life, good: Wish, command: str) -> None:
@@ -46,7 +23,7 @@ def _reverts_with(life: Life, good: Wish, command: str) -> None:
     assert "rebuilt" not in {what for _, what in life.world.touched}
     (fix,) = (one for one in advice_in(life.messages) if one.command.startswith(command))
     fix.follow(life)
-    _reverts(life, good)
+    assert_reverts(life, good)
 
 
 def _done_to(life: Life, name: str) -> list[str]:
@@ -55,11 +32,11 @@ def _done_to(life: Life, name: str) -> list[str]:
 
 @pytest.mark.parametrize("between", [Life.refresh, Life.recover])
 def test_a_bad_patch_is_reverted_after_a_refresh(between) -> None:
-    life = _started(WITH_POOL, Flaw("pool_udev", "kubelet"))
-    assert not life.up(_with_pool(WITH_POOL, pool_udev=BAD)).ok
+    life = started(WITH_POOL, Flaw("pool_udev", "kubelet"))
+    assert not life.up(with_pool(WITH_POOL, pool_udev=BAD)).ok
     between(life)
 
-    _reverts(life, WITH_POOL)
+    assert_reverts(life, WITH_POOL)
 
 
 @pytest.mark.parametrize(
@@ -73,52 +50,52 @@ def test_a_bad_patch_is_reverted_after_a_refresh(between) -> None:
 def test_a_change_that_breaks_the_second_control_plane_is_reverted_there_first(
     flaw: Flaw, bad: Wish
 ) -> None:
-    life = _started(THREE, flaw)
+    life = started(THREE, flaw)
     assert not life.up(bad).ok
     assert _done_to(life, "demo-cp-1")
     assert not _done_to(life, "demo-cp-3")
     life.world.touched.clear()
 
-    _reverts(life, THREE)
+    assert_reverts(life, THREE)
     assert life.world.touched[0][0] == "demo-cp-2"
 
 
 def test_a_typo_in_etcds_arguments_is_reverted_on_the_only_control_plane() -> None:
-    life = _started(SINGLE, Flaw("etcd_argument", "etcd"))
+    life = started(SINGLE, Flaw("etcd_argument", "etcd"))
     assert not life.up(replace(SINGLE, etcd_argument=BAD)).ok
     assert not life.world.api_serves()
 
-    _reverts(life, SINGLE)
+    assert_reverts(life, SINGLE)
 
 
 def test_a_patch_that_cuts_the_kubelet_off_stops_at_the_first_worker() -> None:
-    good = _with_pool(WITH_POOL, count=5)
-    life = _started(good, Flaw("pool_sysctl", "kubelet"))
+    good = with_pool(WITH_POOL, count=5)
+    life = started(good, Flaw("pool_sysctl", "kubelet"))
 
-    assert not life.up(_with_pool(good, pool_sysctl=BAD)).ok
+    assert not life.up(with_pool(good, pool_sysctl=BAD)).ok
     assert {name for name, _ in life.world.touched} == {"demo-a-1"}
-    _reverts(life, good)
+    assert_reverts(life, good)
 
 
 def test_reverted_extensions_bring_the_old_image_back() -> None:
     good = replace(SINGLE, extensions=0)
-    life = _started(good, Flaw("extensions", "kubelet", "demo-worker-1"))
+    life = started(good, Flaw("extensions", "kubelet", "demo-worker-1"))
     assert not life.up(replace(good, extensions=BAD)).ok
 
-    _reverts(life, good)
+    assert_reverts(life, good)
 
 
 def test_a_talos_version_without_an_installer_drains_nothing() -> None:
-    life = _started(THREE, Flaw("talos", "installer"))
+    life = started(THREE, Flaw("talos", "installer"))
     run = life.up(replace(THREE, talos=BAD))
 
     assert "not found" in str(run.failures)
     assert life.world.touched == []
-    _reverts(life, THREE)
+    assert_reverts(life, THREE)
 
 
 def test_type_talos_and_config_together_cost_one_drain_and_one_reboot() -> None:
-    life = _started(Wish())
+    life = started(Wish())
     workers = {"worker": Pool(count=2, type=1)}
 
     assert life.up(Wish(control_plane_type=1, pools=workers, talos=1, udev=1)).ok
@@ -130,13 +107,13 @@ def test_type_talos_and_config_together_cost_one_drain_and_one_reboot() -> None:
 
 def test_a_repair_whose_run_fails_before_the_nodes_turn_is_reverted_too() -> None:
     stays_down = Flaw("kubelet_argument", "kubelet", "demo-cp-2")
-    life = _started(THREE, Flaw("talos", "upgrade"), stays_down)
+    life = started(THREE, Flaw("talos", "upgrade"), stays_down)
     # Without a Node object it is down, goes first, and cannot be marked.
     del life.world.nodes["demo-cp-2"]
     assert not life.up(replace(THREE, talos=BAD, kubelet_argument=BAD)).ok
     assert "upgrade" in _done_to(life, "demo-cp-2")
 
-    _reverts(life, THREE)
+    assert_reverts(life, THREE)
 
 
 def test_a_server_of_a_failed_run_gets_the_extensions_of_the_next() -> None:
@@ -145,13 +122,13 @@ def test_a_server_of_a_failed_run_gets_the_extensions_of_the_next() -> None:
     assert not life.up(replace(first, api_argument=BAD)).ok
     assert life.world.server_named("demo-worker-1")
 
-    _reverts(life, replace(first, extensions=1))
+    assert_reverts(life, replace(first, extensions=1))
 
 
 def test_a_server_from_the_old_image_gets_the_extensions_whose_image_was_not_built() -> None:
     good = replace(SINGLE, extensions=0)
     # The model builds no image for these extensions, and its other nodes can install them.
-    life = _started(good, Flaw("extensions", "installer", "demo-other-1"))
+    life = started(good, Flaw("extensions", "installer", "demo-other-1"))
     grown = replace(good, extensions=BAD, pools={"worker": Pool(count=2)})
 
     assert life.up(grown).ok
@@ -162,7 +139,7 @@ def test_a_server_from_the_old_image_gets_the_extensions_whose_image_was_not_bui
 
 @pytest.mark.parametrize("skip", [frozenset(), frozenset({"demo-worker-1"})], ids=["", "skipped"])
 def test_a_worker_that_missed_a_kubernetes_upgrade_gets_it_when_it_is_back(skip) -> None:
-    life, newer = _started(SINGLE), replace(SINGLE, kubernetes=1)
+    life, newer = started(SINGLE), replace(SINGLE, kubernetes=1)
     server = life.world.server_named("demo-worker-1")
     server.dead = True
     del life.world.nodes[server.name]
@@ -170,11 +147,11 @@ def test_a_worker_that_missed_a_kubernetes_upgrade_gets_it_when_it_is_back(skip)
     life.world.boot(server)
     life.world.sleep(200)
 
-    _reverts(life, newer)
+    assert_reverts(life, newer)
 
 
 def test_a_worker_is_not_blamed_while_no_control_plane_answers() -> None:
-    life = _started(SINGLE)
+    life = started(SINGLE)
     life.world.server_named("demo-cp-1").dead = True
     said = str(life.up(replace(SINGLE, pools={"worker": Pool(count=2)})).failures)
 
@@ -194,8 +171,8 @@ def test_a_server_that_is_deleted_before_the_bootstrap_is_named() -> None:
 
 
 def test_a_replaced_server_that_never_booted_is_reinstalled_after_the_revert() -> None:
-    life = _started(WITH_POOL, Flaw("pool_udev", "boot"))
-    bad = _with_pool(WITH_POOL, pool_udev=BAD)
+    life = started(WITH_POOL, Flaw("pool_udev", "boot"))
+    bad = with_pool(WITH_POOL, pool_udev=BAD)
     assert not life.up(bad, replace=["demo-a-1"]).ok
     # The Node object belongs to the old server.
     assert "demo-a-1" in life.world.nodes
@@ -204,7 +181,7 @@ def test_a_replaced_server_that_never_booted_is_reinstalled_after_the_revert() -
 
 
 def test_a_kubernetes_upgrade_names_the_fix_for_a_deleted_node_object() -> None:
-    life = _started(THREE)
+    life = started(THREE)
     del life.world.nodes["demo-cp-1"]
     run = life.up(replace(THREE, kubernetes=1))
 
@@ -214,7 +191,7 @@ def test_a_kubernetes_upgrade_names_the_fix_for_a_deleted_node_object() -> None:
 
 
 def test_control_planes_that_a_revert_removes_still_count_for_the_repair() -> None:
-    life = _started(THREE, Flaw("talos", "boot"))
+    life = started(THREE, Flaw("talos", "boot"))
     assert not life.up(replace(THREE, talos=BAD)).ok
     assert not life.up(replace(SINGLE, talos=BAD)).ok
 
@@ -230,7 +207,7 @@ def test_a_bad_patch_is_reverted_after_a_first_run_without_enough_servers() -> N
     life.world.sleep(100)
     life.world.stock = Stock()
 
-    _reverts(life, THREE)
+    assert_reverts(life, THREE)
 
 
 @pytest.mark.parametrize("wish", [SINGLE, THREE], ids=["one", "three"])
@@ -240,12 +217,12 @@ def test_new_control_planes_that_do_not_boot_on_their_type_get_a_different_one(w
     run = life.up(replace(wish, control_plane_type=BAD))
     assert "set a different controlPlaneServerType" in str(run.failures)
 
-    _reverts(life, wish)
+    assert_reverts(life, wish)
 
 
 @pytest.mark.parametrize("count", [3, 5])
 def test_fewer_control_planes_without_the_first_server_name_the_runs_that_work(count: int) -> None:
-    life = _started(before := replace(SINGLE, control_planes=count))
+    life = started(before := replace(SINGLE, control_planes=count))
     del life.world.servers[life.world.server_named("demo-cp-1").id]
     fewer = replace(SINGLE, control_planes=count - 2)
     said = str(life.up(fewer).failures)
@@ -254,12 +231,12 @@ def test_fewer_control_planes_without_the_first_server_name_the_runs_that_work(c
     assert life.world.touched == []
     life.refresh()
     assert life.up(before).ok
-    _reverts(life, fewer)
+    assert_reverts(life, fewer)
 
 
 def test_a_server_whose_deletion_has_failed_is_recovered_when_it_is_wanted_again() -> None:
-    life = _started(WITH_POOL)
-    assert not life.up(_with_pool(WITH_POOL, count=1), Trouble(cloud_refusals=1)).ok
+    life = started(WITH_POOL)
+    assert not life.up(with_pool(WITH_POOL, count=1), Trouble(cloud_refusals=1)).ok
     assert not life.up(WITH_POOL).ok
 
     (fix,) = (one for one in advice_in(life.messages) if "demo-a-2" in one.message)
@@ -270,26 +247,26 @@ def test_a_server_whose_deletion_has_failed_is_recovered_when_it_is_wanted_again
 def test_a_renamed_placement_group_is_deleted_in_the_run_after_its_servers(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    life = _started(_with_pool(WITH_POOL, count=1))
-    second = _with_pool(WITH_POOL, count=1, generation=2)
+    life = started(with_pool(WITH_POOL, count=1))
+    second = with_pool(WITH_POOL, count=1, generation=2)
     with monkeypatch.context() as patch:
         interrupt_at(life, patch, "demo-a-1", "server deleted")
         assert life.up(second).interrupted
     assert sum(kind == GROUP for kind, _ in life.world.objects) == 4
 
-    _reverts(life, second)
+    assert_reverts(life, second)
 
 
 def test_three_control_planes_after_a_refresh_without_the_api_need_one_run() -> None:
-    life = _started(SINGLE)
+    life = started(SINGLE)
     life.world.api_refusals = 9999
     life.refresh()
 
-    _reverts(life, THREE)
+    assert_reverts(life, THREE)
 
 
 def test_a_taint_of_a_killed_run_is_reverted(monkeypatch: pytest.MonkeyPatch) -> None:
-    life = _started(WITH_POOL)
+    life = started(WITH_POOL)
     touch = life.world.touch
 
     def killing(name: str, what: str) -> None:
@@ -299,34 +276,34 @@ def test_a_taint_of_a_killed_run_is_reverted(monkeypatch: pytest.MonkeyPatch) ->
 
     with monkeypatch.context() as patch:
         patch.setattr(life.world, "touch", killing)
-        assert life.up(_with_pool(WITH_POOL, taint=1)).killed
+        assert life.up(with_pool(WITH_POOL, taint=1)).killed
     assert life.world.nodes["demo-a-1"].taints
     life.wish = WITH_POOL
 
-    _reverts(life, WITH_POOL)
+    assert_reverts(life, WITH_POOL)
 
 
 @pytest.mark.parametrize("is_upgraded", [False, True])
 def test_a_new_worker_gets_the_running_kubernetes_while_talos_is_silent(is_upgraded: bool) -> None:
-    life, newer = _started(SINGLE), replace(SINGLE, kubernetes=1, sysctl=1)
+    life, newer = started(SINGLE), replace(SINGLE, kubernetes=1, sysctl=1)
     assert life.up(newer, Trouble(apply_refusals=0 if is_upgraded else 9)).ok == is_upgraded
     more = replace(newer, pools={"worker": Pool(count=2)})
     life.up(more, Trouble(talos_refusals=9999))
 
     config = life.world.server_named("demo-worker-2").config
     assert kubelet_version(config) == ("v1.35.3" if is_upgraded else "v1.35.2")
-    _reverts(life, more)
+    assert_reverts(life, more)
 
 
 def test_a_new_worker_does_not_get_the_version_of_a_reverted_upgrade() -> None:
-    life = _started(SINGLE)
+    life = started(SINGLE)
     assert not life.up(replace(SINGLE, kubernetes=1, sysctl=1), Trouble(apply_refusals=9)).ok
 
-    _reverts(life, replace(SINGLE, pools={"worker": Pool(count=2)}))
+    assert_reverts(life, replace(SINGLE, pools={"worker": Pool(count=2)}))
 
 
 def test_a_type_change_behind_a_closed_firewall_touches_no_node() -> None:
-    life = _started(THREE)
+    life = started(THREE)
     good = replace(THREE, sysctl=1)
     assert life.up(good).ok
     life.world.touched.clear()
@@ -334,7 +311,7 @@ def test_a_type_change_behind_a_closed_firewall_touches_no_node() -> None:
 
     assert not life.up(replace(good, control_plane_type=1), closed).ok
     assert life.world.touched == []
-    _reverts(life, good)
+    assert_reverts(life, good)
 
 
 def test_a_node_whose_first_update_fails_still_gets_the_new_extensions() -> None:
@@ -346,21 +323,21 @@ def test_a_node_whose_first_update_fails_still_gets_the_new_extensions() -> None
     life.world.boot(server)
     life.world.sleep(100)
 
-    _reverts(life, second)
+    assert_reverts(life, second)
 
 
 def test_a_removed_control_plane_with_a_bad_type_comes_back_with_the_good_one() -> None:
-    life = _started(THREE, Flaw("type", "boot", "demo-cp-3"))
+    life = started(THREE, Flaw("type", "boot", "demo-cp-3"))
     assert not life.up(replace(THREE, control_plane_type=BAD)).ok
     assert not life.up(replace(SINGLE, control_plane_type=BAD), Trouble(apply_refusals=9)).ok
     assert not life.world.server_named("demo-cp-3").on
 
-    _reverts(life, THREE)
+    assert_reverts(life, THREE)
 
 
 def test_a_control_plane_that_breaks_during_a_scale_down_is_repaired_by_the_next_run() -> None:
     five = replace(SINGLE, control_planes=5)
-    life = _started(five, Flaw("sysctl", "etcd", "demo-cp-3", after_reboot=True))
+    life = started(five, Flaw("sysctl", "etcd", "demo-cp-3", after_reboot=True))
     assert life.up(replace(five, sysctl=BAD)).ok
     server = life.world.server_named("demo-cp-3")
     server.dead = True
@@ -369,7 +346,7 @@ def test_a_control_plane_that_breaks_during_a_scale_down_is_repaired_by_the_next
     life.world.boot(server)
     life.world.sleep(100)
 
-    _reverts(life, THREE)
+    assert_reverts(life, THREE)
 
 
 def test_a_control_plane_that_hangs_in_a_new_cluster_is_replaced() -> None:
@@ -382,11 +359,11 @@ def test_a_control_plane_that_hangs_in_a_new_cluster_is_replaced() -> None:
 
 
 def test_a_dead_worker_that_is_removed_does_not_hold_up_its_pool() -> None:
-    life = _started(replace(SINGLE, pools={"worker": Pool(count=2)}))
+    life = started(replace(SINGLE, pools={"worker": Pool(count=2)}))
     life.world.server_named("demo-worker-2").dead = True
     life.world.sleep(100)
 
-    _reverts(life, replace(WITH_POOL, sysctl=1))
+    assert_reverts(life, replace(WITH_POOL, sysctl=1))
 
 
 def test_a_worker_that_waits_for_a_deleted_server_names_the_fix() -> None:
@@ -404,7 +381,7 @@ def test_a_worker_that_waits_for_a_deleted_server_names_the_fix() -> None:
 
 
 def test_the_advice_to_replace_a_node_lifts_its_protection() -> None:
-    life = _started(SINGLE)
+    life = started(SINGLE)
     server = life.world.server_named("demo-worker-1")
     server.dead = server.protected = True
     run = life.up(replace(SINGLE, sysctl=1))
@@ -416,17 +393,17 @@ def test_the_advice_to_replace_a_node_lifts_its_protection() -> None:
 
 @pytest.mark.parametrize("count", [2, 3], ids=["same nodes", "more nodes"])
 def test_a_replaced_worker_whose_server_is_deleted_leaves_kubernetes(count: int) -> None:
-    life = _started(WITH_POOL)
+    life = started(WITH_POOL)
     second = replace(WITH_POOL, pools={**WITH_POOL.pools, "worker": Pool(count=1, generation=2)})
-    assert not life.up(_with_pool(second, pool_sysctl=1), Trouble(apply_refusals=9)).ok
+    assert not life.up(with_pool(second, pool_sysctl=1), Trouble(apply_refusals=9)).ok
     del life.world.servers[life.world.server_named("demo-worker-1").id]
     life.world.sleep(100)
 
-    _reverts(life, _with_pool(replace(second, udev=1), count=count))
+    assert_reverts(life, with_pool(replace(second, udev=1), count=count))
 
 
 def test_a_type_that_hetzner_rejects_in_a_repair_costs_no_second_restart() -> None:
-    life = _started(SINGLE)
+    life = started(SINGLE)
     server = life.world.server_named("demo-worker-1")
     server.dead = True
     life.world.sleep(100)
@@ -435,7 +412,7 @@ def test_a_type_that_hetzner_rejects_in_a_repair_costs_no_second_restart() -> No
 
     assert "resource_unavailable" in str(run.failures)
     assert server.boot == 2
-    _reverts(life, SINGLE)
+    assert_reverts(life, SINGLE)
 
 
 def test_bad_extensions_are_reverted_on_a_node_that_the_first_revert_has_skipped() -> None:
@@ -445,11 +422,11 @@ def test_bad_extensions_are_reverted_on_a_node_that_the_first_revert_has_skipped
     assert not life.up(replace(good, extensions=BAD)).ok
     life.up(replace(good, skip=frozenset({"demo-worker-1", "demo-worker-2"})))
 
-    _reverts(life, good)
+    assert_reverts(life, good)
 
 
 def test_a_control_plane_that_was_unreachable_during_the_revert_is_repaired_later() -> None:
-    life = _started(SINGLE, Flaw("udev", "api"))
+    life = started(SINGLE, Flaw("udev", "api"))
     assert not life.up(replace(SINGLE, udev=BAD)).ok
     assert not life.up(replace(SINGLE, udev=BAD, pools={"worker": Pool(count=1, generation=2)})).ok
     server = life.world.server_named("demo-cp-1")
@@ -458,15 +435,15 @@ def test_a_control_plane_that_was_unreachable_during_the_revert_is_repaired_late
     life.world.boot(server)
     life.world.sleep(100)
 
-    _reverts(life, SINGLE)
+    assert_reverts(life, SINGLE)
 
 
 def test_a_replacement_whose_upgrade_fails_is_reverted_without_a_refresh() -> None:
-    life = _started(THREE, Flaw("talos", "upgrade"))
+    life = started(THREE, Flaw("talos", "upgrade"))
     assert not life.up(replace(THREE, talos=BAD)).ok
     assert "has rolled back" in life.replace_node("demo-cp-3").text
 
-    _reverts(life, THREE)
+    assert_reverts(life, THREE)
 
 
 def test_a_repair_that_failed_is_not_repeated_once_the_control_planes_are_healthy() -> None:
@@ -482,7 +459,7 @@ def test_a_repair_that_failed_is_not_repeated_once_the_control_planes_are_health
 def test_recover_finishes_a_change_although_its_refresh_cannot_see_the_node(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    life, changed = _started(SINGLE), replace(SINGLE, etcd_argument=1)
+    life, changed = started(SINGLE), replace(SINGLE, etcd_argument=1)
 
     def killed(_node) -> None:
         raise KilledError
@@ -494,7 +471,7 @@ def test_recover_finishes_a_change_although_its_refresh_cannot_see_the_node(
     assert life.engine.refresh().ok
     life.world.api_refusals, life.killed = 0, False
 
-    _reverts(life, changed)
+    assert_reverts(life, changed)
 
 
 def test_a_repair_that_needs_the_etcd_member_of_a_deleted_server_names_the_fix() -> None:
@@ -511,12 +488,12 @@ def test_a_repair_that_needs_the_etcd_member_of_a_deleted_server_names_the_fix()
 
 @pytest.mark.parametrize("room", range(4))
 def test_a_scale_up_beyond_the_quota_is_reverted_in_one_run(room: int) -> None:
-    life = _started(SINGLE)
+    life = started(SINGLE)
     life.world.stock = Stock(servers=2 + room)
     assert not life.up(replace(SINGLE, control_planes=5)).ok
     life.world.sleep(100)
 
-    _reverts(life, SINGLE)
+    assert_reverts(life, SINGLE)
 
 
 def test_the_only_control_plane_of_a_new_cluster_gets_its_type_before_a_pool_is_removed() -> None:
@@ -524,7 +501,7 @@ def test_the_only_control_plane_of_a_new_cluster_gets_its_type_before_a_pool_is_
     life.world.flaws.append(Flaw("type", "boot"))
     assert not life.up(replace(WITH_POOL, control_plane_type=BAD)).ok
 
-    _reverts(life, SINGLE)
+    assert_reverts(life, SINGLE)
 
 
 def _without_api_and_one_member() -> Life:
@@ -566,7 +543,7 @@ def test_a_new_cluster_without_its_first_server_names_the_fix() -> None:
 
 
 def test_a_brief_api_outage_does_not_repeat_a_finished_change() -> None:
-    life, changed = _started(SINGLE), replace(SINGLE, api_argument=1)
+    life, changed = started(SINGLE), replace(SINGLE, api_argument=1)
     # The repairs cannot reach the node, and its own update succeeds later in the run.
     assert life.up(changed, Trouble(talos_refusals=21)).ok
     life.world.touched.clear()
@@ -578,9 +555,9 @@ def test_a_brief_api_outage_does_not_repeat_a_finished_change() -> None:
 
 def test_a_worker_without_a_node_object_does_not_block_the_update_of_its_pool() -> None:
     good = replace(SINGLE, pools={"worker": Pool(count=2)})
-    life = _started(good)
+    life = started(good)
     life.world.stock = Stock(most={"cx43": 1})
     assert not life.up(replace(good, pools={"worker": Pool(count=2, type=1)})).ok
     del life.world.nodes["demo-worker-2"]
 
-    _reverts(life, good)
+    assert_reverts(life, good)

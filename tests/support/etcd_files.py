@@ -3,6 +3,10 @@
 import hashlib
 import struct
 
+SNAPSHOT_DATA = bytes(16) + bytes.fromhex("edda0ced") + bytes(492)
+SNAPSHOT = SNAPSHOT_DATA + hashlib.sha256(SNAPSHOT_DATA).digest()
+"""A small snapshot that has only the magic number of a data file, and a valid checksum."""
+
 
 def etcd_data(pages: int = 3) -> bytes:
     """A data file of bbolt; its second page is newer than the first."""

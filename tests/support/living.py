@@ -185,3 +185,9 @@ def taints(*keys: str) -> dict[str, Any]:
             "extraConfig": {"registerWithTaints": taints},
         }
     }
+
+
+def set_not_ready(living: Living, name: str) -> None:
+    living.cluster.nodes[name]["status"]["conditions"] = [
+        {"type": "Ready", "status": "False", "message": "no network"}
+    ]

@@ -3,6 +3,7 @@
 import json
 import shlex
 import sys
+from datetime import date
 from pathlib import Path
 from typing import Any
 
@@ -14,7 +15,7 @@ from lab.hetzner.testing import TOKEN, ask
 from oxide_components.clients.hetzner.api import SERVER
 from oxide_components.commands.__main__ import main
 from oxide_components.commands.survey import cluster as survey
-from oxide_components.common.facts import naming
+from oxide_components.common.facts import naming, versions
 from oxide_components.engine.shared_credentials import CREDENTIALS
 from oxide_components.provider.machine_config.secret_drift import secrets_patch
 from tests.support.certificates import kubeconfig, talosconfig
@@ -23,6 +24,7 @@ from tests.support.recording import FACTS
 from tests.support.stored_objects import StoredObjects
 
 TALOS, KUBERNETES = "v1.14.8", "1.36.8"
+NOT_READY = [{"type": "Ready", "status": "Unknown", "message": "no status"}]
 NAMES = ["demo-cp-1", "demo-cp-2", "demo-cp-3", "demo-worker-1", "demo-worker-2"]
 SECRETS: Any = FACTS["machine_secrets"]
 
@@ -211,3 +213,8 @@ class SurveyedCluster:
     @property
     def talos_calls(self) -> list[str]:
         return (self._folder / "calls").read_text().splitlines()
+
+
+def set_date(monkeypatch: pytest.MonkeyPatch, today: date) -> None:
+    """Set the date with which the ends of support are compared."""
+    monkeypatch.setattr(versions, "today", lambda: today)

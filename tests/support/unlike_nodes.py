@@ -7,7 +7,7 @@ from typing import Any
 import yaml
 
 from oxide_components.clients.talos.talosctl import TalosError
-from tests.unit.provider.backups.test_etcd_snapshot import SNAPSHOT
+from tests.support.etcd_files import SNAPSHOT
 
 from .clock import Clock
 from .fake_cluster import FakeCluster

@@ -1,15 +1,19 @@
 """Fixtures of the quick tests."""
 
 from collections.abc import Iterator
+from datetime import date
 from pathlib import Path
 from typing import cast
 
 import pulumi
 import pytest
 
+from lab.hetzner.settings import Settings
+from lab.hetzner.testing import TOKEN, running
 from oxide_components import ClusterArgs, JoinArgs
 from tests.support.living import Living
 from tests.support.recording import CLIENT_CONFIGURATION, FACTS, JOIN, skip_hetzner_checks, snake
+from tests.support.surveyed_cluster import SurveyedCluster, set_date
 
 
 @pytest.fixture
@@ -49,3 +53,12 @@ def no_hetzner(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 def offline(no_hetzner: None, monkeypatch: pytest.MonkeyPatch) -> None:
     """Like `no_hetzner`, with the token that add-ons need."""
     monkeypatch.setenv("HCLOUD_TOKEN", "planted")
+
+
+@pytest.fixture
+def demo(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> Iterator[SurveyedCluster]:
+    set_date(monkeypatch, date(2026, 12, 1))
+    with running(Settings(token=TOKEN, action_seconds=0)) as root:
+        yield SurveyedCluster(root, tmp_path, monkeypatch, capsys)

@@ -15,8 +15,6 @@ from tests.support.certificates import kubeconfig, talosconfig
 from tests.support.engine import Engine, FailedError
 from tests.support.surveyed_cluster import SurveyedCluster
 
-from .commands.survey.test_status import demo as demo
-
 
 def _touch(file: Path) -> None:
     file.parent.mkdir(parents=True, exist_ok=True)

@@ -9,14 +9,13 @@ import pytest
 
 import oxide_components as oxide
 from oxide_components.engine import own_process
+from tests.support.composed_cluster import compose
 from tests.support.recording import record
-
-from .assembly.test_composition import _compose
 
 
 @pytest.mark.parametrize("owns_process", [True, False])
 @pytest.mark.parametrize(
-    "build", [_compose, lambda: oxide.Cluster("c", {"admin_cidrs": ["203.0.113.7"]})]
+    "build", [compose, lambda: oxide.Cluster("c", {"admin_cidrs": ["203.0.113.7"]})]
 )
 @pytest.mark.usefixtures("offline")
 def test_a_cluster_handles_the_signal_only_in_a_process_that_pulumi_started(

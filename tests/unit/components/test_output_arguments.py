@@ -21,81 +21,23 @@ from oxide_components.settings.parsing.report import Report
 from oxide_components.settings.schema.declaration import INPUT, settings_of
 from oxide_components.settings.schema.settings import Settings
 from tests.support import recording
-from tests.support.recording import JOIN, Recorder, record
-
-from .assembly.test_composition import _compose, _failure
+from tests.support.composed_cluster import compose
+from tests.support.failed_program import program_failure
+from tests.support.output_arguments import (
+    PATCH,
+    PLANTED,
+    Wrap,
+    cluster,
+    everything,
+    inputs,
+    output,
+    secret,
+)
+from tests.support.recording import JOIN, record
 
 pytestmark = pytest.mark.usefixtures("offline")
 
-PATCH = "machine: {sysctls: {vm.swappiness: '1'}}"
-AGE_KEY = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
 SERVER, FIREWALL = "hcloud:index/server:Server", "hcloud:index/firewall:Firewall"
-PLANTED = "planted-output-secret"
-
-Wrap = Callable[[Any], Any]
-output, secret = pulumi.Output.from_input, pulumi.Output.secret
-
-
-def everything(wrap: Wrap) -> dict[str, Any]:
-    """Arguments in which each setting that may be an Output has been passed through `wrap`."""
-    values = {"values": {"podLabels": {"team": wrap("a")}}}
-    pool = {
-        "labels": {"tier": wrap("db")},
-        "hetzner_labels": {"team": wrap("data")},
-        "annotations": wrap({"note": "x"}),
-        "config_patches": [wrap("machine: {sysctls: {fs.file-max: '9'}}")],
-    }
-    bucket = {
-        "endpoint": "https://fsn1.your-objectstorage.com",
-        "bucket": "backups",
-        "region": "fsn1",
-        "prefix": "prod",
-        "access_key": "key",
-        "secret_key": "planted-s3-key",
-        "age_public_key": AGE_KEY,
-    }
-    rules = [
-        {"protocol": "tcp", "port": 22, "source_cidrs": [wrap("198.51.100.9")]},
-        {
-            "protocol": "tcp",
-            "port": "any",
-            "direction": "out",
-            "destination_cidrs": wrap(["0.0.0.0/0"]),
-        },
-        {"protocol": "udp", "port": "any", "direction": "out", "destination_cidrs": ["0.0.0.0/0"]},
-    ]
-    return {
-        "control_planes": 1,
-        "workers": 1,
-        "admin_cidrs": ["198.51.100.0/24", wrap("203.0.113.7")],
-        "hetzner_labels": wrap({"cost-center": "shop"}),
-        "api_hostname": wrap("API.example.com"),
-        "network": {"id": wrap("12")},
-        "firewall": {"rules": rules},
-        "talos": {
-            "image": wrap("os=talos"),
-            "patches": {
-                "all": wrap([PATCH]),
-                "control_planes": [{"machine": {"env": {"A": wrap("b")}}}],
-                "workers": [wrap({"machine": {"env": {"C": "d"}}})],
-            },
-        },
-        "worker_pools": [
-            {"name": "db", "count": 1, **pool},
-            {"name": "auto", "autoscale": {"max": 2}, **pool},
-        ],
-        "cilium": values,
-        "addons": {"cloud_controller": values, "csi": values, "metrics_server": values},
-        "backup": {"schedule": "0 3 * * *", "bucket": {k: wrap(v) for k, v in bucket.items()}},
-    }
-
-
-def cluster(args: Callable[[], dict[str, Any]]) -> Recorder:
-    return record(lambda: oxide.Cluster("c", args()) and None)
-
-
-def inputs(recorder: Recorder) -> dict[str, Any]:
-    return {one.urn: (one.inputs, one.secret_inputs) for one in recorder.registrations}
 
 
 def test_outputs_give_the_same_resources_as_plain_values() -> None:
@@ -185,7 +127,7 @@ def test_only_the_identity_depends_on_the_resources_of_the_outputs() -> None:
     ],
 )
 def test_a_bad_value_fails_before_any_resource(args: Any, problem: str) -> None:
-    lines, created = _failure(lambda: oxide.Cluster("c", args()))
+    lines, created = program_failure(lambda: oxide.Cluster("c", args()))
 
     assert problem in "\n".join(lines)
     assert PLANTED not in "\n".join(lines)
@@ -231,7 +173,7 @@ def test_a_running_cluster_keeps_a_tolerated_rule_when_it_gets_or_loses_an_outpu
 
     def props(wrap: Wrap, name: str) -> ConfigCheckProps:
         firewall = {"admin_cidrs": [wrap("203.0.113.7")], "extra_rules": [rule]}
-        found = record(lambda: _compose(firewall=firewall) and None).named(name)
+        found = record(lambda: compose(firewall=firewall) and None).named(name)
         return ConfigCheckProps(node_profiles=found.inputs["node_profiles"], **validated)
 
     # As in a cluster whose servers exist, the settings' own validation only warns.
@@ -272,14 +214,14 @@ def test_an_output_can_depend_on_the_network_of_its_own_cluster() -> None:
 
 
 def test_a_bad_output_stops_a_composed_cluster_after_its_network() -> None:
-    lines, created = _failure(lambda: with_bastion(lambda server: server.server_type))
+    lines, created = program_failure(lambda: with_bastion(lambda server: server.server_type))
 
     assert lines[1].startswith("Firewall fw:admin_cidrs[0]: cx23 is not a valid CIDR")
     assert {one for one in created if not one.startswith("c-network")} == {"cp-identity", "bastion"}
 
 
 def test_a_composed_cluster_without_outputs_has_no_additional_resource() -> None:
-    assert record(lambda: _compose() and None).of_type("oxide:index:ConfigCheck") == []
+    assert record(lambda: compose() and None).of_type("oxide:index:ConfigCheck") == []
 
 
 def test_a_pool_with_join_accepts_and_validates_outputs() -> None:
@@ -291,7 +233,7 @@ def test_a_pool_with_join_accepts_and_validates_outputs() -> None:
 
     assert inputs(record(lambda: pool(output))) == inputs(record(lambda: pool(lambda one: one)))
     for count in (0, 1):
-        lines, created = _failure(lambda: pool(output, "a b", count))  # noqa: B023
+        lines, created = program_failure(lambda: pool(output, "a b", count))  # noqa: B023
         assert lines[1].startswith('WorkerPool batch:labels.tier: "a b" is not a label value')
         assert created == []
 

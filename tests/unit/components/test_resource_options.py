@@ -7,9 +7,8 @@ import pulumi
 import pytest
 
 import oxide_components as oxide
+from tests.support.composed_cluster import ADMINS
 from tests.support.recording import JOIN, record
-
-from .assembly.test_composition import ADMINS
 
 pytestmark = pytest.mark.usefixtures("offline")
 

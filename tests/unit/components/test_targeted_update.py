@@ -11,10 +11,9 @@ import pulumi_kubernetes as kubernetes
 import pytest
 
 from oxide_components import Cluster
+from tests.support.failed_program import program_failure
 from tests.support.recorded import cluster as with_every_type
 from tests.support.recording import Recorder, record, resolve
-
-from .assembly.test_composition import _failure
 
 SMALL = {"control_planes": 1, "workers": 1, "admin_cidrs": ["192.0.2.0/24"]}
 _FULL = with_every_type(Path(__file__))
@@ -70,7 +69,7 @@ def test_the_program_ends_if_the_engine_skips_new_resources(
     arguments = {**SMALL, **ADDITIONS.get(addition, {})}
     if addition not in ADDITIONS:
         # The engine would reject the Kubernetes providers, which depend on the skipped resources.
-        lines, declared = _failure(lambda: _program(arguments))
+        lines, declared = program_failure(lambda: _program(arguments))
         assert "run `pulumi up` without --target" in lines[0]
         assert "demo-firewall-worker" in declared
         return

@@ -20,8 +20,8 @@ from oxide_components import testing
 from oxide_components.components.parts.provider_modules import LAZY_MODULES
 from oxide_components.components.servers import secret_patch_gate
 from oxide_components.programs.program import cluster_of_stack
+from tests.support.composed_cluster import compose
 from tests.support.recording import prepare, record
-from tests.unit.components.assembly.test_composition import _compose
 
 ROOT = Path(__file__).parents[3]
 SMALL = {"controlPlanes": 1, "workers": 0, "adminCidrs": ["203.0.113.7/32"]}
@@ -149,7 +149,7 @@ def test_a_composed_cluster_keeps_the_settings_that_other_threads_see():
     def program():
         with ThreadPoolExecutor() as thread:
             seen.append(thread.submit(pulumi.get_stack).result())
-            _compose()
+            compose()
             seen.append(thread.submit(pulumi.get_stack).result())
 
     testing.run(program)

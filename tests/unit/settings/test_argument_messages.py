@@ -9,9 +9,8 @@ from oxide_components.errors import ConfigError, Problem
 from oxide_components.settings.argument_messages import for_program, with_arguments
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
+from tests.support.bad_settings import BAD
 from tests.support.stack_values import raw
-
-from .test_config_problems import BAD
 
 UNCHANGED = (
     'the pod "podCidr" of cluster.clusterName has maxUnavailable 0 in its location; see '

@@ -12,16 +12,9 @@ import pytest
 import oxide_components as oxide
 from oxide_components.provider.hetzner.deletion_resource import Deletion
 from tests.support.engine import Engine, FailedError
+from tests.support.failed_program import program_failure
+from tests.support.output_arguments import PLANTED, cluster, everything, inputs, output, secret
 from tests.support.recording import Recorder, record, resolve
-from tests.unit.components.assembly.test_composition import _failure
-from tests.unit.components.test_output_arguments import (
-    PLANTED,
-    cluster,
-    everything,
-    inputs,
-    output,
-    secret,
-)
 
 pytestmark = pytest.mark.usefixtures("offline")
 
@@ -126,7 +119,7 @@ def test_one_secret_among_plain_outputs_makes_the_setting_secret(first: str) -> 
 
     found: list[pulumi.Output[Any]] = []
     record(values_are_secret)
-    lines, _ = _failure(lambda: oxide.Cluster("c", {"hetzner_labels": mixed()}))
+    lines, _ = program_failure(lambda: oxide.Cluster("c", {"hetzner_labels": mixed()}))
 
     assert resolve(found[0]) == ({"secret": PLANTED, "plain": "shown"}, True)
     assert "hetzner_labels: [secret] cannot be kept secret" in lines[1]
@@ -181,7 +174,9 @@ def test_a_skipped_source_leaves_usable_outputs_and_a_join_that_pools_reject(
     outputs = {name: output(one) for name, one in clusters[0].outputs.items()}
     join, _ = resolve(outputs["join"])
 
-    lines, created = _failure(lambda: oxide.WorkerPool("batch", {"join": output(join), "count": 1}))
+    lines, created = program_failure(
+        lambda: oxide.WorkerPool("batch", {"join": output(join), "count": 1})
+    )
 
     assert all(resolve(output(one.is_known()))[0] for one in outputs.values())
     assert "None" not in resolve(outputs["endpoint"])[0]
@@ -213,7 +208,7 @@ def test_no_kubernetes_provider_depends_on_a_failed_resource(
         kubernetes.Provider("own", kubeconfig=own.kubeconfig)
 
     monkeypatch.setattr(Recorder, "RegisterResource", register_or_fail)
-    lines, _ = _failure(program)
+    lines, _ = program_failure(program)
 
     assert lines == [
         "the update of the cluster c has stopped, because a resource that it needs has failed or "

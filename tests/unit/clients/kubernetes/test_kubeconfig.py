@@ -5,14 +5,7 @@ import yaml
 
 from oxide_components.clients.kubernetes.kubeconfig import credentials, external_kubeconfig
 from oxide_components.errors import OxideError
-
-RAW = """
-apiVersion: v1
-kind: Config
-clusters: [{name: c, cluster: {server: "https://api.demo.internal:6443", certificate-authority-data: Y2E=}}]
-users: [{name: u, user: {client-certificate-data: Y2VydA==, client-key-data: a2V5}}]
-"""
-CONTROL_PLANES = [("demo-cp-1", "192.0.2.1"), ("demo-cp-2", "192.0.2.2")]
+from tests.support.kubeconfigs import CONTROL_PLANES, RAW
 
 
 def test_no_context_names_the_internal_endpoint() -> None:

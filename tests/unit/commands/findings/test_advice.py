@@ -6,9 +6,7 @@ import pytest
 from hcloud.server_types import ServerType
 
 from oxide_components.clients.hetzner.api import FIREWALL
-from tests.support.surveyed_cluster import NAMES, SurveyedCluster
-from tests.unit.commands.survey.test_status import NOT_READY
-from tests.unit.commands.survey.test_status import demo as demo
+from tests.support.surveyed_cluster import NAMES, NOT_READY, SurveyedCluster
 
 CP_1, CP_2, CP_3, WORKER_1, WORKER_2 = NAMES
 

@@ -1,7 +1,6 @@
 """`oxide diagnose` distinguishes etcd's alarms from a lost quorum."""
 
 from tests.support.surveyed_cluster import NAMES, SurveyedCluster
-from tests.unit.commands.survey.test_status import demo as demo
 
 FULL = "memberID:11 alarm:NOSPACE , memberID:12  alarm:NOSPACE"
 DEFRAG = " && ".join(f"talosctl -n 10.0.0.{last} etcd defrag" for last in (11, 12, 13))

@@ -11,7 +11,6 @@ from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support import production_example
 from tests.support.certificates import kubeconfig
 from tests.support.surveyed_cluster import NAMES, TALOS, SurveyedCluster
-from tests.unit.commands.survey.test_status import demo as demo
 
 CRON_JOB = "kubernetes:batch/v1:CronJob"
 

@@ -9,8 +9,6 @@ import pytest
 from oxide_components.commands.survey import cluster as survey
 from tests.support.stored_objects import APPS, SYSTEM
 
-from .test_status import demo as demo
-
 LABELS = {"k8s-app": "cilium"}
 
 

@@ -2,44 +2,24 @@
 
 import json
 import time
-from collections.abc import Iterator
 from datetime import date
-from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
 from hcloud.firewalls import FirewallRule
 
-from lab.hetzner.settings import Settings
-from lab.hetzner.testing import TOKEN, running
 from oxide_components.clients.hetzner.api import FIREWALL
 from oxide_components.commands.survey.workloads import backups_of
-from oxide_components.common.facts import versions
 from oxide_components.common.facts.firewall_rules import FOR_CURRENT
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL
 from oxide_components.common.facts.versions import TALOS_ENDS, TALOS_PLANNED_END, TALOS_RELEASES
 from tests.support.certificates import day, kubeconfig, talosconfig
 from tests.support.stored_objects import APPS
-from tests.support.surveyed_cluster import NAMES, SECRETS, SurveyedCluster
+from tests.support.surveyed_cluster import NAMES, NOT_READY, SECRETS, SurveyedCluster, set_date
 
 CP_1, CP_2, CP_3, WORKER_1, WORKER_2 = NAMES
-NOT_READY = [{"type": "Ready", "status": "Unknown", "message": "no status"}]
 NO_IMAGE = "Failed to run pre stage: no image"
-
-
-@pytest.fixture
-def demo(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> Iterator[SurveyedCluster]:
-    _set_date(monkeypatch, date(2026, 12, 1))
-    with running(Settings(token=TOKEN, action_seconds=0)) as root:
-        yield SurveyedCluster(root, tmp_path, monkeypatch, capsys)
-
-
-def _set_date(monkeypatch: pytest.MonkeyPatch, today: date) -> None:
-    """Set the date with which the ends of support are compared."""
-    monkeypatch.setattr(versions, "today", lambda: today)
 
 
 def _row(text: str, name: str) -> str:
@@ -321,12 +301,12 @@ def test_an_unsupported_talos_gets_a_warning_and_a_possible_upgrade(
 def test_the_newest_talos_gets_a_warning_when_its_successor_is_overdue(
     demo: SurveyedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    _set_date(monkeypatch, date(2027, 3, 26))
+    set_date(monkeypatch, date(2027, 3, 26))
     text = demo.run("status", "--timeout=20")[1]
     assert "Kubernetes 1.36 until 2027-06-28, Talos 1.14 until its next minor release\n" in text
     assert "warning" not in text
 
-    _set_date(monkeypatch, date(2027, 3, 27))
+    set_date(monkeypatch, date(2027, 3, 27))
     warning = demo.findings()["support"]
     assert "1.15, which was expected in Dec 2026 -> " in warning
     assert "untestedVersions' true`, then " in warning

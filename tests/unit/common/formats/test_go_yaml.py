@@ -9,16 +9,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from oxide_components.common.formats import go_yaml
+from tests.support.ambiguous_yaml import TAKEN_FOR_OTHERS
 
 GOLDEN = Path(__file__).parents[3] / "golden"
 
-TAKEN_FOR_OTHERS = [
-    *("1e3", "4e21", "0o17", "0x_1", "0_x1F", "0b1", "08", "017", "1_000", "+.5", ".5", "1.", "-0"),
-    *("2026-1-5", "2026-01-05", "2026-1-5T3:4:5Z", "2026-12-20 00:00:00", "1:30", "1:30:00.5"),
-    *("yes", "No", "on", "OFF", "y", "N", "true", "~", "null", "", ".inf", "-.INF", ".nan", "<<"),
-    *("=", "-", "?", "a: b", "a #b", " a", "a ", "\u00a0", "\ufeff", "\t", "a\r\nb\n", "'", '"'),
-]
-"""Unquoted strings that a YAML 1.1 or 1.2 parser reads as another type."""
 
 texts = st.one_of(
     st.sampled_from(TAKEN_FOR_OTHERS),

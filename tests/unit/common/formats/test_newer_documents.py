@@ -15,113 +15,13 @@ from oxide_components.common.formats.newer_documents import (
 from oxide_components.errors import ConfigError
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.parsing.stack_file import StackFile
+from tests.support.patch_settings import OLDER_TALOS, document, patches
 from tests.support.stack_values import raw
-from tests.unit.settings.checks.test_node_profiles import OLDER_TALOS, document, patches
+from tests.support.translated_documents import TRANSLATED
 
 MAIN = "version: v1alpha1\nmachine:\n    type: worker\n"
 SYSCTLS = "apiVersion: v1alpha1\nkind: SysctlConfig\nparams:\n  a.b: 1.10 # as typed\n"
 LINK = "apiVersion: v1alpha1\nkind: LinkConfig\nname: eth2\n"
-CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
-
-TRANSLATED: list[tuple[dict[str, Any], dict[str, Any]]] = [
-    (
-        document("KubeletConfig", config={"maxPods": 90}, extraArgs={"v": "4"}),
-        {"machine": {"kubelet": {"extraConfig": {"maxPods": 90}, "extraArgs": {"v": "4"}}}},
-    ),
-    (
-        document("KubeNodeConfig", labels={CONTROL_PLANE: "", "a": "b"}, annotations={"c": "d"}),
-        {"machine": {"nodeLabels": {"a": "b"}, "nodeAnnotations": {"c": "d"}}},
-    ),
-    (
-        document("KubeNodeConfig", taints={CONTROL_PLANE: {"$patch": "delete"}}),
-        {"cluster": {"allowSchedulingOnControlPlanes": True}},
-    ),
-    (
-        document("KubeAPIServerConfig", certExtraSANs=["k.example.com"], env={"A": "b"}),
-        {"cluster": {"apiServer": {"certSANs": ["k.example.com"], "env": {"A": "b"}}}},
-    ),
-    (
-        document("KubeSchedulerConfig", enabled=False, extraArgs={"v": "2"}),
-        {
-            "machine": {"controlPlane": {"scheduler": {"disabled": True}}},
-            "cluster": {"scheduler": {"extraArgs": {"v": "2"}}},
-        },
-    ),
-    (
-        document("KubeControllerManagerConfig", resources={"requests": {"cpu": "1"}}),
-        {"cluster": {"controllerManager": {"resources": {"requests": {"cpu": "1"}}}}},
-    ),
-    (
-        document("KubeAdmissionControlConfig", name="PodSecurity", **{"$patch": "delete"}),
-        {
-            "cluster": {
-                "apiServer": {"admissionControl": [{"name": "PodSecurity", "$patch": "delete"}]}
-            }
-        },
-    ),
-    (
-        document(
-            "KubeAdmissionControlConfig",
-            name="PodSecurity",
-            configuration={"exemptions": {"namespaces": ["kube-system", "storage"]}},
-        ),
-        {
-            "cluster": {
-                "apiServer": {
-                    "admissionControl": [
-                        {
-                            "name": "PodSecurity",
-                            "configuration": {"exemptions": {"namespaces": ["storage"]}},
-                        }
-                    ]
-                }
-            }
-        },
-    ),
-    (
-        document("KubeAuthorizerConfig", name="nodes", type="Node"),
-        {"cluster": {"apiServer": {"authorizationConfig": [{"name": "nodes", "type": "Node"}]}}},
-    ),
-    (
-        document("KubeAuditPolicyConfig", configuration={"kind": "Policy"}),
-        {"cluster": {"apiServer": {"auditPolicy": {"kind": "Policy"}}}},
-    ),
-    (
-        document("KubeCredentialProviderConfig", configuration={"providers": []}),
-        {"machine": {"kubelet": {"credentialProviderConfig": {"providers": []}}}},
-    ),
-    (
-        document("KubeNetworkConfig", dnsDomain="prod.local"),
-        {"cluster": {"network": {"dnsDomain": "prod.local"}}},
-    ),
-    (
-        document("KubeTalosAPIAccessConfig", allowedRoles=["os:reader"]),
-        {
-            "machine": {
-                "features": {
-                    "kubernetesTalosAPIAccess": {"enabled": True, "allowedRoles": ["os:reader"]}
-                }
-            }
-        },
-    ),
-    (
-        document("DiscoveryServiceConfig", name="own", endpoint="https://d.example.com/"),
-        {
-            "cluster": {
-                "discovery": {"registries": {"service": {"endpoint": "https://d.example.com/"}}}
-            }
-        },
-    ),
-    (
-        document("DiscoveryServiceConfig", name="default", **{"$patch": "delete"}),
-        {"cluster": {"discovery": {"enabled": False}}},
-    ),
-    (
-        document("ResolverConfig", hostDNS={"resolveMemberNames": True}),
-        {"machine": {"features": {"hostDNS": {"resolveMemberNames": True}}}},
-    ),
-]
-"""Conflicting documents for control planes, each with the patch that its rejection prints."""
 
 
 def problems(settings: dict[str, Any], **options: Any) -> tuple[str, ...]:

@@ -1,40 +1,19 @@
 """The add-ons' Helm values that running clusters depend on."""
 
 from dataclasses import replace
-from typing import Any, cast
+from typing import Any
 
 import pytest
 
 from oxide_components.common.facts.ports import KUBEPRISM_HOST, KUBEPRISM_PORT
 from oxide_components.components.addons.certificate_approver import RULES
 from oxide_components.components.addons.chart_values import (
-    cloud_controller_values,
-    csi_values,
     metrics_server_values,
 )
-from oxide_components.components.addons.credentials import Credentials
 from oxide_components.settings.checks.helm_values import weaknesses
-from oxide_components.settings.cluster_config import ClusterConfig
+from tests.support.chart_values import CREDENTIALS, controller, csi
 
 pytestmark = pytest.mark.usefixtures("no_hetzner")
-
-CREDENTIALS = Credentials(cast(Any, "hcloud"), cast(Any, "abc"))
-"""The credentials as they resolve once the Secret exists."""
-
-
-def _config(**settings: Any) -> ClusterConfig:
-    args = {"control_planes": 3, "location": "fsn1", "addons": {"cloud_controller": True}}
-    return ClusterConfig.of("demo", {**args, **settings})
-
-
-def controller(**settings: Any) -> dict[str, Any]:
-    return cloud_controller_values(_config(**settings), CREDENTIALS)
-
-
-def csi(control_planes: int = 3, **settings: Any) -> dict[str, Any]:
-    config = _config(control_planes=control_planes, addons={"csi": settings or True})
-    assert config.addons.csi
-    return csi_values(config, config.addons.csi, "4711", CREDENTIALS)
 
 
 def test_the_controller_starts_where_no_network_is_yet() -> None:

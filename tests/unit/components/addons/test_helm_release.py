@@ -13,8 +13,8 @@ from oxide_components.components.addons import helm_release
 from oxide_components.components.addons.helm_release import _refuse_new_weaknesses
 from oxide_components.components.cilium_release import CiliumRelease, CiliumReleaseArgs
 from oxide_components.errors import OxideError
+from tests.support.helm_storage import Storage
 from tests.support.recording import record, resolve
-from tests.unit.clients.kubernetes.test_helm_history import Storage
 
 AUDITED: dict[str, Any] = {"policyAuditMode": True}
 

@@ -1,7 +1,5 @@
 """A cluster that is composed of the components: its wiring, and the arguments that it rejects."""
 
-import asyncio
-import logging
 import re
 from collections import Counter
 from collections.abc import Callable, Iterator
@@ -23,6 +21,8 @@ from oxide_components.settings.schema.declaration import settings_of
 from oxide_components.settings.schema.settings import Settings
 from scripts import spec_types
 from tests.support import recording
+from tests.support.composed_cluster import ADMINS, compose, declare_control_plane
+from tests.support.failed_program import program_failure
 from tests.support.recording import (
     CLIENT_CONFIGURATION,
     FACTS,
@@ -35,49 +35,8 @@ from tests.support.recording import (
 
 pytestmark = pytest.mark.usefixtures("offline")
 
-ADMINS = ["203.0.113.7/32"]
 PATCH = "machine: {sysctls: {vm.swappiness: '1'}}"
 SERVER = "hcloud:index/server:Server"
-
-# As in Pulumi's host: after a program has failed, each of its outputs would log the error.
-logging.getLogger("asyncio").setLevel(logging.CRITICAL)
-
-
-def _plane(name: str = "c", **specs: Any) -> oxide.ControlPlane:
-    """Name the components as a `Cluster` with this name does."""
-    parts: Any = {
-        "network": oxide.Network(f"{name}-network", specs.get("network", {})),
-        "firewall": oxide.Firewall(
-            f"{name}-firewall", {"admin_cidrs": ADMINS, **specs.get("firewall", {})}
-        ),
-        "image": oxide.Image(specs.get("image_name", f"{name}-image"), specs.get("image", {})),
-        "secrets": oxide.TalosSecrets(f"{name}-secrets", specs.get("secrets", {})),
-        "cluster_name": name,
-        "count": 1,
-    }
-    return oxide.ControlPlane(f"{name}-cp", parts | specs.get("plane", {}))
-
-
-def _compose(name: str = "c", **specs: Any) -> oxide.ControlPlane:
-    plane = _plane(name, **specs)
-    for pool, spec in specs.get("pools", {"worker": {"count": 1}}).items():
-        oxide.WorkerPool(f"{name}-{pool}", {"control_plane": plane, "name": pool, **spec})
-    oxide.CiliumRelease(f"{name}-cilium", {"control_plane": plane, **specs.get("cilium", {})})
-    return plane
-
-
-def _failure(program: Callable[[], object]) -> tuple[list[str], list[str]]:
-    """Return the lines of the program's error, and the resources that it has created."""
-    recorder = recording.prepare()
-    with pytest.raises(pulumi.RunError) as failure:
-        pulumi.runtime.test(lambda: program() and None)()
-    # Open requests must end here: they could still create resources, or fail the next test.
-    loop = recording._loop()
-    while tasks := asyncio.all_tasks(loop):
-        assert loop.run_until_complete(asyncio.wait(tasks, timeout=30))[0]
-    created = [one for one in recorder.registrations if one.custom]
-    names = [one.name for one in created if not one.type.startswith("pulumi:providers:")]
-    return str(failure.value).split("\n  "), names
 
 
 def _comparable(recorder: Recorder) -> Counter[str]:
@@ -133,7 +92,7 @@ def test_a_composed_cluster_has_the_resources_inputs_and_order_of_a_cluster() ->
         "cilium": {"encryption": "ipsec"},
     }
     expected = _comparable(record(lambda: oxide.Cluster("c", whole) and None))
-    composed = _comparable(record(lambda: _compose(**specs) and None))
+    composed = _comparable(record(lambda: compose(**specs) and None))
 
     assert len(expected) > 60
     assert sorted(composed - expected) == sorted(expected - composed) == []
@@ -157,8 +116,8 @@ def test_every_setting_is_an_argument_of_one_component() -> None:
 
 
 def test_one_message_names_the_problems_of_all_components() -> None:
-    (head, *problems), created = _failure(
-        lambda: _compose(
+    (head, *problems), created = program_failure(
+        lambda: compose(
             network={"pod_cidr": "pods"},
             firewall={"admin_cidrs": ["0.0.0.0/0"]},
             secrets={"contract": "v1.13"},
@@ -222,7 +181,7 @@ def test_one_message_names_the_problems_of_all_components() -> None:
     ],
 )
 def test_an_argument_that_cannot_work_is_rejected(specs: dict[str, Any], problem: str) -> None:
-    lines, _ = _failure(lambda: _compose(**specs))
+    lines, _ = program_failure(lambda: compose(**specs))
 
     assert problem in "\n".join(lines)
 
@@ -245,7 +204,7 @@ def test_an_argument_that_cannot_work_is_rejected(specs: dict[str, Any], problem
     ],
 )
 def test_a_key_of_the_standalone_form_is_one_problem(specs: dict[str, Any], problem: str) -> None:
-    (_, line), _ = _failure(lambda: _compose(**specs))
+    (_, line), _ = program_failure(lambda: compose(**specs))
 
     assert re.match(problem, line), line
 
@@ -258,7 +217,7 @@ def test_a_key_of_the_composed_form_is_one_problem() -> None:
         "network_zone": "eu-central",
         **subnets,
     }
-    (_, line), _ = _failure(lambda: oxide.Network("n", {**args, "ipv6": False}))
+    (_, line), _ = program_failure(lambda: oxide.Network("n", {**args, "ipv6": False}))
 
     assert line.startswith("Network n:ipv6: the argument is not supported by a standalone")
 
@@ -270,7 +229,7 @@ def test_talos_and_api_can_be_nested() -> None:
         "api": {"load_balancer": "private"},
     }
     plain, one, other = (
-        _comparable(record(lambda: _compose(plane=args) and None))  # noqa: B023
+        _comparable(record(lambda: compose(plane=args) and None))  # noqa: B023
         for args in ({}, flat, nested)
     )
 
@@ -279,17 +238,20 @@ def test_talos_and_api_can_be_nested() -> None:
 
 def test_all_components_need_the_same_hetzner_project() -> None:
     def program() -> None:
-        plane, other = _plane(), pulumi.ResourceOptions(providers=[hcloud.Provider("other")])
+        plane, other = (
+            declare_control_plane(),
+            pulumi.ResourceOptions(providers=[hcloud.Provider("other")]),
+        )
         oxide.WorkerPool("far", {"control_plane": plane, "count": 1}, other)
         oxide.CiliumRelease("cilium", {"control_plane": plane})
 
-    (_, line), _ = _failure(program)
+    (_, line), _ = program_failure(program)
 
     assert "the hcloud provider differs from that of WorkerPool far" in line
 
 
 def test_an_incomplete_cluster_fails_the_program_and_creates_nothing() -> None:
-    (line,), created = _failure(_plane)
+    (line,), created = program_failure(declare_control_plane)
 
     assert "is not part of a complete cluster" in line
     assert created == []
@@ -297,10 +259,10 @@ def test_an_incomplete_cluster_fails_the_program_and_creates_nothing() -> None:
 
 def test_the_error_of_a_program_that_fails_midway_is_not_hidden() -> None:
     def program() -> None:
-        hcloud.Volume("data", size=_plane().endpoint.apply(len))
+        hcloud.Volume("data", size=declare_control_plane().endpoint.apply(len))
         raise pulumi.RunError("the user's own error")
 
-    assert _failure(program) == (["the user's own error"], [])
+    assert program_failure(program) == (["the user's own error"], [])
 
 
 @pytest.mark.parametrize("blocks", [False, True], ids=["directly", "after a blocking call"])
@@ -308,12 +270,12 @@ def test_a_pool_after_cilium_stops_the_update_before_the_roster_removes_its_work
     blocks: bool,
 ) -> None:
     def program() -> None:
-        plane = _compose()
+        plane = compose()
         if blocks:
             hcloud.get_images(with_selector="os=talos")
         oxide.WorkerPool("late", {"control_plane": plane, "count": 1})
 
-    (line,), created = _failure(program)
+    (line,), created = program_failure(program)
 
     assert line.startswith("WorkerPool late is declared after the CiliumRelease")
     assert created == []
@@ -321,7 +283,7 @@ def test_a_pool_after_cilium_stops_the_update_before_the_roster_removes_its_work
 
 def test_a_program_can_reuse_its_arguments_for_the_next_pool() -> None:
     def program() -> None:
-        plane = _plane()
+        plane = declare_control_plane()
         args: Any = {"control_plane": plane, "count": 2, "without": []}
         oxide.WorkerPool("db", args)
         args["count"] = 3
@@ -341,7 +303,7 @@ def test_renaming_cilium_or_the_image_deletes_nothing() -> None:
         access: Any = {"metadata_access": [{"namespace": "csi", "labels": {"app": "csi"}}]}
 
         def program() -> None:
-            plane = _plane(image_name=name)
+            plane = declare_control_plane(image_name=name)
             oxide.CiliumRelease(name, {"control_plane": plane, **access})
 
         return {one.urn: one for one in record(program).registrations if one.custom}
@@ -358,11 +320,11 @@ def test_a_pool_cannot_switch_between_control_plane_and_join() -> None:
     """Its servers would stay, while the roster of the old form wipes them."""
 
     def joined() -> None:
-        oxide.WorkerPool("c-db", {"join": _compose(pools={}).join, "name": "db", "count": 1})
+        oxide.WorkerPool("c-db", {"join": compose(pools={}).join, "name": "db", "count": 1})
 
     one, other = (
         record(program).named("c-db-1-deletion")
-        for program in (joined, lambda: _compose(pools={"db": {"count": 1}}) and None)
+        for program in (joined, lambda: compose(pools={"db": {"count": 1}}) and None)
     )
 
     assert one.urn == other.urn
@@ -383,7 +345,7 @@ def test_a_pool_cannot_get_a_new_name() -> None:
 
 
 def _named_pool(name: str) -> None:
-    _compose(pools={"db": {"name": name, "count": 1}})
+    compose(pools={"db": {"name": name, "count": 1}})
 
 
 def _refusals(*deletions: recording.Registration) -> list[str]:
@@ -405,7 +367,7 @@ def test_a_provider_that_new_cas_would_replace_is_rejected(
     kubeconfig_of: Callable[[oxide.ControlPlane], pulumi.Output[str]], is_early: bool
 ) -> None:
     def program() -> None:
-        plane = _plane(plane={"credentials": {"generation": 2}})
+        plane = declare_control_plane(plane={"credentials": {"generation": 2}})
         steps = [
             lambda: oxide.CiliumRelease("cilium", {"control_plane": plane}),
             lambda: kubernetes.Provider("apps", kubeconfig=kubeconfig_of(plane)),
@@ -413,15 +375,15 @@ def test_a_provider_that_new_cas_would_replace_is_rejected(
         for step in reversed(steps) if is_early else steps:
             step()
 
-    (line,), _ = _failure(program)
+    (line,), _ = program_failure(program)
 
     assert "apps has no cluster_identifier" in line
 
 
 def test_a_provider_of_a_different_cluster_needs_no_identifier() -> None:
     def program() -> None:
-        _compose("a", plane={"credentials": {"generation": 2}})
-        other = _compose("b", plane={"credentials": {"generation": 1}})
+        compose("a", plane={"credentials": {"generation": 2}})
+        other = compose("b", plane={"credentials": {"generation": 1}})
         kubernetes.Provider("apps", kubeconfig=other.kubeconfig)
 
     provider = record(program).named("apps")
@@ -434,7 +396,7 @@ def test_outputs_and_dependencies_work_before_the_cluster_is_complete() -> None:
     early: list[pulumi.Output[str]] = []
 
     def program() -> None:
-        plane = _plane()
+        plane = declare_control_plane()
         early.append(plane.provider_kubeconfig)
         after = pulumi.ResourceOptions(depends_on=[plane])
         pool = oxide.WorkerPool("worker", {"control_plane": plane, "count": 1}, after)
@@ -457,29 +419,31 @@ def test_outputs_and_dependencies_work_before_the_cluster_is_complete() -> None:
 def test_an_exported_component_does_not_show_its_arguments() -> None:
     planes: list[oxide.ControlPlane] = []
     patches = ["machine: {env: {TOKEN: planted-in-a-patch}}"]
-    record(lambda: planes.append(_compose(plane={"config_patches": patches})))
+    record(lambda: planes.append(compose(plane={"config_patches": patches})))
 
     assert "planted-in-a-patch" not in str(massage(planes[0], []))
 
 
 def test_two_composed_clusters_share_a_program_but_no_component() -> None:
-    recorder = record(lambda: _compose("a") and _compose("b", pools={}) and None)
+    recorder = record(lambda: compose("a") and compose("b", pools={}) and None)
     servers = sorted(one.inputs["name"] for one in recorder.of_type(SERVER))
 
     assert servers == ["a-cp-1", "a-worker-1", "b-cp-1"]
     assert len({one.urn for one in recorder.registrations}) == len(recorder.registrations)
 
     def sharing() -> None:
-        spec: Any = _compose("a").spec
-        _compose("b", plane={"secrets": spec["secrets"]})
+        spec: Any = compose("a").spec
+        compose("b", plane={"secrets": spec["secrets"]})
 
-    (_, line), _ = _failure(sharing)
+    (_, line), _ = program_failure(sharing)
     assert "secrets: the argument is part of a different cluster" in line
 
 
 def test_two_composed_clusters_cannot_both_have_the_name_of_the_stack() -> None:
     unnamed = {"cluster_name": None}
-    (line,), _ = _failure(lambda: _compose("a", plane=unnamed) and _compose("b", plane=unnamed))
+    (line,), _ = program_failure(
+        lambda: compose("a", plane=unnamed) and compose("b", plane=unnamed)
+    )
 
     assert line.startswith("ControlPlane b-cp:cluster_name: test is also the name of the cluster")
 
@@ -489,7 +453,7 @@ def test_two_composed_clusters_cannot_both_have_the_name_of_the_stack() -> None:
     ["Network", "Firewall", "Image", "TalosSecrets", "ControlPlane", "WorkerPool", "CiliumRelease"],
 )
 def test_options_in_place_of_the_arguments_are_rejected(name: str) -> None:
-    (line,), _ = _failure(lambda: getattr(oxide, name)("one", pulumi.ResourceOptions()))
+    (line,), _ = program_failure(lambda: getattr(oxide, name)("one", pulumi.ResourceOptions()))
 
     assert line.startswith(f"{name} one: `args` has the type ResourceOptions")
 
@@ -509,7 +473,7 @@ def test_options_in_place_of_the_arguments_are_rejected(name: str) -> None:
     ],
 )
 def test_wrong_explicit_arguments_get_one_message(component: Any, args: Any, problems: int) -> None:
-    (_, *lines), created = _failure(lambda: component("one", args))
+    (_, *lines), created = program_failure(lambda: component("one", args))
 
     assert len(lines) == problems, lines
     assert all(line.startswith(f"{component.__name__} one:") for line in lines)

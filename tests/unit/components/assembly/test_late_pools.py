@@ -17,10 +17,10 @@ from oxide_components.components.assembly import composition
 from oxide_components.provider.identity import cluster_identity as identity
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
 from tests.support import recording
+from tests.support.composed_cluster import compose, declare_control_plane
 from tests.support.engine import Engine, FailedError
+from tests.support.failed_program import program_failure
 from tests.support.recording import record
-
-from .test_composition import _compose, _failure, _plane
 
 pytestmark = pytest.mark.usefixtures("offline")
 
@@ -32,20 +32,20 @@ def _short_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_a_program_that_fails_before_its_last_pool_creates_nothing() -> None:
     def program() -> None:
-        _compose()
+        compose()
         raise pulumi.RunError("the user's own error")
 
-    assert _failure(program) == (["the user's own error"], [])
+    assert program_failure(program) == (["the user's own error"], [])
 
 
 def test_a_slow_program_is_awaited() -> None:
     def program() -> None:
-        plane, end = _compose(), time.monotonic() + 2
+        plane, end = compose(), time.monotonic() + 2
         while time.monotonic() < end:
             hcloud.get_images(with_selector="os=talos")
         oxide.WorkerPool("late", {"control_plane": plane, "count": 1})
 
-    (line,), created = _failure(program)
+    (line,), created = program_failure(program)
 
     assert line.startswith("WorkerPool late is declared after the CiliumRelease")
     assert created == []
@@ -53,7 +53,7 @@ def test_a_slow_program_is_awaited() -> None:
 
 def test_an_asynchronous_program_is_awaited() -> None:
     async def program() -> None:
-        plane = _compose()
+        plane = compose()
         for _ in range(20):
             await asyncio.sleep(0.1)
         oxide.WorkerPool("late", {"control_plane": plane, "count": 1})
@@ -74,7 +74,7 @@ def test_an_asynchronous_program_is_awaited() -> None:
 
 def test_an_incomplete_program_that_exits_with_0_fails() -> None:
     """After a success, Pulumi would delete the whole cluster."""
-    (line,), _ = _failure(lambda: _plane() and sys.exit(0))
+    (line,), _ = program_failure(lambda: declare_control_plane() and sys.exit(0))
 
     assert "is not part of a complete cluster" in line
 
@@ -88,7 +88,7 @@ def test_a_program_that_waits_for_its_cluster_runs_but_removes_only_an_empty_poo
 ) -> None:
     def waiting(**pools: int) -> dict[str, Any]:
         def program() -> None:
-            plane = _compose(pools={name: {"count": count} for name, count in pools.items()})
+            plane = compose(pools={name: {"count": count} for name, count in pools.items()})
             hcloud.get_images(with_selector=plane.endpoint)
 
         return _identity(program)
@@ -96,7 +96,7 @@ def test_a_program_that_waits_for_its_cluster_runs_but_removes_only_an_empty_poo
     monkeypatch.setattr(identity, "client_problem", lambda _: None)
     monkeypatch.setattr(identity, "config_refusals", lambda *_: [])
     both, without = waiting(web=1, db=1), waiting(web=1)
-    empty, ended = waiting(web=1, db=0), _identity(lambda: _compose(pools={"web": {"count": 1}}))
+    empty, ended = waiting(web=1, db=0), _identity(lambda: compose(pools={"web": {"count": 1}}))
     monkeypatch.delenv("HCLOUD_TOKEN")
     engine = Engine(ClusterIdentity)
     engine.up(both)

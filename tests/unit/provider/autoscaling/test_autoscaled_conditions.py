@@ -8,9 +8,8 @@ from oxide_components.errors import OxideError
 from oxide_components.provider.autoscaling.autoscaled_pool import AutoscaledPoolLifeCycle
 from oxide_components.provider.nodes.wait_conditions import ConditionCheck
 from tests.support.by_text import ByText
+from tests.support.fake_autoscaled_pool import GROUP, Pool
 from tests.support.living import Living
-
-from .test_autoscaled_pool import GROUP, Pool
 
 CONDITION = {"resource": "volumes", "json_path": "{.status.health}", "value": "ok", "timeout": 60}
 

@@ -2,141 +2,21 @@
 Outdated nodes of an autoscaled pool are replaced one by one, and all are deleted with the pool.
 """
 
-import json
 import time
-from collections.abc import Iterable
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from requests import ConnectTimeout
 
-from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL, node_group
 from oxide_components.engine.life_cycle import UnfinishedError
 from oxide_components.engine.properties import dump
 from oxide_components.errors import OxideError
-from oxide_components.provider import cluster_access
 from oxide_components.provider.autoscaling import autoscaled_pool, pending_pods
 from oxide_components.provider.autoscaling.autoscaled_pool import AutoscaledPoolLifeCycle
 from tests.support.by_text import ByText
-from tests.support.living import Living
-from tests.unit.provider.nodes.actions.test_waits import _not_ready
-
-GROUP = node_group("demo", "worker")
-
-
-def server(name: str, address: str, config: str = "", network: int = 7) -> Any:
-    """A Hetzner server. With a config, it is one that the autoscaler created."""
-    made = {NODE_GROUP_LABEL: "demo-worker", "pool": "worker", "config": config} if config else {}
-    made["cluster"] = "demo"
-    link = SimpleNamespace(network=SimpleNamespace(id=network), ip=address)
-    id_ = int(name.rsplit("-", 1)[1])
-    found = SimpleNamespace(id=id_, name=name, labels=made, private_net=[link], protection={})
-
-    def update(*, labels: dict[str, str]) -> Any:
-        found.labels = labels
-        return found
-
-    found.update = update
-    found.reload = lambda: None
-    found.status = "running"
-    return found
-
-
-def autoscaler(most: int, groups: Iterable[str]) -> dict[str, Any]:
-    """The autoscaler's pod."""
-    command = [f"--nodes=0:{most}:cx33:nbg1:{group}" for group in groups]
-    return {"metadata": {"name": "autoscaler-1"}, "spec": {"containers": [{"command": command}]}}
-
-
-class Pool:
-    """The fake cluster's three workers as autoscaled nodes. All but the last have an old config."""
-
-    def __init__(self, living: Living, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.living, self.cluster = living, living.cluster
-        self.servers = [
-            server(f"demo-worker-{i}", f"10.0.1.{i}", "old" if i < 3 else "new") for i in (1, 2, 3)
-        ]
-        self.serves: list[str] = []
-        """The node groups that the autoscaler manages. Empty if it has no Deployment."""
-        self.replicas = 1
-        self.most = 5
-        self.autoscalers: list[Any] = []
-        """Its pods."""
-        self.pods: dict[str, Any] = {}
-        """Pods on nodes."""
-        self.is_silent = False
-        """Whether Hetzner is unreachable."""
-        fakes: Any = self.cluster
-        fakes.request = self._request
-        self._others, fakes.items = self.cluster.items, self._items
-        monkeypatch.setattr(cluster_access, "Talosctl", lambda _: self.cluster)
-        monkeypatch.setattr(autoscaled_pool, "KubernetesApi", lambda *_, **__: self.cluster)
-        hetzner = SimpleNamespace(servers=SimpleNamespace(get_all=self._listed))
-        monkeypatch.setattr(hetzner_api, "client", lambda *_: hetzner)
-        monkeypatch.setattr(autoscaled_pool, "remove_server", self._remove)
-
-    def _listed(self, **_selector: Any) -> list[Any]:
-        if self.is_silent:
-            raise ConnectTimeout("timed out")
-        # A user has renamed it.
-        control_plane = server("office-1", "10.0.0.11")
-        control_plane.labels = naming.labels("demo", pool="cp", index=1)
-        return [control_plane, *self.servers]
-
-    def _remove(self, server: Any) -> None:
-        self.servers.remove(server)
-        self.cluster.done.append(f"remove {server.name}")
-
-    def _request(self, method: str, path: str, patch: Any = None, *_: str) -> tuple[int, bytes]:
-        if method == "DELETE":
-            self.cluster.done.append(f"delete pod {path.rpartition('/pods/')[2]}")
-            return 200, b"{}"
-        assert path.endswith("/deployments/cluster-autoscaler")
-        if not self.serves:
-            return 404, b""
-        if method == "PATCH":
-            (container,) = patch["spec"]["template"]["spec"]["containers"]
-            self.serves = [one.rpartition(":")[2] for one in container["command"]]
-            self.replicas = patch["spec"]["replicas"]
-            served = ", ".join(self.serves) if self.replicas else "nothing"
-            self.cluster.done.append(f"the autoscaler serves {served}")
-        return 200, json.dumps(self._deployment()).encode()
-
-    def _items(self, path: str) -> list[dict[str, Any]]:
-        if "/deployments?" in path:
-            return [self._deployment()] if self.serves else []
-        if path.startswith("/api/v1/nodes?labelSelector=hcloud"):
-            found = self._others("/api/v1/nodes")
-            return [node for node in found if "-worker-" in node["metadata"]["name"]]
-        if path.endswith("labelSelector=app%3Dcluster-autoscaler"):
-            return self.autoscalers
-        if (name := path.rpartition("spec.nodeName%3D")[2]) in self.pods:
-            return [self.pods[name]]
-        return self._others(path)
-
-    def _deployment(self) -> dict[str, Any]:
-        return {"spec": {"replicas": self.replicas, "template": autoscaler(self.most, self.serves)}}
-
-    def props(self, **changes: Any) -> dict[str, Any]:
-        known = self.living.props("demo-cp-1")
-        return {
-            **{key: known[key] for key in ("cluster_name", "control_planes")},
-            "pool": "worker",
-            "config": "new",
-            "held": "",
-            "option": f"0:{self.most}:cx33:nbg1:{GROUP}",
-            "kubeconfig": "planted-kubeconfig",
-            "talosconfig": "planted-talosconfig",
-            "drain_timeout": 60.0,
-            "node_timeout": 60.0,
-            "max_unavailable": 1.0,
-            "skip_nodes": [],
-            "urn": "",
-            **changes,
-        }
+from tests.support.fake_autoscaled_pool import GROUP, Pool, autoscaler, server
+from tests.support.living import Living, set_not_ready
 
 
 @pytest.fixture
@@ -205,7 +85,7 @@ def test_outdated_nodes_that_are_out_of_service_are_replaced_first(
 ) -> None:
     _label_as_autoscaled(pool)
     for index in not_ready:
-        _not_ready(pool.living, f"demo-worker-{index}")
+        set_not_ready(pool.living, f"demo-worker-{index}")
     for index in cordoned:
         pool.cluster.set_unschedulable(f"demo-worker-{index}", True)
     props = pool.props()
@@ -217,7 +97,7 @@ def test_outdated_nodes_that_are_out_of_service_are_replaced_first(
 
 def test_the_advice_for_a_new_node_that_is_not_ready_suits_an_autoscaled_node(pool: Pool) -> None:
     _label_as_autoscaled(pool)
-    _not_ready(pool.living, "demo-worker-3")
+    set_not_ready(pool.living, "demo-worker-3")
     props = pool.props()
 
     with pytest.raises(OxideError, match="`hcloud server delete 3`") as caught:

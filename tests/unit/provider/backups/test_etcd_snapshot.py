@@ -1,6 +1,5 @@
 """The etcd snapshot before an upgrade: where it is stored, and that no upgrade runs without it."""
 
-import hashlib
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,10 +14,8 @@ from oxide_components.errors import OxideError
 from oxide_components.provider.backups import etcd_snapshot
 from oxide_components.provider.nodes.inputs import ChangeInputs
 from tests.support.by_text import this_run
+from tests.support.etcd_files import SNAPSHOT
 from tests.support.object_storage import ACCESS_KEY, REGION, SECRET_KEY, object_storage
-
-_DATA = bytes(16) + bytes.fromhex("edda0ced") + bytes(492)
-SNAPSHOT = _DATA + hashlib.sha256(_DATA).digest()
 
 
 class FakeTalosctl:

@@ -23,7 +23,7 @@ from oxide_components.provider.identity.cluster_identity import ClusterIdentityL
 from tests.support import recording
 from tests.support.by_text import ByText, this_run
 from tests.support.hetzner_steps import client, finish, new_server
-from tests.unit.provider.identity.test_cluster_identity import BORN
+from tests.support.identities import BORN
 
 SCHEMATIC = "376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba"
 CLUSTER = {"cluster": "demo", "managed-by": "oxide"}

@@ -17,7 +17,7 @@ from oxide_components.provider.identity.cluster_identity import ClusterIdentityL
 from tests.support import recording
 from tests.support.by_text import ByText, this_run
 from tests.support.hetzner_steps import client
-from tests.unit.provider.identity.test_cluster_identity import BORN
+from tests.support.identities import BORN
 
 KEY = {"cluster_name": "demo", "uid": "own", "urn": ""}
 LIFE = ByText(SshKeyLifeCycle())

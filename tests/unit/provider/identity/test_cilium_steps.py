@@ -3,8 +3,7 @@
 import pytest
 
 from oxide_components.provider.identity import cluster_identity as identity
-
-from .test_cluster_identity import BORN, provider
+from tests.support.identities import BORN, provider
 
 
 def test_a_skipped_minor_version_is_rejected_with_steps_that_work(

@@ -12,34 +12,9 @@ from oxide_components.provider.identity import cluster_identity as identity
 from oxide_components.provider.identity import refusals as identity_refusals
 from oxide_components.provider.identity.cluster_identity import (
     ClusterIdentity,
-    ClusterIdentityLifeCycle,
 )
-from tests.support.by_text import ByText
 from tests.support.engine import Engine, FailedError
-
-BORN: dict[str, Any] = {
-    "cluster_name": "demo",
-    "network_cidr": "10.0.0.0/21",
-    "control_subnet_cidr": "10.0.0.0/24",
-    "worker_subnet_cidr": "10.0.1.0/24",
-    "pod_cidr": "10.0.16.0/20",
-    "service_cidr": "10.0.8.0/21",
-    "node_cidr_mask_size": 25,
-    "network_zone": "eu-central",
-    "access": "public",
-    "worker_access": "public",
-    "network_id": 0,
-    "routing_mode": "tunnel",
-    "talos_version": "v1.13.4",
-    "kubernetes_version": None,
-    "cilium_version": None,
-    "untested_versions": False,
-    "contract": None,
-    "detect_admin_cidrs": False,
-    "admin_cidrs": None,
-}
-
-provider = ByText(ClusterIdentityLifeCycle())
+from tests.support.identities import BORN, provider
 
 
 @pytest.fixture(autouse=True)

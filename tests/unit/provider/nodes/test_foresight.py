@@ -8,13 +8,12 @@ from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes.inputs import NodeInputs
 from oxide_components.provider.nodes.preview import restarts as foresight
-
-from .test_rescheduling import OLD, Api, _node, _pod
+from tests.support.scheduling import OLD, Api, node_object, pod_object
 
 
 def _warnings(monkeypatch, other):
     warnings = []
-    monkeypatch.setattr(foresight, "KubernetesApi", lambda *_: Api([_pod()], [other]))
+    monkeypatch.setattr(foresight, "KubernetesApi", lambda *_: Api([pod_object()], [other]))
     monkeypatch.setattr(foresight, "log_warning", lambda _urn, text: warnings.append(text))
     names = {"cluster_name": "demo", "node_name": OLD, "role": "worker", "pool": "db"}
     foresight.foresee_restart(NodeInputs(**names, kubeconfig="known", run=Run()))
@@ -22,7 +21,7 @@ def _warnings(monkeypatch, other):
 
 
 def test_a_node_that_is_not_ready_causes_a_warning(monkeypatch):
-    other = _node("other") | {"status": {}}
+    other = node_object("other") | {"status": {}}
 
     (warning,) = _warnings(monkeypatch, other)
 
@@ -30,11 +29,11 @@ def test_a_node_that_is_not_ready_causes_a_warning(monkeypatch):
 
 
 def test_a_node_that_was_just_uncordoned_causes_no_warning(monkeypatch):
-    assert _warnings(monkeypatch, _node("other", "nbg1", CORDON["key"])) == []
+    assert _warnings(monkeypatch, node_object("other", "nbg1", CORDON["key"])) == []
 
 
 def test_only_a_cordon_of_the_user_rejects_the_restart(monkeypatch):
-    other = _node("other", "nbg1", CORDON["key"])
+    other = node_object("other", "nbg1", CORDON["key"])
     other["spec"]["unschedulable"] = True
     with pytest.raises(OxideError, match="kubectl uncordon other"):
         _warnings(monkeypatch, other)

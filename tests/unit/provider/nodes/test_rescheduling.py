@@ -1,11 +1,9 @@
 """Which pods would be unschedulable, according to the constraints that the scheduler reads."""
 
-from collections.abc import Mapping
 from typing import Any
 
 import pytest
 
-from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.kubernetes.scheduling import Place
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL
 from oxide_components.common.facts.nodes import PlannedNode
@@ -18,64 +16,16 @@ from oxide_components.provider.nodes.rescheduling import (
     Placement,
     placement,
 )
-
-LOCATION, REGION = "csi.hetzner.cloud/location", "topology.kubernetes.io/region"
-ZONE = "topology.kubernetes.io/zone"
-OLD = "demo-db-1"
-
-
-def _terms(*values: str, key: str = LOCATION, operator: str = "In") -> list[dict[str, Any]]:
-    return [{"matchExpressions": [{"key": key, "operator": operator, "values": list(values)}]}]
-
-
-def _node(name: str, location: str = "fsn1", *taints: str, **labels: str) -> dict[str, Any]:
-    return {
-        "metadata": {
-            "name": name,
-            "labels": {LOCATION: location, REGION: location, ZONE: f"{location}-dc3", **labels},
-        },
-        "spec": {"taints": [{"key": key, "effect": "NoSchedule"} for key in taints]},
-        "status": {"conditions": [{"type": "Ready", "status": "True"}]},
-    }
-
-
-def _pod(name: str = "db-0", claim: str = "", **spec: Any) -> dict[str, Any]:
-    volumes = [{"persistentVolumeClaim": {"claimName": claim}}] if claim else []
-    owner = {"kind": "StatefulSet", "controller": True}
-    metadata = {"name": name, "namespace": "shop", "ownerReferences": [owner]}
-    return {"metadata": metadata, "spec": {"volumes": volumes, **spec}}
-
-
-def _volume(claim: str, location: str = "nbg1", phase: str = "Bound") -> dict[str, Any]:
-    return {
-        "spec": {
-            "claimRef": {"namespace": "shop", "name": claim},
-            "nodeAffinity": {"required": {"nodeSelectorTerms": _terms(location)}},
-        },
-        "status": {"phase": phase},
-    }
-
-
-class Api(KubernetesApi):
-    """A cluster whose worker in Nuremberg is being removed."""
-
-    def __init__(self, pods: list[Any], nodes: list[Any], volumes: list[Any] | None = None) -> None:
-        self.answers: Mapping[str, list[Any]] = {
-            "/api/v1/nodes": [_node(OLD, "nbg1", pool="db"), *nodes],
-            "/api/v1/persistentvolumes": [_volume("data")] if volumes is None else volumes,
-            f"/api/v1/pods?fieldSelector=spec.nodeName%3D{OLD}": pods,
-        }
-        self.groups: list[str] = []
-        self.silent = 0
-
-    def items(self, path: str) -> list[Any]:
-        if self.silent:
-            self.silent -= 1
-            raise ApiUnavailableError("timed out")
-        if "deployments" in path:
-            container = {"command": ["/cluster-autoscaler", *self.groups]}
-            return [{"spec": {"template": {"spec": {"containers": [container]}}}}]
-        return self.answers[path]
+from tests.support.scheduling import (
+    LOCATION,
+    OLD,
+    ZONE,
+    Api,
+    node_object,
+    pod_object,
+    selector_terms,
+    volume_object,
+)
 
 
 def _left(api: Api, *coming: Place) -> Placement:
@@ -90,17 +40,17 @@ def _answer(api: Api, change: Change | None = None, *, comes_back: bool = False)
 @pytest.mark.parametrize(
     ("others", "needs"),
     [
-        ([_node("demo-worker-1", "nbg1")], None),
-        ([_node("demo-worker-1")], f"PVC data needs {LOCATION}=nbg1"),
-        ([_node("demo-worker-1"), _node("demo-cp-1", "nbg1", "cp")], "PVC data"),
+        ([node_object("demo-worker-1", "nbg1")], None),
+        ([node_object("demo-worker-1")], f"PVC data needs {LOCATION}=nbg1"),
+        ([node_object("demo-worker-1"), node_object("demo-cp-1", "nbg1", "cp")], "PVC data"),
         # Without workers, control planes become schedulable at the end of the run.
-        ([_node("demo-cp-1", "nbg1", "cp")], None),
-        ([_node("demo-cp-1", "fsn1", "cp")], "PVC data"),
+        ([node_object("demo-cp-1", "nbg1", "cp")], None),
+        ([node_object("demo-cp-1", "fsn1", "cp")], "PVC data"),
     ],
     ids=["same-location", "elsewhere", "tainted", "workers-0", "workers-0-elsewhere"],
 )
 def test_a_volume_binds_its_pod_to_a_location(others: list[Any], needs: str | None) -> None:
-    found = _left(Api([_pod(claim="data")], others))
+    found = _left(Api([pod_object(claim="data")], others))
 
     reason = found.never_reason()
 
@@ -111,7 +61,7 @@ def test_a_volume_binds_its_pod_to_a_location(others: list[Any], needs: str | No
 
 
 def _other(*taints: str, ready: str = "True", **spec: Any) -> dict[str, Any]:
-    node = _node("demo-worker-1", "nbg1", *taints, **{"oxide/pool": "worker"})
+    node = node_object("demo-worker-1", "nbg1", *taints, **{"oxide/pool": "worker"})
     node["spec"].update(spec)
     node["status"]["conditions"][0]["status"] = ready
     return node
@@ -134,7 +84,7 @@ def _other(*taints: str, ready: str = "True", **spec: Any) -> dict[str, Any]:
 def test_broken_nodes_are_not_the_same_as_no_nodes(
     other: dict[str, Any], answer: Answer, problem: str, comes_back: bool
 ) -> None:
-    api = Api([_pod()], [_node("demo-cp-1", "nbg1", "cp"), other])
+    api = Api([pod_object()], [node_object("demo-cp-1", "nbg1", "cp"), other])
     found = placement(api, [OLD], comes_back=comes_back)
 
     assert [one.answer for one in found.verdicts] == [answer]
@@ -143,33 +93,35 @@ def test_broken_nodes_are_not_the_same_as_no_nodes(
 
 
 def test_a_pod_moves_to_a_node_whose_taint_it_tolerates() -> None:
-    pod = _pod(tolerations=[{"key": "gpu", "operator": "Exists"}])
+    pod = pod_object(tolerations=[{"key": "gpu", "operator": "Exists"}])
 
     assert _answer(Api([pod], [_other("gpu")])) is Answer.YES
 
 
 def test_a_node_that_is_removed_too_accepts_no_pods() -> None:
-    assert _answer(Api([_pod()], [_other()]), Change(leaving=["demo-worker-1"])) is Answer.NEVER
+    assert (
+        _answer(Api([pod_object()], [_other()]), Change(leaving=["demo-worker-1"])) is Answer.NEVER
+    )
 
 
 def test_a_worker_without_a_node_object_is_broken_and_not_absent() -> None:
     missing = PlannedNode(name="demo-worker-1", role="worker", pool="worker", index=1)
-    found = placement(Api([_pod()], []), [OLD], Change(staying=[missing]))
+    found = placement(Api([pod_object()], []), [OLD], Change(staying=[missing]))
 
     assert "demo-worker-1 is not in the cluster" in str(found.not_now_reason())
 
 
 def test_the_last_workers_can_be_removed_unless_only_tainted_workers_remain() -> None:
     """Control planes become schedulable only in a cluster without fixed workers."""
-    control_plane = _node("demo-cp-1", "nbg1", "cp", **{"oxide/pool": "cp"})
+    control_plane = node_object("demo-cp-1", "nbg1", "cp", **{"oxide/pool": "cp"})
 
-    assert _left(Api([_pod()], [control_plane])).never_reason() is None
-    reason = _left(Api([_pod()], [control_plane, _other("gpu")])).never_reason()
+    assert _left(Api([pod_object()], [control_plane])).never_reason() is None
+    reason = _left(Api([pod_object()], [control_plane, _other("gpu")])).never_reason()
     assert "pod shop/db-0 (every other node has a taint" in str(reason)
 
 
 def test_a_broken_node_can_restart_while_the_others_are_broken_too() -> None:
-    api = Api([_pod()], [_other(ready="Unknown")])
+    api = Api([pod_object()], [_other(ready="Unknown")])
     api.answers["/api/v1/nodes"][0]["status"]["conditions"][0]["status"] = "False"
     restart = placement(api, [OLD], comes_back=True)
 
@@ -188,13 +140,13 @@ def _affinity(terms: list[Any]) -> dict[str, Any]:
         ({}, False),
         ({"nodeSelector": {"pool": "db"}}, True),
         ({"nodeSelector": {"pool": "web"}}, False),
-        (_affinity(_terms("nbg1-dc3", key=ZONE)), True),
-        (_affinity([*_terms("nbg1"), *_terms("fsn1")]), False),
-        (_affinity(_terms("nbg1", operator="NotIn")), False),
-        (_affinity(_terms(key="gpu", operator="Exists")), True),
-        (_affinity(_terms(key="gpu", operator="DoesNotExist")), False),
-        ({"nodeSelector": {"pool": "web"}, **_affinity(_terms("nbg1"))}, True),
-        ({"nodeSelector": {"pool": "db"}, **_affinity(_terms("fsn1"))}, True),
+        (_affinity(selector_terms("nbg1-dc3", key=ZONE)), True),
+        (_affinity([*selector_terms("nbg1"), *selector_terms("fsn1")]), False),
+        (_affinity(selector_terms("nbg1", operator="NotIn")), False),
+        (_affinity(selector_terms(key="gpu", operator="Exists")), True),
+        (_affinity(selector_terms(key="gpu", operator="DoesNotExist")), False),
+        ({"nodeSelector": {"pool": "web"}, **_affinity(selector_terms("nbg1"))}, True),
+        ({"nodeSelector": {"pool": "db"}, **_affinity(selector_terms("fsn1"))}, True),
         (
             _affinity(
                 [{"matchFields": [{"key": "metadata.name", "operator": "In", "values": [OLD]}]}]
@@ -206,14 +158,14 @@ def _affinity(terms: list[Any]) -> dict[str, Any]:
 def test_selectors_bind_pods_as_the_scheduler_reads_them(
     spec: dict[str, Any], is_bound: bool
 ) -> None:
-    other = _node("demo-worker-1", pool="web")
+    other = node_object("demo-worker-1", pool="web")
 
-    assert bool(_left(Api([_pod(**spec)], [other])).pods(Answer.NEVER)) is is_bound
+    assert bool(_left(Api([pod_object(**spec)], [other])).pods(Answer.NEVER)) is is_bound
 
 
 def test_one_node_has_to_have_all_that_binds_a_pod() -> None:
-    pod = _pod(claim="data", nodeSelector={"pool": "web"})
-    near, far = _node("demo-worker-1", "nbg1"), _node("demo-web-1", pool="web")
+    pod = pod_object(claim="data", nodeSelector={"pool": "web"})
+    near, far = node_object("demo-worker-1", "nbg1"), node_object("demo-web-1", pool="web")
     assert _left(Api([pod], [near, far])).pods(Answer.NEVER)
 
     near["metadata"]["labels"]["pool"] = "web"
@@ -222,15 +174,17 @@ def test_one_node_has_to_have_all_that_binds_a_pod() -> None:
 
 def test_a_node_on_which_the_storage_driver_has_yet_to_start_is_a_place() -> None:
     """The cloud controller has set its location by then."""
-    new = _node("demo-worker-1", "nbg1")
+    new = node_object("demo-worker-1", "nbg1")
     del new["metadata"]["labels"][LOCATION]
 
-    assert not _left(Api([_pod(claim="data")], [new])).pods(Answer.NEVER)
+    assert not _left(Api([pod_object(claim="data")], [new])).pods(Answer.NEVER)
 
 
 def test_a_node_whose_autoscaled_pool_leaves_as_well_is_no_place() -> None:
     group = "demo-burst-1a2b"
-    api: Any = Api([_pod(claim="data")], [_node(f"{group}-7", "nbg1", **{NODE_GROUP_LABEL: group})])
+    api: Any = Api(
+        [pod_object(claim="data")], [node_object(f"{group}-7", "nbg1", **{NODE_GROUP_LABEL: group})]
+    )
     api.answers[f"/api/v1/pods?fieldSelector=spec.nodeName%3D{group}-7"] = []
 
     assert not placement(api, [OLD]).pods(Answer.NEVER)
@@ -239,14 +193,17 @@ def test_a_node_whose_autoscaled_pool_leaves_as_well_is_no_place() -> None:
 
 @pytest.mark.parametrize(("location", "has_place"), [("nbg1", True), ("fsn1", False), ("", True)])
 def test_nodes_to_come_count_by_their_location(location: str, has_place: bool) -> None:
-    zone = _affinity(_terms("nbg1-dc3", key=ZONE))
-    api = Api([_pod(claim="data", nodeSelector={"disk": "fast"}, **zone)], [_node("demo-worker-1")])
+    zone = _affinity(selector_terms("nbg1-dc3", key=ZONE))
+    api = Api(
+        [pod_object(claim="data", nodeSelector={"disk": "fast"}, **zone)],
+        [node_object("demo-worker-1")],
+    )
 
     assert bool(_left(api, Place.planned(location, "db")).pods(Answer.NEVER)) is not has_place
 
 
 def test_an_empty_autoscaled_pool_is_a_place() -> None:
-    api = Api([_pod(claim="data")], [_node("demo-worker-1")])
+    api = Api([pod_object(claim="data")], [node_object("demo-worker-1")])
     api.groups = ["--nodes=0:3:cx33:nbg1:demo-burst-1a2b"]
 
     assert _left(api).pods(Answer.NEVER) == []
@@ -262,7 +219,7 @@ def test_an_empty_autoscaled_pool_is_a_place() -> None:
     ids=["removed", "relabelled"],
 )
 def test_the_fallback_groups_of_a_pool_share_its_change(change: Change) -> None:
-    api: Any = Api([_pod(nodeSelector={"disk": "fast"})], [_node("demo-worker-1")])
+    api: Any = Api([pod_object(nodeSelector={"disk": "fast"})], [node_object("demo-worker-1")])
     api.groups = [
         "--nodes=0:3:cx33:nbg1:demo-burst-1a2b",
         "--nodes=0:3:cpx32:nbg1:demo-burst-1a2b-cpx32",
@@ -273,11 +230,11 @@ def test_the_fallback_groups_of_a_pool_share_its_change(change: Change) -> None:
 
 
 def test_the_advised_drain_works_beside_a_pod_without_a_controller() -> None:
-    lone = _pod("lone")
+    lone = pod_object("lone")
     del lone["metadata"]["ownerReferences"]
 
     assert (
-        _left(Api([_pod(claim="data"), lone], [_node("demo-worker-1")]))
+        _left(Api([pod_object(claim="data"), lone], [node_object("demo-worker-1")]))
         .never_reason()
         .endswith(" --force`")
     )
@@ -286,11 +243,15 @@ def test_the_advised_drain_works_beside_a_pod_without_a_controller() -> None:
 def test_claims_that_nothing_uses_and_pods_without_a_controller_are_told_and_refuse_nothing() -> (
     None
 ):
-    lone, gone = _pod("debug"), _pod("gone", claim="data")
+    lone, gone = pod_object("debug"), pod_object("gone", claim="data")
     del lone["metadata"]["ownerReferences"]
     gone["metadata"]["deletionTimestamp"] = "now"
-    volumes = [_volume("data"), _volume("other", "fsn1"), _volume("old", phase="Released")]
-    found = _left(Api([lone, gone], [_node("demo-worker-1")], volumes))
+    volumes = [
+        volume_object("data"),
+        volume_object("other", "fsn1"),
+        volume_object("old", phase="Released"),
+    ]
+    found = _left(Api([lone, gone], [node_object("demo-worker-1")], volumes))
 
     assert (found.verdicts, found.claims, found.lone_pods) == (
         [],
@@ -308,10 +269,10 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> list[float]:
 
 
 def test_a_new_node_gets_time_to_tell_its_location(clock: list[float]) -> None:
-    new = _node("demo-db-g2-1", "nbg1")
+    new = node_object("demo-db-g2-1", "nbg1")
     told = dict(new["metadata"]["labels"])
     new["metadata"]["labels"].clear()
-    api: Any = Api([_pod(claim="data")], [new])
+    api: Any = Api([pod_object(claim="data")], [new])
     api.silent = 1
     look = api.items
 
@@ -326,9 +287,9 @@ def test_a_new_node_gets_time_to_tell_its_location(clock: list[float]) -> None:
 
 
 def test_a_dead_node_is_no_place_and_gets_time_to_come_back(clock: list[float]) -> None:
-    dead = _node("demo-db-2", "nbg1")
+    dead = node_object("demo-db-2", "nbg1")
     dead["status"]["conditions"][0]["status"] = "Unknown"
-    api: Any = Api([_pod(claim="data")], [_node("demo-worker-1"), dead])
+    api: Any = Api([pod_object(claim="data")], [node_object("demo-worker-1"), dead])
     assert _answer(api) is Answer.NOT_NOW
     with pytest.raises(LeftBehindError):
         places.refuse_left_behind(api, [OLD], Change(), None)
@@ -336,7 +297,7 @@ def test_a_dead_node_is_no_place_and_gets_time_to_come_back(clock: list[float]) 
 
 
 def test_where_all_locations_are_known_the_refusal_comes_at_once(clock: list[float]) -> None:
-    api: Any = Api([_pod(claim="data")], [_node("demo-worker-1")])
+    api: Any = Api([pod_object(claim="data")], [node_object("demo-worker-1")])
     with pytest.raises(LeftBehindError, match=r"No node could run pod shop/db-0 .*Nothing was"):
         places.refuse_left_behind(api, [OLD], Change(), None)
     assert clock == [0]
@@ -347,13 +308,13 @@ def test_where_all_locations_are_known_the_refusal_comes_at_once(clock: list[flo
 
 
 def _local(claim: str, key: str = "kubernetes.io/hostname", *values: str, **spec: Any) -> Any:
-    volume = _volume(claim)
-    terms = _terms(*(values or [OLD]), key=key)
+    volume = volume_object(claim)
+    terms = selector_terms(*(values or [OLD]), key=key)
     volume["spec"] |= {"nodeAffinity": {"required": {"nodeSelectorTerms": terms}}, **spec}
     return volume
 
 
-@pytest.mark.parametrize("pods", [[_pod(claim="data")], []], ids=["in-use", "unused"])
+@pytest.mark.parametrize("pods", [[pod_object(claim="data")], []], ids=["in-use", "unused"])
 @pytest.mark.parametrize(
     "volume",
     [
@@ -387,20 +348,20 @@ def test_a_local_volume_blocks_the_removal_of_a_server_whose_node_object_is_dele
 def test_a_host_path_volume_without_affinity_is_where_its_pod_runs() -> None:
     volume = _local("data", hostPath={}, nodeAffinity=None)
 
-    assert _left(Api([_pod(claim="data")], [_other()], [volume])).erased
+    assert _left(Api([pod_object(claim="data")], [_other()], [volume])).erased
     assert not _left(Api([], [_other()], [volume])).erased
 
 
 def test_volumes_that_are_elsewhere_replicated_or_ephemeral_block_nothing() -> None:
     volumes = [
-        _volume("at-hetzner"),
+        volume_object("at-hetzner"),
         _local("elsewhere", "kubernetes.io/hostname", "demo-worker-1", local={}),
         _local("replicated", "linbit.com/hostname", OLD, "demo-worker-1"),
         _local("db-0-scratch", local={}),
     ]
     other = _other()
     other["metadata"]["labels"]["linbit.com/hostname"] = "demo-worker-1"
-    pod = _pod()
+    pod = pod_object()
     pod["spec"]["volumes"] = [{"name": "scratch", "ephemeral": {}}]
 
     assert _left(Api([pod], [other], volumes)).never_reason() is None

@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime, timedelta
 from ipaddress import IPv4Address, IPv4Network
 from threading import Barrier
 from types import SimpleNamespace
@@ -22,21 +21,9 @@ from oxide_components.settings.catalogue import (
 )
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.schema.settings import NetworkSettings, Settings, TalosSettings
+from tests.support.catalogue import FUTURE, OFFERS, PAST
 from tests.support.stack_values import pool, raw
 
-PAST = datetime.now(UTC) - timedelta(days=3)
-FUTURE = datetime.now(UTC) + timedelta(days=30)
-
-OFFERS = Catalogue(
-    locations={"nbg1": "eu-central", "fsn1": "eu-central", "ash": "us-east", "new1": "eu-central"},
-    server_types={
-        "cx33": {"nbg1": None, "fsn1": None, "new1": None},
-        "cax21": {"fsn1": None},
-        "cpx31": {"nbg1": PAST, "ash": None},
-        "cpx41": {"nbg1": FUTURE},
-    },
-    load_balancer_types=frozenset({"lb11", "lb21"}),
-)
 NETWORK = ExistingNetwork(
     range=IPv4Network("10.0.0.0/16"),
     subnets={IPv4Network("10.0.200.0/24"): "eu-central"},

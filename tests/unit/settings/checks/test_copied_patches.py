@@ -6,9 +6,8 @@ from oxide_components.common.formats import go_yaml
 from oxide_components.common.formats.newer_documents import split_patches
 from oxide_components.errors import ConfigError
 from oxide_components.settings.cluster_config import ClusterConfig
+from tests.support.patch_settings import document, patches
 from tests.support.stack_values import pool, raw
-
-from .test_node_profiles import document, patches
 
 DELETE = {"$patch": "delete"}
 LUKS = {"provider": "luks2", "keys": [{"slot": 0, "nodeID": {}}]}

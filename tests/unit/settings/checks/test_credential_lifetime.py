@@ -7,7 +7,6 @@ from oxide_components.provider.nodes.config_change import ineffective_settings
 from oxide_components.settings.checks.machine_config_patches import user_patch_problems
 from tests.support.certificates import kubeconfig
 from tests.support.surveyed_cluster import SurveyedCluster
-from tests.unit.commands.survey.test_status import demo as demo
 
 
 def _patch(lifetime: str) -> str:

@@ -16,9 +16,9 @@ from oxide_components.settings.checks.helm_values import own_cilium_values
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.schema.charts import CsiAddon
 from tests.support.certificates import kubeconfig
+from tests.support.chart_values import CREDENTIALS, controller, csi
 from tests.support.stack_values import raw
 from tests.support.stored_objects import StoredObjects
-from tests.unit.components.addons.test_chart_values import CREDENTIALS, controller, csi
 
 pytestmark = pytest.mark.usefixtures("no_hetzner")
 

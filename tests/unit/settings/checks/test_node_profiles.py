@@ -6,27 +6,18 @@ import pytest
 
 from oxide_components.errors import ConfigError
 from oxide_components.settings.cluster_config import ClusterConfig
+from tests.support.patch_settings import (
+    OLDER_TALOS,
+    TAINTS,
+    WEB,
+    document,
+    exempt,
+    inbound,
+    outbound,
+    patches,
+    volume,
+)
 from tests.support.stack_values import pool, raw
-
-EVERYWHERE = ["0.0.0.0/0", "::/0"]
-OLDER_TALOS = {"talosVersion": "v1.13.13"}
-
-
-def patches(*entries: Any, place: str = "all") -> dict[str, Any]:
-    return {f"talos.patches.{place}": list(entries)}
-
-
-def exempt(**lists: Any) -> dict[str, Any]:
-    plugin = {"name": "PodSecurity", "configuration": {"exemptions": lists}}
-    return {"cluster": {"apiServer": {"admissionControl": [plugin]}}}
-
-
-def document(kind: str, **fields: Any) -> dict[str, Any]:
-    return {"apiVersion": "v1alpha1", "kind": kind, **fields}
-
-
-def volume(name: str) -> dict[str, Any]:
-    return document("VolumeConfig", name=name, provisioning={"maxSize": "10GB"})
 
 
 def allow(ports: list[Any], *subnets: str, protocol: str = "tcp") -> dict[str, Any]:
@@ -38,27 +29,14 @@ def allow(ports: list[Any], *subnets: str, protocol: str = "tcp") -> dict[str, A
     )
 
 
-def outbound(*traffic: str, **more: Any) -> dict[str, Any]:
-    rules = [dict(zip(("protocol", "port"), one.split(), strict=True)) for one in traffic]
-    common = {"direction": "out", "destinationCidrs": EVERYWHERE, **more}
-    return {"firewall.rules": [{**rule, **common} for rule in rules]}
-
-
-def inbound(protocol: str, port: str, sources: list[str] = EVERYWHERE) -> dict[str, Any]:
-    return {"firewall.rules": [{"protocol": protocol, "port": port, "sourceCidrs": sources}]}
-
-
 def create(path: str) -> dict[str, Any]:
     return {"machine": {"files": [{"path": path, "op": "create", "content": "a"}]}}
 
 
 BLOCK = document("NetworkDefaultActionConfig", ingress="block")
 BASELINE = {"name": "PodSecurity", "configuration": {"defaults": {"enforce": "baseline"}}}
-WEB = ("tcp 443", "tcp 53", "udp 53")
 TIME_SERVERS = {"machine": {"time": {"servers": ["ntp1.hetzner.de"]}}}
 MOUNT = {"cluster": {"apiServer": {"extraVolumes": [{"hostPath": "/var/a", "mountPath": "/a"}]}}}
-TAINT = {"key": "a", "effect": "NoSchedule"}
-TAINTS = {"machine": {"kubelet": {"extraConfig": {"registerWithTaints": [TAINT]}}}}
 FIRST = "talos.patches.all[0] "
 
 REJECTED = [

@@ -6,9 +6,8 @@ import pytest
 
 from oxide_components.errors import ConfigError
 from oxide_components.settings.cluster_config import ClusterConfig
+from tests.support.patch_settings import document, patches
 from tests.support.stack_values import raw
-
-from .test_node_profiles import document, patches
 
 SUBNET = "HCLOUD_LOAD_BALANCERS_PRIVATE_SUBNET_IP_RANGE"
 

@@ -5,9 +5,8 @@ from typing import Any
 import pytest
 
 from oxide_components.settings.cluster_config import ClusterConfig
+from tests.support.patch_settings import document, exempt, patches, volume
 from tests.support.stack_values import pool, raw
-
-from .test_node_profiles import document, exempt, patches, volume
 
 BY_ID = "'/dev/disk/by-id/scsi-0HC_Volume_123' in disk.symlinks"
 LUKS = {"provider": "luks2", "keys": [{"slot": 0, "nodeID": {}}]}

@@ -16,7 +16,7 @@ from oxide_components.settings.catalogue import Hetzner
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.parsing.misplaced_keys import misplaced_keys
 from oxide_components.settings.parsing.stack_file import StackFile
-from tests.unit.settings.checks.test_catalogue_checks import OFFERS
+from tests.support.catalogue import OFFERS
 
 Load = Callable[..., tuple[str, ...]]
 

@@ -25,7 +25,7 @@ from oxide_components.provider.nodes.view import NodeView
 from oxide_components.provider.nodes.waiting import GATE_TIMEOUT
 from tests.support.by_text import ByText
 from tests.support.leaving_cluster import roster_props
-from tests.support.living import LABELS, NEEDS_REBOOT, Living, Owner, config, update
+from tests.support.living import LABELS, NEEDS_REBOOT, Living, Owner, config, set_not_ready, update
 
 
 def _await_gate(living, name, do, timeout=GATE_TIMEOUT, **changes):
@@ -58,12 +58,6 @@ def _change_first_control_plane(living: Living, monkeypatch: pytest.MonkeyPatch)
     update(living, "demo-cp-1", **config("demo-cp-1", **LABELS))
 
 
-def _not_ready(living: Living, name: str) -> None:
-    living.cluster.nodes[name]["status"]["conditions"] = [
-        {"type": "Ready", "status": "False", "message": "no network"}
-    ]
-
-
 def _mark_cordoned(living: Living, *names: str) -> None:
     for name in names:
         living.cluster.set_unschedulable(name, True)
@@ -79,7 +73,7 @@ def test_a_healthy_cluster_lets_every_node_be_touched_at_once(living: Living) ->
 
 
 def test_a_node_that_is_not_ready_in_time_gives_the_event_of_its_service(living: Living) -> None:
-    _not_ready(living, "demo-cp-3")
+    set_not_ready(living, "demo-cp-3")
     living.cluster.given_up["kubelet demo-cp-3"] = "no such image"
     cause = r"no network; kubelet is not running on demo-cp-3 \(Failed: no such image\)"
 
@@ -93,7 +87,7 @@ def test_a_node_that_is_not_ready_in_time_gives_the_event_of_its_service(living:
 @pytest.mark.parametrize(
     ("harm", "reason"),
     [
-        (lambda living: _not_ready(living, "demo-cp-3"), "node demo-cp-3 not ready: no network"),
+        (lambda living: set_not_ready(living, "demo-cp-3"), "node demo-cp-3 not ready: no network"),
         (lambda living: living.cluster.api_unready.add("192.0.2.3"), "API of demo-cp-3: HTTP 500"),
         (lambda living: living.cluster.sick.add("demo-cp-3"), "etcd: demo-cp-3: unwell"),
         (lambda living: living.cluster.learners.add("demo-cp-3"), "demo-cp-3: is a learner"),
@@ -349,7 +343,7 @@ NO_IMAGE = "Failed to run pre stage: failed to pull image: not found"
 
 @pytest.mark.parametrize("name", ["demo-cp-2", "demo-worker-2"])
 def test_a_kubelet_that_talos_has_given_up_is_started_again(living: Living, name: str) -> None:
-    _not_ready(living, name)
+    set_not_ready(living, name)
     living.cluster.given_up[f"kubelet {name}"] = NO_IMAGE
 
     _finish(living, name, 300, is_new=True)
@@ -361,7 +355,7 @@ def test_a_kubelet_that_talos_has_given_up_is_started_again(living: Living, name
 def test_the_kubelet_of_another_control_plane_is_started_again_before_a_node_is_touched(
     living: Living, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    _not_ready(living, "demo-cp-3")
+    set_not_ready(living, "demo-cp-3")
     living.cluster.given_up["kubelet demo-cp-3"] = NO_IMAGE
 
     with pytest.raises(OxideError, match="demo-cp-3 not ready"):

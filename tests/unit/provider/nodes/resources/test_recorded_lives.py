@@ -19,6 +19,7 @@ from oxide_components.provider.nodes.resources.node import Node
 from oxide_components.provider.nodes.resources.replaced_workers import ReplacedWorkers
 from oxide_components.provider.nodes.resources.roster import Roster
 from tests.support.engine import Engine, FailedError
+from tests.support.fake_autoscaled_pool import Pool
 from tests.support.fake_cluster import FakeCluster
 from tests.support.fake_hetzner import FakeServer, refused
 from tests.support.leaving_cluster import (
@@ -31,7 +32,6 @@ from tests.support.leaving_cluster import (
 from tests.support.living import LABELS, Living, config, config_of, taints
 from tests.support.object_storage import ACCESS_KEY, REGION, SECRET_KEY, object_storage
 from tests.support.unlike_nodes import UnlikeNodes, unlike
-from tests.unit.provider.autoscaling.test_autoscaled_pool import Pool
 
 WORKER = "demo-worker-1"
 OLD, NEW = "v1.13.9", "v1.13.8"

@@ -1,0 +1,27 @@
+"""Runs a Pulumi program that must fail."""
+
+import asyncio
+import logging
+from collections.abc import Callable
+
+import pulumi
+import pytest
+
+from tests.support import recording
+
+# As in Pulumi's host: after a program has failed, each of its outputs would log the error.
+logging.getLogger("asyncio").setLevel(logging.CRITICAL)
+
+
+def program_failure(program: Callable[[], object]) -> tuple[list[str], list[str]]:
+    """Return the lines of the program's error, and the resources that it has created."""
+    recorder = recording.prepare()
+    with pytest.raises(pulumi.RunError) as failure:
+        pulumi.runtime.test(lambda: program() and None)()
+    # Open requests must end here: they could still create resources, or fail the next test.
+    loop = recording._loop()
+    while tasks := asyncio.all_tasks(loop):
+        assert loop.run_until_complete(asyncio.wait(tasks, timeout=30))[0]
+    created = [one for one in recorder.registrations if one.custom]
+    names = [one.name for one in created if not one.type.startswith("pulumi:providers:")]
+    return str(failure.value).split("\n  "), names
