@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 from hypothesis import HealthCheck, settings
 
+from tests.support import ROOT
 from tests.support.soak import SOAK
 from tests.support.summary import Summary
 
@@ -47,7 +48,6 @@ def _on_this_machine(host: Any, *args: Any, **options: Any) -> Any:
 
 socket.getaddrinfo = _on_this_machine
 
-ROOT = Path(__file__).parent
 
 LONGEST = """
     soak_killed_upgrade soak_killed_engine test_released_clusters test_upgrades test_living_nodes test_autoscaler

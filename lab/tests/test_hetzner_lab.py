@@ -21,11 +21,10 @@ from lab import instance
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, ask, running
 from lab.instance import Lab
+from tests.support import ROOT
 from tests.support.hetzner_steps import finish, new_server, refusal, talos
 
 pytest_plugins = ["tests.support.hetzner_fixtures"]
-
-ROOT = Path(__file__).parents[2]
 
 
 def test_actions_can_be_asked_for_in_bulk_and_by_object(cloud: Client, root: str) -> None:

@@ -1,11 +1,12 @@
 """Extracts and runs the commands of docs/backups.md as printed."""
 
 import shlex
-from pathlib import Path
+
+from tests.support import ROOT
 
 from .stacks import Stack
 
-BACKUPS = Path(__file__).parents[2] / "docs" / "backups.md"
+BACKUPS = ROOT / "docs" / "backups.md"
 SNAPSHOT = "./etcd.db"
 
 

@@ -8,9 +8,10 @@ import time
 from pathlib import Path
 
 from lab.instance import Lab
+from tests.support import ROOT
 
 from .cilium_agents import gateway_manifest
-from .packages import ROOT, uv
+from .packages import uv
 from .stacks import Stack, typed
 
 EXAMPLES = ROOT / "examples"

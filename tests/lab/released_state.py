@@ -21,6 +21,7 @@ import yaml
 from lab.instance import Lab, running
 from lab.program import copy_program
 from oxide_components.common.facts.naming import CLUSTER_AUTOSCALER
+from tests.support import ROOT
 from tests.support.recorded import cluster, missing, of_state
 from tests.support.released import LAST, MOVED_TO_NODE, WHEELS, golden
 from tests.support.vault import vault
@@ -28,8 +29,6 @@ from tests.support.vault import vault
 from .cilium_agents import gateway_manifest
 from .node_events import last_order, of_stack
 from .stacks import Stack
-
-_ROOT = Path(__file__).parents[2]
 
 WITH_OLD_FLAG = ("0.1.0", "0.2.0")
 """Releases that set a flag that the controller manager rejects on Talos 1.14, their default."""
@@ -64,7 +63,7 @@ def use_release(project: Path, version: str = LAST) -> None:
     (project / "oxide_components").unlink()
     zipfile.ZipFile(WHEELS[version]).extractall(project)
     # Use the template's program, because the checkout's may need newer features.
-    shutil.copy(_ROOT / "template" / "__main__.py", project)
+    shutil.copy(ROOT / "template" / "__main__.py", project)
     file = project / "Pulumi.yaml"
     described = yaml.safe_load(file.read_text())
     # Its defaults include settings that the release rejects as unknown.
@@ -72,7 +71,7 @@ def use_release(project: Path, version: str = LAST) -> None:
     file.write_text(yaml.safe_dump(described))
     # Copy `bin`: through the symlink, the plugin would run the checkout's code.
     (project / "bin").unlink()
-    shutil.copytree(_ROOT / "bin", project / "bin")
+    shutil.copytree(ROOT / "bin", project / "bin")
 
 
 def released_stack(lab: Lab, project: Path, version: str, name: str) -> Stack:
@@ -93,7 +92,7 @@ def released_stack(lab: Lab, project: Path, version: str, name: str) -> Stack:
 def use_checkout(project: Path) -> None:
     """Put the package of the checkout in the place of the release's."""
     shutil.rmtree(project / "oxide_components")
-    (project / "oxide_components").symlink_to(_ROOT / "oxide_components")
+    (project / "oxide_components").symlink_to(ROOT / "oxide_components")
 
 
 @contextmanager

@@ -18,6 +18,7 @@ from hcloud import Client
 from lab.instance import Lab, running
 from tests.acceptance import NAME, contents
 from tests.acceptance_report import OPEN_QUESTIONS
+from tests.support import ROOT
 
 from .addons import ALL
 from .talos_support import OLDER_KUBERNETES_VERSION
@@ -52,7 +53,7 @@ def _start(lab: Lab, folder: Path) -> subprocess.Popen[str]:
     }
     return subprocess.Popen(
         [sys.executable, "-m", "tests.acceptance"],
-        cwd=Path(__file__).parents[2],
+        cwd=ROOT,
         env={**lab.env(), **variables},
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,

@@ -8,10 +8,11 @@ from collections.abc import Iterator
 import pytest
 
 from lab.instance import Lab
+from tests.support import ROOT
 
 from . import node_events
 from .examples import example_stack, virtualenv_with
-from .packages import ROOT, wheel_of_checkout
+from .packages import wheel_of_checkout
 from .stacks import Stack
 from .talos_support import eventually
 

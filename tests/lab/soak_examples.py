@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 from lab.instance import Lab
-from tests.support import production_example
+from tests.support import ROOT, production_example
 from tests.support.object_storage import ACCESS_KEY, REGION, SECRET_KEY, object_storage
 
 from .addons import objects
 from .examples import CHARTS, EXAMPLES, readme_commands, web_stack
-from .packages import ROOT, copied_package
+from .packages import copied_package
 from .stacks import Stack, typed
 
 ADDONS = {

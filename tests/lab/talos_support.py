@@ -17,8 +17,8 @@ import yaml
 
 from lab import paths, settings
 from tests.lab.node_events import Event, parse
+from tests.support import ROOT
 
-ROOT = Path(__file__).resolve().parents[2]
 BIN = ROOT / ".lab" / "bin"
 KUBERNETES = ROOT / ".lab" / "kubernetes"
 KUBERNETES_VERSION = "1.36.8"

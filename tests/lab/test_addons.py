@@ -19,8 +19,7 @@ from hcloud.locations import Location
 
 from lab import api
 from oxide_components.clients.kubernetes.api import KubernetesApi
-from tests.support import recipes
-from tests.support.documented_commands import ROOT
+from tests.support import ROOT, recipes
 
 from .addons import (
     ALL,

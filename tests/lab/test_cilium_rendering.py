@@ -16,10 +16,9 @@ import yaml
 from lab import paths
 from oxide_components.settings.cilium_values import cilium_values
 from oxide_components.settings.schema.charts import CiliumModes
+from tests.support import ROOT
 
-CHART = Path(
-    os.environ.get("OXIDE_CILIUM_CHART", Path(__file__).parents[2] / "lab" / "charts" / "cilium")
-)
+CHART = Path(os.environ.get("OXIDE_CILIUM_CHART", ROOT / "lab" / "charts" / "cilium"))
 
 Objects = dict[tuple[str, str], dict[str, Any]]
 

@@ -12,11 +12,12 @@ import pytest
 
 from lab.instance import Lab
 from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, DEFAULT_TALOS_VERSION
+from tests.support import ROOT
 from tests.support.soak import SOAK
 
 from . import node_events
 from .examples import example_stack, virtualenv_with
-from .packages import ROOT, wheel_of_checkout
+from .packages import wheel_of_checkout
 from .stacks import HEALTHY, SERVER, TRACEBACK, Run, Stack, ready_rows, typed
 from .versions_seen import running, touched
 

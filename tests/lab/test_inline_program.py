@@ -4,9 +4,8 @@ import json
 import subprocess
 import sys
 import sysconfig
-from pathlib import Path
 
-ROOT = Path(__file__).parents[2]
+from tests.support import ROOT
 
 PREVIEW = """
 import json, sys

@@ -8,6 +8,7 @@ import pytest
 
 from lab.instance import Lab
 from oxide_components.commands.new.dependency import switch_to_pip
+from tests.support import ROOT
 from tests.support.released import LAST, WHEELS
 
 from .availability import run_application
@@ -15,8 +16,6 @@ from .examples import example_stack
 from .packages import copied_package, git_repository, uv
 from .released_state import untouched_nodes
 from .stacks import SERVER, Stack, typed
-
-ROOT = Path(__file__).parents[2]
 
 
 @pytest.fixture(scope="module")

@@ -8,7 +8,6 @@ import base64
 import gzip
 import json
 import re
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -20,12 +19,11 @@ from oxide_components.clients.kubernetes.kubeconfig import credentials
 from oxide_components.clients.kubernetes.objects import CORDONED
 from oxide_components.engine.compression import PACKED
 from oxide_components.engine.shared_credentials import CREDENTIALS
-from tests.support import recipes, vault
+from tests.support import ROOT, recipes, vault
 from tests.support.documented_commands import NOT_RUN, documented, position
 
 from .stacks import NODE, SERVER, TRACEBACK, Stack, ready_rows, typed
 
-ROOT = Path(__file__).parents[2]
 NODES = ["prod-cp-1", "prod-cp-2", "prod-cp-3", "prod-worker-1", "prod-worker-2"]
 
 

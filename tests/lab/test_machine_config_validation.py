@@ -16,11 +16,10 @@ from oxide_components.clients.kubernetes.kubeconfig import external_kubeconfig
 from oxide_components.provider.machine_config.config_diff import load_documents
 from oxide_components.provider.machine_config.documents import to_patch
 from oxide_components.settings.cluster_config import ClusterConfig
+from tests.support import GOLDEN
 from tests.support.ambiguous_yaml import TAKEN_FOR_OTHERS
 from tests.support.kubeconfigs import CONTROL_PLANES, RAW
 from tests.support.recipes import blocks, settings_of
-
-GOLDEN = Path(__file__).parents[1] / "golden"
 
 
 @pytest.fixture(scope="module", params=["", "private-"], ids=["public", "private"])

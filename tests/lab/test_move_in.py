@@ -20,6 +20,7 @@ from hcloud.server_types import ServerType
 from hcloud.servers import ServerCreatePublicNetwork
 
 from lab.instance import Lab
+from tests.support import ROOT
 from tests.support.soak import SOAK
 
 from .addons import switch_on
@@ -28,8 +29,6 @@ from .availability import deployment
 from .inline_manifests import NAMESPACE_KEY, NAMESPACE_PATCH, inventory
 from .stacks import TRACEBACK, Stack, typed
 from .talos_support import KUBERNETES_VERSION, eventually
-
-ROOT = Path(__file__).parents[2]
 
 BEFORE_RELEASES = "a1f6fb3"
 """A commit whose stacks later code cannot read, because it had no `oxide` provider yet."""

@@ -23,11 +23,12 @@ import yaml
 
 from lab import api
 from lab.instance import Lab
+from tests.support import ROOT
 from tests.support.serving import serving
 from tests.support.soak import only_in_soak
 
 from .addons import deploy_web
-from .packages import ROOT, copied_package, git, git_repository, uv, wheel_of_checkout
+from .packages import copied_package, git, git_repository, uv, wheel_of_checkout
 from .stacks import Stack, ready_rows, typed
 
 _, _, _SECTION = (ROOT / "README.md").read_text().partition("\n## A cluster at Hetzner\n")

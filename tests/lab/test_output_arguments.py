@@ -13,11 +13,12 @@ from pathlib import Path
 import pytest
 
 from lab.instance import Lab
+from tests.support import ROOT
 from tests.support.soak import SOAK
 
 from . import node_events
 from .examples import example_stack, virtualenv_with
-from .packages import ROOT, wheel_of_checkout
+from .packages import wheel_of_checkout
 from .stacks import TRACEBACK, Stack
 from .versions_seen import touched
 

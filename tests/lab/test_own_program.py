@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 
 from lab.instance import Lab
+from tests.support import ROOT
 from tests.support.soak import SOAK
 
 from .packages import copied_package, git_repository, wheel_of_checkout
 from .stacks import TRACEBACK, Stack, ready_rows, typed
 
-ROOT = Path(__file__).parents[2]
 MANUAL = (ROOT / "docs" / "project.md").read_text()
 FILES = {
     "text": "requirements.txt",

@@ -12,12 +12,13 @@ import pytest
 
 from lab.instance import Lab
 from oxide_components.common.facts.image_factory import schematic_id, schematic_of
+from tests.support import ROOT
 from tests.support.released import WHEELS
 from tests.support.soak import SOAK
 
 from . import node_events
 from .examples import install, virtualenv_with
-from .packages import ROOT, wheel_of_checkout
+from .packages import wheel_of_checkout
 from .released_state import untouched_nodes
 from .stacks import Stack, ready_rows, typed
 from .versions_seen import running

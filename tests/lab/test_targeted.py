@@ -14,8 +14,9 @@ from oxide_components.commands.recovery import recover
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.common.facts.firewall_rules import OPEN_FIREWALL
 from oxide_components.common.facts.naming import KUBERNETES_OBJECTS
+from tests.support import ROOT
 
-from .packages import ROOT, git
+from .packages import git
 from .stacks import TRACEBACK, Stack
 
 OWN_RESOURCES = """

@@ -2,7 +2,6 @@
 
 import argparse
 import re
-from pathlib import Path
 
 import pytest
 
@@ -10,8 +9,9 @@ from oxide_components.commands import __main__ as entry
 from oxide_components.commands.command_line import command_line
 from oxide_components.commands.plan import command as plan
 from oxide_components.errors import OxideError
+from tests.support import ROOT
 
-HEAD, *_SECTIONS = (Path(__file__).parents[2] / "docs" / "cli.md").read_text().split("\n## oxide ")
+HEAD, *_SECTIONS = (ROOT / "docs" / "cli.md").read_text().split("\n## oxide ")
 SECTIONS = dict(one.split("\n", 1) for one in _SECTIONS)
 
 PARSER = command_line()

@@ -27,10 +27,10 @@ from oxide_components.settings.schema.charts import Chart
 from oxide_components.settings.schema.declaration import SECRET, settings_of
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY, Addons, Settings
 from scripts import settings_reference
+from tests.support import ROOT
 from tests.support.recipes import ADDITION, code, config_of
 from tests.support.recipes import settings_of as settings_of_example
 
-ROOT = Path(__file__).parents[2]
 TEXT = (ROOT / "docs" / "configuration.md").read_text()
 ROWS = re.findall(r"^\| <a .*></a>`([\w\[\].]+)` \| ", TEXT, re.MULTILINE)
 

@@ -2,7 +2,8 @@
 
 import re
 
-from tests.support.documented_commands import NOT_RUN, ROOT, RUN, documented
+from tests.support import ROOT
+from tests.support.documented_commands import NOT_RUN, RUN, documented
 
 
 def test_every_documented_command_has_a_rule() -> None:

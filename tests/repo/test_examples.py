@@ -2,7 +2,6 @@
 
 import json
 import re
-from pathlib import Path
 
 import pytest
 
@@ -10,11 +9,10 @@ from oxide_components import testing
 from oxide_components.commands.new.first_settings import SECURE_SETTINGS
 from oxide_components.common.facts.versions import HCLOUD_CCM_CHART_VERSION
 from oxide_components.settings.cluster_config import ClusterConfig
-from tests.support import production_example
+from tests.support import ROOT, production_example
 from tests.support.recipes import blocks
 from tests.support.stack_values import raw
 
-ROOT = Path(__file__).parents[2]
 EXAMPLES = ROOT / "examples"
 
 SERVERS = {

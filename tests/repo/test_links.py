@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parents[2]
+from tests.support import ROOT
+
 DOCUMENTS = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").glob("*.md"), ROOT / "lab" / "README.md"])
 DOCUMENTS += sorted(ROOT.glob("examples/*/README.md"))
 _PYTHON = sorted((ROOT / "oxide_components").rglob("*.py"))

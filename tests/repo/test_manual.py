@@ -3,7 +3,6 @@
 import ast
 import re
 from functools import cache
-from pathlib import Path
 
 import pytest
 
@@ -12,8 +11,8 @@ from oxide_components.common.facts import firewall_rules, hetzner_limits
 from oxide_components.components.servers.join import JoinArgs
 from oxide_components.provider.nodes import journal
 from oxide_components.settings.cluster_config import ClusterConfig
+from tests.support import ROOT
 
-ROOT = Path(__file__).parents[2]
 PACKAGE = ROOT / "oxide_components"
 SECURITY = (ROOT / "docs" / "security.md").read_text()
 TROUBLESHOOTING = (ROOT / "docs" / "troubleshooting.md").read_text()

@@ -7,7 +7,9 @@ from pathlib import Path
 
 import pytest
 
-TEMPLATE = Path(__file__).parents[2] / "template"
+from tests.support import ROOT
+
+TEMPLATE = ROOT / "template"
 
 WITH_OXIDE = 'case $2 in -m) echo "${0%/bin/*}" "$3" "$4" ;; esac'
 WITHOUT_OXIDE = '[ -z "$3" ]'

@@ -8,9 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.support import ROOT
 from tests.support.summary import COUNTS_FILE
-
-ROOT = Path(__file__).parents[2]
 
 SAMPLE = """
 import pytest

@@ -11,10 +11,10 @@ import yaml
 
 from oxide_components import plugin
 from oxide_components.settings.cluster_config import ClusterConfig
+from tests.support import ROOT
 from tests.support.released import LAST, by_number
 from tests.support.stack_values import raw
 
-ROOT = Path(__file__).parents[2]
 TEMPLATE = ROOT / "template"
 
 

@@ -8,8 +8,6 @@ from oxide_components.commands.new.ci_files import add_ci_files
 from oxide_components.common.facts.tools import PULUMI_VERSION
 from scripts import tool_versions
 
-ROOT = Path(__file__).parents[2]
-
 
 def test_the_lab_builds_the_tested_pulumi() -> None:
     module = "github.com/pulumi/pulumi/pkg/v3"

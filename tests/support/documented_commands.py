@@ -2,11 +2,9 @@
 
 import re
 from collections.abc import Iterator
-from pathlib import Path
 
+from tests.support import ROOT
 from tests.support.recipes import PAGES as RECIPES
-
-ROOT = Path(__file__).parents[2]
 
 _INLINE = re.compile(r"`((?:talosctl|kubectl|pulumi|helm|hcloud|bin/oxide|make|git) [^`]+)`")
 

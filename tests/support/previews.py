@@ -12,12 +12,12 @@ import json
 import re
 import sys
 from collections.abc import Mapping
-from pathlib import Path
 from typing import Any
 
 from oxide_components.commands.plan.node_steps import READERS
+from tests.support import GOLDEN
 
-FOLDER = Path(__file__).parents[1] / "golden" / "previews"
+FOLDER = GOLDEN / "previews"
 
 SETTINGS = {
     "scale": {"workers": 3},

@@ -1,15 +1,15 @@
 """The settings of examples/production, including those that its README's commands add."""
 
 import re
-from pathlib import Path
 from typing import Any
 
 import pyrage
 import yaml
 
+from tests.support import ROOT
 from tests.support.stack_values import raw
 
-FOLDER = Path(__file__).parents[2] / "examples" / "production"
+FOLDER = ROOT / "examples" / "production"
 
 
 def readme() -> str:

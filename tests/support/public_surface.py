@@ -12,13 +12,13 @@ import re
 import sys
 import typing
 from collections.abc import Mapping
-from pathlib import Path
 from typing import Any
 
 import oxide_components
 from oxide_components.commands.__main__ import main as oxide
 from oxide_components.programs.languages import package_schema
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
+from tests.support import ROOT
 from tests.support.released import VERSIONS, golden
 
 _LAST_RECORDED = [one for one in VERSIONS if golden(one, "surface").exists()][-1]
@@ -28,7 +28,7 @@ def surface() -> dict[str, Any]:
     """
     Exported names with their signatures, settings, commands with their flags, and make targets.
     """
-    makefile = (Path(__file__).parents[2] / "Makefile").read_text()
+    makefile = (ROOT / "Makefile").read_text()
     commands = sorted(re.findall(r"^    ([a-z][a-z-]*) ", _help(), re.MULTILINE))
     schema = package_schema("0")
     return {

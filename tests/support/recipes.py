@@ -2,16 +2,16 @@
 
 import re
 from collections.abc import Iterator
-from pathlib import Path
 from textwrap import dedent
 from typing import Any
 
 import pytest
 import yaml
 
+from tests.support import ROOT
 from tests.support.stack_values import raw
 
-_DOCS = Path(__file__).parents[2] / "docs"
+_DOCS = ROOT / "docs"
 
 PAGES = tuple(
     _DOCS / f"{name}.md"

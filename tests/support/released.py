@@ -8,9 +8,11 @@ surface, its parsed settings and its state. `scripts/release_golden.py` writes t
 from pathlib import Path
 from typing import Final
 
-_TESTS: Final = Path(__file__).parents[1]
+from tests.support import GOLDEN, ROOT
 
-WHEELS: Final = {wheel.name.split("-")[1]: wheel for wheel in (_TESTS / "releases").glob("*.whl")}
+WHEELS: Final = {
+    wheel.name.split("-")[1]: wheel for wheel in (ROOT / "tests" / "releases").glob("*.whl")
+}
 
 
 def by_number(version: str) -> list[int]:
@@ -25,7 +27,7 @@ LAST: Final = VERSIONS[-1]
 
 def golden(version: str, part: str) -> Path:
     """Path of a release's golden file: `surface`, `settings` or `state`."""
-    return _TESTS / "golden" / f"released-{version}-{part}.json"
+    return GOLDEN / f"released-{version}-{part}.json"
 
 
 MOVED_TO_NODE = (

@@ -13,8 +13,8 @@ import pytest
 from oxide_components.commands.__main__ import main
 from oxide_components.commands.state.stack import PulumiCli, for_stack, outputs_of
 from oxide_components.errors import OxideError
+from tests.support import ROOT
 
-ROOT = Path(__file__).parents[3]
 NEEDED = ("kubeconfig", "talosconfig")
 
 

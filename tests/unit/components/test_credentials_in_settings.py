@@ -13,10 +13,10 @@ from oxide_components.errors import ConfigError
 from oxide_components.provider.addons.gateway_api import unavailable_reason
 from oxide_components.provider.backups.etcd_snapshot import make_directory
 from oxide_components.settings.cluster_config import ClusterConfig
+from tests.support import ROOT
 from tests.support.recording import record
 from tests.support.stack_values import raw
 
-ROOT = Path(__file__).parents[3]
 BUCKET = {"endpoint": "https://s3.example.com", "bucket": "etcd"}
 
 

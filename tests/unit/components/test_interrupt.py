@@ -3,12 +3,12 @@
 import signal
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
 import oxide_components as oxide
 from oxide_components.engine import own_process
+from tests.support import ROOT
 from tests.support.composed_cluster import compose
 from tests.support.recording import record
 
@@ -37,7 +37,7 @@ def test_load_config_handles_the_signal_unless_the_program_does(tmp_path, first,
     host = tmp_path / "pulumi-language-python-exec"
     lines = [
         "import signal, sys",
-        f"sys.path.insert(0, {str(Path(__file__).parents[3])!r})",
+        f"sys.path.insert(0, {str(ROOT)!r})",
         "import oxide_components as oxide",
         first,
         "oxide.load_config()",

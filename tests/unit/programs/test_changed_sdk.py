@@ -11,7 +11,8 @@ from pathlib import Path
 import pulumi
 import pytest
 
-ROOT = Path(__file__).parents[3]
+from tests.support import ROOT
+
 ROSTER, SERVER = "oxide:index:Roster", "hcloud:index/server:Server"
 
 DRIVER = """

@@ -17,10 +17,10 @@ from pulumi.runtime.stack import run_pulumi_func
 from oxide_components.components.cluster import Cluster
 from oxide_components.engine.resource import with_own_provider
 from oxide_components.programs.languages import package_schema
+from tests.support import ROOT
 from tests.support.recording import Recorder, prepare, record, resolve
 from tests.support.stack_values import raw
 
-ROOT = Path(__file__).parents[3]
 GOLDEN = ROOT / "tests" / "golden"
 
 TOPOLOGIES: dict[str, dict[str, str]] = {

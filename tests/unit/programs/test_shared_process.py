@@ -20,10 +20,10 @@ from oxide_components import testing
 from oxide_components.components.parts.provider_modules import LAZY_MODULES
 from oxide_components.components.servers import secret_patch_gate
 from oxide_components.programs.program import cluster_of_stack
+from tests.support import ROOT
 from tests.support.composed_cluster import compose
 from tests.support.recording import prepare, record
 
-ROOT = Path(__file__).parents[3]
 SMALL = {"controlPlanes": 1, "workers": 0, "adminCidrs": ["203.0.113.7/32"]}
 SERVER = "hcloud:index/server:Server"
 

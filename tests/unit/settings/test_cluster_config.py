@@ -18,9 +18,8 @@ from oxide_components.settings.checks.ranges import range_problems
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.etcd_snapshots import bucket_of
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY, MetadataAccess, Taint
+from tests.support import ROOT
 from tests.support.stack_values import pool, raw
-
-ROOT = Path(__file__).parents[3]
 
 
 def parse(**values: Any) -> ClusterConfig:

@@ -3,7 +3,6 @@
 import json
 import time
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -25,11 +24,10 @@ from oxide_components.settings.schema.settings import (
     TalosSettings,
     WorkerPoolConfig,
 )
+from tests.support import ROOT
 from tests.support.stack_values import raw
 
-EXAMPLE = yaml.safe_load(
-    (Path(__file__).parents[3] / "docs" / "configuration.md").read_text().split("```")[1][4:]
-)
+EXAMPLE = yaml.safe_load((ROOT / "docs" / "configuration.md").read_text().split("```")[1][4:])
 """The production cluster of the manual."""
 
 words = st.sampled_from(

@@ -25,11 +25,11 @@ from oxide_components import testing
 from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION
 from oxide_components.common.mocked import is_offline
 from oxide_components.provider.identity import admin_address
+from tests.support import ROOT
 from tests.support.recipes import code
 from tests.support.recording import record
 from tests.support.serving import serving
 
-ROOT = Path(__file__).parents[3]
 TEST, MOCKS = code((ROOT / "docs" / "testing.md").read_text(), "python")
 SERVER = "hcloud:index/server:Server"
 REAL_TOKEN = "t" * 64

@@ -2,13 +2,12 @@
 
 import re
 from collections.abc import Callable
-from pathlib import Path
 
 import pytest
 
 from oxide_components.commands.findings.production import PAGE, RISKS
 from oxide_components.settings.cluster_config import ClusterConfig
-from tests.support import production_example
+from tests.support import ROOT, production_example
 from tests.support.certificates import kubeconfig
 from tests.support.surveyed_cluster import NAMES, TALOS, SurveyedCluster
 
@@ -99,7 +98,7 @@ def test_the_stack_of_a_pool_answers_only_for_its_state(demo: SurveyedCluster) -
 
 
 def test_the_manual_has_the_checklist_of_the_code() -> None:
-    page = (Path(__file__).parents[4] / PAGE).read_text().partition("## What Oxide checks")[2]
+    page = (ROOT / PAGE).read_text().partition("## What Oxide checks")[2]
     _head, *rows = re.findall(r"^\| (.+?) \| (.+?) \|", page, re.MULTILINE)
 
     assert rows == [(name, f"{risk[0].upper()}{risk[1:]}.") for name, risk in RISKS.items()]

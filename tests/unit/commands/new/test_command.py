@@ -20,10 +20,10 @@ from oxide_components.commands.__main__ import main
 from oxide_components.commands.new import dependency, questions
 from oxide_components.commands.new.first_settings import first_settings
 from oxide_components.settings.cluster_config import ClusterConfig
+from tests.support import ROOT
 from tests.support.released import LAST, WHEELS
 from tests.support.stack_values import raw
 
-ROOT = Path(__file__).parents[4]
 OLD_WHEEL = "oxide_components-9.0.0+1-py3-none-any.whl"
 COMMIT = "c0ffee" * 6 + "c0ff"
 GIT = {"vcs_info": {"vcs": "git", "commit_id": COMMIT, "requested_revision": "main"}}

@@ -3,7 +3,6 @@
 import json
 import re
 from collections.abc import Callable, Sequence
-from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 from unittest import mock
@@ -35,6 +34,7 @@ from oxide_components.commands.state.stack import PulumiError
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.naming import LABEL_UID
 from oxide_components.errors import OxideError
+from tests.support import ROOT
 
 
 class _Listing:
@@ -209,10 +209,9 @@ def test_a_load_balancer_that_was_to_be_private_is_so_before_it_is_taken_over() 
 
 
 def test_every_kind_of_object_that_oxide_makes_at_hetzner_is_known() -> None:
-    root = Path(__file__).parents[4]
-    golden = "".join(file.read_text() for file in root.glob("tests/golden/urns-*.txt"))
+    golden = "".join(file.read_text() for file in ROOT.glob("tests/golden/urns-*.txt"))
     declared = set(re.findall(r"hcloud:index/\w+:\w+", golden))
-    sources = "".join(file.read_text() for file in root.glob("oxide_components/**/*.py"))
+    sources = "".join(file.read_text() for file in ROOT.glob("oxide_components/**/*.py"))
     made = {
         kind
         for kind in re.findall(r"\bhcloud\.([A-Z]\w+)(?:\(|,\s+(?:name|\*\*|\w+=))", sources)

@@ -9,10 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from oxide_components.common.formats import go_yaml
+from tests.support import GOLDEN
 from tests.support.ambiguous_yaml import TAKEN_FOR_OTHERS
-
-GOLDEN = Path(__file__).parents[3] / "golden"
-
 
 texts = st.one_of(
     st.sampled_from(TAKEN_FOR_OTHERS),

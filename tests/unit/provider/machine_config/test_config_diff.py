@@ -4,7 +4,6 @@ import copy
 import json
 import re
 import traceback
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -22,8 +21,8 @@ from oxide_components.provider.machine_config.config_diff import (
     summary,
     taints_of,
 )
+from tests.support import ROOT
 
-ROOT = Path(__file__).parents[4]
 WORKER = (ROOT / "tests" / "golden" / "machine-config-worker.yaml").read_text()
 
 keys = st.one_of(

@@ -1,7 +1,6 @@
 """Machine-config documents: golden files, and the rules that live clusters depend on."""
 
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 import yaml
@@ -15,8 +14,7 @@ from oxide_components.provider.machine_config.documents import (
     worker_documents,
 )
 from oxide_components.settings.checks.machine_config_patches import OWNED_PATHS
-
-GOLDEN = Path(__file__).parents[3] / "golden"
+from tests.support import GOLDEN
 
 CLUSTER = ClusterFacts(
     name="demo",

@@ -4,7 +4,6 @@ import json
 import re
 from datetime import date
 from itertools import pairwise
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -42,10 +41,9 @@ from oxide_components.settings.checks.upgrade_steps import (
     volumes_deadline,
 )
 from oxide_components.settings.checks.version_skew import skew_problems
+from tests.support import GOLDEN
 
-RECORDED: dict[str, Any] = json.loads(
-    (Path(__file__).parents[3] / "golden" / "talos-compatibility.json").read_text()
-)
+RECORDED: dict[str, Any] = json.loads((GOLDEN / "talos-compatibility.json").read_text())
 
 
 def version(text: str) -> Version:
