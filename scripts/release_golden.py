@@ -16,8 +16,8 @@ def main(version: str) -> None:
     """Write the golden files of a release."""
     checkout = str(Path(__file__).parents[1])
     for module, first in (
-        ("public_surface", [str(WHEELS[version])]),
-        ("released_settings", [str(WHEELS[version])]),
+        ("support.public_surface", [str(WHEELS[version])]),
+        ("support.released_settings", [str(WHEELS[version])]),
         ("lab.released_state", []),
     ):
         environment = {**os.environ, "PYTHONPATH": os.pathsep.join([*first, checkout])}
