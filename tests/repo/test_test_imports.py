@@ -1,0 +1,40 @@
+"""Test files share code only through helper modules and conftest.py."""
+
+import ast
+from collections.abc import Iterator
+from importlib.util import resolve_name
+
+from tests.support import ROOT
+
+
+def _imports(*folders: str) -> Iterator[tuple[str, str]]:
+    """Yield each Python file in the folders with the full name of each thing that it imports."""
+    for file in (file for folder in folders for file in (ROOT / folder).rglob("*.py")):
+        path = file.relative_to(ROOT)
+        package = ".".join(path.parent.parts)
+        for node in ast.walk(ast.parse(file.read_text())):
+            if isinstance(node, ast.Import):
+                yield from ((str(path), alias.name) for alias in node.names)
+            elif isinstance(node, ast.ImportFrom):
+                module = resolve_name("." * node.level + (node.module or ""), package)
+                yield from ((str(path), f"{module}.{alias.name}") for alias in node.names)
+
+
+def test_nothing_imports_a_test_file() -> None:
+    offenders = [
+        (file, name)
+        for file, name in _imports("tests", "lab/tests", "bench", "scripts")
+        if name.startswith(("tests.", "lab.tests.")) and (".test_" in name or ".soak_" in name)
+    ]
+
+    assert offenders == [], "move what is shared to tests/support or to a conftest.py"
+
+
+def test_unit_tests_and_their_helpers_import_only_from_tests_support() -> None:
+    offenders = [
+        (file, name)
+        for file, name in _imports("tests/unit", "tests/support")
+        if name.startswith(("tests.", "lab.tests.")) and not name.startswith("tests.support.")
+    ]
+
+    assert offenders == [], "move what is shared to tests/support"
