@@ -134,6 +134,19 @@ def test_the_cloud_provider_and_the_serving_certificates_are_settings_of_every_n
         assert kubelet["extraArgs"] == {"rotate-server-certificates": "true"}
 
 
+@pytest.mark.parametrize("is_trimmed", [True, False])
+def test_the_encrypted_data_volume_allows_discards_only_if_it_is_trimmed(is_trimmed: bool) -> None:
+    cluster = ClusterFacts(**CLUSTER, disk_encryption=True, filesystem_trim=is_trimmed)
+
+    for documents in (
+        control_plane_documents(cluster, CONTROL_PLANE),
+        worker_documents(cluster, WORKER),
+    ):
+        volumes = {d["name"]: d["encryption"] for d in documents if d.get("kind") == "VolumeConfig"}
+        assert volumes["EPHEMERAL"].get("allowDiscards", False) is is_trimmed
+        assert "allowDiscards" not in volumes["STATE"]
+
+
 def test_a_key_that_oxide_sets_is_refused_in_patches_unless_it_is_listed_here() -> None:
     def unowned(values: dict, above: str = "") -> set[str]:
         found = set()
