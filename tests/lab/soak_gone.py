@@ -6,6 +6,7 @@ from pathlib import Path
 from lab.instance import Lab
 from oxide_components.clients.kubernetes.objects import TAINTS
 from oxide_components.common.facts.naming import LABEL_KUBERNETES
+from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION
 
 from .released_state import released_stack, use_checkout
 from .stacks import Stack
@@ -67,9 +68,12 @@ def test_a_new_worker_follows_an_upgrade_and_a_server_outside_the_state_is_recov
 ) -> None:
     stack = new_stack("astray", controlPlanes="1", workers="0", kubernetesVersion="1.35.4")
     stack.up()
-    stack.set("kubernetesVersion", "1.36.8")
+    stack.set("kubernetesVersion", DEFAULT_KUBERNETES_VERSION)
     stack.up()
-    assert stack.cloud.servers.get_by_name("astray-cp-1").labels[LABEL_KUBERNETES] == "1.36.8"
+    assert (
+        stack.cloud.servers.get_by_name("astray-cp-1").labels[LABEL_KUBERNETES]
+        == DEFAULT_KUBERNETES_VERSION
+    )
     assert stack.planned() == {}
 
     stack.set_all({"workerPools[0].name": "a", "workerPools[0].count": 1})
@@ -79,7 +83,7 @@ def test_a_new_worker_follows_an_upgrade_and_a_server_outside_the_state_is_recov
     stack.set_all({f"{taint}.key": "own", f"{taint}.effect": "NoSchedule"})
     stack.up()
     node = stack.nodes()["astray-a-1"]
-    assert node["status"]["nodeInfo"]["kubeletVersion"] == "v1.36.8"
+    assert node["status"]["nodeInfo"]["kubeletVersion"] == f"v{DEFAULT_KUBERNETES_VERSION}"
     assert node["metadata"]["annotations"][TAINTS] == "own:NoSchedule"
 
     stack.ok("state", "delete", "--yes", "--target-dependents", stack.server_urn("astray-a-1"))

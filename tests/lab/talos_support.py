@@ -16,12 +16,13 @@ import pytest
 import yaml
 
 from lab import paths, settings
+from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION
 from tests.lab.node_events import Event, parse
 from tests.support import ROOT
 
 BIN = ROOT / ".lab" / "bin"
 KUBERNETES = ROOT / ".lab" / "kubernetes"
-KUBERNETES_VERSION = "1.36.8"
+KUBERNETES_VERSION = DEFAULT_KUBERNETES_VERSION
 OLDER_KUBERNETES_VERSION = "1.35.4"
 ENDPOINT = "api.demo.internal"
 NETWORK = "10.0.0.0/21"

@@ -14,6 +14,7 @@ import pytest
 import yaml
 
 from lab import paths
+from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION
 from oxide_components.settings.cilium_values import cilium_values
 from oxide_components.settings.schema.charts import CiliumModes
 from tests.support import ROOT
@@ -176,7 +177,7 @@ def _rendered(modes: CiliumModes, user: dict[str, Any] | None = None) -> Objects
             "cilium",
             str(CHART),
             "--namespace=kube-system",
-            "--kube-version=1.36.8",
+            f"--kube-version={DEFAULT_KUBERNETES_VERSION}",
             "--values=-",
         ],
         input=json.dumps(values),

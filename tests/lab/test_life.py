@@ -17,6 +17,11 @@ from lab.instance import Lab
 from lab.program import copy_program
 from oxide_components.clients.kubernetes.kubeconfig import credentials
 from oxide_components.clients.kubernetes.objects import CORDONED
+from oxide_components.common.facts.versions import (
+    DEFAULT_CILIUM_VERSION,
+    DEFAULT_KUBERNETES_VERSION,
+    DEFAULT_TALOS_VERSION,
+)
 from oxide_components.engine.compression import PACKED
 from oxide_components.engine.shared_credentials import CREDENTIALS
 from tests.support import ROOT, recipes, vault
@@ -65,7 +70,7 @@ def life(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
 def test_every_node_is_ready_at_the_configured_version(life: Stack) -> None:
     assert life.ready_nodes() == NODES
     versions = {n["status"]["nodeInfo"]["kubeletVersion"] for n in life.nodes().values()}
-    assert versions == {"v1.36.8"}
+    assert versions == {f"v{DEFAULT_KUBERNETES_VERSION}"}
 
 
 def test_nodes_use_private_addresses_among_themselves(life: Stack) -> None:
@@ -125,7 +130,11 @@ def test_outputs_name_every_node(life: Stack) -> None:
     assert [node["name"] for node in outputs["nodes"]] == NODES
     assert set(outputs["nodes"][0]) == {"name", "role", "pool", "privateAddress", "publicAddress"}
     assert outputs["endpoint"] == f"https://{outputs['nodes'][0]['publicAddress']}:6443"
-    assert outputs["versions"] == {"talos": "v1.14.9", "kubernetes": "1.36.8", "cilium": "1.20.5"}
+    assert outputs["versions"] == {
+        "talos": DEFAULT_TALOS_VERSION,
+        "kubernetes": DEFAULT_KUBERNETES_VERSION,
+        "cilium": DEFAULT_CILIUM_VERSION,
+    }
 
 
 def test_a_refresh_finds_no_drift_and_a_second_up_changes_nothing(life: Stack) -> None:

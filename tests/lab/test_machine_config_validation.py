@@ -13,6 +13,7 @@ from cryptography import x509
 
 from lab import paths
 from oxide_components.clients.kubernetes.kubeconfig import external_kubeconfig
+from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION
 from oxide_components.provider.machine_config.config_diff import load_documents
 from oxide_components.provider.machine_config.documents import to_patch
 from oxide_components.settings.cluster_config import ClusterConfig
@@ -33,7 +34,7 @@ def generated(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathF
         "https://api.demo.internal:6443",
         f"--output-dir={directory}",
         "--talos-version=v1.13",
-        "--kubernetes-version=1.36.8",
+        f"--kubernetes-version={DEFAULT_KUBERNETES_VERSION}",
         "--with-docs=false",
         "--with-examples=false",
         f"--config-patch-control-plane=@{GOLDEN / f'machine-config-{request.param}control-plane.yaml'}",

@@ -12,6 +12,8 @@ from collections.abc import Callable
 
 import pytest
 
+from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
+
 from .availability import SPARE_POOL, disruption_budget, run_application, watched
 from .ended_runs import interrupt
 from .stacks import SERVER, TRACEBACK, Stack
@@ -66,7 +68,9 @@ def test_a_preview_refuses_and_announces_beside_new_control_planes_and_credentia
     assert "oxide:podCidr: 10.0.16.0/20 cannot become 10.8.0.0/16" in refused.text
     for name in NODES:
         said_of_node = said(announced, "Node", down.resource_of(name))
-        assert said_of_node.startswith("Talos v1.14.9 -> v1.14.7; StaticHostConfig/10.0.0.14")
+        assert said_of_node.startswith(
+            f"Talos {DEFAULT_TALOS_VERSION} -> v1.14.7; StaticHostConfig/10.0.0.14"
+        )
         assert said_of_node.endswith("(drained and rebooted)")
 
 

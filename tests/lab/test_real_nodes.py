@@ -10,6 +10,7 @@ import re
 import pytest
 
 from lab.instance import Lab
+from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
 from oxide_components.provider.addons.metadata_policy import METADATA_ADDRESS, metadata_rules
 from tests.support.documented_commands import documented
 
@@ -46,7 +47,7 @@ def test_all_nodes_run_the_real_talos(real: Stack) -> None:
     assert real.agreed() == ["real-cp-1", "real-worker-1"]
     for node in real.nodes().values():
         seen = node["status"]["nodeInfo"]
-        assert seen["osImage"] == "Talos (v1.14.9)"
+        assert seen["osImage"] == f"Talos ({DEFAULT_TALOS_VERSION})"
         assert seen["containerRuntimeVersion"].startswith("containerd://")
     assert "RUNNING" in real.talosctl("-n", "10.0.0.11", "containers", "-k")
 

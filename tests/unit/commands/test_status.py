@@ -13,7 +13,12 @@ from oxide_components.clients.hetzner.api import FIREWALL
 from oxide_components.commands.survey.workloads import backups_of
 from oxide_components.common.facts.firewall_rules import FOR_CURRENT
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL
-from oxide_components.common.facts.versions import TALOS_ENDS, TALOS_PLANNED_END, TALOS_RELEASES
+from oxide_components.common.facts.versions import (
+    DEFAULT_TALOS_VERSION,
+    TALOS_ENDS,
+    TALOS_PLANNED_END,
+    TALOS_RELEASES,
+)
 from tests.support.certificates import day, kubeconfig, talosconfig
 from tests.support.stored_objects import APPS
 from tests.support.surveyed_cluster import NAMES, NOT_READY, SECRETS, SurveyedCluster, set_date
@@ -275,7 +280,11 @@ def test_expired_credentials_are_the_only_finding(demo: SurveyedCluster) -> None
 @pytest.mark.parametrize(
     ("talos", "kubernetes", "fix"),
     [
-        ("v1.13.9", "1.36.8", "`pulumi config set talosVersion v1.14.9` and `pulumi up`"),
+        (
+            "v1.13.9",
+            "1.36.8",
+            f"`pulumi config set talosVersion {DEFAULT_TALOS_VERSION}` and `pulumi up`",
+        ),
         ("v1.13.0", "1.36.8", "`pulumi config set talosVersion v1.13.14`, then `pulumi"),
         ("v1.13.14", "1.31.9", "kubernetesVersion 1.32.13`, then"),
     ],

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from oxide_components.common.facts.versions import DEFAULT_CILIUM_VERSION
 from oxide_components.errors import ConfigError
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support.bad_settings import BAD, NOISE, Bad, bucket, patch, rules
@@ -158,7 +159,7 @@ def test_a_way_out_with_one_right_value_is_a_whole_command() -> None:
     # YAML has parsed 1.20 as a number and dropped the zero.
     (problem,) = _problems({"cilium.version": 1.2})
     assert problem == (
-        "oxide:cilium.version: 1.2 is not a full version; write 1.20.5: `pulumi config set --path 'cilium.version' 1.20.5`"
+        f"oxide:cilium.version: 1.2 is not a full version; write {DEFAULT_CILIUM_VERSION}: `pulumi config set --path 'cilium.version' {DEFAULT_CILIUM_VERSION}`"
     )
     (problem,) = _problems({"talosVersion": "v1.13"})
     assert problem.endswith("; write v1.13.14: `pulumi config set talosVersion v1.13.14`")

@@ -423,7 +423,7 @@ def test_one_minor_beyond_the_tables_needs_a_setting_and_what_talos_refuses_stay
             date(2027, 1, 15),
             ("1.35.4", "1.19.6", "v1.13.9"),
             "Kubernetes 1.35 reaches its end of life on 28 Feb 2027 and gets no security fixes after that. Run "
-            "`pulumi config set --path 'cilium.version' 1.20.5`, then `pulumi config set kubernetesVersion 1.36.8`, and "
+            f"`pulumi config set --path 'cilium.version' {DEFAULT_CILIUM_VERSION}`, then `pulumi config set kubernetesVersion {DEFAULT_KUBERNETES_VERSION}`, and "
             "`pulumi up` after each",
         ),
         (
@@ -431,7 +431,11 @@ def test_one_minor_beyond_the_tables_needs_a_setting_and_what_talos_refuses_stay
             ("1.35.4", "1.20.5", "v1.13.9"),
             "Kubernetes 1.35 reached its end of life on 28 Feb",
         ),
-        (date(2027, 3, 1), ("1.35.4", "1.20.5", "v1.14.8"), "1.36.8` and `pulumi up`"),
+        (
+            date(2027, 3, 1),
+            ("1.35.4", "1.20.5", "v1.14.8"),
+            f"{DEFAULT_KUBERNETES_VERSION}` and `pulumi up`",
+        ),
         (date(2027, 3, 29), ("1.36.8", "1.20.5", "v1.14.8"), None),
         (
             date(2027, 3, 30),

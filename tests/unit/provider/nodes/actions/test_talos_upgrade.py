@@ -429,7 +429,9 @@ def test_an_etcd_that_is_left_behind_is_named_with_the_talos_that_brings_it_back
     _, reason = _failed(newer, "demo-cp-1", olds, **alone, **OLD)
 
     assert "its data needs etcd 3.7, and Talos v1.13.9 has an older version" in reason
-    assert "`pulumi config set talosVersion v1.14.9`, then run `pulumi up`" in reason
+    assert (
+        f"`pulumi config set talosVersion {DEFAULT_TALOS_VERSION}`, then run `pulumi up`" in reason
+    )
 
 
 def test_a_node_that_never_returns_stays_cordoned_and_the_error_tells_what_to_do(
