@@ -164,6 +164,22 @@ def test_each_resource_that_needs_a_skipped_source_depends_on_it(
         assert "source" not in provider.dependencies
 
 
+def test_one_unknown_among_known_outputs_makes_the_setting_unknown(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def program() -> None:
+        mixed = {"known": output("a"), "unknown": hcloud.Volume("source", size=10).linux_device}
+        pool = {"name": "db", "count": 1, "annotations": mixed}
+        config = oxide.ClusterConfig.of("c", {"worker_pools": [pool]})
+        found.append(config.worker_pools[0].given("annotations").value)
+
+    found: list[pulumi.Output[Any]] = []
+    _skip(monkeypatch, as_unknown=True)
+    record(program)
+
+    assert resolve(output(found[0].is_known()))[0] is False
+
+
 @pytest.mark.parametrize("as_unknown", [True, False], ids=["unknown", "None"])
 def test_a_skipped_source_leaves_usable_outputs_and_a_join_that_pools_reject(
     as_unknown: bool, monkeypatch: pytest.MonkeyPatch
