@@ -15,12 +15,13 @@ from itertools import groupby, pairwise
 import pytest
 
 from lab.api import plan_fault
+from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
 
 from . import node_events
 from .stacks import TRACEBACK, Stack
 from .versions_seen import cordoned, recorded, running, unfinished
 
-VERSIONS = ("v1.14.9", "v1.13.13")
+VERSIONS = (DEFAULT_TALOS_VERSION, "v1.13.13")
 POOLS = {
     pool: [f"cut-{pool}-{index + 1}" for index in range(size)]
     for pool, size in {"cp": 3, "worker": 2}.items()
