@@ -91,7 +91,9 @@ def test_the_api_of_a_lab_reaches_both_controllers_and_nobody_else(
     assert "HCLOUD_ENDPOINT" not in controller()["env"]
     assert csi()["controller"]["extraEnvVars"] == []
     there = "http://127.0.0.1:1/v1"
-    monkeypatch.setitem(globals(), "CREDENTIALS", replace(CREDENTIALS, endpoint=there))
+    monkeypatch.setattr(
+        "tests.support.chart_values.CREDENTIALS", replace(CREDENTIALS, endpoint=there)
+    )
     assert controller()["env"]["HCLOUD_ENDPOINT"] == {"value": there}
     assert csi()["controller"]["extraEnvVars"] == [{"name": "HCLOUD_ENDPOINT", "value": there}]
 
