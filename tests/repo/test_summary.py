@@ -52,10 +52,11 @@ def _test_files(*paths: Path) -> list[Path]:
     )
 
 
-def _files_of(target: str) -> list[Path]:
-    """The test files that a make target passes to pytest."""
+def _files_of(target: str, only_loads: bool = False) -> list[Path]:
+    """The test files that a make target runs, or those that it only loads."""
     recipe = subprocess.check_output(["make", "--dry-run", target], cwd=ROOT, text=True)
-    (command,) = (line for line in recipe.splitlines() if "-m pytest" in line)
+    commands = [line for line in recipe.splitlines() if "-m pytest" in line]
+    (command,) = (line for line in commands if ("--setup-plan" in line) == only_loads)
     words = shlex.split(command)
     return _test_files(*(ROOT / word for word in words if word.startswith(("tests", "lab/"))))
 
@@ -65,3 +66,11 @@ def test_ci_runs_every_test_file_once() -> None:
 
     assert _files_of("test-all") == everything
     assert sorted(_files_of("test") + _files_of("test-rest")) == everything
+
+
+def test_ci_loads_every_soak_file() -> None:
+    soak_files = {*ROOT.glob("tests/**/soak_*.py"), *ROOT.glob("lab/tests/**/soak_*.py")}
+
+    assert soak_files
+    for target in ("test-all", "test-rest"):
+        assert soak_files <= set(_files_of(target, only_loads=True))
