@@ -121,7 +121,6 @@ class SurveyedCluster:
         monkeypatch.setenv("HCLOUD_TOKEN", TOKEN)
         monkeypatch.setenv("HCLOUD_ENDPOINT", f"{root}/v1")
         monkeypatch.setenv("COLUMNS", "120")
-        monkeypatch.setenv("OXIDE_FACTS", "")
         monkeypatch.setattr(survey, "stranger_address", lambda _: self.own_address)
 
     def record(self, kind: str, name: str, **values: Any) -> dict[str, Any]:

@@ -1,7 +1,6 @@
 """Run `pulumi preview --json`, and parse its steps and diagnostics."""
 
 import json
-import os
 import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -68,9 +67,11 @@ class Preview:
 
 def next_run(pulumi: PulumiCli, *, refresh: bool = False) -> Preview:
     """Run a preview and return it, even if it has errors. Raise PulumiError if it cannot run."""
-    os.environ[PLAN_DATA] = "true"
+    options = ["--refresh"] if refresh else []
     try:
-        return read(pulumi.read("preview", "--json", "--show-sames", *["--refresh"] * refresh))
+        return read(
+            pulumi.read("preview", "--json", "--show-sames", *options, **{PLAN_DATA: "true"})
+        )
     except PulumiError as error:
         if error.output.startswith("{") and (found := read(error.output)).refusals:
             return found

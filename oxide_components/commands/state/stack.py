@@ -1,6 +1,7 @@
 """Access a stack through the `pulumi` CLI. A failed command raises `PulumiError`."""
 
 import json
+import os
 import re
 import shlex
 import shutil
@@ -70,20 +71,28 @@ class PulumiCli:
         finally:
             signal.signal(signal.SIGINT, before)
 
-    def read(self, *args: str, text: str = "") -> str:
-        """Run a non-interactive `pulumi` command with `text` as stdin, and return its stdout."""
-        return self._output(args, self._stack, text)
+    def read(self, *args: str, text: str = "", **variables: str) -> str:
+        """
+        Run a non-interactive `pulumi` command with `text` as stdin, and return its stdout.
+
+        Pass environment variables here. Changing `os.environ` makes the start of a process fail
+        with EFAULT if another thread starts it at that moment.
+        """
+        return self._output(args, self._stack, text, **variables)
 
     def backend(self) -> str:
         """Return the URL of the backend that stores the state."""
         # Omit --stack, which `pulumi whoami` rejects.
         return str(json.loads(self._output(("whoami", "--json"), ()))["url"])
 
-    def _output(self, args: Sequence[str], options: Sequence[str], text: str = "") -> str:
+    def _output(
+        self, args: Sequence[str], options: Sequence[str], text: str = "", **variables: str
+    ) -> str:
         done = subprocess.run(
             [self._executable, "--non-interactive", *args, *options],
             check=False,
             input=text,
+            env={**os.environ, **variables},
             capture_output=True,
             text=True,
         )

@@ -4,6 +4,7 @@ import json
 import os
 import re
 import sys
+import threading
 from collections.abc import Callable
 from dataclasses import asdict, replace
 from pathlib import Path
@@ -24,6 +25,7 @@ import json, os, socket, sys
 answers = json.load(open(sys.argv[0] + ".json"))
 command = " ".join(sys.argv[2:4])
 for message in answers["messages"] if command == "preview --json" else ():
+    assert os.environ["OXIDE_FACTS"]
     with socket.socket(socket.AF_UNIX) as connection:
         connection.connect(os.environ["{SOCKET}"])
         connection.sendall(json.dumps(message).encode() + b"\\n")
@@ -53,7 +55,6 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureF
     (tmp_path / "pulumi").write_text(_PULUMI)
     (tmp_path / "pulumi").chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-    monkeypatch.setenv("OXIDE_FACTS", "true")
     monkeypatch.chdir(tmp_path)
 
     def command(
@@ -64,6 +65,21 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureF
         return main(["config", *options]), *capsys.readouterr()
 
     return command
+
+
+def test_the_environment_is_not_changed_while_threads_start_processes(run, monkeypatch):
+    threads_at_change = []
+    putenv = os.putenv
+
+    def note(key, value):
+        threads_at_change.extend(thread.name for thread in threading.enumerate())
+        putenv(key, value)
+
+    others = {thread.name for thread in threading.enumerate()}
+    monkeypatch.setattr(os, "putenv", note)
+
+    assert run()[0] == 0
+    assert [name for name in {*threads_at_change} - others if "Executor" in name] == []
 
 
 @pytest.mark.parametrize(

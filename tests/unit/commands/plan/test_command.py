@@ -153,7 +153,7 @@ class _Pulumi(PulumiCli):
     def __init__(self, output: str, code: int) -> None:
         self._output, self._code = output, code
 
-    def read(self, *_: str) -> str:
+    def read(self, *_: str, **_variables: str) -> str:
         if self._code:
             raise PulumiError("pulumi preview: no such stack", self._output)
         return self._output
@@ -181,7 +181,6 @@ def test_exit_codes_are_those_that_pipelines_know(
 ) -> None:
     output = Path(FOLDER, f"{name}.json").read_text() if name else ""
     monkeypatch.setattr(command, "PulumiCli", lambda *_: _Pulumi(output, code))
-    monkeypatch.setenv("OXIDE_FACTS", "")
 
     assert main(["plan", *options]) == result
     printed = capsys.readouterr()
