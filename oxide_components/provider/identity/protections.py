@@ -266,9 +266,9 @@ _is_first_worker = _config_line("allowSchedulingOnControlPlanes: true", "the fir
 _FIRST_WORKER: Final = (
     "takes the control planes out of load balancers and closes firewall.workerPorts on them, but "
     "their pods do not move, so a site that they serve can become unreachable",
-    "after the update, move these pods with `kubectl rollout restart`, and point DNS records of "
-    "control planes to the workers. To keep a port open, add it to firewall.rules with the role "
-    "controlPlane",
+    "after the update, move these pods, for example with `kubectl -n default rollout restart "
+    "deployment`, and point DNS records of control planes to the workers. To keep a port open, "
+    "add it to firewall.rules with the role controlPlane",
 )
 
 
