@@ -4,7 +4,6 @@ from oxide_components.commands.survey.cluster import Survey
 from oxide_components.commands.survey.nodes import NodeReport
 from oxide_components.common.facts.versions import oldest, parse, parse_talos
 from oxide_components.errors import set_command
-from oxide_components.provider.machine_config.config_diff import api_server_tag
 from oxide_components.settings.checks.upgrade_steps import talos_step_problem
 
 from .hetzner import is_replaceable
@@ -14,8 +13,7 @@ _UPDATE = "`pulumi up --refresh`"
 
 def kubernetes_fix(survey: Survey, report: NodeReport) -> str | None:
     """Return the fix if the API servers run a newer minor version than the settings have."""
-    configs = [node.observed.config for node in survey.nodes if node.observed.is_control_plane]
-    running = oldest(api_server_tag(config) for config in configs if config)
+    running = oldest(node.api_server_tag for node in survey.nodes if node.observed.is_control_plane)
     desired = report.recorded and parse(report.recorded.kubernetes_version)
     if not (running and desired) or running.series <= desired.series:
         return None

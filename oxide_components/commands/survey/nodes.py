@@ -15,7 +15,7 @@ from oxide_components.clients.talos.volume_status import VolumeStatus
 from oxide_components.commands.state.recorded_cluster import RecordedNode
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.errors import OxideError
-from oxide_components.provider.machine_config.config_diff import summary
+from oxide_components.provider.machine_config.config_diff import api_server_tag, summary
 from oxide_components.provider.nodes.health import Health
 from oxide_components.provider.nodes.journal import Do
 from oxide_components.provider.nodes.steps import config_changes, needs_system, needs_type, steps
@@ -61,6 +61,11 @@ class NodeReport:
     @property
     def is_stopped(self) -> bool:
         return self.observed.power in (Power.OFF, Power.GONE)
+
+    @cached_property
+    def api_server_tag(self) -> str:
+        """The API server's version in the node's machine config. Empty if unknown."""
+        return api_server_tag(self.observed.config) if self.observed.config else ""
 
     @cached_property
     def steps(self) -> list[Do] | None:
