@@ -11,16 +11,16 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from oxide_components.clients.hetzner.api import Kind
+from oxide_components.clients.hetzner.api import LOAD_BALANCER, SERVER, Kind
 from oxide_components.engine.refused_destroy import engine_command
 from oxide_components.provider.hetzner.deletion_refusals import is_protected
 
 _TIMEOUT: Final = 60.0
 
 _ID_OUTPUTS: Final[dict[str, tuple[Kind, str]]] = {
-    "hcloud:index/server:Server": ("server", "id"),
+    SERVER: ("server", "id"),
     "hcloud:index/serverNetwork:ServerNetwork": ("server", "serverId"),
-    "hcloud:index/loadBalancer:LoadBalancer": ("load balancer", "id"),
+    LOAD_BALANCER: ("load balancer", "id"),
     "hcloud:index/loadBalancerNetwork:LoadBalancerNetwork": ("load balancer", "loadBalancerId"),
 }
 """The resource types whose deletion removes an object from a network, with the object's ID."""
