@@ -20,7 +20,7 @@ def broken():
     raise RuntimeError
 
 def test_passes(): pass
-def test_fails(): assert False
+def test_fails(): pytest.fail("pulumi up:\\nlog\\nKeyError: 1\\nmore log")
 def test_passes_until_its_teardown(broken): pass
 def test_skips(): pytest.skip("no printer")
 """
@@ -38,9 +38,11 @@ def test_a_run_ends_with_one_count_of_its_tests(tmp_path: Path, workers: str) ->
         check=False,
     )
 
-    assert done.stdout.splitlines()[-3:] == [
+    assert done.stdout.splitlines()[-5:] == [
         "Skipped:   no printer (1)",
         "Not run:   real Talos nodes (make test-real)",
+        "Failed:    test_sample.py::test_fails: Failed: pulumi up: ... KeyError: 1",
+        "Failed:    test_sample.py::test_passes_until_its_teardown: RuntimeError",
         "1 passed, 2 failed, 1 skipped",
     ], done.stdout + done.stderr
     assert (tmp_path / "counts").read_text() == "1 passed, 2 failed, 1 skipped\n"

@@ -1,6 +1,7 @@
-"""The last lines of `pytest --summary`: the real components, the stand-ins, and the test count."""
+"""The last lines of `pytest --summary`: the real components, the stand-ins, failures and count."""
 
 import os
+import re
 from collections import Counter
 from pathlib import Path
 
@@ -12,6 +13,8 @@ COUNTS_FILE = "OXIDE_COUNTS"
 """Environment variable that names a file to which the count is appended. .ci/run adds them up."""
 
 _SEVERITY = ("passed", "skipped", "failed")
+_EXCEPTION = re.compile(r"[\w.]*(Error|Exception)\b")
+_WIDTH = 300
 
 
 class Summary:
@@ -21,6 +24,7 @@ class Summary:
         self._outcomes: dict[str, str] = {}
         self._reasons: Counter[str] = Counter()
         self._nodes: set[str] = set()
+        self._failures: dict[str, str] = {}
 
     def pytest_collectreport(self, report: pytest.CollectReport) -> None:
         if not report.passed:
@@ -44,6 +48,9 @@ class Summary:
         print(f"Skipped:   {skipped or 'nothing'}")
         if "real" not in self._nodes:
             print("Not run:   real Talos nodes (make test-real)")
+        # In CI, pytest's own list has whole logs between the names.
+        for test, reason in self._failures.items():
+            print(f"Failed:    {test}: {reason}")
         print(count, flush=True)
         if file := os.environ.get(COUNTS_FILE):
             with Path(file).open("a") as stream:
@@ -52,6 +59,8 @@ class Summary:
     def _record(self, report: pytest.CollectReport | pytest.TestReport) -> None:
         before = self._outcomes.get(report.nodeid, "passed")
         self._outcomes[report.nodeid] = max(before, report.outcome, key=_SEVERITY.index)
+        if report.failed:
+            self._failures.setdefault(report.nodeid, _reason(report.longreprtext))
         if report.skipped:
             reason = (
                 report.longrepr[2] if isinstance(report.longrepr, tuple) else "expected failure"
@@ -74,3 +83,10 @@ class Summary:
             is_official = is_link or os.environ.get("LAB_PLUGINS")
             (real if is_official else stand_ins).append(f"the {name} plugin")
         return real, stand_ins
+
+
+def _reason(report: str) -> str:
+    """The first line of the error, and the exception of a traceback that the error quotes."""
+    lines = [line[1:].strip() for line in report.splitlines() if line.startswith("E ")]
+    errors = [line for line in lines[1:] if _EXCEPTION.match(line)]
+    return " ... ".join(line[:_WIDTH] for line in [*lines[:1], *errors[-1:]])
