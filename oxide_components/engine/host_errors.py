@@ -5,6 +5,7 @@ From CLI 3.279 on, the host handles errors with a name that older SDKs lack. Eve
 program then ends in an AttributeError with a long traceback.
 """
 
+import re
 import sys
 import traceback
 from functools import cache
@@ -17,8 +18,11 @@ from .own_process import SHOWN, owns_process
 
 _NEWER_NAME: Final = "_ErrorAlreadyReported"
 
-_ENGINE_STOPPED: Final = "Resource monitor has terminated"
-"""The start of the SDK's error after the engine has failed and reported its own."""
+_ENGINE_STOPPED: Final = re.compile(r"Resource monitor has terminated.*|(\w+: )*context canceled")
+"""
+The errors of open requests after the engine has failed and reported its own. The second ends a
+request that was waiting for a default provider.
+"""
 
 
 @cache
@@ -38,7 +42,7 @@ def report_host_errors() -> None:
 def _exit_with(error: BaseException) -> NoReturn:
     if isinstance(error, SystemExit):
         raise error
-    if not str(error).startswith(_ENGINE_STOPPED):
+    if not _ENGINE_STOPPED.fullmatch(str(error)):
         pulumi.log.error(_text_of(error))
     sys.exit(SHOWN)
 

@@ -182,8 +182,9 @@ def test_an_error_that_the_program_has_shown_stands_alone(pulumi: Pulumi, stack:
     [
         ("pulumi.RunError('too big')", "error: too big\n", 0),
         ("KeyError('typo')", "KeyError: 'typo'\n", 1),
+        ("Exception('invocation of f returned an error: context canceled')", "canceled\n", 1),
     ],
-    ids=["RunError", "bug"],
+    ids=["RunError", "bug", "provider"],
 )
 def test_an_exception_of_the_program_is_shown_as_it_is(
     pulumi: Pulumi, stack: str, raised: str, text: str, tracebacks: int
@@ -197,6 +198,27 @@ def test_an_exception_of_the_program_is_shown_as_it_is(
     assert text in diagnostics
     assert diagnostics.count("Traceback") == tracebacks
     assert "AttributeError" not in diagnostics
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        "pulumi.RunError('Resource monitor has terminated, shutting down')",
+        "Exception('context canceled')",
+        "Exception('Invoke: getProviderFromSource: context canceled')",
+    ],
+    ids=["monitor", "resource", "invoke"],
+)
+def test_a_request_that_the_failed_engine_cancels_adds_no_error(
+    pulumi: Pulumi, stack: str, error: str
+) -> None:
+    pulumi("config", "set", "raises", error)
+
+    result = up(pulumi)
+
+    assert result.returncode != 0
+    assert "Traceback" not in result.stdout + result.stderr
+    assert "shutting down" not in result.stdout
 
 
 def test_an_interrupted_run_ends_without_traceback(
