@@ -11,6 +11,7 @@ from pathlib import Path
 
 from lab import api
 from lab.instance import Lab
+from oxide_components.common.facts import versions
 from tests.lab import node_events
 from tests.lab.released_state import use_release
 from tests.lab.stacks import Stack, make_stack
@@ -20,6 +21,15 @@ CLUSTER = "bench"
 
 _CONTROL_PLANES = 3
 """Number of control planes. A cluster with no more nodes than this has only one."""
+_VERSIONS = {
+    "talosVersion": versions.DEFAULT_TALOS_VERSION,
+    "kubernetesVersion": versions.DEFAULT_KUBERNETES_VERSION,
+    "cilium__version": versions.DEFAULT_CILIUM_VERSION,
+}
+"""
+The same versions for every program. The lab's snapshot has the checkout's default Talos, so a
+release with another default would reinstall and reboot every node.
+"""
 _OWN = ("pulumi:", "oxide:", "talos:machine/bootstrap:")
 """Types that are not compared: Pulumi's and Oxide's own, and the call that Oxide makes itself."""
 
@@ -52,6 +62,8 @@ class Life:
     destroyed: Cost
     raw: Counter[str]
     """Number of provider resources by type."""
+    reboots: int
+    """Number of node reboots during the first `up`."""
 
 
 def oxide(_project: Path) -> None:
@@ -90,6 +102,7 @@ def live(
         podCidr="10.0.128.0/17",
         # Upgrading a hundred nodes one at a time would take half a day.
         rollout__maxUnavailable="3",
+        **_VERSIONS,
     )
     program(project)
     before, begin = node_events.last_order(lab), datetime.now(UTC)
@@ -99,12 +112,16 @@ def live(
         for count, said in ((nodes, "Ready is True"), (control_planes, "kube-apiserver is ready"))
     )
     raw = Counter(one["type"] for one in stack.resources() if not one["type"].startswith(_OWN))
+    reboots = [one for one in node_events.of_lab(lab, before) if one.kind == "reboot-begin"]
     unchanged = _cost(stack, "up", "--yes", *options)
-    return Life(ready, serving, created, unchanged, _cost(stack, "destroy", "--yes", *options), raw)
+    destroyed = _cost(stack, "destroy", "--yes", *options)
+    return Life(ready, serving, created, unchanged, destroyed, raw, len(reboots))
 
 
 def require_same(one: Life, other: Life) -> None:
-    """Raise an error if two programs created different provider resources."""
+    """Raise an error if two programs did different work."""
+    if one.reboots != other.reboots:
+        raise RuntimeError(f"the numbers of reboots differ: {one.reboots} and {other.reboots}")
     if one.raw != other.raw:
         raise RuntimeError(
             f"the provider resources differ: {one.raw - other.raw} {other.raw - one.raw}"

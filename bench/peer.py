@@ -41,7 +41,7 @@ def measure(directory: Path) -> str:
         for _ in range(int(os.environ.get("BENCH_ROUNDS", ROUNDS))):
             for name, program in PROGRAMS.items():
                 lives[name].append(live(lab, projects, program, NODES))
-    require_same(lives["Oxide"][0], lives["flat program"][0])
+                require_same(lives["Oxide"][0], lives[name][-1])
     return report(NODES, lives)
 
 
