@@ -58,6 +58,9 @@ def _exported_resources() -> list[dict[str, Any]]:
     engine = engine_command()
     if not engine or Path(engine[0]).name != "pulumi":
         return []
+    # The state does not tell which resources such a run keeps.
+    if any(word.startswith(("-x", "--exclude")) for word in engine):
+        return []
     command = [engine[0], "stack", "export", "--non-interactive", *_stack_option(engine)]
     try:
         export = subprocess.run(

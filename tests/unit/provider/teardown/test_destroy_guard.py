@@ -314,6 +314,14 @@ def declared(one, **options):
     return {"type": "hcloud:index/server:Server", "id": str(one.id), **options}
 
 
+@pytest.mark.parametrize("option", ["--exclude=**bastion", "-x**bastion", "--exclude-protected"])
+def test_a_server_that_the_destroy_may_exclude_is_an_obstacle(monkeypatch, state, option):
+    bastion = server("bastion")
+    state(declared(bastion), options=("--stack", "org/prod", option))
+
+    assert "bastion" in refusal(monkeypatch, server("demo-cp-1", **NODE), bastion)
+
+
 @pytest.mark.parametrize(
     "options", [("--stack", "org/prod"), ("-s", "org/prod"), ("--stack=org/prod",), ("-sorg/prod",)]
 )
