@@ -4,6 +4,7 @@ import json
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict
+from typing import Final
 
 from oxide_components.errors import listed
 
@@ -14,7 +15,13 @@ from .findings.production import PAGE, Gap, production_gaps, state_backend
 from .state.recorded_cluster import recorded_cluster
 from .state.stack import PulumiCli
 from .survey.cluster import THOROUGH_TIMEOUT, Survey, Topic
-from .terminal import spans, wrapped
+from .terminal import Line, Styled, Tone, print_report, spans
+
+_TONES: Final = {
+    Severity.PROBLEM: Tone.HARM,
+    Severity.UNKNOWN: Tone.WARNING,
+    Severity.WARNING: Tone.WARNING,
+}
 
 
 def diagnose(pulumi: PulumiCli, *, as_json: bool) -> int:
@@ -30,41 +37,54 @@ def diagnose(pulumi: PulumiCli, *, as_json: bool) -> int:
         print(json.dumps([asdict(one) for one in found], indent=2))
     else:
         gaps = production_gaps(survey.cluster, backend.result(), pulumi.cluster)
-        print("\n".join([*_lines(survey, found), *_gap_lines(gaps)]))
+        print_report([*_lines(survey, found), *_gap_lines(gaps)])
     return int(verdict(found) != "healthy")
 
 
-def _lines(survey: Survey, found: Sequence[Finding]) -> Iterator[str]:
-    # Do not wrap these lines, so that commands and errors can be copied and searched for.
-    for text, step in grouped(found):
-        yield f"{text}\n  -> {step}"
+def _lines(survey: Survey, found: Sequence[Finding]) -> Iterator[Line]:
+    yield from findings_with_fixes(found)
     if verdict(list(found)) == "healthy":
-        yield "No problems found."
+        yield Line(Styled("No problems found.", Tone.HEALTHY, bold=True))
     checked = [
         "stack state",
         "credentials",
         *(one for one in survey.topics if one not in survey.unknown),
     ]
-    yield ""
-    yield wrapped(f"Checked: {', '.join(checked)}.")
+    yield Line()
+    yield Line(Styled("Checked:", bold=True), f" {', '.join(checked)}.", always_wrap=True)
     if unknown := [one for one in Topic if one in survey.unknown]:
-        yield wrapped(f"Not checked: {', '.join(unknown)}.")
+        title = Styled("Not checked:", Tone.WARNING, bold=True)
+        yield Line(title, f" {', '.join(unknown)}.", always_wrap=True)
 
 
-def _gap_lines(gaps: Sequence[Gap]) -> Iterator[str]:
+def _gap_lines(gaps: Sequence[Gap]) -> Iterator[Line]:
     if gaps:
-        yield f"\nBefore you use this cluster in production ({PAGE}):"
-    yield from (f"{one.name}: {one.risk}\n  -> {one.next_step}" for one in gaps)
+        yield Line()
+        yield Line(Styled(f"Before you use this cluster in production ({PAGE}):", bold=True))
+    for gap in gaps:
+        yield Line(Styled(f"{gap.name}:", Tone.WARNING), f" {gap.risk}")
+        yield _fix(gap.next_step)
 
 
-def grouped(found: Sequence[Finding]) -> Iterator[tuple[str, str]]:
+def findings_with_fixes(found: Sequence[Finding]) -> Iterator[Line]:
+    for subject, problem, step in grouped(found):
+        yield Line(subject, f" {problem}")
+        yield _fix(step)
+
+
+def _fix(step: str) -> Line:
+    return Line(f"  -> {step}", indent=5)
+
+
+def grouped(found: Sequence[Finding]) -> Iterator[tuple[Styled, str, str]]:
     """
-    Yield (description, suggested next step) for each problem or warning. Findings that differ only
-    in the affected node or object are merged into one.
+    Yield (subject, problem, suggested next step) for each problem or warning. Findings that differ
+    only in the affected node or object are merged into one.
     """
     subjects = defaultdict[tuple[str, str, Severity], list[str]](list)
     for one in found:
         subjects[one.problem, one.next_step, one.severity].append(one.subject)
     for (problem, step, severity), names in subjects.items():
         prefix = "" if severity == Severity.PROBLEM else f"{severity}: "
-        yield f"{prefix}{listed(spans(names), 8)}: {problem}", step
+        subject = Styled(f"{prefix}{listed(spans(names), 8)}:", _TONES[severity], bold=True)
+        yield subject, problem, step

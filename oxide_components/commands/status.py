@@ -21,10 +21,28 @@ from .state.recorded_cluster import recorded_cluster
 from .state.stack import PulumiCli, for_stack
 from .survey.cluster import Survey, Topic, brief_timeout
 from .survey.nodes import NodeReport
-from .terminal import columns, wrapped
+from .terminal import Block, Line, Styled, Table, Tone, print_report
 
-_UNKNOWN: Final = "?"
+_UNKNOWN: Final = Styled("?", Tone.WARNING)
+_UNKNOWN_FACT: Final = Styled("unknown", Tone.WARNING)
 _NOT_APPLICABLE: Final = "-"
+
+_HEALTH: Final = {
+    "healthy": Styled("healthy", Tone.HEALTHY, bold=True),
+    "unknown": Styled("health unknown", Tone.WARNING, bold=True),
+    "unhealthy": Styled("unhealthy", Tone.HARM, bold=True),
+}
+_READINESS: Final = {
+    True: Styled("Ready", Tone.HEALTHY),
+    False: Styled("NotReady", Tone.HARM),
+    None: _UNKNOWN,
+}
+_POWER: Final = {"off": Styled("Off", Tone.HARM), "gone": Styled("NoServer", Tone.HARM)}
+_ETCD_HEALTH: Final = {
+    True: Styled("healthy", Tone.HEALTHY),
+    False: Styled("unhealthy", Tone.HARM),
+    None: _UNKNOWN,
+}
 
 
 def status(pulumi: PulumiCli, *, as_json: bool, timeout: float | None) -> int:
@@ -39,7 +57,10 @@ def status(pulumi: PulumiCli, *, as_json: bool, timeout: float | None) -> int:
     found = findings(survey, pulumi.cluster)
     gaps = production_gaps(cluster, backend.result(), pulumi.cluster)
     data = {**_data(survey, found), "production_gaps": [asdict(one) for one in gaps]}
-    print(json.dumps(data, indent=2) if as_json else "\n".join(_lines(data, found, pulumi)))
+    if as_json:
+        print(json.dumps(data, indent=2))
+    else:
+        print_report(_blocks(data, found, pulumi))
     return int(data["health"] != "healthy")
 
 
@@ -123,52 +144,55 @@ def _support(
     return {"version": minor and str(minor), "ends": end and end.isoformat()}
 
 
-def _lines(data: Mapping[str, Any], found: Sequence[Finding], pulumi: PulumiCli) -> Iterator[str]:
-    health = "health unknown" if data["health"] == "unknown" else data["health"]
-    yield f"Cluster {data['cluster']}: {health}"
+def _blocks(
+    data: Mapping[str, Any], found: Sequence[Finding], pulumi: PulumiCli
+) -> Iterator[Block]:
+    yield Line(Styled(f"Cluster {data['cluster']}: ", bold=True), _HEALTH[data["health"]])
     if all(data["desired_versions"].values()):
         desired = "Talos {talos}, Kubernetes v{kubernetes}, Cilium {cilium}"
-        yield f"Desired: {desired.format_map(data['desired_versions'])}"
-    yield ""
+        yield Line(f"Desired: {desired.format_map(data['desired_versions'])}")
+    yield Line()
     head = "NODE", "TYPE", "LOCATION", "TALOS", "KUBERNETES", "STATUS", "ETCD", "DRIFT"
-    yield from columns([head, *map(_node_row, data["nodes"])])
+    yield Table([head, *map(_node_row, data["nodes"])])
     if data["workloads"]:
-        yield ""
-        yield from columns(
+        yield Line()
+        yield Table(
             [("WORKLOAD", "KIND", "VERSION", "READY"), *map(_workload_row, data["workloads"])]
         )
-    yield ""
+    yield Line()
     for title, text in _facts(data):
-        yield wrapped(f"{title + ':':<14}{text}", indent=14)
+        yield Line(Styled(f"{title + ':':<14}", bold=True), text, indent=14, always_wrap=True)
     if found:
-        yield ""
-        yield from (wrapped(f"- {text}") for text, _ in grouped(found))
+        yield Line()
+    for subject, problem, _ in grouped(found):
+        yield Line("- ", subject, f" {problem}", always_wrap=True)
     if found or data["production_gaps"]:
-        yield for_stack("Run `oxide diagnose` for the fixes.", pulumi.stack, pulumi.cluster)
+        yield Line(for_stack("Run `oxide diagnose` for the fixes.", pulumi.stack, pulumi.cluster))
 
 
 def _node_row(node: Mapping[str, Any]) -> list[str]:
     absent = _NOT_APPLICABLE if node["server"] == "gone" else _UNKNOWN
     cells = [node[key] or absent for key in ("server_type", "location", "talos", "kubernetes")]
-    state = {True: "Ready", False: "NotReady", None: _UNKNOWN}[node["is_ready"]]
-    state = {"off": "Off", "gone": "NoServer"}.get(node["server"], state)
-    state += ",Cordoned" if node["is_cordoned"] else ""
+    state = _POWER.get(node["server"], _READINESS[node["is_ready"]])
+    if node["is_cordoned"]:
+        state = Styled(f"{state},Cordoned", Tone.HARM if state.tone == Tone.HARM else Tone.WARNING)
     if node["kind"] != "declared":
         return [node["name"], *cells, state, _NOT_APPLICABLE, f"({node['kind']})"]
-    member = {True: "healthy", False: "unhealthy", None: _UNKNOWN}[node["is_etcd_healthy"]]
-    member = member if node["role"] == "control-plane" else _NOT_APPLICABLE
+    is_member = node["role"] == "control-plane"
+    member = _ETCD_HEALTH[node["is_etcd_healthy"]] if is_member else _NOT_APPLICABLE
     drift = [*(node["drift"] or ()), *([] if node["is_fully_compared"] else [_UNKNOWN])]
-    return [node["name"], *cells, state, member, ", ".join(drift) or "none"]
+    return [node["name"], *cells, state, member, Styled(", ".join(drift), Tone.WARNING) or "none"]
 
 
 def _workload_row(one: Mapping[str, Any]) -> list[str]:
     pods = f"{one['ready']}/{one['desired']}" if one["exists"] else "missing"
-    return [one["name"], one["kind"], one["version"] or _NOT_APPLICABLE, pods]
+    tone = Tone.HEALTHY if one["exists"] and one["ready"] >= one["desired"] else Tone.HARM
+    return [one["name"], one["kind"], one["version"] or _NOT_APPLICABLE, Styled(pods, tone)]
 
 
 def _facts(data: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     if data["workloads"] is None:
-        yield "Workloads", "unknown"
+        yield "Workloads", _UNKNOWN_FACT
     yield "Last backup", _backup(data["backups"])
     ends = (f"{name} until {end or _UNKNOWN}" for name, end in data["credentials_expire"].items())
     yield "Credentials", ", ".join(ends)
@@ -179,18 +203,18 @@ def _facts(data: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     ]
     if support:
         yield "Support", ", ".join(support)
-    text = "unknown"
+    text: str = _UNKNOWN_FACT
     if cost := data["monthly_cost"]:
         parts = ", ".join(f"{kind} {price:.2f}" for kind, price in cost["parts"].items())
         text = f"{cost['total']:.2f} {cost['currency']} at list prices without VAT ({parts})"
     yield "Monthly cost", text
-    gaps = ", ".join(one["name"] for one in data["production_gaps"])
+    gaps = Styled(", ".join(one["name"] for one in data["production_gaps"]), Tone.WARNING)
     yield "Production", gaps or f"no gaps found; {PAGE} lists what to check yourself"
 
 
 def _backup(backups: Mapping[str, Any] | None) -> str:
     if backups is None:
-        return "unknown"
+        return _UNKNOWN_FACT
     if not backups["last_success"]:
         return "none yet" if backups["is_scheduled"] else "none (backup.schedule is not set)"
     time = datetime.fromisoformat(backups["last_success"])

@@ -1,14 +1,86 @@
-"""Format tables and paragraphs to fit the terminal's width."""
+"""
+Print reports, which consist of lines and tables.
 
+A terminal shows them in color and fitted to its width. Any other output gets plain text, in which
+most lines are not wrapped, so that they can be searched for.
+"""
+
+import os
+import sys
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
 from itertools import zip_longest
 from shutil import get_terminal_size
 from textwrap import fill, wrap
-from typing import Final
+from typing import Final, Self
 
 _WIDTH: Final = 120
 """The width to use if the output is not a terminal."""
 _NARROWEST: Final = 60
+
+
+class Tone(StrEnum):
+    """The meaning of a piece of text. The value is its color."""
+
+    PLAIN = "default"
+    HEALTHY = "green"
+    WARNING = "yellow"
+    HARM = "red"
+
+
+class Styled(str):
+    """A string that a terminal shows in a style. String operations return a plain `str`."""
+
+    tone: Tone
+    bold: bool
+
+    def __new__(cls, text: str, tone: Tone = Tone.PLAIN, *, bold: bool = False) -> Self:
+        styled = super().__new__(cls, text)
+        styled.tone = tone
+        styled.bold = bold
+        return styled
+
+
+class Line:
+    """A paragraph. If it is wrapped, its continuation lines start at the column `indent`."""
+
+    def __init__(self, *parts: str, indent: int = 2, always_wrap: bool = False) -> None:
+        self.parts = parts
+        self.indent = indent
+        self.always_wrap = always_wrap
+
+    def __str__(self) -> str:
+        return "".join(self.parts)
+
+
+@dataclass(frozen=True)
+class Table:
+    rows: Sequence[Sequence[str]]
+    """The first row is the header, and the first column identifies a row."""
+
+
+Block = Line | Table
+
+
+def print_report(blocks: Iterable[Block]) -> None:
+    if sys.stdout.isatty() and not os.getenv("NO_COLOR") and os.getenv("TERM") != "dumb":
+        # `rich` is slow to import.
+        from .colored import print_colored
+
+        print_colored(blocks, _terminal_width())
+    else:
+        print(plain_text(blocks), flush=True)
+
+
+def plain_text(blocks: Iterable[Block]) -> str:
+    lines: list[str] = []
+    for block in blocks:
+        if isinstance(block, Table):
+            lines += _columns(block.rows)
+        else:
+            lines.append(wrapped(str(block), block.indent) if block.always_wrap else str(block))
+    return "\n".join(lines)
 
 
 def _terminal_width() -> int:
@@ -21,13 +93,10 @@ def wrapped(text: str, indent: int = 2) -> str:
     return fill(text, width, subsequent_indent=" " * indent, break_on_hyphens=False)
 
 
-def columns(rows: Sequence[Sequence[str]], width: int | None = None) -> Iterator[str]:
-    """
-    Yield the lines of a table with aligned columns. If the table is wider than `width`, or by
-    default the terminal, the text in its widest columns is wrapped.
-    """
+def _columns(rows: Sequence[Sequence[str]]) -> Iterator[str]:
+    """Yield the lines of a plain table. If it is too wide, its widest columns are wrapped."""
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    while sum(widths) + 2 * (len(widths) - 1) > max(width or _terminal_width(), _NARROWEST):
+    while sum(widths) + 2 * (len(widths) - 1) > max(_terminal_width(), _NARROWEST):
         widths[widths.index(max(widths))] -= 1
     for row in rows:
         cells = [wrap(*cell, break_on_hyphens=False) for cell in zip(row, widths, strict=True)]

@@ -17,7 +17,16 @@ from oxide_components.commands.state.stack import (
     for_stack,
 )
 from oxide_components.commands.survey.cluster import THOROUGH_TIMEOUT, Survey, Topic
-from oxide_components.commands.terminal import columns, spans, wrapped
+from oxide_components.commands.terminal import (
+    Block,
+    Line,
+    Styled,
+    Table,
+    Tone,
+    plain_text,
+    print_report,
+    spans,
+)
 from oxide_components.common.facts.versions import KUBERNETES_ENDS, parse
 from oxide_components.errors import OxideError, listed
 from oxide_components.own_command import spelled
@@ -54,6 +63,16 @@ count their steps as changes.
 """
 
 _OTHERS: Final = "Other changes"
+_REFUSAL: Final = "`pulumi up` is refused and changes nothing"
+
+_TONES: Final = {
+    Effect.CREATED: Tone.HEALTHY,
+    Effect.DELETED: Tone.HARM,
+    Effect.REBOOTED: Tone.WARNING,
+    Effect.DRAINED: Tone.WARNING,
+    Effect.SERVING: Tone.HEALTHY,
+    Effect.WAITING: Tone.WARNING,
+}
 
 _IMAGE_MINUTES: Final = 2
 """Estimated minutes for building a Talos image."""
@@ -144,7 +163,8 @@ def _notes(preview: Preview, steps: Sequence[NodeStep]) -> Iterator[str]:
     for urn, text in preview.said:
         is_of_node = urn in preview.steps and preview.steps[urn].kind in READERS
         if not is_of_node or (text in preview.warnings and text not in in_rows):
-            yield " ".join(text.split())
+            tone = Tone.WARNING if text in preview.warnings else Tone.PLAIN
+            yield Styled(" ".join(text.split()), tone)
 
 
 def _amounts(
@@ -199,39 +219,64 @@ def _versions(preview: Preview) -> Iterator[str]:
             yield f"{news.cluster_name} is set to {system}, Kubernetes {version}{until}"
 
 
-def as_text(plan: Plan, *, markdown: bool, width: int | None = None) -> str:
+def as_text(plan: Plan, *, markdown: bool) -> str:
     """Format the plan as plain text or Markdown. Markdown lines are not wrapped."""
-    bold = "**" if markdown else ""
+    return _as_markdown(plan) if markdown else plain_text(_blocks(plan))
+
+
+def _as_markdown(plan: Plan) -> str:
     if plan.refused:
-        title = f"{bold}`pulumi up` is refused and changes nothing{bold}"
-        return "\n".join([title, "", *(code_block(plan.refused) if markdown else plan.refused)])
-    fates = {effect: {one.node for one in plan.nodes if one.effect == effect} for effect in Effect}
-    counts = [f"{len(nodes)} {effect}" for effect, nodes in fates.items() if nodes]
-    summary = ", ".join([*counts, *["drift unknown"] * bool(plan.unknown)]) or "no changes"
-    lines = [f"{bold}Nodes: {summary}{bold}", ""]
-    items = [
-        spelled(f"Not checked for drift (see `oxide diagnose`): {one}") for one in plan.unknown
+        return "\n".join([f"**{_REFUSAL}**", "", *code_block(plan.refused)])
+    lines = [f"**{_summary(plan)}**", ""]
+    if plan.nodes:
+        lines += [*table(list(_rows(plan.nodes))), ""]
+    return "\n".join([*lines, *(f"- {inline(item)}" for item in _items(plan))])
+
+
+def _blocks(plan: Plan) -> Iterator[Block]:
+    if plan.refused:
+        yield Line(Styled(_REFUSAL, Tone.HARM, bold=True))
+        yield Line()
+        for line in "\n".join(plan.refused).split("\n"):
+            yield Line(line, indent=len(line) - len(line.lstrip()) + 2)
+        return
+    yield _summary(plan)
+    yield Line()
+    if plan.nodes:
+        yield Table(list(_rows(plan.nodes)))
+        yield Line()
+    for item in _items(plan):
+        # The other items can contain commands, which must stay on one line to be copied.
+        yield Line("- ", item, always_wrap=item.startswith(_OTHERS))
+
+
+def _summary(plan: Plan) -> Line:
+    counts = []
+    for effect in Effect:
+        if nodes := {one.node for one in plan.nodes if one.effect == effect}:
+            counts.append(Styled(f"{len(nodes)} {effect}", _TONES[effect], bold=True))
+    if plan.unknown:
+        counts.append(Styled("drift unknown", Tone.WARNING, bold=True))
+    first, *others = counts or [Styled("no changes", Tone.HEALTHY, bold=True)]
+    separated = (part for count in others for part in (", ", count))
+    return Line(Styled("Nodes: ", bold=True), first, *separated)
+
+
+def _items(plan: Plan) -> list[str]:
+    items: list[str] = [
+        Styled(spelled(f"Not checked for drift (see `oxide diagnose`): {one}"), Tone.WARNING)
+        for one in plan.unknown
     ]
     if plan.nodes:
-        rows = list(_rows(plan.nodes))
-        lines += [*(table(rows) if markdown else columns(rows, width)), ""]
         items.append(f"Takes about {max(plan.minutes, 1)} min, longer if pods are slow to stop")
-    items += plan.obstacles
+    items += (Styled(one, Tone.WARNING) for one in plan.obstacles)
     if plan.others:
         items.append(f"{_OTHERS}: {listed(with_creations_counted(plan.others), 8)}")
     elif plan.has_changes and not plan.nodes:
         items.append("The update only saves changed settings in the Pulumi state")
     if plan.monthly_price:
         items.append(_cost(plan))
-    items += [*plan.versions, *plan.notes]
-    return "\n".join([*lines, *(_item(one, markdown=markdown) for one in items)])
-
-
-def _item(text: str, *, markdown: bool) -> str:
-    if markdown:
-        return f"- {inline(text)}"
-    # The other items can contain commands, which must stay on one line to be copied.
-    return wrapped(f"- {text}") if text.startswith(_OTHERS) else f"- {text}"
+    return [*items, *plan.versions, *plan.notes]
 
 
 def _rows(steps: Sequence[NodeStep]) -> Iterator[Sequence[str]]:
@@ -240,7 +285,9 @@ def _rows(steps: Sequence[NodeStep]) -> Iterator[Sequence[str]]:
     for _, found in groupby(steps, lambda one: (one.change, one.effect.takes_out and one.node)):
         group = list(found)
         one, names = group[0], listed(spans(each.node for each in group), 8)
-        yield names, one.change, one.effect, listed(spans(one.after), 8), one.etcd
+        effect = Styled(one.effect, _TONES[one.effect])
+        votes = Styled(one.etcd, Tone.HARM if one.loses_quorum else Tone.PLAIN)
+        yield names, one.change, effect, listed(spans(one.after), 8), votes
 
 
 def plan(
@@ -255,7 +302,12 @@ def plan(
     found = _refreshed(pulumi) if refresh else plan_of(next_run(pulumi))
     if found.has_changes or not (found.refused or found.unknown):
         found = replace(found, obstacles=[*_obstacles(pulumi, found.nodes)])
-    print(json.dumps(asdict(found), indent=2) if as_json else as_text(found, markdown=markdown))
+    if as_json:
+        print(json.dumps(asdict(found), indent=2))
+    elif markdown:
+        print(as_text(found, markdown=True))
+    else:
+        print_report(_blocks(found))
     if found.refused or found.unknown:
         return REFUSED
     return CHANGED if detailed and found.has_changes else UNCHANGED

@@ -41,6 +41,7 @@ assume that evicted pods stop immediately.
 """
 _KUBERNETES_MINUTES: Final = 1.0
 """Estimated minutes for upgrading Kubernetes on one node."""
+_NO_QUORUM: Final = ", no Kubernetes API"
 
 
 @dataclass(frozen=True)
@@ -64,6 +65,10 @@ class NodeStep:
     """
     ends: float = 0
     """The estimated time at which this change ends, in minutes since the start of the update."""
+
+    @property
+    def loses_quorum(self) -> bool:
+        return self.etcd.endswith(_NO_QUORUM)
 
 
 def node_steps(preview: Preview) -> list[NodeStep]:
@@ -129,7 +134,7 @@ def _votes(step: NodeStep, members: set[str]) -> str:
     # A removed node no longer counts as a member. A new one counts from the end of its step.
     count = voting if step.effect == Effect.DELETED else len(members)
     (members.discard if step.effect == Effect.DELETED else members.add)(step.node)
-    return f"{voting} of {count}{'' if voting > count // 2 else ', no Kubernetes API'}"
+    return f"{voting} of {count}{'' if voting > count // 2 else _NO_QUORUM}"
 
 
 def _leaving(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:

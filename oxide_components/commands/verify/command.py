@@ -10,6 +10,7 @@ from oxide_components.clients.kubernetes.objects import KubeNode
 from oxide_components.commands.state.recorded_cluster import RecordedCluster, recorded_cluster
 from oxide_components.commands.state.stack import PulumiCli, for_stack
 from oxide_components.commands.survey.deadlines import TimedTalosctl
+from oxide_components.commands.terminal import print_report
 from oxide_components.common.formats.user_files import private_keys
 from oxide_components.common.process.progress import is_interrupted, log_progress, on_terminal
 from oxide_components.errors import OxideError, without_credentials
@@ -49,12 +50,19 @@ def verify(pulumi: PulumiCli, request: Request, *, as_json: bool) -> int:
                 raise
         else:
             if not is_interrupted():
-                print(report.as_json() if as_json else "\n".join(report.lines()), flush=True)
+                _print(report, as_json=as_json)
         finally:
             leftovers.remove(cluster, api)
     if is_interrupted():
         raise KeyboardInterrupt
     return int(report.verdict != "passed")
+
+
+def _print(report: Report, *, as_json: bool) -> None:
+    if as_json:
+        print(report.as_json(), flush=True)
+    else:
+        print_report(report.blocks())
 
 
 def _keys(file: str | None) -> list[Any]:

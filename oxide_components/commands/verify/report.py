@@ -5,9 +5,9 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 
-from oxide_components.commands.diagnose import grouped
+from oxide_components.commands.diagnose import findings_with_fixes
 from oxide_components.commands.findings.finding import Finding
-from oxide_components.commands.terminal import columns, spans
+from oxide_components.commands.terminal import Block, Line, Styled, Table, Tone, spans
 from oxide_components.errors import listed, without_credentials
 
 from .checks import Check, Result, Status
@@ -41,21 +41,28 @@ class Report:
         data = {"cluster": self.cluster, "result": self.verdict, "checks": checks}
         return json.dumps({**data, "nodes": self.nodes}, indent=2)
 
-    def lines(self) -> Iterator[str]:
+    def blocks(self) -> Iterator[Block]:
         results = [self.results[check] for check in Check]
-        rows = ((one.check, one.status, one.summary) for one in results)
-        yield from columns([("CHECK", "RESULT", "DETAILS"), *rows])
-        yield ""
+        rows = ((one.check, Styled(one.status, _tone(one)), one.summary) for one in results)
+        yield Table([("CHECK", "RESULT", "DETAILS"), *rows])
+        yield Line()
         cells = ([value or "?" for value in node.values()] for node in self.nodes)
-        yield from columns([("NODE", "TALOS", "KUBERNETES", "FIRMWARE", "UUID HASH"), *cells])
-        yield ""
+        yield Table([("NODE", "TALOS", "KUBERNETES", "FIRMWARE", "UUID HASH"), *cells])
+        yield Line()
         found = dict.fromkeys(finding for one in results for finding in one.findings)
-        yield from (f"{text}\n  -> {step}" for text, step in grouped(list(found)))
+        yield from findings_with_fixes(list(found))
         counts = Counter(one.status for one in results)
-        yield (
-            f"Cluster {self.cluster}: " + ", ".join(f"{counts[one]} {one}" for one in Status) + "."
-        )
+        summary = ", ".join(f"{counts[one]} {one}" for one in Status)
+        tone = {"passed": Tone.HEALTHY, "incomplete": Tone.WARNING, "failed": Tone.HARM}
+        yield Line(Styled(f"Cluster {self.cluster}: {summary}.", tone[self.verdict], bold=True))
 
     def _shown(self, finding: Finding) -> Finding:
         problem = without_credentials(finding.problem)
         return replace(finding, problem=problem, next_step=self.spell(finding.next_step))
+
+
+def _tone(result: Result) -> Tone:
+    if result.status == Status.SKIPPED:
+        # With findings, the check was requested and could not be completed.
+        return Tone.WARNING if result.findings else Tone.PLAIN
+    return Tone.HEALTHY if result.status == Status.PASSED else Tone.HARM
