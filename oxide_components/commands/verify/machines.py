@@ -14,7 +14,6 @@ from oxide_components.clients.talos.volume_status import VolumeStatus, volumes_o
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.common.facts.hetzner_limits import PRIVATE_NETWORK_MTU
-from oxide_components.common.formats import go_yaml
 from oxide_components.provider.machine_config.volume_changes import encrypted_volumes
 
 from .checks import Check, Result, judged, skipped, unchecked
@@ -91,8 +90,8 @@ class Machine:
         return volumes_of(self._talos)
 
     def _get(self, *resource: str) -> dict[str, Mapping[str, Any]]:
-        documents = go_yaml.load_all(self._talos.ask("get", *resource, "-o", "yaml"))
-        if not (found := {one["metadata"]["id"]: one["spec"] for one in documents if one}):
+        documents = self._talos.get(*resource, what=f"its {resource[0]}")
+        if not (found := {one["metadata"]["id"]: one["spec"] for one in documents}):
             raise TalosError(f"talosctl get {resource[0]}: the response is empty")
         return found
 

@@ -15,6 +15,7 @@ from hcloud.load_balancers import LoadBalancerService, LoadBalancerTarget
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
 from oxide_components.clients.kubernetes.kubeconfig import credentials
+from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.commands.verify import billed, leftovers
 from oxide_components.commands.verify.checks import Check
 from oxide_components.commands.verify.leftovers import NAMESPACE_PATH
@@ -160,6 +161,16 @@ def test_a_kubelet_without_logs_fails(demo: VerifiedCluster) -> None:
     demo.without_logs = {"server-demo-cp-3"}
 
     assert "demo-cp-3: does not serve logs: remote error: tls" in demo.verify("logs")["logs"]
+
+
+def test_malformed_yaml_from_talos_leaves_a_check_incomplete(
+    demo: VerifiedCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(TalosNode, "ask", lambda *_, **__: "spec: [planted")
+
+    for result in demo.verify("time", "mtu").values():
+        assert result.startswith("skipped: could not be completed")
+        assert "demo-cp-1 did not return its " in result
 
 
 def test_time_mtu_and_volumes_of_the_nodes(demo: VerifiedCluster) -> None:
