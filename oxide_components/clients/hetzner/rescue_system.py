@@ -8,6 +8,7 @@ from typing import Final
 import paramiko
 from hcloud.servers import BoundServer
 
+from oxide_components.common.process.failed_requests import failed_request
 from oxide_components.common.process.progress import comes_true, wait_until
 
 RESCUE_PORT: Final = int(os.environ.get("OXIDE_RESCUE_PORT", "22"))
@@ -57,7 +58,7 @@ def run_script(
                     timeout=10,
                 )
             except _ERRORS as error:
-                return f"{address}: {error or type(error).__name__}"
+                return failed_request(f"{address}: {str(error) or type(error).__name__}")
             return None
 
         wait_until(

@@ -13,6 +13,7 @@ from urllib3 import PoolManager, ProxyManager, make_headers
 from urllib3.exceptions import HTTPError, ProtocolError
 from urllib3.exceptions import TimeoutError as RequestTimeoutError
 
+from oxide_components.common.process.failed_requests import failed_request
 from oxide_components.common.process.private_files import private_file
 from oxide_components.errors import OxideError, listed
 
@@ -90,7 +91,7 @@ class KubernetesApi:
             except (OSError, HTTPError) as error:
                 if isinstance(error, RequestTimeoutError):
                     _timed_out.add(server)
-                reasons.append(f"{server}: {_reason(error)}")
+                reasons.append(f"{server}: {failed_request(_reason(error))}")
         if failed is not None:
             return failed
         raise ApiUnavailableError("; ".join(sorted(reasons)))
@@ -127,12 +128,12 @@ class KubernetesApi:
         try:
             status, body = self.request_to(server, "GET", "/readyz")
         except (OSError, HTTPError) as error:
-            return _reason(error)
+            return failed_request(_reason(error))
         if status == HTTPStatus.OK:
             return None
         checks = [line for line in body.decode(errors="replace").splitlines() if "[-]" in line]
         failed = [check.removeprefix("[-]").split(" ")[0] for check in checks]
-        return f"HTTP {status} {listed(failed, 3, ' and ')}".strip()
+        return failed_request(f"HTTP {status} {listed(failed, 3, ' and ')}".strip())
 
     def call(
         self, method: str, path: str, body: _Body = None, content_type: str = _JSON
@@ -268,4 +269,4 @@ def refusal_text(status: int, body: bytes) -> str:
         texts = [cause.get("message", "") for cause in causes] or [parsed.get("message", "")]
     except (ValueError, AttributeError):
         texts = []
-    return "; ".join(text.strip() for text in texts if text) or f"HTTP {status}"
+    return "; ".join(text.strip() for text in texts if text) or failed_request(f"HTTP {status}")

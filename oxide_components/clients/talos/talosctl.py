@@ -14,6 +14,7 @@ from typing import Self, TypeVar
 
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.common.facts.talosctl_versions import TALOSCTL_PAGE, talosctl_problem
+from oxide_components.common.process.failed_requests import failed_request
 from oxide_components.common.process.private_files import descriptors, private_file
 from oxide_components.common.process.progress import is_interrupted
 from oxide_components.common.process.watchdog import when_engine_is_gone
@@ -144,7 +145,7 @@ class Talosctl:
             output, errors = address.sub("", output), address.sub("", errors)
             said = errors.strip() or output.strip() or f"exit code {code}"
             reason = said.splitlines()[-1].strip().removeprefix("error: ")
-            raise TalosError(f"{what}: {reason}", output + errors)
+            raise TalosError(failed_request(f"{what}: {reason}"), output + errors)
         return output
 
 
@@ -212,7 +213,8 @@ def _run(
             process.kill()
             if is_interrupted():
                 raise OxideError(f"{what}: interrupted") from None
-            raise NoAnswerError(f"{what}: no answer within {timeout:.0f} s") from None
+            reason = failed_request(f"{what}: no answer within {timeout:.0f} s")
+            raise NoAnswerError(reason) from None
         finally:
             _running.discard(process)
         return process.returncode, output, errors

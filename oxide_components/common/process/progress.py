@@ -3,7 +3,6 @@
 import contextlib
 import json
 import os
-import re
 import signal
 import sys
 import threading
@@ -18,13 +17,7 @@ from oxide_components.common.facts.naming import PLAN_DATA
 from oxide_components.errors import OxideError
 from oxide_components.own_command import spelled
 
-_FAILED_REQUEST: Final = re.compile(
-    r"talosctl \w+ on |HTTP \d{3}|https://\S+: |\[Errno |Connection "
-)
-"""
-Matches the text of a failed Talos or HTTP request in the reason that `wait_until` shows for
-waiting. Such failures are normal while a node boots.
-"""
+from .failed_requests import failed_request, watching_requests
 
 _BOOT_SECONDS: Final = 180
 """
@@ -185,7 +178,7 @@ def wait_until(
 ) -> None:
     """
     Poll `reason_to_wait` until it returns None. Until then, show the string that it returns as the
-    progress message of the resource `urn`.
+    progress message of the resource `urn`. A failed request is shown only if the wait lasts long.
 
     Args:
         what: Completes the phrase "waiting for ...".
@@ -199,19 +192,20 @@ def wait_until(
     """
     reason = shown = None
     quiet_until = time.monotonic() + min(_BOOT_SECONDS, timeout / 2)
-    # Poll quickly at first, because many waits end almost at once.
-    for _ in _polls(timeout, interval, first_pause=0.25):
-        try:
-            reason = reason_to_wait()
-        except silence as error:
-            reason = str(error)
-        if reason is None:
-            return
-        is_expected = _FAILED_REQUEST.search(reason) and time.monotonic() < quiet_until
-        message = f"waiting for {what}" if is_expected else f"waiting for {what}: {reason}"
-        if message != shown:
-            log_progress(urn, message)
-            shown = message
+    with watching_requests() as quotes_failure:
+        # Poll quickly at first, because many waits end almost at once.
+        for _ in _polls(timeout, interval, first_pause=0.25):
+            try:
+                reason = reason_to_wait()
+            except silence as error:
+                reason = failed_request(str(error))
+            if reason is None:
+                return
+            is_expected = quotes_failure(reason) and time.monotonic() < quiet_until
+            message = f"waiting for {what}" if is_expected else f"waiting for {what}: {reason}"
+            if message != shown:
+                log_progress(urn, message)
+                shown = message
     if is_interrupted():
         raise OxideError(f"interrupted while waiting for {what}: {reason}")
     raise WaitTimeoutError(f"timed out waiting for {what} after {timeout:.0f} s: {reason}{hint()}")

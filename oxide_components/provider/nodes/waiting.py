@@ -8,6 +8,7 @@ from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.talos.node_api import Service, TalosNode
 from oxide_components.clients.talos.talosctl import TalosError
+from oxide_components.common.process.failed_requests import failed_request
 from oxide_components.common.process.progress import (
     comes_true,
     log_progress,
@@ -50,14 +51,14 @@ def wait_for(
         try:
             why = reason()
         except (ApiUnavailableError, TalosError) as error:
-            why = str(error)
+            why = failed_request(str(error))
         last = why or ""
         if why is not None and time.monotonic() >= next_revival:
             next_revival = time.monotonic() + REVIVAL_INTERVAL
             with suppress(TalosError):
                 revive()
-            if found := explained():
-                log_progress(urn, f"waiting for {what}: {why}{found}")
+            if found := cause():
+                log_progress(urn, f"waiting for {what}: {found}")
         return why
 
     def explained() -> str:

@@ -1,13 +1,21 @@
 """The progress messages in a resource's row."""
 
+import ssl
 from unittest.mock import MagicMock
 
+import paramiko
 import pytest
 
+from oxide_components.clients.hetzner import rescue_system
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.talos import talosctl
 from oxide_components.common.process import progress
+from oxide_components.errors import OxideError
+from oxide_components.provider.nodes.waiting import wait_for
+from tests.support.certificates import kubeconfig
 from tests.support.clock import Clock
 
-REFUSED = "talosctl read on 10.0.0.11: connection refused"
+EOF = "[SSL: UNEXPECTED_EOF_WHILE_READING] EOF occurred in violation of protocol"
 
 
 @pytest.fixture
@@ -30,16 +38,81 @@ def test_a_wait_begins_with_its_subject(shown):
     assert shown == [(0, "waiting for cp-1: it is not Ready")]
 
 
-@pytest.mark.parametrize(("timeout", "shown_after"), [(900, 180), (60, 30)])
-def test_a_failed_request_is_shown_only_when_it_lasts(shown, timeout, shown_after):
-    with pytest.raises(progress.WaitTimeoutError) as caught:
-        progress.wait_until("cp-1", "urn", timeout, lambda: REFUSED)
+def _api_reason(answer):
+    api = KubernetesApi(kubeconfig(300, "127.0.0.1"))
+    api.request_to = MagicMock(side_effect=answer)
+    return f"its API server: {api.not_ready_reason(api.servers[0])}"
 
+
+@pytest.mark.parametrize(("timeout", "shown_after"), [(900, 180), (60, 30)])
+@pytest.mark.parametrize(
+    ("answer", "text"),
+    [
+        (ssl.SSLEOFError(8, EOF), EOF),
+        (TimeoutError("timed out"), "timed out"),
+        ([(500, b"[-]etcd failed")], "HTTP 500 etcd"),
+    ],
+)
+def test_a_failed_request_is_shown_only_when_it_lasts(shown, timeout, shown_after, answer, text):
+    with pytest.raises(progress.WaitTimeoutError) as caught:
+        progress.wait_until("cp-1", "urn", timeout, lambda: _api_reason(answer), interval=10)
+
+    reason = f"its API server: {text}"
     assert shown == [
         (0, "waiting for cp-1"),
-        (pytest.approx(shown_after + 1, abs=1), f"waiting for cp-1: {REFUSED}"),
+        (pytest.approx(shown_after + 5, abs=5), f"waiting for cp-1: {reason}"),
     ]
-    assert str(caught.value) == f"timed out waiting for cp-1 after {timeout} s: {REFUSED}"
+    assert str(caught.value) == f"timed out waiting for cp-1 after {timeout} s: {reason}"
+
+
+def test_an_early_ssh_error_is_not_shown(shown, monkeypatch):
+    error = paramiko.SSHException("Error reading SSH protocol banner")
+    monkeypatch.setattr(paramiko.SSHClient, "connect", MagicMock(side_effect=error))
+
+    with pytest.raises(progress.WaitTimeoutError, match="protocol banner"):
+        rescue_system.run_script(MagicMock(), MagicMock(), "true", "urn", lambda: None)
+
+    assert [time >= 150 for time, text in shown if "banner" in text] == [True]
+
+
+def test_an_early_talos_error_inside_a_reason_is_not_shown(shown, monkeypatch):
+    answers = [(1, "", "connection refused"), (0, "", "")]
+    monkeypatch.setattr("shutil.which", lambda name: name)
+    monkeypatch.setattr(talosctl, "_run", MagicMock(side_effect=answers))
+
+    def reason():
+        try:
+            client.run("version", node="10.0.0.11", endpoint="127.0.0.1")
+        except talosctl.TalosError as error:
+            return f"etcd: {error}"
+        return None
+
+    with talosctl.Talosctl("") as client:
+        progress.wait_until("cp-1", "urn", 60, reason)
+
+    assert shown == [(0, "waiting for cp-1")]
+
+
+def test_a_tolerated_exception_is_not_shown_but_a_later_state_is(shown):
+    reason = MagicMock(side_effect=[OxideError("bad gateway"), "its server is starting", None])
+
+    progress.wait_until("cp-1", "urn", 60, reason, silence=(OxideError,))
+
+    assert [text for _, text in shown] == [
+        "waiting for cp-1",
+        "waiting for cp-1: its server is starting",
+    ]
+
+
+def test_the_cause_of_a_delay_is_shown_without_the_failed_request(shown):
+    reason = MagicMock(side_effect=[talosctl.TalosError("connection refused")] * 90 + [None])
+
+    wait_for("cp-1", "urn", 900, reason, cause=lambda: "etcd is not running")
+
+    assert [text for _, text in shown] == [
+        "waiting for cp-1",
+        "waiting for cp-1: etcd is not running",
+    ]
 
 
 def test_the_outcome_replaces_a_progress_message_once(shown):
