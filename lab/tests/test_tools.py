@@ -14,7 +14,7 @@ from lab import cli, paths
 from lab.tools import install, launchers, on_path, real_nodes, stamps
 from lab.tools.catalog import Executable, Tool, catalog, parse_version
 from lab.tools.errors import InstallError
-from lab.tools.progress import duration
+from lab.tools.progress import Progress, duration
 
 Script = Callable[[Path, str], None]
 
@@ -129,6 +129,29 @@ def test_a_tool_is_built_once(tool: Tool, builds: Path) -> None:
 
     assert builds.read_text() == "built\n"
     assert (paths.BIN / "thing").read_text() == "product\n"
+
+
+def test_a_build_shows_its_share_of_the_tools_that_are_not_installed_yet(
+    tool: Tool,
+    builds: Path,
+    lab_dir: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    nothing = replace(tool, name="tools", executables=[])
+    monkeypatch.setattr(install, "makers_tools", lambda: [nothing, replace(tool, name="etcd")])
+    monkeypatch.setattr("lab.tools.progress.NEWS_SECONDS", 0)
+    monkeypatch.setattr("lab.tools.build._compiled", lambda _: 925)
+    # This compiler runs until the installer has reported its progress.
+    go, reported = lab_dir / "go-bin" / "go", lab_dir / "reported"
+    wait = f"until [ -e '{reported}' ]; do sleep 0.1; done"
+    go.write_text(go.read_text().replace("echo built", f"{wait}; echo built"))
+    news = Progress.news
+    monkeypatch.setattr(Progress, "news", lambda *given: (news(*given), reported.touch()))
+
+    install.install({"tools", "etcd"})
+
+    assert "50 % of the build (925 of about 1850 packages), " in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("only", [None, {"virtualenv"}], ids=["make up", "make env"])

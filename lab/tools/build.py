@@ -150,7 +150,7 @@ def _go(arguments: list[str], tool: Tool, log: Path, progress: Progress, archite
             while True:
                 with contextlib.suppress(subprocess.TimeoutExpired):
                     return process.wait(timeout=1)
-                progress.news(f"{_compiled(log)} packages compiled")
+                progress.news(progress.forecast.update(tool.name, _compiled(log)))
         finally:
             process.terminate()
             process.wait()

@@ -21,6 +21,7 @@ from lab.tools.catalog import (
 )
 from lab.tools.download import Downloads
 from lab.tools.errors import InstallError
+from lab.tools.forecast import PACKAGES
 from lab.tools.progress import Progress
 
 _COMPILER = threading.Lock()
@@ -39,7 +40,7 @@ def install(only: set[str] | None = None, *, everything: bool = False, real: boo
     Raises:
         InstallError: a step failed. The message states the reason and the fix.
     """
-    progress = Progress()
+    progress = Progress(PACKAGES if only is None else only)
     if only == {"virtualenv"}:
         # This is all that `make check` needs, and it works on any system.
         _install_virtualenv(progress)
@@ -65,6 +66,7 @@ def install(only: set[str] | None = None, *, everything: bool = False, real: boo
                 continue
             if only or not tool.on_demand or (everything and not tool.rare):
                 _install(tool, progress, downloads)
+                progress.forecast.finish(tool.name)
             else:
                 _install_on_first_use(tool, progress)
 

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 
 from lab.tools.errors import InstallError
+from lab.tools.forecast import Forecast
 
 NEWS_SECONDS = 30.0
 """Seconds between progress lines of a long step."""
@@ -16,7 +17,8 @@ NEWS_SECONDS = 30.0
 class Progress:
     """Prints the steps of an installation. Prints nothing if there was nothing to do."""
 
-    def __init__(self) -> None:
+    def __init__(self, tools: Collection[str] = ()) -> None:
+        self.forecast = Forecast(tools)
         self._started = time.monotonic()
         self._told = self._started
         self._seconds: dict[str, float] = {}
