@@ -63,7 +63,7 @@ def report() -> Iterator[str]:
     for path in (ROOT / "bin" / "new", *sorted(ROOT.glob("oxide_components/**/*.py"))):
         for line, hint in source_findings(path.read_text()):
             yield f"{path.relative_to(ROOT)}:{line}: {hint}"
-    pages = ("README.md", "CHANGELOG.md", "docs/*.md", "template/*.md", "examples/*/README.md")
+    pages = ("*.md", "docs/*.md", "template/*.md", "examples/*/README.md")
     for path in (path for pattern in pages for path in sorted(ROOT.glob(pattern))):
         for line, text in enumerate(path.read_text().splitlines(), start=1):
             yield from (f"{path.relative_to(ROOT)}:{line}: {hint}" for hint in findings(text))

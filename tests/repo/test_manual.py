@@ -14,7 +14,7 @@ from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support import ROOT
 
 PACKAGE = ROOT / "oxide_components"
-SECURITY = (ROOT / "docs" / "security.md").read_text()
+SECURITY = (ROOT / "SECURITY.md").read_text()
 TROUBLESHOOTING = (ROOT / "docs" / "troubleshooting.md").read_text()
 
 SYMPTOMS = [

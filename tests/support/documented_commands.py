@@ -86,7 +86,7 @@ def documented() -> dict[str, str]:
     """
     found: dict[str, str] = {}
     documents = sorted(set((ROOT / "docs").glob("*.md")) - set(RECIPES))
-    for file in (ROOT / "README.md", *documents):
+    for file in (ROOT / "README.md", ROOT / "SECURITY.md", *documents):
         for number, command in _commands(file.read_text()):
             # Drop the `pulumi up` that follows most settings; it counts as a separate command.
             first = re.sub(r" && pulumi up( --suppress-outputs)?$", "", command)
