@@ -32,7 +32,8 @@ def required(
         if not any([await one.future() for one in (output, *instead)]):
             raise pulumi.RunError(
                 f"the mocks of this test return no {what}, which Oxide needs. Use Oxide's mocks: "
-                "`pulumi.runtime.set_mocks(oxide_components.testing.Mocks())` (docs/testing.md)"
+                "`pulumi.runtime.set_mocks(oxide_components.testing.Mocks())` "
+                "(docs/project.md, 'Testing your program')"
             )
 
     if not is_offline():

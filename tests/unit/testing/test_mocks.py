@@ -30,7 +30,8 @@ from tests.support.recipes import code
 from tests.support.recording import record
 from tests.support.serving import serving
 
-TEST, MOCKS = code((ROOT / "docs" / "testing.md").read_text(), "python")
+_, _, _SECTION = (ROOT / "docs" / "project.md").read_text().partition("## Testing your program")
+TEST, MOCKS = code(_SECTION, "python")
 SERVER = "hcloud:index/server:Server"
 REAL_TOKEN = "t" * 64
 SMALL: Any = {"control_planes": 1, "workers": 1}
