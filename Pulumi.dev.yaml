@@ -4,13 +4,13 @@
 #   pulumi config set --secret hcloud:token ...
 #   pulumi up
 #
-# The first `pulumi up` makes the Talos image that the servers boot from. The Talos and Kubernetes APIs admit the address from which the first `pulumi up` runs; set oxide:adminCidrs to
-# admit others.
+# The first `pulumi up` builds the Talos image. The Talos and Kubernetes APIs allow only the IP address
+# that runs it, unless you set oxide:adminCidrs.
 config:
   oxide:clusterName: dev
   oxide:controlPlanes: 1
   oxide:controlPlaneServerType: cx23
   oxide:workers: 1
   oxide:workerServerType: cx23
-  # A cluster for trying things out may be destroyed without a second thought.
+  # Allows `pulumi destroy` for this test cluster.
   oxide:deletionProtection: false

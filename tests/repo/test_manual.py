@@ -8,6 +8,7 @@ import pytest
 
 from oxide_components.commands.new.first_settings import SECURE_SETTINGS
 from oxide_components.common.facts import firewall_rules, hetzner_limits
+from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, DEFAULT_TALOS_VERSION
 from oxide_components.components.servers.join import JoinArgs
 from oxide_components.provider.nodes import journal
 from oxide_components.settings.cluster_config import ClusterConfig
@@ -15,6 +16,7 @@ from tests.support import ROOT
 
 PACKAGE = ROOT / "oxide_components"
 SECURITY = (ROOT / "SECURITY.md").read_text()
+CONFIGURATION = (ROOT / "docs" / "configuration.md").read_text()
 TROUBLESHOOTING = (ROOT / "docs" / "troubleshooting.md").read_text()
 
 SYMPTOMS = [
@@ -169,9 +171,24 @@ def test_join_is_documented_with_the_keys_that_it_has() -> None:
 
 
 def test_the_documented_limits_are_those_of_the_code() -> None:
-    assert f"at most {hetzner_limits.MAX_SERVERS_PER_NETWORK} servers" in SECURITY
-    assert f"a firewall at most {hetzner_limits.MAX_RULES_PER_FIREWALL} rules" in SECURITY
-    assert f"config can be at most {hetzner_limits.USER_DATA_LIMIT // 1024} KiB" in SECURITY
+    assert f"{hetzner_limits.MAX_SERVERS_PER_NETWORK} servers" in (ROOT / "README.md").read_text()
+    assert f"at most {hetzner_limits.MAX_RULES_PER_FIREWALL} rules" in CONFIGURATION
+    talos = (ROOT / "docs" / "talos.md").read_text()
+    assert f"config can be at most {hetzner_limits.USER_DATA_LIMIT // 1024} KiB" in talos
+
+
+def test_the_example_upgrade_sets_the_default_versions() -> None:
+    upgrades = (ROOT / "docs" / "upgrades.md").read_text()
+
+    assert f"set talosVersion {DEFAULT_TALOS_VERSION}\n" in upgrades
+    assert f"set kubernetesVersion {DEFAULT_KUBERNETES_VERSION}\n" in upgrades
+
+
+def test_the_environment_variables_for_users_are_documented() -> None:
+    variables = set(re.findall(r"^OXIDE_[A-Z_]+$", _strings(), re.MULTILINE))
+    internal = {"OXIDE_CONFIG_SOCKET", "OXIDE_FACTS", "OXIDE_RESCUE_PORT"}
+
+    assert set(re.findall(r"`(OXIDE_[A-Z_]+)=", CONFIGURATION)) == variables - internal
 
 
 @pytest.mark.parametrize("page", ["CONTRIBUTING.md", "docs/architecture.md"])

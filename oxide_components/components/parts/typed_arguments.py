@@ -367,7 +367,8 @@ class TalosDict(TypedDict, total=False):
     workload_isolation: bool | None
     """
     Runs the kubelet and all pods in PID and mount namespaces that are separate from those of Talos'
-    own services. Requires Talos 1.14. A change drains the nodes. Default: `false`.
+    own services. Requires Talos 1.14; before 1.14.2, nodes are NotReady for minutes after each
+    boot. A change drains the nodes. Default: `false`.
     """
     filesystem_trim: bool | None
     """

@@ -216,7 +216,8 @@ class TalosSettings(SettingsGroup):
     workload_isolation: bool = False
     """
     Runs the kubelet and all pods in PID and mount namespaces that are separate from those of Talos'
-    own services. Requires Talos 1.14. A change drains the nodes.
+    own services. Requires Talos 1.14; before 1.14.2, nodes are NotReady for minutes after each
+    boot. A change drains the nodes.
     """
     filesystem_trim: bool = False
     """
