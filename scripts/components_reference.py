@@ -12,7 +12,7 @@ import re
 import sys
 import textwrap
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, is_dataclass
+from dataclasses import dataclass, is_dataclass, replace
 from itertools import pairwise
 from pathlib import Path
 from typing import Any, is_typeddict
@@ -33,12 +33,10 @@ _HEAD = """\
 
 # Component reference
 
-This page lists the components that `oxide_components` exports. For examples, see
-[Components](components.md).
-
-Each component is called as `Component(name, args, opts)`, where `args` is a dictionary and `opts`
-is an optional `pulumi.ResourceOptions`. An argument of type `Input[...]` accepts a plain value or
-[an Output](components.md#pass-outputs-as-arguments). All other arguments must be plain values."""
+Call each [component](components.md) of `oxide_components` as `Component(name, args, opts)`. `args` is a
+dictionary of its `...Spec` type, in which `None` selects a default, and `opts` is an optional
+`pulumi.ResourceOptions`. Only arguments of type `Input[...]` accept
+[an Output](components.md#pass-outputs-as-arguments)."""
 
 _SETTINGS = (
     "[Configuration](configuration.md) has the type, default and meaning of each argument. "
@@ -147,7 +145,7 @@ def reference() -> str:
     for component in components():
         blocks += [f"## {component.__name__}", _prose(component)]
         for kind in argument_types(component):
-            blocks += [f"### {kind.__name__}", _prose(kind), _inputs("Argument", fields(kind))]
+            blocks += [f"### {kind.__name__}", *_arguments(kind)]
         if not argument_types(component):
             blocks.append(textwrap.fill(_SETTINGS.format(inputs=_settings_with_outputs()), 100))
         blocks.append(_inputs("Keyword argument", list(keyword_arguments(component))))
@@ -160,6 +158,13 @@ def reference() -> str:
     for function in filter(inspect.isfunction, EXPORTED.values()):
         blocks += [f"### {function.__name__}", _signature(function), _prose(function)]
     return "\n\n".join(filter(None, blocks)) + "\n"
+
+
+def _arguments(kind: type) -> list[str]:
+    """Describe a `...Spec` type, without what the top of the page says of all of them."""
+    _, _, remarks = " ".join(_prose(kind).split()).partition(". ")
+    rows = [replace(field, type=field.type.removesuffix(" | None")) for field in fields(kind)]
+    return [remarks, _inputs("Argument", rows)]
 
 
 def _settings_with_outputs() -> str:
@@ -206,14 +211,14 @@ def _exported_names(text: str) -> list[str]:
     return [name for name in re.findall(r"(?<![\w.])\w+", text) if name in EXPORTED]
 
 
-def _link(name: str) -> str:
+def _link(name: str, text: str = "") -> str:
     target = "configuration.md" if _is_settings(EXPORTED[name]) else f"#{name.lower()}"
-    return f"[{name}]({target})"
+    return f"[{text or name}]({target})"
 
 
 def _linked(annotation: str) -> str:
-    links = ", ".join(map(_link, dict.fromkeys(_exported_names(annotation))))
-    return f"`{annotation}`" + (f" (see {links})" if links else "")
+    names = _exported_names(annotation)
+    return _link(names[0], f"`{annotation}`") if names else f"`{annotation}`"
 
 
 def _inputs(title: str, rows: Sequence[Field]) -> str:
