@@ -10,6 +10,7 @@ import json
 import re
 from typing import Any
 
+import pyrage
 import pytest
 import yaml
 
@@ -25,11 +26,21 @@ from oxide_components.common.facts.versions import (
 from oxide_components.engine.compression import PACKED
 from oxide_components.engine.shared_credentials import CREDENTIALS
 from tests.support import ROOT, recipes, vault
-from tests.support.documented_commands import NOT_RUN, documented, position
+from tests.support.documented_commands import position, runnable
 
 from .stacks import NODE, SERVER, TRACEBACK, Stack, ready_rows, typed
 
 NODES = ["prod-cp-1", "prod-cp-2", "prod-cp-3", "prod-worker-1", "prod-worker-2"]
+VOLUME: dict[str, Any] = {
+    "apiVersion": "v1",
+    "kind": "PersistentVolume",
+    "metadata": {"name": "data"},
+    "spec": {
+        "accessModes": ["ReadWriteOnce"],
+        "capacity": {"storage": "10Gi"},
+        "csi": {"driver": "csi.hetzner.cloud", "volumeHandle": "1001"},
+    },
+}
 
 
 @pytest.fixture(scope="module")
@@ -236,17 +247,24 @@ def test_a_kubeconfig_is_made_anew_without_anything_else(life: Stack) -> None:
     assert run.changes == {"replaced": 1, "updated": 1}
 
 
-def test_documented_commands_work_as_they_stand_there(life: Stack) -> None:
+def test_documented_commands_work_as_printed(life: Stack) -> None:
     settings = life.project / "Pulumi.prod.yaml"
     saved = settings.read_text()
     life.kubectl("create", "namespace", "storage")
-    patches = recipes.code((ROOT / "docs" / "talos.md").read_text(), "yaml")
-    (registry,) = (patch for patch in patches if "RegistryAuthConfig" in patch)
-    (life.project.parent / "registry.yaml").write_text(registry)
-    places = {c: at for c, at in documented().items() if not any(re.match(n, c) for n in NOT_RUN)}
+    life.apply(VOLUME)
+    (life.project.parent / "registry.yaml").write_text(_patch("talos.md", "RegistryAuthConfig"))
+    (life.project / "tailscale.yaml").write_text(_patch("access.md", "ExtensionServiceConfig"))
+    placeholders = {
+        "<your address>": "127.0.0.1",
+        "age1...": str(pyrage.x25519.Identity.generate().to_public()),
+        "NAME": VOLUME["metadata"]["name"],
+    }
+    places = runnable()
     failures = []
     for command in sorted(places, key=position):
-        script = command.replace("<your address>", "127.0.0.1")
+        script = command
+        for placeholder, value in placeholders.items():
+            script = script.replace(placeholder, value)
         done = typed(life.lab, life.project, script)
         if done.returncode or re.search(f"{TRACEBACK}|Flag .* deprecated", done.stdout):
             failures.append(
@@ -286,6 +304,12 @@ def test_destroy_without_any_flag_leaves_nothing_at_hetzner(life: Stack) -> None
 
 def test_nothing_that_was_printed_in_this_life_is_a_traceback(life: Stack) -> None:
     assert TRACEBACK not in life.log
+
+
+def _patch(page: str, kind: str) -> str:
+    blocks = recipes.code((ROOT / "docs" / page).read_text(), "yaml")
+    (patch,) = (block for block in blocks if kind in block)
+    return patch
 
 
 def _planted(plain: dict[str, Any]) -> dict[str, str]:

@@ -3,7 +3,7 @@
 import re
 
 from tests.support import ROOT
-from tests.support.documented_commands import NOT_RUN, RUN, documented
+from tests.support.documented_commands import NOT_RUN, RUN, documented, runnable
 
 
 def test_every_documented_command_has_a_rule() -> None:
@@ -16,9 +16,16 @@ def test_every_documented_command_has_a_rule() -> None:
     assert unknown == {}, "tests/support/documented_commands.py says what becomes of a command"
 
 
+def test_contributing_says_how_many_commands_run() -> None:
+    statement = f"runs {len(runnable())} of the manual's {len(documented())} distinct commands"
+    is_true = statement in " ".join((ROOT / "CONTRIBUTING.md").read_text().split())
+
+    assert is_true, f"write in CONTRIBUTING.md: {statement}"
+
+
 def test_what_is_not_run_of_the_documents_has_a_reason_that_holds() -> None:
     commands = documented()
     assert [one for one in NOT_RUN if not any(re.match(one, line) for line in commands)] == []
     for reason in NOT_RUN.values():
-        for file, test in re.findall(r"(test_\w+\.py)::(\w+)", reason):
+        for file, test in re.findall(r"(\w+\.py)::(\w+)", reason):
             assert f"def {test}(" in (ROOT / "tests" / "lab" / file).read_text(), reason

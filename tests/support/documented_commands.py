@@ -1,19 +1,20 @@
-"""Classifies the commands in README.md and docs/*.md as run by test_life.py, or skipped and why."""
+"""Classifies the manual's commands as run by test_life.py, or skipped and why."""
 
 import re
 from collections.abc import Iterator
 
 from tests.support import ROOT
-from tests.support.recipes import PAGES as RECIPES
 
 _INLINE = re.compile(r"`((?:talosctl|kubectl|pulumi|helm|hcloud|bin/oxide|make|git) [^`]+)`")
 
 RUN = re.compile(
-    r'eval "\$\(bin/oxide access|bin/oxide (--version|access|diagnose|plan|status)|export HCLOUD_TOKEN='
+    r'eval "\$\(bin/oxide access|bin/oxide (--version|access|config|diagnose|plan|status)|export HCLOUD_TOKEN='
     r"|talosctl (-n \S+ )?(containers|dmesg|get|list|logs|read|reboot|service|version)\b"
-    r"|talosctl (-n \S+ )?etcd (defrag|members|snapshot|status)\b"
+    r"|talosctl (-n \S+ )?etcd (alarm|defrag|members|snapshot|status)\b"
     r"|kubectl (-n \S+ )?(config|describe|drain|events|get|label|rollout|taint|uncordon)\b"
-    r"|pulumi (config|preview|stack)\b"
+    r"|kubectl (-n \S+ )?(create|patch|delete (configmap|serviceaccount))\b"
+    r"|kubectl --kubeconfig \S+ config |\(umask 077 && kubectl config view "
+    r"|pulumi (config|preview|stack|state unprotect|up --refresh)\b"
 )
 """Commands that are safe to run on a running cluster."""
 
@@ -21,7 +22,11 @@ SETTING = re.compile(r"pulumi config (set|rm) [^&]+")
 """Commands that change a setting, which only the next preview validates."""
 
 NOT_RUN = {
-    r"pulumi (stack init|up( --suppress-outputs)?$|config set --secret hcloud:token)": "the fixture `life` types it",
+    r"pulumi (stack init prod$|up$|config set --secret hcloud:token)": "the fixture `life` types it",
+    r"pulumi (stack init|up --suppress-outputs|up --parallel)": "the fixture `life` types it with other arguments",
+    r"talosctl -e 10\.|kubectl --server https://10\.": "it needs Tailscale's route to the private network",
+    r"kubectl .* port-forward ": "the emulated pods serve nothing",
+    r"kubectl .* snapshots\.k8up\.io": "the cluster does not have K8up",
     r"git (clone|pull|-C oxide pull)": "the repository's address is not in it",
     r"cd prod ": "test_new_project.py::test_bin_new_replaces_oxide_alone",
     r"uvx |bin/oxide new |pulumi new$": "test_new_project.py::test_a_project_from_a_git_url_depends_on_its_commit",
@@ -37,20 +42,18 @@ NOT_RUN = {
     r"pulumi package add": "test_languages.py::test_the_yaml_example_creates_the_resources_of_a_python_program, with the entry that it adds",
     r"(age-keygen|aws|hcloud) ": "the lab lacks these tools",
     r"pulumi config set --path backup\.(ageKeyFile|restoreFrom s3:)": "test_restore.py::test_a_new_stack_goes_on_with_the_objects_of_a_cluster_whose_state_is_lost",
-    r"pulumi config set --path backup\.(bucket\.agePublicKey|schedule)|kubectl .* create job ": "test_restore.py::test_a_living_cluster_begins_to_back_itself_up",
-    r"talosctl (bootstrap|etcd snapshot$|rotate-ca|upgrade|validate$)|kubectl top|pulumi config set( --secret)?$": "only the name of a command",
+    r"kubectl .* create job ": "test_restore.py::test_a_living_cluster_begins_to_back_itself_up",
+    r"talosctl (bootstrap|etcd snapshot$|rotate-ca|upgrade|validate$)|kubectl top|pulumi (config set( --secret)?|up --plan)$": "only the name of a command",
     r"helm upgrade --install cert-manager|kubectl (apply|delete) -f app\.yaml|kubectl (get gateway|describe challenges)|pulumi config set --path cilium\.gatewayApi true": "test_addons.py::test_the_first_app_is_made_as_printed",
     r"kubectl .* debug |talosctl .* dashboard": "it waits for somebody who types",
     r"talosctl -n NODE logs -k ID": "test_life.py::test_a_log_is_read_through_talos_as_documented",
     r"kubectl (.* )?logs\b": "kwok's pods have no logs",
     r"kubectl .* hcloud-csi-encryption ": "the cluster has no add-ons",
-    r"kubectl .* delete configmap extension-": "test_rotation.py::test_three_runs_leave_only_the_new_credentials",
     r"kubectl delete node": "the node registers again with its next boot only",
-    r"talosctl .* (config new|disarm|list /var/log)\b": "test_real_nodes.py::test_talosctl_does_what_the_manual_prints",
+    r"talosctl .* (config new|list /var/log)\b": "test_real_nodes.py::test_talosctl_does_what_the_manual_prints",
+    r"pulumi refresh --preview-only": "it conflicts with PULUMI_SKIP_CONFIRMATIONS, which the other commands need",
     r"pulumi config set --path addons\.": "test_addons.py::test_add_ons_work, with charts that can be had",
     r"pulumi config set --path 'workerPools\[0\]": "test_autoscaler.py::test_pods_that_wait_bring_nodes_from_zero",
-    r"pulumi up --parallel": "the fixture's `pulumi up` with another number",
-    r"pulumi up --refresh": "test_other_hands.py::test_a_server_that_somebody_deleted_is_named_and_made_anew",
     r"pulumi up .*cloud-cleanup": "test_addons.py::test_a_dead_cluster_keeps_its_add_ons_and_loses_its_volumes_where_the_stack_says_so",
     r"pulumi up .*Firewall": "test_interruptions.py::test_the_firewall_can_be_updated_alone_while_the_settings_add_resources",
     r"pulumi up .*Kubeconfig": "test_life.py::test_a_kubeconfig_is_made_anew_without_anything_else",
@@ -59,33 +62,26 @@ NOT_RUN = {
     r"bin/oxide replace": "soak_replace.py::test_a_worker_is_rebuilt_within_its_budget",
     r"pulumi up --replace$": "test_nodes_that_go.py::test_a_broken_control_plane_is_replaced_and_joins_the_same_cluster",
     r"pulumi state delete": "test_other_hands.py::test_servers_that_somebody_took_out_of_the_state_are_taken_over",
-    r"pulumi state unprotect": "test_errors.py::test_a_protected_cluster_whose_api_hangs_is_destroyed_without_asking_it",
     r"pulumi destroy": "test_life.py::test_destroy_without_any_flag_leaves_nothing_at_hetzner",
-    r"pulumi refresh( --preview-only)?$": "test_life.py::test_a_refresh_finds_no_drift_and_a_second_up_changes_nothing",
+    r"pulumi refresh$": "test_life.py::test_a_refresh_finds_no_drift_and_a_second_up_changes_nothing",
     r"pulumi refresh --target '\*\*hcloud:index/\*": "soak_gone.py::test_a_released_stack_is_told_which_refresh_lets_it_be_destroyed",
     r"pulumi refresh --target": "test_restore.py::test_control_planes_that_are_gone_come_back_with_the_objects_of_the_snapshot",
     r"talosctl .* reset ": "test_restore.py::test_wiped_control_planes_get_the_objects_of_the_snapshot_and_keep_their_servers",
     r"helm .* history ": "test_interruptions.py::test_helm_shows_the_history_as_documented",
     r"helm .* rollback ": "test_interruptions.py::test_the_revision_before_can_be_taken_back_with_helm",
     r"bin/oxide secrets|age |pulumi config set .*secretsFile": "test_restore.py::test_a_new_stack_goes_on_with_the_objects_of_a_cluster_whose_state_is_lost",
-    r"bin/oxide plan --refresh": "test_other_hands.py::test_a_deleted_daemon_set_is_found_and_restored",
-    r"bin/oxide config --out": "test_first_config.py::test_the_files_with_secrets_are_valid_and_the_only_copies",
-    r"bin/oxide config": "test_living_nodes.py::test_oxide_config_shows_what_the_node_gets_without_its_secrets",
     r"bin/oxide move-in": "test_move_in.py::test_a_cluster_moves_in_with_all_its_objects",
     r"bin/oxide recover": "test_killed_engine.py::test_growing_and_shrinking_that_were_killed_are_finished",
 }
 """
-Skipped commands, with the reason or the test that covers them. These patterns take precedence.
+Skipped commands, with the reason or a test of a similar command. These patterns take precedence.
 """
 
 
 def documented() -> dict[str, str]:
-    """
-    Every command without its comment, and its first location. Recipes need external services and
-    are excluded.
-    """
+    """Every command without its comment, and its first location."""
     found: dict[str, str] = {}
-    documents = sorted(set((ROOT / "docs").glob("*.md")) - set(RECIPES))
+    documents = sorted((ROOT / "docs").glob("*.md"))
     for file in (ROOT / "README.md", ROOT / "SECURITY.md", *documents):
         for number, command in _commands(file.read_text()):
             # Drop the `pulumi up` that follows most settings; it counts as a separate command.
@@ -94,12 +90,22 @@ def documented() -> dict[str, str]:
     return found
 
 
+def runnable() -> dict[str, str]:
+    """The commands that test_life.py runs as printed, and their locations."""
+    return {
+        command: place
+        for command, place in documented().items()
+        if not any(re.match(pattern, command) for pattern in NOT_RUN)
+    }
+
+
 def position(command: str) -> int:
     """
-    The order in which to run the commands. Health checks come first, because they report the pods
-    that other commands restart. Settings come late, followed by the preview that validates them.
+    The order in which to run the commands. Checks of the cluster come first, because they report
+    the nodes and pods that other commands restart. Settings come late, followed by the preview that
+    validates them.
     """
-    if re.match(r"bin/oxide (diagnose|status)", command):
+    if re.match(r"bin/oxide (config|diagnose|plan|status)|pulumi (refresh|up)", command):
         return 0
     if SETTING.fullmatch(command):
         return 2
@@ -108,7 +114,11 @@ def position(command: str) -> int:
 
 def _commands(text: str) -> Iterator[tuple[int, str]]:
     fence = None
-    for number, line in enumerate(text.splitlines(), 1):
+    lines = enumerate(text.splitlines(), 1)
+    for number, first_line in lines:
+        line = first_line
+        while line.endswith(" \\"):
+            line = line.removesuffix("\\") + next(lines)[1].lstrip()
         if line.lstrip().startswith("```"):
             fence = line.lstrip()[3:] if fence is None else None
         elif fence and line.startswith("#!"):

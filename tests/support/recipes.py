@@ -17,7 +17,7 @@ PAGES = tuple(
     _DOCS / f"{name}.md"
     for name in ("access", "networking", "ingress", "storage", "monitoring", "ci")
 )
-"""Pages whose commands need external services."""
+"""Pages that consist of recipes."""
 
 ADDITION = re.compile(r'\s*# Add under "(\w+:\w+):"')
 """Matches the first line of a block that adds to a mapping of the stack file."""
