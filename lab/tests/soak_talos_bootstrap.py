@@ -45,13 +45,13 @@ def test_an_unbootstrapped_cluster_has_a_talos_api_but_no_kubernetes(
         assert "bootstrap" in lab.status(IDS[CP])["message"]
 
 
-def test_private_addresses_are_not_for_the_operator_and_unknown_ones_for_nobody(
+def test_private_addresses_are_not_for_the_operator_and_unknown_ones_for_no_client(
     cluster: Cluster,
 ) -> None:
     assert "Unavailable" in refusal(lambda: cluster.talosctl("10.0.0.99", "version"))
 
 
-def test_bootstrap_is_refused_on_a_worker(cluster: Cluster) -> None:
+def test_bootstrap_is_rejected_on_a_worker(cluster: Cluster) -> None:
     error = refusal(lambda: cluster.talosctl(WORKER, "bootstrap"))
     assert "only available on control plane nodes" in error
 
@@ -71,7 +71,7 @@ def test_bootstrap_brings_up_kubernetes_whose_nodes_wait_for_a_network(cluster: 
     eventually("role", lambda: role in cluster.nodes()["demo-cp-1"]["metadata"]["labels"])
 
 
-def test_a_second_bootstrap_is_refused(cluster: Cluster) -> None:
+def test_a_second_bootstrap_is_rejected(cluster: Cluster) -> None:
     assert "AlreadyExists" in refusal(lambda: cluster.talosctl(CP, "bootstrap"))
 
 

@@ -291,7 +291,7 @@ def test_every_change_is_taken_without_a_reboot(cluster: Cluster, patch: dict[st
         ({"machine": {"nodeLabels": {"not a label": "x"}}}, "label"),
     ],
 )
-def test_a_config_that_talos_refuses_changes_nothing(
+def test_a_config_that_talos_rejects_changes_nothing(
     cluster: Cluster, patch: dict[str, Any], reason: str
 ) -> None:
     error = refusal(lambda: cluster.apply(WORKER, base(cluster, WORKER, patch), "--mode=no-reboot"))

@@ -118,7 +118,7 @@ def test_a_running_cluster(both: Both) -> None:
     agree(both, WORKER, *OF_THE_NODE, *OF_ETCD, "kubeconfig -", "bootstrap")
 
 
-def test_configs_that_are_taken_and_refused(both: Both) -> None:
+def test_configs_that_are_taken_and_rejected(both: Both) -> None:
     for _, cluster in both:
         files = {
             "good": cluster.config("worker", NAMES[WORKER]),

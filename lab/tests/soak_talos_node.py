@@ -68,7 +68,7 @@ def test_a_server_that_went_off_during_a_reboot_stays_off(lab: NodeLab) -> None:
     lab.call("DELETE", "/servers/1096")
 
 
-def test_a_config_that_talos_refuses_does_not_boot(lab: NodeLab) -> None:
+def test_a_config_that_talos_rejects_does_not_boot(lab: NodeLab) -> None:
     lab.put(1098, "broken", "10.0.3.98", "version: v1alpha1\nmachine: {type: controlplane}\n")
     status = eventually(
         "rejection", lambda: (s := lab.status(1098))["stage"] == "config rejected" and s
@@ -188,7 +188,7 @@ def test_the_firewall_drops_what_no_rule_lets_in(lab: NodeLab, cluster: Cluster)
     lab.put(1001, "demo-cp-1", "10.0.0.11", config)
 
 
-def test_an_upgrade_over_too_many_versions_is_refused_by_the_installer(cluster: Cluster) -> None:
+def test_an_upgrade_over_too_many_versions_is_rejected_by_the_installer(cluster: Cluster) -> None:
     boot, image = cluster.boot_id("10.0.1.1"), f"factory.talos.dev/installer/{'3' * 64}:v1.15.0"
     upgrade = ("10.0.1.1", "upgrade", "--image", image, "--drain=false", "--timeout", "180s")
     assert "exit code 1" in refusal(lambda: cluster.talosctl(*upgrade))

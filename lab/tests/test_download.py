@@ -53,7 +53,7 @@ def unfinished() -> list[Path]:
     return list(paths.LAB.glob("build-*"))
 
 
-def test_makers_publish_under_these_names(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_upstream_publishes_under_these_names(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("platform.machine", lambda: "x86_64")
     pulumi = "github.com/pulumi/pulumi/releases/download/v3.250.0"
     talos = "github.com/pulumiverse/pulumi-talos/releases/download/v0.8.1"
@@ -82,7 +82,7 @@ def test_makers_publish_under_these_names(monkeypatch: pytest.MonkeyPatch) -> No
         f"{'b' * 64}  ./another-one.tar.gz\n{'a' * 64}  ./one.tar.gz\n",
     ],
 )
-def test_a_checksum_is_found_in_every_form_that_makers_use(text: str) -> None:
+def test_a_checksum_is_found_in_every_form_that_upstream_uses(text: str) -> None:
     assert releases.checksum_of("one.tar.gz", text) == "a" * 64
 
 
@@ -249,7 +249,7 @@ def everything() -> list[Executable]:
     return [one for tool in catalog() for one in tool.executables]
 
 
-def test_where_makers_can_be_reached_nothing_is_compiled(
+def test_where_upstream_can_be_reached_nothing_is_compiled(
     published: ReleaseServer, compiler: Path
 ) -> None:
     install.install(TOOLS)
@@ -301,7 +301,7 @@ def test_the_setting_download_calls_no_compiler(
     assert compiler.read_text() == ""
 
 
-def test_another_value_of_the_setting_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_another_value_of_the_setting_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("LAB_TOOLS", "source")
 
     with pytest.raises(InstallError, match="LAB_TOOLS=source is neither `download` nor `build`"):

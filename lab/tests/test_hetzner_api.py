@@ -118,7 +118,7 @@ def test_concurrent_creations_get_distinct_ids_and_addresses(cloud: Client) -> N
         ({"name": "taken"}, "uniqueness_error", 409, "name"),
     ],
 )
-def test_a_bad_server_is_refused_with_the_documented_error_and_leaves_nothing(
+def test_a_bad_server_is_rejected_with_the_documented_error_and_leaves_nothing(
     cloud: Client, root: str, fields: dict[str, Any], code: str, status: int, field: str | None
 ) -> None:
     new_server(cloud, "taken")

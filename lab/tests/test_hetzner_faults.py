@@ -42,7 +42,7 @@ def test_missing_stock_is_limited_to_a_type_and_a_place(
 
 
 @pytest.mark.parametrize("fields", [{"kind": "x"}, {"kind": "error", "what": 1}, {}])
-def test_nonsense_is_refused(fields: dict[str, object]) -> None:
+def test_nonsense_is_rejected(fields: dict[str, object]) -> None:
     with pytest.raises((ValueError, TypeError)):
         Faults().plan(fields)
     with pytest.raises(re.error):

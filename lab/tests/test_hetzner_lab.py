@@ -78,7 +78,7 @@ def lab(tmp_path: Path) -> Iterator[Lab]:
         yield started
 
 
-def test_faults_are_planned_listed_and_taken_back_with_the_command_line(lab: Lab) -> None:
+def test_faults_are_planned_listed_and_cleared_with_the_command_line(lab: Lab) -> None:
     def fault(*arguments: str) -> str:
         command = [sys.executable, "-m", "lab", "fault", *arguments]
         return subprocess.run(

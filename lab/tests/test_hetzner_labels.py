@@ -37,7 +37,7 @@ def test_a_selector_selects_as_documented(selector: str, expected: bool) -> None
 
 
 @pytest.mark.parametrize("selector", ["", ",", "a=b=c", "a in b", "-x", "a,,b", "a=b c"])
-def test_what_is_no_selector_is_refused(selector: str) -> None:
+def test_what_is_no_selector_is_rejected(selector: str) -> None:
     with pytest.raises(ValueError, match="invalid label selector"):
         parse_selector(selector)
 

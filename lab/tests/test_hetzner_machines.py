@@ -254,7 +254,7 @@ def test_a_hundred_servers_come_up_together_quickly(
         assert len(fake.machines) == 100
 
 
-def test_the_program_stops_on_sigterm_at_once_and_refuses_foreign_addresses(
+def test_the_program_stops_on_sigterm_at_once_and_rejects_foreign_addresses(
     tmp_path: Path,
 ) -> None:
     state = tmp_path / "hetzner.json"

@@ -52,7 +52,7 @@ def test_a_project_s_objects_stay_its_own_after_a_restart() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "[]", "{}", '{"next": 5, "counters": {}}'])
-def test_a_damaged_state_is_refused_with_a_reason(text: str) -> None:
+def test_a_damaged_state_is_rejected_with_a_reason(text: str) -> None:
     with pytest.raises(ValueError, match=r"\S"):
         Store().load(text)
 

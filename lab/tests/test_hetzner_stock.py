@@ -56,7 +56,7 @@ def test_an_accepted_order_vanishes_with_its_addresses(cloud: Client, root: str)
 
 
 @pytest.mark.parametrize("limit", [{"servers": 1}, {"cores": 7}, {"primary_ips": 3}])
-def test_an_order_beyond_a_limit_is_refused(
+def test_an_order_beyond_a_limit_is_rejected(
     cloud: Client, root: str, limit: dict[str, int]
 ) -> None:
     plan(root, "limit", **limit)

@@ -62,7 +62,7 @@ def test_a_plugin_without_an_engine_is_ended(home: Path) -> None:
         assert plugin.wait(5) != 0
 
 
-def test_a_plugin_of_a_living_engine_is_left_alone(home: Path) -> None:
+def test_a_plugin_of_a_running_engine_is_left_alone(home: Path) -> None:
     with running("pulumi-resource-hcloud", home, under="pulumi"):
         wait_for("pulumi-resource-hcloud", home)
 

@@ -59,7 +59,7 @@ def test_download_leaves_the_place_to_pulumi(stand_ins: Path, tmp_path: Path) ->
     assert list((tmp_path / "home" / "plugins").iterdir()) == []
 
 
-def test_a_directory_without_the_plugin_is_refused(stand_ins: Path, tmp_path: Path) -> None:
+def test_a_directory_without_the_plugin_is_rejected(stand_ins: Path, tmp_path: Path) -> None:
     with pytest.raises(LabError, match=r"has no hcloud plugin 1\.43\.3: put it at"):
         provider_plugins.place(tmp_path / "home", {"LAB_PLUGINS": str(tmp_path)})
 

@@ -85,7 +85,7 @@ def test_what_cannot_be_rehearsed_is_said_in_a_sentence(
         _read(*resources, result=result)
 
 
-def test_settings_that_ask_somebody_outside_are_left_out_and_named() -> None:
+def test_settings_that_ask_an_external_service_are_left_out_and_named() -> None:
     unknown: list[str] = []
     settings = {
         "backup": '{"bucket": {"endpoint": "https://s3.example.com"}, "directory": "/mine"}',

@@ -47,7 +47,7 @@ def test_instances_that_are_chosen_side_by_side_never_get_one_octet(tmp_path: Pa
         second.stdin.close()
 
 
-def test_unreadable_settings_name_the_file_and_the_way_out(tmp_path: Path) -> None:
+def test_unreadable_settings_name_the_file_and_the_fix(tmp_path: Path) -> None:
     file = tmp_path / "lab.json"
     file.write_text("{")
 

@@ -61,7 +61,7 @@ def _start(lab: Lab, folder: Path) -> subprocess.Popen[str]:
     )
 
 
-def test_a_project_that_holds_something_is_refused(
+def test_a_project_that_holds_something_is_rejected(
     own_lab: Lab, cloud: Client, tmp_path: Path
 ) -> None:
     network = cloud.networks.create("mine", "10.0.0.0/16")

@@ -10,7 +10,7 @@ from lab.tools.install import install
 from .stacks import TRACEBACK, Stack
 
 
-def test_a_newer_kubernetes_is_refused_until_it_is_allowed_and_then_works(
+def test_a_newer_kubernetes_is_rejected_until_it_is_allowed_and_then_works(
     new_stack: Callable[..., Stack],
 ) -> None:
     (tool,) = (tool.name for tool in makers_tools() if tool.module.name == "newer-kubernetes")

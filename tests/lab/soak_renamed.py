@@ -56,7 +56,7 @@ def _ids(stack: Stack) -> set[int]:
     return {one.id for one in stack.cloud.servers.get_all()}
 
 
-def test_a_cluster_with_other_names_is_well_and_nothing_is_made_anew(names: Stack) -> None:
+def test_a_cluster_with_other_names_is_healthy_and_nothing_is_recreated(names: Stack) -> None:
     before, events = _ids(names), last_order(names.lab)
     _rename(names)
 

@@ -41,7 +41,7 @@ def _boots(stack: Stack) -> dict[str, str]:
     return {name: one["status"]["nodeInfo"]["bootID"] for name, one in stack.nodes().items()}
 
 
-def test_a_plain_replacement_is_refused(swap: Stack) -> None:
+def test_a_plain_replacement_is_rejected(swap: Stack) -> None:
     before, urn = _servers(swap), swap.server_urn("swap-worker-1")
     for command in (["preview"], ["up", "--yes", "--skip-preview"]):
         run = swap.run(*command, "--replace", urn)

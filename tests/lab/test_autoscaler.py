@@ -177,7 +177,7 @@ def test_new_versions_replace_them_behind_the_gates(scaled: Stack) -> None:
     assert scaled.up().changes == {}
 
 
-def test_a_refused_destroy_ends_and_forgets_nothing(scaled: Stack) -> None:
+def test_a_rejected_destroy_ends_and_forgets_nothing(scaled: Stack) -> None:
     scaled.set("deletionProtection", "true")
     scaled.up()
     before = [resource["urn"] for resource in scaled.resources()]

@@ -69,7 +69,7 @@ def test_a_missing_image_is_named_before_anything_is_made(stack: Stack) -> None:
     assert stack.cloud_objects() == {}
 
 
-def test_a_patch_that_talos_refuses_is_named_in_the_first_preview(stack: Stack) -> None:
+def test_a_patch_that_talos_rejects_is_named_in_the_first_preview(stack: Stack) -> None:
     stack.set("talos.patches.all", '[{"machine": {"kublet": {}}}]')
     run = stack.run("preview")
     stack.unset("talos.patches.all")
@@ -176,7 +176,7 @@ def test_a_failing_server_is_an_error_without_traceback_and_the_next_up_resumes(
     assert stack.ready_nodes() == ["faulty-cp-1"]
 
 
-def test_protected_resources_refuse_a_destroy_before_anything_is_touched(stack: Stack) -> None:
+def test_protected_resources_reject_a_destroy_before_anything_is_touched(stack: Stack) -> None:
     advice = "`pulumi config set deletionProtection false && pulumi up`"
     stack.set("deletionProtection", "true")
     assert advice not in stack.up().text

@@ -43,7 +43,7 @@ def _helpers(stack: Stack) -> list[str]:
     return [one.name for one in found]
 
 
-def test_an_image_that_cannot_be_had_is_one_error_and_leaves_no_server(stack: Stack) -> None:
+def test_an_image_that_is_unavailable_is_one_error_and_leaves_no_server(stack: Stack) -> None:
     stack.set("talosVersion", "v1.14.99")
     run = stack.run("up", "--yes", "--skip-preview")
     stack.set("talosVersion", "v1.14.7")
@@ -81,7 +81,7 @@ def test_a_killed_run_is_finished_by_the_next_one(stack: Stack) -> None:
     assert stack.ready_nodes() == ["image-cp-1"]
 
 
-def test_an_image_that_somebody_removed_is_made_anew(stack: Stack) -> None:
+def test_an_image_that_a_user_removed_is_recreated(stack: Stack) -> None:
     (before,) = _snapshots(stack)
     stack.cloud.images.get_by_id(before).delete()
 
@@ -90,7 +90,7 @@ def test_an_image_that_somebody_removed_is_made_anew(stack: Stack) -> None:
     assert len(_snapshots(stack).keys() - {before}) == 1
 
 
-def test_a_second_stack_with_the_name_of_a_living_cluster_is_refused_and_takes_nothing(
+def test_a_second_stack_with_the_name_of_a_running_cluster_is_rejected_and_takes_nothing(
     stack: Stack, new_stack: Callable[..., Stack]
 ) -> None:
     images, objects = _snapshots(stack), stack.cloud_objects()

@@ -75,7 +75,7 @@ def test_helm_shows_the_history_as_documented(halt: Stack) -> None:
     assert "deployed" in halt.helm(*command.split()[1:])
 
 
-def test_the_revision_before_can_be_taken_back_with_helm(halt: Stack) -> None:
+def test_helm_can_roll_back_to_the_previous_revision(halt: Stack) -> None:
     halt.helm("rollback", "-n", "kube-system", "cilium", "1", "--wait", "--timeout=2m")
 
     assert agent_config(halt)["debug"] == "false"

@@ -76,7 +76,7 @@ def _delay_actions(stack: Stack) -> None:
     )
 
 
-def test_parts_that_killed_runs_have_made_are_taken_over(parts: Stack) -> None:
+def test_parts_that_killed_runs_have_made_are_adopted(parts: Stack) -> None:
     _delay_actions(parts)
     command = UP
     said = ""

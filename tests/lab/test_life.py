@@ -190,7 +190,7 @@ def test_no_changed_setting_replaces_or_updates_a_server(life: Stack) -> None:
     assert [step for step in planned if step[1] == SERVER] == []
 
 
-def test_a_changed_identity_is_refused_in_the_preview_with_the_way_out(life: Stack) -> None:
+def test_a_changed_identity_is_rejected_in_the_preview_with_the_fix(life: Stack) -> None:
     life.set("podCidr", "10.8.0.0/16")
     try:
         run = life.run("preview")
@@ -233,7 +233,7 @@ def test_a_log_is_read_through_talos_as_documented(life: Stack) -> None:
     assert "apiserver" in life.talosctl("-n", node, "logs", "-k", container)
 
 
-def test_a_kubeconfig_is_made_anew_without_anything_else(life: Stack) -> None:
+def test_a_kubeconfig_is_recreated_without_anything_else(life: Stack) -> None:
     before = life.outputs()["kubeconfig"]
     run = life.ok(
         *("up", "--yes", "--skip-preview"),

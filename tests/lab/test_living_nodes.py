@@ -106,7 +106,7 @@ def test_a_change_that_needs_a_reboot_is_rolled_one_by_one_and_pods_keep_their_b
     assert "default/lone will be lost in the restart" in re.sub(r"\s+", " ", run.text)
 
 
-def test_labels_and_taints_of_one_pool_reach_its_nodes_and_nobody_else(live: Stack) -> None:
+def test_labels_and_taints_of_one_pool_reach_its_nodes_and_no_others(live: Stack) -> None:
     before = node_events.last_order(live.lab)
     live.set("workerPools[0].labels.tier", "two")
     live.set("workerPools[0].labels.more", "yes")
@@ -160,7 +160,7 @@ def _config(stack: Stack, *options: str) -> str:
     return run.stdout
 
 
-def test_a_failing_node_stops_the_roll_out_and_the_next_run_goes_on_there(live: Stack) -> None:
+def test_a_failing_node_stops_the_roll_out_and_the_next_run_resumes_there(live: Stack) -> None:
     plan_fault(live.lab, {"kind": "apply_fails", "server": "live-worker-2", "count": 0})
     live.set("talos.patches.workers[0]", "machine: {sysctls: {vm.max_map_count: '262144'}}")
     before = node_events.last_order(live.lab)
@@ -178,7 +178,7 @@ def test_a_failing_node_stops_the_roll_out_and_the_next_run_goes_on_there(live: 
     assert _applied(live, before) == ["live-worker-2", "live-worker-3", "live-extra-1"]
 
 
-def test_taking_a_setting_back_that_broke_a_node_repairs_the_node(live: Stack) -> None:
+def test_reverting_a_setting_that_broke_a_node_repairs_the_node(live: Stack) -> None:
     live.set("rollout.nodeTimeout", "40")
     live.set(
         "talos.patches.controlPlanes[0]", "cluster: {scheduler: {extraArgs: {no-such-flag: x}}}"

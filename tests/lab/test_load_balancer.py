@@ -82,7 +82,7 @@ def test_a_cluster_behind_a_load_balancer_is_complete(edge: Stack) -> None:
     assert len(edge.nodes()) == 4
 
 
-def test_control_planes_leave_before_they_reboot_and_clients_go_on(edge: Stack) -> None:
+def test_control_planes_leave_before_they_reboot_and_clients_continue(edge: Stack) -> None:
     """
     The first control plane does not return, so a run fails while it is removed. The next run
     resumes.
@@ -144,7 +144,7 @@ def test_control_planes_that_let_strangers_ask_are_healthy_too(edge: Stack) -> N
     assert HEALTHY in edge.assert_healthy()
 
 
-def test_it_can_be_taken_away_and_set_up_again_on_a_living_cluster(edge: Stack) -> None:
+def test_it_can_be_taken_away_and_set_up_again_on_a_running_cluster(edge: Stack) -> None:
     before = node_events.last_order(edge.lab)
     edge.set("api.loadBalancer", "none")
     edge.up()

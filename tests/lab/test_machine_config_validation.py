@@ -113,7 +113,9 @@ def test_talos_reads_the_texts_that_were_typed(generated: Path) -> None:
     assert {text: found.get(text) for text in texts} == texts
 
 
-def test_what_talos_reads_as_a_text_anyway_gives_the_config_of_the_release(generated: Path) -> None:
+def test_what_talos_reads_as_a_string_anyway_gives_the_config_of_the_release(
+    generated: Path,
+) -> None:
     """A new config of an autoscaled pool would replace all its nodes."""
     node = {"nodeLabels": {"release": "1e3", "08": "1:30"}, "nodeAnnotations": {"a": "0o17"}}
     files = {"files": [{"path": "/var/a", "op": "create", "permissions": 0o644, "content": "1e3"}]}
@@ -142,7 +144,7 @@ def test_kubectl_reads_the_names_that_were_typed(tmp_path: Path) -> None:
         assert name in [cluster["name"] for cluster in json.loads(contexts.stdout)["clusters"]]
 
 
-def test_the_judge_refuses_a_broken_document(generated: Path, tmp_path: Path) -> None:
+def test_the_judge_rejects_a_broken_document(generated: Path, tmp_path: Path) -> None:
     broken = tmp_path / "broken.yaml"
     broken.write_text((generated / "worker.yaml").read_text() + "\n---\nkind: NoSuchDocument\n")
 

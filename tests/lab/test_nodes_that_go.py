@@ -50,7 +50,7 @@ def test_control_planes_and_their_addresses_are_spread_over_the_locations(down: 
         assert found == LOCATIONS
 
 
-def test_a_preview_refuses_and_announces_beside_new_control_planes_and_credentials(
+def test_a_preview_rejects_and_announces_beside_new_control_planes_and_credentials(
     down: Stack,
 ) -> None:
     """Resources that the run has yet to create must not disable the preview's checks."""
@@ -161,7 +161,7 @@ def test_a_protected_address_is_named_before_its_control_plane_is_touched(down: 
     down.set("controlPlanes", "3")
 
 
-def test_a_file_that_cannot_be_had_is_named_before_a_node_leaves(down: Stack) -> None:
+def test_a_file_that_is_unavailable_is_named_before_a_node_leaves(down: Stack) -> None:
     nowhere = f"http://127.0.0.1:1/crds.yaml#sha256={'0' * 64}"
     down.set("cilium.gatewayApi", "true")
     down.set("cilium.gatewayApiManifest", nowhere)
@@ -217,7 +217,7 @@ def test_a_budget_that_cannot_be_met_fails_the_run_and_costs_no_server(down: Sta
     assert len(down.ready_nodes()) == 7
 
 
-def test_with_the_budget_met_the_next_run_goes_on_and_keeps_it(down: Stack) -> None:
+def test_with_the_budget_met_the_next_run_resumes_and_keeps_it(down: Stack) -> None:
     down.apply(disruption_budget(BUDGET))
     with watched(down, BUDGET) as seen:
         # At this point, the first of two workers is being wiped. Ctrl-C reaches the whole process

@@ -231,7 +231,7 @@ def test_a_rotated_ca_is_not_reverted_until_the_user_does_it(hands: Stack) -> No
     assert hands.up().changes == {}
 
 
-def test_a_server_that_somebody_deleted_is_named_and_made_anew(hands: Stack) -> None:
+def test_a_server_that_a_user_deleted_is_named_and_recreated(hands: Stack) -> None:
     _server(hands, WORKER).delete().wait_until_finished()
     assert _findings(hands)[WORKER] == "has no server at Hetzner any more"
 
@@ -252,7 +252,7 @@ def test_a_budget_that_blocks_drains_and_a_cordoned_node_are_named(hands: Stack)
     assert "cordoned" in found[WORKER]
 
 
-def test_a_node_that_somebody_deleted_comes_back_with_the_next_step(hands: Stack) -> None:
+def test_a_node_that_a_user_deleted_comes_back_with_the_next_step(hands: Stack) -> None:
     hands.kubectl("uncordon", WORKER)
     hands.kubectl("delete", "node", WORKER)
     (found,) = (one for one in _reported(hands) if one["subject"] == WORKER)
@@ -298,7 +298,7 @@ def test_a_dead_server_is_named_with_the_next_step(hands: Stack) -> None:
 
 
 @pytest.mark.usefixtures("untouched")
-def test_servers_that_somebody_took_out_of_the_state_are_taken_over(hands: Stack) -> None:
+def test_servers_that_a_user_took_out_of_the_state_are_adopted(hands: Stack) -> None:
     for node in ("worker-1", "cp-1"):
         urn = hands.server_urn(f"{hands.name}-{node}")
         hands.ok("state", "delete", "--yes", "--target-dependents", urn)
@@ -310,7 +310,7 @@ def test_servers_that_somebody_took_out_of_the_state_are_taken_over(hands: Stack
 
 
 @pytest.mark.usefixtures("untouched")
-def test_all_that_a_refresh_did_not_see_is_taken_over(hands: Stack) -> None:
+def test_all_that_a_refresh_did_not_see_is_adopted(hands: Stack) -> None:
     """As after a refresh with another project's token."""
     gone = {"kind": "error", "method": "GET", "path": r"/\d+$", "status": 404, "code": "not_found"}
     plan_fault(hands.lab, {**gone, "count": 0})
@@ -394,7 +394,7 @@ def test_what_people_take_away_of_oxides_own_comes_back(hands: Stack) -> None:
     assert hands.agreed() == NODES
 
 
-def test_another_architecture_is_refused_in_the_preview_and_taken_back(hands: Stack) -> None:
+def test_another_architecture_is_rejected_in_the_preview_and_reverted(hands: Stack) -> None:
     before = last_order(hands.lab)
     for key, fix in (
         ("workerServerType", "increase rollout.workersGeneration by one"),

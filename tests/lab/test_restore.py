@@ -77,7 +77,7 @@ def before(restore: Stack) -> Seen:
     return _seen(restore)
 
 
-def test_a_damaged_snapshot_is_refused_before_anything_is_touched(
+def test_a_damaged_snapshot_is_rejected_before_anything_is_touched(
     restore: Stack, before: Seen
 ) -> None:
     damaged = bytearray((restore.project / SNAPSHOT).read_bytes())
@@ -96,7 +96,7 @@ def test_a_damaged_snapshot_is_refused_before_anything_is_touched(
     assert _seen(restore) == before
 
 
-def test_a_living_cluster_stays_as_it_is_whatever_restore_from_names(
+def test_a_running_cluster_stays_as_it_is_whatever_restore_from_names(
     restore: Stack, before: Seen
 ) -> None:
     restore.set("backup.restoreFrom", SNAPSHOT)
@@ -111,7 +111,7 @@ def test_a_living_cluster_stays_as_it_is_whatever_restore_from_names(
     restore.unset("backup.restoreFrom")
 
 
-def test_a_living_cluster_begins_to_back_itself_up(
+def test_a_running_cluster_begins_to_back_itself_up(
     restore: Stack, before: Seen, storage: ObjectStorage
 ) -> None:
     _set_bucket(restore, storage)
@@ -167,7 +167,7 @@ def test_a_backup_that_fails_is_reported_with_its_reason(
     assert HEALTHY in restore.assert_healthy()
 
 
-def test_control_planes_that_took_the_quorum_with_them_are_not_made_anew(restore: Stack) -> None:
+def test_control_planes_that_took_the_quorum_with_them_are_not_recreated(restore: Stack) -> None:
     _delete(restore, {"restore-cp-1", "restore-cp-3"})
     assert "etcd: has lost its quorum: restore-cp-1, restore-cp-3" in restore.diagnose().stdout
     # etcd can no longer create a snapshot, but its data file can still be read.
@@ -189,7 +189,7 @@ def test_control_planes_that_took_the_quorum_with_them_are_not_made_anew(restore
     assert set(_servers(restore)) == {"restore-cp-2", WORKER}
 
 
-def test_control_planes_that_are_gone_are_not_made_anew_without_a_snapshot(restore: Stack) -> None:
+def test_control_planes_that_are_gone_are_not_recreated_without_a_snapshot(restore: Stack) -> None:
     _delete(restore, {"restore-cp-2"})
     refresh = restoring("All control planes are lost")[1]
     perform(restore, refresh)
@@ -246,7 +246,7 @@ def test_wiped_control_planes_get_the_objects_of_the_snapshot_and_keep_their_ser
     perform(restore, cleanup)
 
 
-def test_what_watches_the_cluster_starts_anew_with_the_documented_commands(restore: Stack) -> None:
+def test_what_watches_the_cluster_restarts_with_the_documented_commands(restore: Stack) -> None:
     before = _seen(restore)
     for command in documented("After a restore"):
         perform(restore, command)
@@ -257,7 +257,7 @@ def test_what_watches_the_cluster_starts_anew_with_the_documented_commands(resto
     assert _seen(restore) == before
 
 
-def test_a_new_stack_goes_on_with_the_objects_of_a_cluster_whose_state_is_lost(
+def test_a_new_stack_continues_with_the_objects_of_a_cluster_whose_state_is_lost(
     restore: Stack, new_stack: Callable[..., Stack], storage: ObjectStorage
 ) -> None:
     command = [sys.executable, "-m", "oxide_components.commands", "secrets"]

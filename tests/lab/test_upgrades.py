@@ -142,7 +142,7 @@ def test_the_preview_of_an_upgrade_warns_of_manual_changes_to_coredns(up: Stack)
     assert "resets your changes to CoreDNS (Corefile and replicas)" in up.ok("preview").text
 
 
-def test_a_step_back_of_kubernetes_is_refused_in_the_preview(up: Stack) -> None:
+def test_a_step_back_of_kubernetes_is_rejected_in_the_preview(up: Stack) -> None:
     up.set("kubernetesVersion", "1.34.9")
     run = up.run("preview")
 

@@ -232,7 +232,7 @@ def test_an_address_of_the_user_is_kept(name: str, mark: dict[str, Any]) -> None
         ("no", "Nothing was changed"),
     ],
 )
-def test_a_refusal_changes_nothing(obstacle: str, reason: str) -> None:
+def test_a_rejection_changes_nothing(obstacle: str, reason: str) -> None:
     life = _started(THREE)
     world, before = life.world, _addresses(life)
     if obstacle == "quota":
@@ -258,7 +258,7 @@ def test_a_refusal_changes_nothing(obstacle: str, reason: str) -> None:
         ("assign", "primary_ip_datacenter_mismatch", "cannot be changed: Hetzner"),
     ],
 )
-def test_a_refused_swap_returns_the_node_to_service(
+def test_a_rejected_swap_returns_the_node_to_service(
     monkeypatch: pytest.MonkeyPatch, node: str, request_: str, code: str, reason: str
 ) -> None:
     wish, name = NODES[node]
@@ -285,7 +285,9 @@ def test_a_refused_swap_returns_the_node_to_service(
     _check(life)
 
 
-def test_a_lost_response_to_the_assignment_is_no_refusal(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_lost_response_to_the_assignment_is_not_a_rejection(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     life = _started(ONE)
     assign = PrimaryIp.assign
 

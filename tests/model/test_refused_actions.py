@@ -31,7 +31,7 @@ def _refuse(*_arguments, **_options):
 
 @pytest.mark.parametrize("name", ["demo-worker-1", "demo-cp-2"])
 @pytest.mark.parametrize(("request_", "flags"), [("rebuild", ()), ("delete", ("--new-server",))])
-def test_a_refused_erase(life, monkeypatch, name, request_, flags):
+def test_a_rejected_erase(life, monkeypatch, name, request_, flags):
     goals = wanted(WISH.settings())
     with monkeypatch.context() as patch:
         patch.setattr(cloud._BoundServer, request_, _refuse)
@@ -46,7 +46,7 @@ def test_a_refused_erase(life, monkeypatch, name, request_, flags):
     assert life.world.violations == []
 
 
-def test_a_refused_journal_entry_before_a_type_change(life, monkeypatch):
+def test_a_rejected_journal_entry_before_a_type_change(life, monkeypatch):
     larger = replace(WISH, pools={"worker": Pool(count=2, type=1)})
     update = cloud._BoundServer.update
 

@@ -159,7 +159,7 @@ def test_a_local_volume_is_erased_only_with_consent(monkeypatch: pytest.MonkeyPa
 
 
 @pytest.mark.parametrize("name", [WORKER, CONTROL_PLANE])
-def test_a_new_server_is_refused_while_its_type_looks_sold_out(name: str) -> None:
+def test_a_new_server_is_rejected_while_its_type_looks_sold_out(name: str) -> None:
     life = _started()
     world, old = life.world, life.world.server_named(name)
     refused = _replace(life, name, "--new-server", "--yes")

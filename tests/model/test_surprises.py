@@ -169,7 +169,7 @@ def test_a_node_that_recovers_after_its_preparation_is_prepared_again(monkeypatc
 
 
 @pytest.mark.parametrize("flag", ["--erase-local-volumes", "--new-address"])
-def test_without_the_api_a_running_worker_is_refused_at_once(monkeypatch, flag):
+def test_without_the_api_a_running_worker_is_rejected_at_once(monkeypatch, flag):
     life = _started(replace(SINGLE, control_planes=3))
     server = life.world.server_named(SECOND)
     server.dead = True

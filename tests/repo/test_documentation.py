@@ -89,7 +89,7 @@ def test_every_table_begins_with_its_head() -> None:
 
 
 @pytest.mark.parametrize("setting", SETTINGS_BY_KEY.values(), ids=lambda setting: setting.key)
-def test_an_empty_text_is_refused_exactly_where_a_default_is_documented(setting: Any) -> None:
+def test_an_empty_text_is_rejected_exactly_where_a_default_is_documented(setting: Any) -> None:
     text = setting.kind in ("string", "integer", "boolean")
     refused = text and setting.default not in (None, "") and setting.key != "backup.directory"
     if refused:

@@ -136,7 +136,7 @@ def test_every_recorded_input_is_still_given_and_as_secret_as_it_was(
 @pytest.mark.parametrize(
     ("version", "kind"), [row for row in RECORDED if row[1] not in SENDS_REQUESTS]
 )
-def test_a_preview_refuses_nothing_that_a_release_has_made_and_touches_no_node(
+def test_a_preview_rejects_nothing_that_a_release_has_made_and_touches_no_node(
     today: tuple[Recorder, Cluster], version: str, kind: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     then = THEN[version][kind]

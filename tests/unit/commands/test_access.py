@@ -101,7 +101,7 @@ def test_the_same_relative_backend_in_two_folders_is_two(
     assert "several clusters" in known(home)
 
 
-def test_a_stack_that_is_made_anew_has_its_known_path(home: Path) -> None:
+def test_a_stack_that_is_recreated_has_its_known_path(home: Path) -> None:
     terminal = opened(Stack("s3://state", "a"))
     anew = Stack("s3://state", "b")
     opened(anew)
@@ -151,7 +151,7 @@ def test_what_an_earlier_release_has_written_is_kept_in_mind(home: Path, name: s
     assert (known(home) == stack.text) == (name == "a")
 
 
-def test_a_cluster_without_a_uid_is_known_by_its_certificate_authority() -> None:
+def test_a_cluster_without_a_uid_is_known_by_its_ca() -> None:
     old, other = Stack("s3://state", "a", uid=None), Stack("s3://state", "b", uid=None)
 
     assert opened(old) != opened(other)

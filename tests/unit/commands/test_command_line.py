@@ -53,7 +53,7 @@ def test_a_cluster_is_found_however_its_outputs_are_exported(
         (BLUE, "red", '`pulumi.export("red", red.outputs)`'),
     ],
 )
-def test_a_cluster_that_cannot_be_told_is_refused_with_the_fix(
+def test_a_cluster_that_cannot_be_told_is_rejected_with_the_fix(
     exported: dict[str, Any], cluster: str | None, said: str
 ) -> None:
     with pytest.raises(OxideError) as raised:

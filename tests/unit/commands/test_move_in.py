@@ -89,7 +89,7 @@ def test_what_hetzner_has_of_a_cluster_needs_the_add_ons_and_the_location() -> N
     assert "IPv4 only" in told["10.0.128.0/17, fd00::/56"]
 
 
-def test_what_oxide_refuses_is_said_before_anything_is_made() -> None:
+def test_what_oxide_rejects_is_said_before_anything_is_made() -> None:
     _, settings = _compared(
         SINCE_1_14, "https://192.0.2.1:6443", talos="v1.10.1", kubelet="v1.28.2"
     )

@@ -58,7 +58,7 @@ def test_a_firewall_opens_nothing_by_mistake(more: dict[str, Any], problem: str)
     assert told.startswith(f"Firewall one:{problem}")
 
 
-def test_everybody_is_admitted_where_that_is_said() -> None:
+def test_the_internet_is_allowed_where_that_is_said() -> None:
     args: Any = {**FIREWALL, "extra_rules": [EVERYBODY], "allow_public_api": True}
 
     assert len(record(lambda: Firewall("one", args) and None).children_of("one")) == 2
@@ -121,7 +121,7 @@ def test_a_pool_with_join_skips_nodes(wrap: Any) -> None:
     assert [one.inputs["skip_nodes"] for one in steps] == [["demo-db-2"]] * 3
 
 
-def test_public_workers_without_a_firewall_are_refused(join: JoinArgs) -> None:
+def test_public_workers_without_a_firewall_are_rejected(join: JoinArgs) -> None:
     (told,) = _refusal(WorkerPool, {**POOL, "join": {**join, "firewall_ids": []}})
 
     assert told == (
@@ -136,7 +136,7 @@ def test_private_workers_need_no_firewall(join: JoinArgs) -> None:
     assert record(lambda: WorkerPool("one", args) and None).children_of("one")
 
 
-def test_control_planes_that_cannot_vote_or_be_reached_are_refused(
+def test_control_planes_that_cannot_vote_or_be_reached_are_rejected(
     cluster: ClusterArgs, client_configuration: dict[str, str]
 ) -> None:
     facts = {**cluster, "control_plane_addresses": ["10.0.0.11", "10.0.0.12"]}

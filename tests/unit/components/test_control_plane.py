@@ -168,7 +168,7 @@ def test_every_machine_config_is_generated_with_the_same_endpoint_and_contract(
     assert all("k8sAggregator" in call["machineSecrets"]["certs"] for call in calls)
 
 
-def test_the_endpoint_for_people_is_the_public_hostname_where_one_is_set(
+def test_the_endpoint_for_users_is_the_public_hostname_where_one_is_set(
     cluster: ClusterArgs, client_configuration: dict[str, str]
 ) -> None:
     cluster["api_hostname"] = "api.example.com"

@@ -132,7 +132,7 @@ def test_a_pool_with_fallback_types_chooses_between_them(join: JoinArgs) -> None
     assert [node["fallback_types"] for node in pools[0].nodes] == [("cpx32",)] * 2
 
 
-def test_a_fallback_type_of_another_architecture_is_refused(join: JoinArgs) -> None:
+def test_a_fallback_type_of_another_architecture_is_rejected(join: JoinArgs) -> None:
     args = WorkerPoolArgs(join=join, count=1, fallback_server_types=["cax21"])
 
     with pytest.raises(pulumi.RunError, match="cax21 is an arm type and cannot replace cx33"):

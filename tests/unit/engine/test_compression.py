@@ -15,10 +15,10 @@ def test_a_packed_text_comes_back(text: str) -> None:
     assert unpack(pack(text)) == text
 
 
-def test_a_text_that_an_older_release_has_recorded_is_taken_as_it_is() -> None:
+def test_a_string_that_an_older_release_has_recorded_is_taken_as_it_is() -> None:
     assert unpack(KUBECONFIG) == KUBECONFIG
 
 
-def test_the_same_text_is_always_packed_alike_and_shorter() -> None:
+def test_the_same_string_is_always_packed_alike_and_shorter() -> None:
     assert pack(KUBECONFIG) == pack(KUBECONFIG)
     assert len(pack(KUBECONFIG)) < len(KUBECONFIG) / 2

@@ -101,7 +101,7 @@ def full(
 
 
 @pytest.mark.parametrize("shape", SHAPES)
-def test_a_refused_destroy_ends_and_keeps_everything(shape: str, full: dict[str, Any]) -> None:
+def test_a_rejected_destroy_ends_and_keeps_everything(shape: str, full: dict[str, Any]) -> None:
     def program() -> None:
         made = Cluster("full", full | SHAPES[shape])
         WorkerPool("beside", {"join": made.join, "count": 2})

@@ -43,7 +43,7 @@ def test_no_other_command_explains_how_to_destroy(command: list[str]) -> None:
     assert not destroys_all(command)
 
 
-def test_the_words_of_the_parent_count_and_the_way_out_comes_first(
+def test_the_words_of_the_parent_count_and_the_fix_comes_first(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     said: list[str] = []

@@ -130,7 +130,7 @@ def test_only_what_its_owner_takes_along_is_not_deleted_by_itself() -> None:
     }
 
 
-def test_subnets_in_a_network_of_somebody_else_are_deleted_by_themselves() -> None:
+def test_subnets_in_a_network_of_another_user_are_deleted_by_themselves() -> None:
     registrations = _run({"network.id": "17"}).registrations
 
     subnets = [r for r in registrations if r.type.endswith(":NetworkSubnet")]
@@ -168,7 +168,7 @@ def test_the_identity_records_how_pods_are_routed(monkeypatch: pytest.MonkeyPatc
     assert recorded(native) == "native"
 
 
-def test_everything_waits_for_the_identity_so_that_its_refusal_comes_first() -> None:
+def test_everything_waits_for_the_identity_so_that_its_rejection_comes_first() -> None:
     recorder = _run({})
     first = next(r.type for r in recorder.registrations if r.custom and "provider" not in r.type)
 

@@ -93,7 +93,7 @@ def test_oxides_own_values_have_no_problem(modes: CiliumModes) -> None:
     assert list(weaknesses("cilium", values(modes=modes))) == []
 
 
-def test_what_oxide_switches_off_may_be_off_in_another_form() -> None:
+def test_what_oxide_disables_may_be_off_in_another_form() -> None:
     off = {"autoDirectNodeRoutes": 0, "cgroup": {"autoMount": {"enabled": 0}}}
     assert list(contradictions(off, CiliumModes())) == []
 

@@ -308,7 +308,7 @@ def test_the_same_traffic_for_different_roles_is_no_duplicate() -> None:
     assert len(parse(firewall__rules=both).firewall.rules) == 2
 
 
-def test_everybody_may_be_let_in_to_the_api_explicitly_by_a_rule_too() -> None:
+def test_the_internet_may_be_let_in_to_the_api_explicitly_by_a_rule_too() -> None:
     rule = {"protocol": "tcp", "port": "6443", "sourceCidrs": ["0.0.0.0/0"]}
     assert parse(firewall__rules=[rule], api__allowPublic="true").firewall.rules
 
@@ -318,7 +318,7 @@ def test_admin_ranges_are_normalised_sorted_and_listed_once() -> None:
     assert config.admin_cidrs == ("198.51.100.0/24", "203.0.113.7/32", "2001:db8::/64")
 
 
-def test_everybody_is_admitted_only_on_demand() -> None:
+def test_the_internet_is_allowed_only_on_demand() -> None:
     assert parse(adminCidrs=["0.0.0.0/0"], api__allowPublic="true").admin_cidrs == ("0.0.0.0/0",)
 
 
@@ -540,7 +540,7 @@ def test_load_sees_misspelt_keys_of_the_stack_file(monkeypatch: pytest.MonkeyPat
         ClusterConfig.load(pulumi.Config("oxide"))
 
 
-def test_load_refuses_settings_that_are_named_as_in_the_project_oxide(
+def test_load_rejects_settings_that_are_named_as_in_the_project_oxide(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv("PULUMI_CONFIG", json.dumps({"prod:workers": "3", "oxide:talos": "{}"}))
@@ -570,7 +570,7 @@ def test_a_stack_name_that_is_no_host_name_asks_for_a_cluster_name() -> None:
         ("10.0.2.2", ""),
     ],
 )
-def test_a_nat_gateway_whose_address_may_become_somebody_elses_is_warned_of(
+def test_a_nat_gateway_whose_address_may_become_another_owners_is_warned_of(
     address: str, danger: str
 ) -> None:
     """A running cluster needs it during a migration, and its CIDRs are immutable."""

@@ -15,7 +15,7 @@ from tests.support.stack_values import raw
 
 
 @pytest.mark.parametrize("bad", BAD, ids=lambda bad: f"{bad.setting}: {bad.value}"[:70])
-def test_a_bad_setting_is_reported_with_key_value_reason_and_way_out(bad: Bad) -> None:
+def test_a_bad_setting_is_reported_with_key_value_reason_and_fix(bad: Bad) -> None:
     with pytest.raises(ConfigError) as raised:
         ClusterConfig.parse(raw(bad.values))
 
@@ -55,7 +55,7 @@ def test_one_mistake_is_one_problem() -> None:
     assert not dragging
 
 
-def test_a_snapshot_that_cannot_be_used_is_refused(tmp_path: Path) -> None:
+def test_a_snapshot_that_cannot_be_used_is_rejected(tmp_path: Path) -> None:
     empty, locked = tmp_path / "empty.db", tmp_path / "locked.db"
     empty.touch()
     locked.write_text("etcd")
@@ -155,7 +155,7 @@ def test_a_flat_name_of_what_stands_in_an_object_leads_there(key: str, place: st
         ClusterConfig.parse({key: "x"})
 
 
-def test_a_way_out_with_one_right_value_is_a_whole_command() -> None:
+def test_a_fix_with_one_right_value_is_a_whole_command() -> None:
     # YAML has parsed 1.20 as a number and dropped the zero.
     (problem,) = _problems({"cilium.version": 1.2})
     assert problem == (
@@ -171,7 +171,7 @@ def test_messages_use_the_namespace_of_the_project() -> None:
     assert raised.value.problems[0].startswith("mine:workers: ")
 
 
-def test_a_plain_setting_stored_as_a_secret_is_refused_without_its_value() -> None:
+def test_a_plain_setting_stored_as_a_secret_is_rejected_without_its_value() -> None:
     problems = _problems({"clusterName": "hush"}, secret_keys=["clusterName"])
     assert len(problems) == 1
     assert "hush" not in problems[0]

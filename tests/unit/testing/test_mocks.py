@@ -125,7 +125,7 @@ def test_the_server_counts_the_requests_of_a_program_that_is_not_offline(
 
 
 @pytest.mark.parametrize("admin_cidrs", [None, ["current"]])
-def test_a_cluster_with_everything_contacts_nobody(contacts: list[str], admin_cidrs: Any) -> None:
+def test_a_cluster_with_everything_contacts_nothing(contacts: list[str], admin_cidrs: Any) -> None:
     keys = {"accessKey": {"secure": "v1:abc"}, "secretKey": {"secure": "v1:def"}}
     bucket = {"endpoint": os.environ["HCLOUD_ENDPOINT"], "bucket": "etcd", **keys}
     config = {

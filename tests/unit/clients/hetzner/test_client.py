@@ -109,7 +109,7 @@ def test_what_may_pass_is_asked_again(answer: tuple[int, Any]) -> None:
         (422, refused("a code of tomorrow")),
     ],
 )
-def test_a_definite_refusal_ends_at_once(answer: tuple[int, Any]) -> None:
+def test_a_definite_rejection_ends_at_once(answer: tuple[int, Any]) -> None:
     hetzner = Hetzner(answer)
     with asked(hetzner, timeout=5) as client, pytest.raises(APIException):
         client.locations.get_all()
@@ -136,7 +136,7 @@ def test_a_slow_hetzner_takes_no_more_than_the_time_for_all_requests() -> None:
     assert time.monotonic() - begin < 1.5
 
 
-def test_nobody_waits_after_an_interruption() -> None:
+def test_nothing_waits_after_an_interruption() -> None:
     hetzner = Hetzner((503, b""))
     with asked(hetzner, timeout=60, given_up=lambda: True) as client, pytest.raises(APIException):
         client.locations.get_all()
@@ -146,7 +146,7 @@ def test_nobody_waits_after_an_interruption() -> None:
 @pytest.mark.parametrize(
     "token", ["planted\r", "planted\n", "planted\u200b", "\u201cplanted\u201d"]
 )
-def test_a_token_that_was_copied_badly_is_refused_and_not_shown(token: str) -> None:
+def test_a_token_that_was_copied_badly_is_rejected_and_not_shown(token: str) -> None:
     hetzner = Hetzner((200, LOCATIONS))
     with asked(hetzner, token, timeout=0.1) as client, pytest.raises(module.ERRORS) as raised:
         client.locations.get_all()

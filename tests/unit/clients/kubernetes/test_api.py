@@ -35,7 +35,7 @@ def test_a_server_that_fails_by_itself_hands_the_request_to_the_next() -> None:
 
 
 @pytest.mark.parametrize("refusal", [404, 409, 429])
-def test_a_refusal_is_an_answer(refusal: int) -> None:
+def test_a_rejection_is_an_answer(refusal: int) -> None:
     api = _Api({"one": (refusal, b""), "two": (200, b"{}")})
 
     assert api.request("GET", "/api") == (refusal, b"")

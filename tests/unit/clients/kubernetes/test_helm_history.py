@@ -56,7 +56,7 @@ def test_where_nothing_was_deployed_a_failed_install_can_be_upgraded(status: str
 
 
 @pytest.mark.parametrize("status", ["pending-upgrade", "pending-rollback"])
-def test_an_operation_of_somebody_else_is_waited_for_until_it_must_be_dead(status: str) -> None:
+def test_an_operation_of_another_user_is_waited_for_until_it_must_be_dead(status: str) -> None:
     storage = Storage("deployed", status, ours=False)
     with pytest.raises(OxideError, match=r"revision 2.*After 2026-01-01 12:15 UTC"):
         _clear(storage, after=TIMEOUT - timedelta(seconds=1))
@@ -102,7 +102,7 @@ def test_what_a_killed_run_left_running_is_ended_before_its_revision_is_touched(
     assert seen == [["deployed", "pending-upgrade"]]
 
 
-def test_an_operation_that_goes_on_meanwhile_is_not_overwritten() -> None:
+def test_an_operation_that_continues_meanwhile_is_not_overwritten() -> None:
     storage = Storage("deployed", "pending-upgrade")
     read = storage.items
 

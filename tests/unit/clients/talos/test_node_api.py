@@ -70,7 +70,7 @@ def test_a_silent_control_plane_is_waited_for_only_once() -> None:
     assert [endpoint for _, endpoint in talosctl.calls] == ["192.0.2.1", "192.0.2.3", "192.0.2.3"]
 
 
-def test_a_node_that_nobody_reaches_says_why() -> None:
+def test_an_unreachable_node_says_why() -> None:
     talosctl = _Talosctl()
     talosctl.dead = {way["public_address"] for way in WAYS}
 
@@ -93,7 +93,7 @@ def test_an_answer_that_is_no_config_fails_without_being_quoted(answer: str) -> 
         "rpc error: code = InvalidArgument desc = refused: unknown keys found during decoding:\nkey: planted-value",
     ],
 )
-def test_a_refusal_is_told_without_the_config_that_follows_it(output: str) -> None:
+def test_a_rejection_is_told_without_the_config_that_follows_it(output: str) -> None:
     error = TalosError("talosctl apply-config on 10.0.0.12: planted-value", output)
 
     with pytest.raises(TalosError, match="refused") as caught:
@@ -104,7 +104,7 @@ def test_a_refusal_is_told_without_the_config_that_follows_it(output: str) -> No
     assert caught.value.__suppress_context__
 
 
-def test_every_reason_of_a_refusal_is_told_in_one_line() -> None:
+def test_every_reason_of_a_rejection_is_told_in_one_line() -> None:
     output = "rpc error: code = InvalidArgument desc = 2 errors occurred:\n\t* one\n\t* two\n"
     error = TalosError("talosctl apply-config on 10.0.0.12: * two", output)
 
@@ -121,7 +121,7 @@ def test_a_config_that_needs_a_reboot_is_no_failure_unless_it_is_staged() -> Non
         machine.apply("config", staged=True)
 
 
-def test_a_refused_reboot_is_a_failure_and_a_lost_answer_is_none() -> None:
+def test_a_rejected_reboot_is_a_failure_and_a_lost_answer_is_none() -> None:
     lost = TalosError("talosctl reboot on 10.0.0.12: rpc error: code = Unavailable desc = EOF")
     _machine(_Talosctl(reboot=lost)).reboot()
 

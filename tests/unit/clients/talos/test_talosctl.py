@@ -67,7 +67,7 @@ def test_a_short_call_ends_by_itself_after_ctrl_c(run: Callable[..., Talosctl]) 
     assert answer == "done\n"
 
 
-def test_a_call_without_an_answer_is_told_from_a_refusal(run: Callable[..., Talosctl]) -> None:
+def test_a_call_without_an_answer_is_told_from_a_rejection(run: Callable[..., Talosctl]) -> None:
     with pytest.raises(NoAnswerError, match="no answer within 0 s"):
         run("time.sleep(60)").run("version", node="a", endpoint="b", timeout=0.1)
 
@@ -96,7 +96,7 @@ def test_a_failure_names_its_node_once(run: Callable[..., Talosctl], said: str, 
         "10.0.0.11: error applying configuration: rpc error: a label is refused",
     ],
 )
-def test_a_refused_config_names_its_node_once(run: Callable[..., Talosctl], said: str) -> None:
+def test_a_rejected_config_names_its_node_once(run: Callable[..., Talosctl], said: str) -> None:
     refuses = run(f'if "apply-config" in words: sys.exit({said!r})')
     with pytest.raises(TalosError) as caught:
         TalosNode(refuses, NODE.name, NODE.private_address, [NODE]).apply("a: 1")

@@ -142,7 +142,7 @@ def _labelled(id_: int, name: str, **labels: Any) -> SimpleNamespace:
 UID = {LABEL_UID: "ours"}
 
 
-def test_the_address_of_another_clusters_server_is_never_taken_over() -> None:
+def test_the_address_of_another_clusters_server_is_never_adopted() -> None:
     labels = naming.labels("demo", role="control-plane", pool="cp", index=1)
     theirs = _server(1, "demo-cp-1", network=10, group=31)
     theirs.labels = {**labels, LABEL_UID: "theirs"}

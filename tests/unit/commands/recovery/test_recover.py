@@ -131,12 +131,12 @@ def test_a_stack_without_pending_operations_has_none() -> None:
     assert pending_resources({"deployment": {"pending_operations": None}}) == []
 
 
-def test_an_object_with_this_name_and_label_is_taken_over() -> None:
+def test_an_object_with_this_name_and_label_is_adopted() -> None:
     assert _existing_id(_pending("demo-cp-1"), _client((7, "demo-cp-1", "demo"))) == "7"
 
 
 @pytest.mark.parametrize("server", [(7, "demo-cp-1", "other"), (7, "demo-cp-2", "demo")])
-def test_another_clusters_object_is_never_taken_over(server: tuple[int, str, str]) -> None:
+def test_another_clusters_object_is_never_adopted(server: tuple[int, str, str]) -> None:
     assert _existing_id(_pending("demo-cp-1"), _client(server)) is None
 
 
@@ -149,7 +149,7 @@ def test_of_clusters_with_the_same_name_the_uid_tells_whose_an_object_is(
     assert _existing_id(pending, _client((7, "demo-cp-1", f"demo {uid}"))) == found
 
 
-def test_an_object_without_our_label_in_the_plan_is_never_taken_over() -> None:
+def test_an_object_without_our_label_in_the_plan_is_never_adopted() -> None:
     pending = PendingCreate(urn="u", type=SERVER, inputs={"name": "demo-cp-1"})
 
     assert _existing_id(pending, _client((7, "demo-cp-1", "demo"))) is None
@@ -194,7 +194,7 @@ def test_a_part_of_an_object_is_found_in_it(
     assert _existing_id(pending, client) == expected
 
 
-def test_a_load_balancer_that_was_to_be_private_is_so_before_it_is_taken_over() -> None:
+def test_a_load_balancer_that_was_to_be_private_is_so_before_it_is_adopted() -> None:
     balancer = _Balancer(public=True)
     client = _client()
     client.load_balancers = SimpleNamespace(get_by_id=lambda _id: balancer)
@@ -400,7 +400,7 @@ def test_a_dead_api_is_waited_for_long_only_after_a_killed_run(
 
 
 @pytest.mark.parametrize("resources", [None, [], [{"type": SERVER}]])
-def test_before_the_api_has_ever_served_nobody_waits_for_it(
+def test_before_the_api_has_ever_served_nothing_waits_for_it(
     clock: list[float], resources: list[dict[str, str]] | None
 ) -> None:
     wait_for_api({"deployment": {"resources": resources}})
@@ -492,7 +492,7 @@ def recovered(monkeypatch: pytest.MonkeyPatch) -> Callable[[_Commands, Any], int
     return run
 
 
-def test_what_a_preview_refuses_does_not_begin_without_a_question_either(
+def test_what_a_preview_rejects_does_not_begin_without_a_question_either(
     recovered: Callable[[_Commands, Any], int],
 ) -> None:
     stack = _Commands()

@@ -84,7 +84,7 @@ def test_the_documented_addresses() -> None:
 @pytest.mark.parametrize(
     ("workers", "problems", "warnings"), [(12, 0, 0), (13, 0, 1), (29, 0, 1), (30, 1, 0)]
 )
-def test_pod_room_is_warned_of_from_half_and_refused_beyond(
+def test_pod_room_is_warned_of_from_half_and_rejected_beyond(
     workers: int, problems: int, warnings: int
 ) -> None:
     default = plan()

@@ -25,7 +25,7 @@ def test_control_planes_open_both_apis_to_administrators_only() -> None:
     ]
 
 
-def test_workers_open_the_talos_api_to_administrators_and_ingress_to_everybody() -> None:
+def test_workers_open_the_talos_api_to_administrators_and_ingress_to_the_internet() -> None:
     rules = rules_for("worker", ADMINS, [443, 80])
     assert [(r.port, r.source_ips) for r in rules] == [
         ("50000", tuple(ADMINS)),
@@ -39,7 +39,7 @@ def test_control_planes_that_take_pods_open_ingress_too() -> None:
     assert [r.port for r in rules_for("controlPlane", ADMINS, [80])] == ["6443", "50000", "80"]
 
 
-def test_more_rules_than_a_firewall_takes_are_refused() -> None:
+def test_more_rules_than_a_firewall_takes_are_rejected() -> None:
     assert not list(too_many("worker", rules_for("worker", ADMINS, range(1, 50))))
     (problem,) = too_many("worker", rules_for("worker", ADMINS, range(1, 51)))
     assert problem.value == "51 rules"
@@ -65,7 +65,7 @@ def test_the_order_and_repetition_of_ranges_change_nothing(given_cidrs: list[str
 
 
 @given(cidrs)
-def test_the_cluster_ports_are_never_open_to_everybody(given_cidrs: list[str]) -> None:
+def test_the_cluster_ports_are_never_open_to_the_internet(given_cidrs: list[str]) -> None:
     for rule in (
         *rules_for("controlPlane", given_cidrs),
         *rules_for("worker", given_cidrs, [80, 443]),
@@ -84,7 +84,7 @@ def test_the_cluster_ports_are_never_open_to_everybody(given_cidrs: list[str]) -
         (["203.0.113.7"], False),
     ],
 )
-def test_ranges_that_add_up_to_everybody_are_public(ranges: list[str], public: bool) -> None:
+def test_ranges_that_add_up_to_the_internet_are_public(ranges: list[str], public: bool) -> None:
     assert is_public(ranges) is public
 
 

@@ -21,7 +21,7 @@ texts = st.one_of(
 
 
 @given(st.lists(texts, max_size=20))
-def test_a_text_is_read_as_the_same_text(found: list[str]) -> None:
+def test_a_string_is_read_as_the_same_string(found: list[str]) -> None:
     written = go_yaml.dump({"values": found, "keys": dict.fromkeys(found, 1)})
 
     for node in yaml.compose(written, go_yaml._Loader).value[0][1].value:

@@ -74,7 +74,7 @@ def test_escapes_of_json_that_yaml_lacks_are_read() -> None:
         'machine:\n  nodeAnnotations:\n    a: see:\u00a0b\n    b: "\u00a0"\n    c: 1.10 # \t\n',
     ],
 )
-def test_blanks_that_are_part_of_a_text_stay(text: str) -> None:
+def test_blanks_that_are_part_of_a_string_stay(text: str) -> None:
     assert patch_text(text) == text
     assert patch_problems(text, "demo") == []
 
@@ -96,7 +96,7 @@ def test_blanks_that_are_part_of_a_text_stay(text: str) -> None:
         ('[{"op": "add", "path": "/machine/token", "value": "hush"}]', "the text", "JSON patch"),
     ],
 )
-def test_what_talos_refuses_is_refused_with_the_cause(text: str, line: str, reason: str) -> None:
+def test_what_talos_rejects_is_rejected_with_the_cause(text: str, line: str, reason: str) -> None:
     (problem,) = patch_problems(text, "demo")
 
     assert problem.value == line
@@ -114,7 +114,7 @@ def test_what_talos_refuses_is_refused_with_the_cause(text: str, line: str, reas
         ("M\u00c3\u00bcnchen", "wrong encoding"),
     ],
 )
-def test_what_talos_takes_and_nobody_means_is_told(value: str, reason: str) -> None:
+def test_what_talos_takes_and_no_user_means_is_told(value: str, reason: str) -> None:
     """Existing clusters may have it, so it does not make the patch invalid."""
     text = PATCH.replace('"1"', value)
     (found,) = ineffective_patch(text, worker=True)

@@ -129,7 +129,7 @@ def test_other_letters_beside_a_key_are_no_problem(file: Path) -> None:
     ],
     ids=lambda _: "",
 )
-def test_what_holds_no_key_is_refused_with_the_cause(file: Path, text: str, reason: str) -> None:
+def test_what_holds_no_key_is_rejected_with_the_cause(file: Path, text: str, reason: str) -> None:
     file.write_text(text)
     found, _ = key_file_problem(str(file)) or ("", "")
 
@@ -190,7 +190,7 @@ def _with(path: str, value: object) -> str:
     # The files hold keys that differ from process to process.
     ids=lambda text: text[:24],
 )
-def test_what_holds_no_machine_secrets_is_refused_with_the_cause(
+def test_what_holds_no_machine_secrets_is_rejected_with_the_cause(
     file: Path, text: str, reason: str
 ) -> None:
     """The Talos provider would fail midway, with a panic if a certificate is missing."""

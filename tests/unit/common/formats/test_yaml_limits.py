@@ -43,7 +43,7 @@ def _problems(values: dict[str, Any]) -> tuple[str, ...]:
 
 @BEYOND
 @pytest.mark.parametrize("key", ["talos.patches.all", "cilium.values", "addons", "workerPools"])
-def test_a_setting_beyond_a_limit_is_refused_quickly(key: str, text: str, reason: str) -> None:
+def test_a_setting_beyond_a_limit_is_rejected_quickly(key: str, text: str, reason: str) -> None:
     began = time.process_time()
 
     (problem,) = _problems({key: [text] if "patches" in key else text})
@@ -54,7 +54,7 @@ def test_a_setting_beyond_a_limit_is_refused_quickly(key: str, text: str, reason
 
 
 @BEYOND
-def test_a_file_beyond_a_limit_is_refused(text: str, reason: str, tmp_path: Path) -> None:
+def test_a_file_beyond_a_limit_is_rejected(text: str, reason: str, tmp_path: Path) -> None:
     file = tmp_path / "file.yaml"
     file.write_text(text)
 
@@ -95,7 +95,7 @@ def test_a_kubeconfig_is_not_taken_for_a_talosconfig(tmp_path: Path) -> None:
         move_in(str(tmp_path / "config"), None)
 
 
-def test_thousands_of_labels_are_refused() -> None:
+def test_thousands_of_labels_are_rejected() -> None:
     labels = {f"l{number}": "a" for number in range(3000)}
 
     (of_pool,) = _problems({"workerPools": [pool(labels=labels)]})

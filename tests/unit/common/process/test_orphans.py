@@ -58,7 +58,7 @@ def _listing(plugin: subprocess.Popen[bytes], port: int) -> str:
     return f"{plugin.pid} pulumi-resource-hcloud 127.0.0.1:{port}\n"
 
 
-def test_a_plugin_of_a_living_engine_is_left_alone(
+def test_a_plugin_of_a_running_engine_is_left_alone(
     plugin: subprocess.Popen[bytes], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with socket.create_server(("127.0.0.1", 0)) as engine:

@@ -85,7 +85,7 @@ def test_at_most_one_storage_class_is_the_default(default: str) -> None:
     assert secret == "hcloud-csi-encryption"
 
 
-def test_the_api_of_a_lab_reaches_both_controllers_and_nobody_else(
+def test_the_api_of_a_lab_reaches_both_controllers_and_no_others(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     assert "HCLOUD_ENDPOINT" not in controller()["env"]

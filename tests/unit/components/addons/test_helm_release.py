@@ -24,7 +24,9 @@ def _checked(monkeypatch: pytest.MonkeyPatch, storage: Storage, values: dict[str
     return _refuse_new_weaknesses("cilium", values, "kubeconfig")
 
 
-def test_a_value_that_newly_undoes_a_protection_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_value_that_newly_undoes_a_protection_is_rejected(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     for storage in (Storage("deployed", config={"debug": {"enabled": True}}), Storage()):
         with pytest.raises(OxideError, match="values of cilium: policyAuditMode would disable"):
             _checked(monkeypatch, storage, AUDITED)
@@ -39,7 +41,7 @@ def test_a_value_that_the_release_has_since_earlier_is_not(monkeypatch: pytest.M
     assert "policyAuditMode" not in str(raised.value)
 
 
-def test_a_cluster_that_does_not_answer_refuses_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_cluster_that_does_not_answer_rejects_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     storage = Storage("deployed")
     storage.secrets["sh.helm.release.v1.cilium.v1"]["data"]["release"] = "unreadable"
 
@@ -84,7 +86,7 @@ def test_secrets_that_a_job_renews_are_helms_and_outlast_the_chart(
     assert "hubble-relay-client-certs" not in storage.secrets
 
 
-def test_an_operation_of_somebody_else_has_as_much_time_as_helm(
+def test_an_operation_of_another_user_has_as_much_time_as_helm(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     storage = Storage("deployed", "pending-upgrade", ours=False)

@@ -88,7 +88,7 @@ def test_an_encrypted_class_comes_after_its_passphrase() -> None:
     assert guarded == ["csi", "csi.encryptedStorageClass"]
 
 
-def test_objects_that_a_snapshot_has_brought_are_taken_over() -> None:
+def test_objects_that_a_snapshot_has_brought_are_adopted() -> None:
     provider = _made().named("x-kubernetes")
 
     assert (provider.inputs["upsertExistingObjects"], provider.inputs["enablePatchForce"]) == (
@@ -97,7 +97,7 @@ def test_objects_that_a_snapshot_has_brought_are_taken_over() -> None:
     )
 
 
-def test_the_approver_lets_nobody_become_a_node() -> None:
+def test_the_approver_lets_no_client_become_a_node() -> None:
     recorder = _made(metrics_server=True)
     role = recorder.named("x-certificate-approver-clusterrole")
 

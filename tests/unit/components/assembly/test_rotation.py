@@ -26,7 +26,7 @@ def test_generation_1_adds_nothing() -> None:
     assert recorded.of_type(AUTHORITIES) == recorded.of_type("oxide:index:RotationPass") == []
 
 
-def test_a_refused_destroy_keeps_all_keys_in_the_state() -> None:
+def test_a_rejected_destroy_keeps_all_keys_in_the_state() -> None:
     recorded = _cluster(2, cluster_identifier="demo")
     (keys,) = recorded.of_type(AUTHORITIES)
 

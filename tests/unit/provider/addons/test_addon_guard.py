@@ -103,7 +103,7 @@ def test_what_nothing_needs_can_go(cluster: Cluster) -> None:
     assert switch_off_refusals(["cloudController", "csi"], [], "kubeconfig") == []
 
 
-def test_a_silent_cluster_refuses_and_says_so(cluster: Cluster) -> None:
+def test_a_silent_cluster_rejects_and_says_so(cluster: Cluster) -> None:
     (refusal,) = switch_off_refusals(["csi"], [], "kubeconfig")
 
     assert "does not answer: https://192.0.2.1:6443: timed out" in refusal
@@ -121,12 +121,12 @@ def test_many_users_are_counted_and_some_named(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("after", [["csi"], ["csi", "cloudController"]])
-def test_nobody_is_asked_while_nothing_is_switched_off(cluster: Cluster, after: list[str]) -> None:
+def test_nothing_is_queried_while_nothing_is_disabled(cluster: Cluster, after: list[str]) -> None:
     assert switch_off_refusals(["csi"], after, "kubeconfig") == []
     assert cluster.asked == []
 
 
-def test_the_gate_refuses_in_the_preview_and_records_what_is_on(cluster: Cluster) -> None:
+def test_the_gate_rejects_in_the_preview_and_records_what_is_on(cluster: Cluster) -> None:
     gate = ByText(ApiGateLifeCycle())
     cluster.lists = {"/api/v1/persistentvolumes": [VOLUME]}
     olds = {"kubeconfig": "old", "addons": ["csi"]}

@@ -61,6 +61,6 @@ def test_policies_wait_until_the_operator_has_defined_their_kind(
     assert asked == [f"{definitions.DEFINITIONS}/{POLICIES}"] * 5
 
 
-def test_a_kind_that_nobody_defines_ends_the_wait(create: Callable[..., list[str]]) -> None:
+def test_an_undefined_kind_ends_the_wait(create: Callable[..., list[str]]) -> None:
     with pytest.raises(OxideError, match=f"Cilium's operator has not .* 1 s: {POLICIES} is not"):
         create(None)

@@ -50,14 +50,14 @@ def test_a_file_of_ones_own_is_taken_as_it_is(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", ["- just\n- a list\n", "kind: ConfigMap\n", "a: [", ""])
-def test_a_file_without_definitions_is_refused(tmp_path: Path, text: str) -> None:
+def test_a_file_without_definitions_is_rejected(tmp_path: Path, text: str) -> None:
     file = tmp_path / "crds.yaml"
     file.write_text(text)
     with pytest.raises(OxideError, match=r"crds\.yaml"):
         definitions("v1.4.1", str(file), None)
 
 
-def test_another_file_than_the_pinned_one_is_refused(tmp_path: Path) -> None:
+def test_another_file_than_the_pinned_one_is_rejected(tmp_path: Path) -> None:
     file = tmp_path / "crds.yaml"
     file.write_text(DEFINITION)
     checksum = hashlib.sha256(DEFINITION.encode()).hexdigest()
@@ -90,7 +90,7 @@ def test_the_preview_has_the_files_that_the_run_applies(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "something else"])
-def test_a_kept_file_that_somebody_has_changed_is_fetched_again(tmp_path: Path, text: str) -> None:
+def test_a_kept_file_that_a_user_has_changed_is_fetched_again(tmp_path: Path, text: str) -> None:
     file = tmp_path / "crds.yaml"
     file.write_text(DEFINITION)
     checksum = hashlib.sha256(DEFINITION.encode()).hexdigest()

@@ -151,7 +151,7 @@ def test_a_node_that_cannot_be_drained_stays_in_service_and_stops_the_roll_out(p
     assert len(pool.servers) == 3
 
 
-def test_a_protected_node_is_refused_before_it_is_drained(pool: Pool) -> None:
+def test_a_protected_node_is_rejected_before_it_is_drained(pool: Pool) -> None:
     pool.servers[0].protection = {"delete": True, "rebuild": True}
     props = pool.props()
 
@@ -177,7 +177,7 @@ def test_a_silent_hetzner_fails_no_preview_but_the_update(pool: Pool) -> None:
         ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
 
 
-def test_a_server_with_the_same_labels_in_another_network_is_somebody_elses(pool: Pool) -> None:
+def test_a_server_with_the_same_labels_in_another_network_is_another_owners(pool: Pool) -> None:
     pool.servers.append(server("demo-worker-4", "10.0.1.4", "old", network=8))
     ByText(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
 
@@ -316,7 +316,7 @@ def test_a_pool_takes_its_own_nodes_alone(pool: Pool) -> None:
     assert pool.serves == [other, GROUP]
 
 
-def test_an_autoscaler_with_other_pools_goes_on(pool: Pool) -> None:
+def test_an_autoscaler_with_other_pools_continues(pool: Pool) -> None:
     pool.serves = [node_group("demo", "other")]
     ByText(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
 
@@ -339,7 +339,7 @@ def test_a_pool_that_cannot_go_is_in_service_again(pool: Pool) -> None:
     assert f"the autoscaler serves {GROUP}" in pool.cluster.done
 
 
-def test_an_autoscaler_that_does_not_end_in_time_goes_on(pool: Pool) -> None:
+def test_an_autoscaler_that_does_not_end_in_time_continues(pool: Pool) -> None:
     pool.serves, pool.autoscalers = [GROUP], [autoscaler(3, [GROUP])]
 
     with pytest.raises(OxideError, match="the cluster autoscaler to stop after"):

@@ -97,7 +97,7 @@ def test_a_run_takes_one(said: list[str]) -> None:
     assert len(said) == 1
 
 
-def test_nobody_is_asked_where_none_is_wanted() -> None:
+def test_nothing_is_queried_where_none_is_wanted() -> None:
     talosctl = FakeTalosctl()
     _take_once(talosctl)
 

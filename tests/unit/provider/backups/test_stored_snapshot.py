@@ -130,7 +130,7 @@ def test_the_latest_is_the_one_whose_name_says_so(storage: ObjectStorage) -> Non
         ),
     ],
 )
-def test_what_cannot_be_restored_is_refused(
+def test_what_cannot_be_restored_is_rejected(
     storage: ObjectStorage, source: str, key_file: str | None, reason: str
 ) -> None:
     Path("other.txt").write_text(str(pyrage.x25519.Identity.generate()))

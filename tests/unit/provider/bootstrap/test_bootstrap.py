@@ -224,7 +224,7 @@ def test_a_firewall_that_shuts_this_machine_out_looks_like_silence(talos: FakeTa
 
 
 @pytest.mark.parametrize("private", [False, True])
-def test_a_firewall_is_not_suspected_where_there_is_none_or_it_has_let_somebody_in(
+def test_a_firewall_is_not_suspected_where_there_is_none_or_it_has_let_a_user_in(
     talos: FakeTalos, private: bool
 ) -> None:
     talos.answer({} if private else _answers({**EMPTY, 3: None}))
@@ -249,7 +249,7 @@ def test_data_anywhere_means_success_without_a_call(talos: FakeTalos, member: in
 
 
 @pytest.mark.parametrize("silent", [1, 2, 3])
-def test_a_control_plane_that_does_not_answer_is_a_refusal_that_names_it(
+def test_a_control_plane_that_does_not_answer_is_a_rejection_that_names_it(
     talos: FakeTalos, silent: int
 ) -> None:
     talos.answer(_answers({**EMPTY, silent: None}))
@@ -400,7 +400,7 @@ def test_a_control_plane_that_a_killed_run_has_left_off_is_started_once(
     assert talos.calls("bootstrap") == ["10.0.0.11 bootstrap"]
 
 
-def test_a_final_refusal_of_the_node_is_shown_in_one_line(talos: FakeTalos) -> None:
+def test_a_final_rejection_of_the_node_is_shown_in_one_line(talos: FakeTalos) -> None:
     refusal = "error: rpc error: code = PermissionDenied desc = not authorized"
     talos.answer(_answers(EMPTY, refusal))
 
@@ -521,7 +521,7 @@ def test_a_restore_ends_when_every_control_plane_votes(talos: FakeTalos) -> None
 
 
 @pytest.mark.parametrize("ids", [("1", "2", "3"), (Unknown(), Unknown(), Unknown()), ("9",)])
-def test_new_servers_everywhere_are_refused_without_a_snapshot(
+def test_new_servers_everywhere_are_rejected_without_a_snapshot(
     talos: FakeTalos, monkeypatch: pytest.MonkeyPatch, ids: tuple[object, ...]
 ) -> None:
     talos.answer({})
@@ -534,7 +534,7 @@ def test_new_servers_everywhere_are_refused_without_a_snapshot(
 
 
 @pytest.mark.parametrize("restoring", [{}, {"restore_from": "./etcd.db"}])
-def test_servers_that_took_the_quorum_with_them_are_not_made_anew(
+def test_servers_that_took_the_quorum_with_them_are_not_recreated(
     talos: FakeTalos, monkeypatch: pytest.MonkeyPatch, restoring: dict[str, str]
 ) -> None:
     talos.answer(_living([1, 2, 3], 2, 3))
@@ -602,7 +602,7 @@ def test_a_newer_server_without_a_public_address_is_of_the_same_project(
 
 
 @pytest.mark.parametrize("restoring", [{}, {"restore_from": "./etcd.db"}])
-def test_a_state_that_has_lost_living_servers_is_no_loss_of_etcd(
+def test_a_state_that_has_lost_running_servers_is_no_loss_of_etcd(
     monkeypatch: pytest.MonkeyPatch, restoring: dict[str, str]
 ) -> None:
     _sees(monkeypatch, ALL)
@@ -861,7 +861,7 @@ def test_the_only_control_plane_is_not_replaced_at_all() -> None:
 
 
 @pytest.mark.usefixtures("begun")
-def test_servers_that_are_made_anew_because_they_were_lost_are_no_replacement() -> None:
+def test_servers_that_are_recreated_because_they_were_lost_are_no_replacement() -> None:
     """In the preview their ids are unknown, too, but the engine deletes nothing."""
     news = {**_props(), **_asked_before_a_replacement(2, 3)}
     news["control_planes"] = [{**node, "server_id": UNKNOWN} for node in _props()["control_planes"]]

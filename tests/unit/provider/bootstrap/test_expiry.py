@@ -26,7 +26,7 @@ def test_the_notice_names_each_date(kubernetes: int, talos: int, notice: str | N
     assert {f"{authority_expiry(one):%Y-%m-%d}" for one in configs.values()} == {day(3000)}
 
 
-def test_a_text_without_a_certificate_has_no_date() -> None:
+def test_a_string_without_a_certificate_has_no_date() -> None:
     assert expiry_notice(kubeconfig="", talosconfig="crt: bm8=") is None
 
 

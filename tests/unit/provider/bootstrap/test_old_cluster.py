@@ -94,7 +94,7 @@ def test_nothing_is_asked_where_nothing_moves_in_any_more() -> None:
     assert _refusals({"cluster_name": "new"}, moved_from=[OLD]) == []
 
 
-def test_a_load_balancer_that_nobody_is_behind_does_not_answer(
+def test_a_load_balancer_without_targets_does_not_answer(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     server = HTTPServer((OLD, 0), BaseHTTPRequestHandler)

@@ -255,7 +255,7 @@ def test_the_way_to_a_smaller_disk_is_one_that_the_node_has(
         ("cpx1", "no server type cpx1"),
     ],
 )
-def test_a_type_that_the_server_can_never_have_is_refused_in_the_preview(
+def test_a_type_that_the_server_can_never_have_is_rejected_in_the_preview(
     cloud: Client, wanted: str, reason: str
 ) -> None:
     server = new_server(cloud, "demo-worker-1")

@@ -46,7 +46,7 @@ def _refusals(before: dict[str, str] | None, after: dict[str, str], **changes: A
     return [one.reason for one in ByText(ClusterIdentityLifeCycle()).check(olds, news).failures]
 
 
-def test_a_taken_address_is_refused_with_the_name_of_who_has_it(
+def test_a_taken_address_is_rejected_with_the_name_of_who_has_it(
     hetzner: dict[str, list[Any]],
 ) -> None:
     """
@@ -68,7 +68,7 @@ def test_a_taken_address_is_refused_with_the_name_of_who_has_it(
     assert third.startswith("server vpn has 10.0.0.4")
 
 
-def test_a_taken_name_is_refused_before_addresses_are_paid_for(
+def test_a_taken_name_is_rejected_before_addresses_are_paid_for(
     hetzner: dict[str, list[Any]],
 ) -> None:
     hetzner["servers"] = [_thing("demo-cp-2", "192.0.2.7", network=8), _thing("demo-api", "", 8)]
@@ -123,7 +123,7 @@ def test_an_existing_network_is_known_by_its_id(hetzner: dict[str, list[Any]]) -
     assert len(_refusals(NODES, GROWN, network_id=9)) == 1
 
 
-def test_a_silent_hetzner_refuses_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_silent_hetzner_rejects_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     def silent(**_selector: Any) -> Any:
         raise ConnectTimeout("timed out")
 

@@ -106,7 +106,7 @@ def test_a_server_that_the_program_still_declares_is_kept(cloud: Client) -> None
     assert _left(cloud) == [NAME]
 
 
-def test_a_deletion_that_hetzner_refuses_fails(cloud: Client) -> None:
+def test_a_deletion_that_hetzner_rejects_fails(cloud: Client) -> None:
     finish(new_server(cloud, NAME, labels=LABELS).change_protection(delete=True, rebuild=True))
 
     with pytest.raises(OxideError, match=f"server {NAME} cannot be deleted.*protected"):

@@ -81,7 +81,7 @@ def _born() -> dict[str, Any]:
     return provider.create(checked.inputs).outs
 
 
-def test_a_new_cluster_cannot_have_the_name_of_a_living_one(cloud: Client) -> None:
+def test_a_new_cluster_cannot_have_the_name_of_a_running_one(cloud: Client) -> None:
     first = _born()
     cloud.networks.create("demo", "10.0.0.0/21", labels=CLUSTER)
     for index in (1, 2, 3):
@@ -106,7 +106,7 @@ def test_what_a_destroyed_cluster_has_left_may_go(cloud: Client) -> None:
     assert "delete the objects with the label cluster=demo" in refusal.reason
 
 
-def test_a_silent_hetzner_refuses_no_name(root: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_silent_hetzner_rejects_no_name(root: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(api, "LOOKUP_TIMEOUT", 0.2)
     _fault(root, kind="error", path="/networks", count=0)
 
@@ -146,7 +146,7 @@ def test_a_stack_that_0_1_0_has_begun_beside_another_cluster_is_told_so(
 
 
 @pytest.mark.parametrize("uid", [None, "first"])
-def test_a_second_stack_that_has_recorded_the_image_of_a_living_cluster_leaves_it(
+def test_a_second_stack_that_has_recorded_the_image_of_a_running_cluster_leaves_it(
     cloud: Client, uid: str | None
 ) -> None:
     """
@@ -205,7 +205,7 @@ def test_a_cluster_in_a_network_of_others_keeps_the_image_of_its_older_state(clo
     assert _images(cloud) == {image: None}
 
 
-def test_an_image_that_somebody_removed_is_made_anew_without_a_refresh(cloud: Client) -> None:
+def test_an_image_that_a_user_removed_is_recreated_without_a_refresh(cloud: Client) -> None:
     cloud.networks.create("demo", "10.0.0.0/21", labels={**CLUSTER, "cluster-uid": "own"})
     props = {**IMAGE, "uid": "own"}
     recorded = ByText(TalosImageLifeCycle()).create(props).outs
@@ -284,7 +284,7 @@ def test_a_snapshot_that_lacks_a_label_of_later_releases_is_not_made_again() -> 
     assert not image_builder._is_from(image, SOURCE)
 
 
-def test_an_image_that_somebody_protects_stays_and_stops_nothing(cloud: Client) -> None:
+def test_an_image_that_a_user_protects_stays_and_stops_nothing(cloud: Client) -> None:
     image = _snapshot(cloud, **{"cluster-uid": "own"})
     finish(cloud.images.get_by_id(int(image)).change_protection(delete=True))
 

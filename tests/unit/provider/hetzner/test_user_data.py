@@ -24,7 +24,7 @@ def test_a_long_config_is_packed_and_unpacks_to_itself() -> None:
     assert user_data(config) == packed
 
 
-def test_a_config_that_cannot_fit_is_refused_with_the_settings_to_shorten() -> None:
+def test_a_config_that_cannot_fit_is_rejected_with_the_settings_to_shorten() -> None:
     noise = "".join(
         random.Random(1).choices(  # noqa: S311
             "abcdefghijklmnopqrstuvwxyz0123456789", k=80_000

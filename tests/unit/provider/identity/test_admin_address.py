@@ -56,7 +56,7 @@ def test_a_proxy_that_speaks_nonsense_is_an_error_like_any_other() -> None:
         (["192.0.2.1/32"], "93.184.216.34"),
     ],
 )
-def test_an_address_that_is_not_admitted_is_told(cidrs: list[str], stranger: str | None) -> None:
+def test_an_address_that_is_not_allowed_is_told(cidrs: list[str], stranger: str | None) -> None:
     assert stranger_address(cidrs, _answers("93.184.216.34", None)) == stranger
 
 

@@ -37,7 +37,7 @@ def test_the_contract_is_the_minor_of_the_first_talos_version_and_stays() -> Non
     assert later.inputs["contract"] == "v1.13"
 
 
-def test_a_version_that_nobody_sets_stays_what_the_cluster_has() -> None:
+def test_an_unset_version_stays_what_the_cluster_has() -> None:
     unset = {**BORN, "talos_version": None}
     new = provider.check({}, unset).inputs
     assert new["talos_version"] == DEFAULT_TALOS_VERSION
@@ -103,7 +103,7 @@ def test_a_preview_of_new_versions_knows_the_recorded_address() -> None:
         ("network_id", "network.id", 7),
     ],
 )
-def test_a_changed_identity_is_refused_with_setting_values_and_way_out(
+def test_a_changed_identity_is_rejected_with_setting_values_and_fix(
     key: str, setting: str, value: object
 ) -> None:
     (failure,) = provider.check(_recorded(), {**BORN, key: value}).failures
@@ -114,7 +114,7 @@ def test_a_changed_identity_is_refused_with_setting_values_and_way_out(
     assert "second cluster" in failure.reason
 
 
-def test_a_refusal_names_the_key_with_the_projects_own_prefix() -> None:
+def test_a_rejection_names_the_key_with_the_projects_own_prefix() -> None:
     engine = Engine(ClusterIdentity, project="shop")
     engine.up(BORN)
 
@@ -122,7 +122,7 @@ def test_a_refusal_names_the_key_with_the_projects_own_prefix() -> None:
         engine.up({**BORN, "pod_cidr": "10.2.0.0/16"})
 
 
-def test_all_changes_are_refused_in_one_error() -> None:
+def test_all_changes_are_rejected_in_one_error() -> None:
     (failure,) = provider.check(
         _recorded(), {**BORN, "pod_cidr": "10.2.0.0/16", "cluster_name": "other"}
     ).failures
@@ -131,7 +131,7 @@ def test_all_changes_are_refused_in_one_error() -> None:
     assert "clusterName" in failure.reason
 
 
-def test_a_talos_older_than_the_contract_is_refused() -> None:
+def test_a_talos_older_than_the_contract_is_rejected() -> None:
     (failure,) = provider.check(_recorded(), {**BORN, "talos_version": "v1.12.4"}).failures
 
     assert "oxide:talosVersion: v1.12.4" in failure.reason
@@ -199,7 +199,7 @@ def test_a_missing_talosctl_is_told_before_there_are_servers(
     assert provider.check(recorded, dict(BORN)).failures == []
 
 
-def test_definitions_that_cannot_be_had_are_refused_before_a_node_leaves(
+def test_crds_that_are_unavailable_are_rejected_before_a_node_leaves(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     asked: list[tuple[str, str]] = []

@@ -42,7 +42,7 @@ def _tagged(images: dict[str, tuple[str, str]]) -> dict[str, str]:
     return {component: f"{name}:{tag}" for component, (name, tag) in images.items()}
 
 
-def test_a_changed_registry_is_taken_over_with_the_running_version() -> None:
+def test_a_changed_registry_is_applied_with_the_running_version() -> None:
     live = _config({"kubelet": "ghcr.io/siderolabs/kubelet:v1.35.4"})
     wanted = _config({"kubelet": "mirror.example.com:443/kubelet:v1.36.0"})
 
@@ -73,7 +73,7 @@ def test_an_image_without_a_tag_and_a_port_are_not_taken_for_a_version() -> None
     assert with_versions_of(tagged, untagged) == untagged
 
 
-def test_a_config_whose_versions_run_is_the_very_same_text() -> None:
+def test_a_config_whose_versions_run_is_the_very_same_string() -> None:
     # The text is unchanged, including comments. Reformatting would cause a needless config change.
     config = "# kept\n" + _config({"kubelet": "ghcr.io/siderolabs/kubelet:v1.35.4"})
 

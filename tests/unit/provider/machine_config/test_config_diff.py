@@ -195,7 +195,7 @@ def test_plain_texts_of_talos_need_no_quotes(value: str) -> None:
 
 
 @pytest.mark.parametrize("bad", ["hush: [", "hush", "a: &a [*a]", "hush: !!int x", "\x00hush"])
-def test_a_text_that_is_no_config_is_refused_without_quoting_it(bad: str) -> None:
+def test_a_string_that_is_no_config_is_rejected_without_quoting_it(bad: str) -> None:
     with pytest.raises(OxideError, match="machine config") as raised:
         changed_keys(main(), bad)
     assert "hush" not in "".join(traceback.format_exception(raised.value))

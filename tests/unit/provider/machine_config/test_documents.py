@@ -147,7 +147,7 @@ def test_the_encrypted_data_volume_allows_discards_only_if_it_is_trimmed(is_trim
         assert "allowDiscards" not in volumes["STATE"]
 
 
-def test_a_key_that_oxide_sets_is_refused_in_patches_unless_it_is_listed_here() -> None:
+def test_a_key_that_oxide_sets_is_rejected_in_patches_unless_it_is_listed_here() -> None:
     def unowned(values: dict, above: str = "") -> set[str]:
         found = set()
         for key, value in values.items():

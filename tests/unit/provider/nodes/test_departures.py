@@ -43,7 +43,7 @@ def _replaced(nodes: list[Any]) -> dict[str, Any]:
     return {**common, "nodes": nodes, "drain_timeout": 0.01, "talosconfig": "planted", "urn": ""}
 
 
-def test_a_destroy_asks_nobody_to_leave(cluster: LeavingCluster) -> None:
+def test_a_destroy_asks_no_node_to_leave(cluster: LeavingCluster) -> None:
     this_run().has_program = False
     # `pulumi destroy --refresh` diffs the state, even after a failed run.
     ByText(RosterLifeCycle()).diff("demo", BEFORE, AFTER)
@@ -104,7 +104,7 @@ def test_a_pool_goes_whose_control_planes_do_not_answer(
     _delete()
 
 
-def test_nobody_is_asked_for_workers_that_go_with_their_cluster(
+def test_nothing_is_queried_for_workers_that_go_with_their_cluster(
     cluster: LeavingCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Otherwise a destroy would wait for a dead cluster."""

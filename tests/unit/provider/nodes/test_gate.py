@@ -251,7 +251,7 @@ def test_the_gate_allows(view, actions):
 
 
 @pytest.mark.parametrize(("view", "actions", "reason"), REFUSED.values(), ids=REFUSED)
-def test_the_gate_refuses(view, actions, reason):
+def test_the_gate_rejects(view, actions, reason):
     for do in actions:
         found = refusal(view, view.nodes[0], do)
         assert found, do

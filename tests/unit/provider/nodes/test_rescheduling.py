@@ -240,7 +240,7 @@ def test_the_advised_drain_works_beside_a_pod_without_a_controller() -> None:
     )
 
 
-def test_claims_that_nothing_uses_and_pods_without_a_controller_are_told_and_refuse_nothing() -> (
+def test_claims_that_nothing_uses_and_pods_without_a_controller_are_told_and_reject_nothing() -> (
     None
 ):
     lone, gone = pod_object("debug"), pod_object("gone", claim="data")
@@ -296,7 +296,7 @@ def test_a_dead_node_is_no_place_and_gets_time_to_come_back(clock: list[float]) 
     assert clock[0] == places.PLACE_TIMEOUT
 
 
-def test_where_all_locations_are_known_the_refusal_comes_at_once(clock: list[float]) -> None:
+def test_where_all_locations_are_known_the_rejection_comes_at_once(clock: list[float]) -> None:
     api: Any = Api([pod_object(claim="data")], [node_object("demo-worker-1")])
     with pytest.raises(LeftBehindError, match=r"No node could run pod shop/db-0 .*Nothing was"):
         places.refuse_left_behind(api, [OLD], Change(), None)

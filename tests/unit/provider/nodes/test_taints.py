@@ -109,7 +109,7 @@ def test_unchanged_taints_make_no_call() -> None:
     assert api.patches == 0
 
 
-def test_taints_of_an_earlier_server_are_set_anew_although_the_config_has_not_changed() -> None:
+def test_taints_of_an_earlier_server_are_set_again_although_the_config_has_not_changed() -> None:
     api: Any = _Api(_taint("of-the-old-server"))
     same = _config(_taint("ours"))
     taints.replace(api, "demo-worker-1", None, before=[same], after=same, certain=False)
@@ -124,7 +124,7 @@ def test_what_any_earlier_config_may_have_left_goes() -> None:
     assert api.taints == [_taint("live")]
 
 
-def test_a_change_of_somebody_else_in_between_is_kept() -> None:
+def test_a_change_of_another_user_in_between_is_kept() -> None:
     api = _Api(_taint("old"))
     api.interferences = [FOREIGN, _taint("other")]
     _replace(api, [_config(_taint("old"))], _config(_taint("new")))

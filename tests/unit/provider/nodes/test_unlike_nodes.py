@@ -80,7 +80,7 @@ def test_no_control_plane_goes_down_while_the_others_follow_two_leaders(
     assert not [entry for entry in nodes.done if entry.startswith("cordon")]
 
 
-def test_a_snapshot_of_etcd_waits_until_the_other_members_are_healthy(
+def test_an_etcd_snapshot_waits_until_the_other_members_are_healthy(
     living: Living, nodes: UnlikeNodes, tmp_path: Path
 ) -> None:
     nodes.sick = {"demo-cp-3"}

@@ -199,7 +199,7 @@ def test_the_objects_of_verify_always_go(cloud: Cloud, said: list[str]) -> None:
     assert cloud.deleted == ["ours", "oxide-verify-demo-7", "10.0.16.128/25", "pvc-2"]
 
 
-def test_servers_that_nobody_stands_for_are_named_and_the_next_destroy_clears_the_rest(
+def test_unknown_servers_are_named_and_the_next_destroy_clears_the_rest(
     cloud: Cloud, said: list[str]
 ) -> None:
     cloud.server("demo-batch-1", "10.0.1.7", cluster="demo")
@@ -296,7 +296,7 @@ def test_the_refresh_of_a_plan_or_an_update_says_nothing_about_a_destroy(
     assert said == []
 
 
-def test_what_somebody_has_protected_is_kept_and_named(cloud: Cloud, said: list[str]) -> None:
+def test_what_a_user_has_protected_is_kept_and_named(cloud: Cloud, said: list[str]) -> None:
     """Users are advised to protect a load balancer whose IP address must be kept."""
     for kept in (cloud.balancer_objects[0], cloud.volume_objects[0]):
         kept.protection = {"delete": True}
@@ -324,7 +324,7 @@ def test_servers_of_the_autoscaler_go_before_everything_else(cloud: Cloud, said:
     assert "demo-batch-1a2b-78" not in cloud.deleted
 
 
-def test_a_deleted_server_that_hetzner_goes_on_listing_is_deleted_once(
+def test_a_deleted_server_that_hetzner_keeps_listing_is_deleted_once(
     cloud: Cloud, said: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     labels = {"cluster": "demo", "hcloud/node-group": "demo-batch-1a2b"}

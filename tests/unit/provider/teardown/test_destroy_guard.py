@@ -240,7 +240,7 @@ def test_a_protected_server_in_no_network_is_seen(monkeypatch: pytest.MonkeyPatc
     assert "demo-worker-1: protected" in refusal(monkeypatch, server("demo-cp-1", **NODE), lost)
 
 
-def test_a_refresh_tells_what_a_destroy_would_be_refused_for(
+def test_a_refresh_tells_what_a_destroy_would_be_rejected_for(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     said: list[str] = []

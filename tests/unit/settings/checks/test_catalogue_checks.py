@@ -114,7 +114,7 @@ def test_what_hetzner_does_not_have_is_one_problem(values: dict[str, Any], said:
 
 
 @pytest.mark.parametrize("typed", ["cx32", "cx99", "cpx99", "cax99", "ccx99"])
-def test_the_way_out_names_types_of_the_same_kind_and_the_cheap_ones(typed: str) -> None:
+def test_the_fix_names_types_of_the_same_kind_and_the_cheap_ones(typed: str) -> None:
     kinds = [
         *(f"cpx{n}{g}" for n in range(1, 6) for g in (1, 2)),
         *(f"ccx{n}3" for n in range(1, 7)),
@@ -165,7 +165,7 @@ SIZES = replace(
 )
 
 
-def test_a_refusal_names_all_settings_and_only_types_that_are_large_enough() -> None:
+def test_a_rejection_names_all_settings_and_only_types_that_are_large_enough() -> None:
     pools = [pool(), pool(name="b", serverType="cx33")]
     assert _problems({"workerPools": pools}, SIZES) == (
         "oxide:controlPlaneServerType: cx33 (also in workerServerType, workerPools[1].serverType) "
@@ -225,7 +225,9 @@ def test_the_fix_extends_the_list_that_the_pool_uses() -> None:
         ),
     ],
 )
-def test_a_fallback_type_that_no_node_can_get_is_refused(values: dict[str, Any], said: str) -> None:
+def test_a_fallback_type_that_no_node_can_get_is_rejected(
+    values: dict[str, Any], said: str
+) -> None:
     (problem,) = _problems(values, STOCK)
     assert said in problem
 
@@ -272,7 +274,7 @@ def test_a_sold_out_type_stops_no_other_change_of_a_cluster_that_lives() -> None
         ({"workers": 2, "workerPools": [pool()]}, "use one that nbg1 has: cpx41, or fsn1 or new1,"),
     ],
 )
-def test_no_way_out_restarts_the_nodes_that_there_are(values: dict[str, Any], fix: str) -> None:
+def test_no_fix_restarts_the_nodes_that_there_are(values: dict[str, Any], fix: str) -> None:
     names = {f"oxide-{one}" for one in ("cp-1", "cp-2", "cp-3", "worker-1", "worker-2")}
     living = replace(OFFERS, servers=frozenset(names), sold_out=frozenset({("cx33", "nbg1")}))
     # No fallback type is suitable.
@@ -305,7 +307,7 @@ def test_all_problems_come_together_whatever_they_were_found_by() -> None:
     }
 
 
-def test_what_hetzner_or_the_network_would_refuse_later_is_refused_at_once() -> None:
+def test_what_hetzner_or_the_network_would_reject_later_is_rejected_at_once() -> None:
     """All the problems are in one configuration, so the preview reports them in one error."""
     rule = {"protocol": "tcp", "sourceCidrs": ["203.0.113.7/32"]}
     problems = _problems(
@@ -348,7 +350,7 @@ def test_eleven_servers_of_a_pool_are_split_into_two_placement_groups() -> None:
     assert naming.group_count(11) == 2
 
 
-def test_living_nodes_keep_a_type_that_is_no_longer_sold() -> None:
+def test_running_nodes_keep_a_type_that_is_no_longer_sold() -> None:
     living = replace(OFFERS, servers=frozenset({"oxide-worker-1", "oxide-worker-2"}))
     assert _config({"workerServerType": "cpx31"}, living).workers == 2
 
@@ -397,7 +399,7 @@ def test_a_catalogue_that_cannot_be_read_is_a_warning(code: str, way_out: str) -
         ),
     ],
 )
-def test_an_existing_network_that_does_not_fit_is_refused(
+def test_an_existing_network_that_does_not_fit_is_rejected(
     network: ExistingNetwork, values: dict[str, Any], said: str
 ) -> None:
     (problem,) = _problems({**IN_NETWORK, **values}, replace(OFFERS, network=network))
@@ -418,7 +420,7 @@ def test_the_subnets_of_a_cluster_that_has_servers_are_its_own() -> None:
     assert config.warnings == ()
 
 
-def test_subnets_in_which_nobody_lives_are_those_of_an_earlier_run_or_somebody_elses() -> None:
+def test_empty_subnets_are_those_of_an_earlier_run_or_another_owners() -> None:
     warnings = _config(IN_NETWORK, _in(replace(NETWORK, subnets=OWN))).warnings
     assert [line.split(" is already a subnet of network 7,")[0] for line in warnings] == [
         "oxide:network.controlPlaneSubnet: 10.0.0.0/24",
@@ -429,7 +431,7 @@ def test_subnets_in_which_nobody_lives_are_those_of_an_earlier_run_or_somebody_e
     )
 
 
-def test_a_subnet_in_which_others_live_is_refused_before_a_run_has_begun() -> None:
+def test_a_subnet_in_which_others_live_is_rejected_before_a_run_has_begun() -> None:
     occupants = {
         IPv4Address("10.0.1.7"): "web",
         IPv4Address("10.0.1.8"): "balancer",
@@ -481,7 +483,7 @@ def test_native_routing_shares_no_range_with_the_rest_of_the_network(
     assert _problems(NATIVE, _in(network)) == (said,)
 
 
-def test_a_living_cluster_is_warned_of_what_was_put_into_its_ranges() -> None:
+def test_a_running_cluster_is_warned_of_what_was_put_into_its_ranges() -> None:
     """The CIDRs are immutable. If they were rejected, the cluster could not even be destroyed."""
     taken = {**OWN, IPv4Network("10.0.20.0/24"): "eu-central"}
     config = _config(NATIVE, _in(replace(NETWORK, subnets=taken, begun=True), FOUNDED))
@@ -499,7 +501,7 @@ def test_routes_to_the_pods_of_a_cluster_are_its_own_even_when_its_servers_are_l
     assert _config(NATIVE, _in(network, servers)).network.id == 7
 
 
-def test_without_native_routing_nobody_cares_for_routes() -> None:
+def test_without_native_routing_routes_are_ignored() -> None:
     routes = {IPv4Network("10.96.3.0/24"): IPv4Address("10.0.200.2")}
     assert _config(IN_NETWORK, _in(replace(NETWORK, routes=routes))).network.id == 7
 
@@ -515,7 +517,7 @@ IMAGE = ExistingImage(status="available", architecture="x86")
         (replace(IMAGE, architecture="arm"), "7 is an image for arm, but new servers need x86;"),
     ],
 )
-def test_an_image_that_boots_no_new_server_is_refused(
+def test_an_image_that_boots_no_new_server_is_rejected(
     image: ExistingImage | None, said: str
 ) -> None:
     (problem,) = _problems({"talos.image": "7"}, replace(OFFERS, image=image))
@@ -678,7 +680,7 @@ BARE = replace(
 )
 
 
-def test_an_ipv6_network_that_living_servers_do_not_have_is_not_named() -> None:
+def test_an_ipv6_network_that_running_servers_do_not_have_is_not_named() -> None:
     (problem,) = _problems({"network.rdns": "{name}.example.com"}, BARE)
 
     assert (
@@ -698,7 +700,7 @@ def test_nothing_is_named_where_no_name_is_wanted(values: Mapping[str, Any]) -> 
     assert _config(values, BARE).network.rdns == values.get("network.rdns")
 
 
-def test_an_existing_cluster_is_warned_about_settings_that_new_ones_are_refused() -> None:
+def test_an_existing_cluster_is_warned_about_settings_that_new_ones_are_rejected() -> None:
     """
     Its last release accepted them. New values are rejected by the resource that knows the cluster's
     state.

@@ -288,7 +288,7 @@ def test_installers_take_every_host_that_a_step_of_talos_starts_from() -> None:
 
 
 @given(st.integers(10, 16), st.integers(28, 39), st.integers(16, 21))
-def test_unknown_minors_are_refused_with_known_ones_to_use(
+def test_unknown_minors_are_rejected_with_known_ones_to_use(
     talos: int, kubernetes: int, cilium: int
 ) -> None:
     wanted = [Version(1, number, 0) for number in (talos, kubernetes, cilium)]
@@ -342,7 +342,7 @@ def test_what_moves_before_kubernetes_fits_the_running_one(
     assert (problem is None) if told is None else (problem is not None and told in problem)
 
 
-def test_refusals_leave_a_way_to_every_newer_kubernetes() -> None:
+def test_rejections_leave_a_way_to_every_newer_kubernetes() -> None:
     """
     From any compatible set of versions, accepted runs reach every other set whose Kubernetes is not
     older.
@@ -394,7 +394,9 @@ def test_talosctl_is_of_the_minor_that_it_brings_or_newer(
         assert talosctl_problem(advised, wanted) is None
 
 
-def test_one_minor_beyond_the_tables_needs_a_setting_and_what_talos_refuses_stays_refused() -> None:
+def test_one_minor_beyond_the_tables_needs_a_setting_and_what_talos_rejects_stays_rejected() -> (
+    None
+):
     newest = max(CILIUM_KUBERNETES)
     beyond = CILIUM_KUBERNETES[newest][-1].successor
     kubernetes = Version(beyond.major, beyond.minor, 0)

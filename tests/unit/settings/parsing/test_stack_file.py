@@ -129,7 +129,7 @@ def test_what_is_read_as_it_is_meant_gets_no_message(said: Load, text: str) -> N
         ("config: {prod:workers: 5, staging:workers: 6}", "warning: staging:workers: 6 is ignored"),
     ],
 )
-def test_an_existing_cluster_is_refused_only_if_it_would_lose_nodes(
+def test_an_existing_cluster_is_rejected_only_if_it_would_lose_nodes(
     said: Load, monkeypatch: pytest.MonkeyPatch, text: str, begins: str
 ) -> None:
     servers = frozenset(f"staging-worker-{number}" for number in range(1, 6))

@@ -49,7 +49,7 @@ def test_a_worker_does_not_ask_for_the_load_balancer(
     assert living.cluster.boots["demo-worker-1"] == 2
 
 
-def test_nothing_is_touched_while_hetzner_refuses_to_let_a_control_plane_out(
+def test_nothing_is_touched_while_hetzner_does_not_let_a_control_plane_out(
     living: Living, balancer: FakeBalancer
 ) -> None:
     balancer.refusal = refused("forbidden")
@@ -122,7 +122,7 @@ def test_a_target_that_another_run_has_added_is_no_error(
     assert not Project.of(this_run(), "demo").set_target("demo-api", 11, on=True)
 
 
-def test_a_control_plane_that_is_removed_leaves_before_its_member_of_etcd(
+def test_a_control_plane_that_is_removed_leaves_before_its_etcd_member(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Any
 ) -> None:
     cluster = leaving_cluster(monkeypatch, tmp_path, control_planes=3, workers=1)

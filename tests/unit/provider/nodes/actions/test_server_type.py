@@ -74,7 +74,7 @@ def test_a_node_that_does_not_shut_down_loses_its_power_with_a_warning(
 
 
 @pytest.mark.parametrize("error", [refused(), failed()])
-def test_where_a_type_is_sold_out_the_node_goes_on_with_its_old_one(
+def test_where_a_type_is_sold_out_the_node_continues_with_its_old_one(
     living: Living, server: FakeServer, error: Exception
 ) -> None:
     server.refusal = error
@@ -285,7 +285,7 @@ def test_a_server_that_does_not_come_back_fails_in_time(
     _failed(living, "demo-worker-1 to boot after 300 s")
 
 
-def test_a_preview_gives_a_control_plane_no_way_out_that_only_workers_have(
+def test_a_preview_gives_a_control_plane_no_fix_that_only_workers_have(
     living: Living, server: FakeServer
 ) -> None:
     server.offers.disk = 20
@@ -296,7 +296,7 @@ def test_a_preview_gives_a_control_plane_no_way_out_that_only_workers_have(
         assert ("generation" in str(refused.value).lower()) is has_generations
 
 
-def test_a_preview_asks_for_the_next_node_where_hetzner_has_refused_to_tell_of_one(
+def test_a_preview_asks_for_the_next_node_where_hetzner_has_rejected_the_query_for_one(
     living: Living, server: FakeServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Only a timeout skips the queries for the remaining nodes."""

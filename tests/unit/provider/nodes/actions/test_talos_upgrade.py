@@ -119,7 +119,7 @@ def _killed_after_installation(living: Living, name: str) -> None:
 
 
 @pytest.mark.parametrize("held", ["", "rollout.pause"])
-def test_an_upgrade_that_is_taken_back_after_its_installation_never_starts(
+def test_an_upgrade_that_is_reverted_after_its_installation_never_starts(
     living: Living, held: str
 ) -> None:
     """Ctrl-C stopped the run, but Talos finished the installation."""
@@ -138,7 +138,7 @@ def test_an_upgrade_that_is_taken_back_after_its_installation_never_starts(
     assert living.cluster.installed[name] == "v1.13.9"
 
 
-def test_a_node_of_which_nobody_knows_what_it_boots_next_stays_unfinished(living: Living) -> None:
+def test_a_node_whose_next_boot_is_unknown_stays_unfinished(living: Living) -> None:
     name = "demo-worker-1"
     _killed_after_installation(living, name)
     living.cluster.images_missing = True
@@ -175,7 +175,7 @@ def test_an_unfinished_node_is_looked_after_also_where_upgrades_wait(living: Liv
     assert living.preview(Owner(), olds, news)
 
 
-def test_the_snapshot_of_etcd_comes_from_another_control_plane(
+def test_the_etcd_snapshot_comes_from_another_control_plane(
     living: Living, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The node being changed may have no etcd, and then hangs for ten minutes."""
@@ -336,7 +336,7 @@ def test_the_snapshot_on_a_way_back_is_one_that_the_older_etcd_can_read(
     assert seen == [Minor(3, 6)]
 
 
-def test_a_way_back_that_a_killed_run_has_begun_goes_on(newer: Living) -> None:
+def test_a_rollback_that_a_killed_run_has_begun_resumes(newer: Living) -> None:
     newer.cluster.etcd.downgrade("enable", "3.6")
     _go(newer, "demo-cp-1", NEWER, OLD)
 
@@ -360,7 +360,7 @@ def test_half_way_back_the_newer_version_can_be_set_again(newer: Living) -> None
     assert (newer.cluster.etcd.cluster, newer.cluster.etcd.target) == (Minor(3, 7), None)
 
 
-def test_a_way_back_that_nobody_takes_any_more_is_given_up(newer: Living) -> None:
+def test_a_way_back_that_is_no_longer_needed_is_given_up(newer: Living) -> None:
     newer.cluster.blocked = {"demo-cp-1"}
     outs, _ = _failed(newer, "demo-cp-1", newer.props("demo-cp-1", **NEWER), **OLD)
     assert newer.cluster.etcd.target is not None
@@ -497,7 +497,7 @@ def test_a_node_whose_restart_outlasts_a_killed_run_is_waited_for(
     assert outs["talos_version"] == "v1.13.8"
 
 
-def test_a_node_that_nobody_has_touched_gets_no_such_patience(living: Living) -> None:
+def test_an_untouched_node_gets_no_extra_time(living: Living) -> None:
     living.cluster.kill("demo-worker-1")
     _, reason = _failed(living, "demo-worker-1", **NEW)
 

@@ -187,7 +187,7 @@ def test_a_change_without_a_restart_needs_no_place_for_pods(living: Living) -> N
     assert "apply demo-worker-1 no-reboot" in living.cluster.done
 
 
-def test_a_worker_that_nobody_could_ever_replace_need_not_wait(living: Living) -> None:
+def test_a_worker_that_no_node_could_ever_replace_need_not_wait(living: Living) -> None:
     _taint_control_planes(living)
     living.cluster.blocked = {"demo-worker-1"}
     for name in ("demo-worker-2", "demo-worker-3"):
@@ -217,7 +217,7 @@ def test_a_worker_that_a_person_has_uncordoned_is_in_service(living: Living) -> 
         ),
     ],
 )
-def test_a_control_plane_is_well_only_when_it_serves(
+def test_a_control_plane_is_healthy_only_when_it_serves(
     living: Living, harm: Any, reason: str
 ) -> None:
     harm(living)
@@ -226,7 +226,7 @@ def test_a_control_plane_is_well_only_when_it_serves(
         _finish(living, "demo-cp-1", 10)
 
 
-def test_a_restarted_node_is_well_only_with_its_new_boot_id(living: Living) -> None:
+def test_a_restarted_node_is_healthy_only_with_its_new_boot_id(living: Living) -> None:
     _finish(living, "demo-worker-1", 10, "boot-1")
 
     with pytest.raises(OxideError, match="its kubelet has not reported since the restart"):

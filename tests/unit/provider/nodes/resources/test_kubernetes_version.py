@@ -14,7 +14,7 @@ from tests.support.living import Living
 from tests.support.unlike_nodes import unlike
 
 
-def test_a_version_that_waits_can_be_taken_back_and_no_other_minor_is_reached(
+def test_a_version_that_waits_can_be_reverted_and_no_other_minor_is_reached(
     living: Living,
 ) -> None:
     """
@@ -42,7 +42,7 @@ def test_a_version_that_waits_can_be_taken_back_and_no_other_minor_is_reached(
         ("v1.35.4", "talosctl's turn"),
     ],
 )
-def test_an_unfinished_upgrade_is_taken_back_until_the_last_component_has_moved(
+def test_an_unfinished_upgrade_is_reverted_until_the_last_component_has_moved(
     living: Living, monkeypatch: pytest.MonkeyPatch, scheduler: str, outcome: str
 ) -> None:
     fakes: Any = living.cluster
@@ -209,7 +209,7 @@ def test_a_refresh_of_a_silent_cluster_changes_nothing(living: Living) -> None:
     assert ByText(KubernetesVersionLifeCycle()).read("demo", props).outs == props
 
 
-def test_without_a_snapshot_of_etcd_nothing_is_upgraded(
+def test_without_an_etcd_snapshot_nothing_is_upgraded(
     living: Living, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     fakes: Any = living.cluster
@@ -228,7 +228,7 @@ def test_without_a_snapshot_of_etcd_nothing_is_upgraded(
     assert not [call for call in living.cluster.calls if call.startswith("upgrade")]
 
 
-def test_an_upgrade_that_was_paused_on_its_way_can_be_taken_back(
+def test_an_upgrade_that_was_paused_on_its_way_can_be_reverted(
     living: Living, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(kubernetes_version, "_upgrade", lambda _props, **_: ["demo-worker-2"])

@@ -116,7 +116,7 @@ def test_a_node_is_asked_only_about_what_it_may_have_noticed(
         ),
     ],
 )
-def test_another_architecture_is_refused_before_anything_happens(
+def test_another_architecture_is_rejected_before_anything_happens(
     living: Living, node: str, wanted: str, fix: str
 ) -> None:
     olds = living.props(node)
@@ -136,7 +136,7 @@ def test_a_new_server_is_announced_as_a_new_node(living: Living) -> None:
     assert living.said == ["a new server replaces the old one (created)"]
 
 
-def test_a_version_that_nobody_has_set_moves_no_node(living: Living) -> None:
+def test_an_unset_version_moves_no_node(living: Living) -> None:
     """
     After a bad canary or a failed upgrade, the settings were reverted. The state has the failed
     version.
@@ -179,7 +179,7 @@ def test_a_preview_tells_nothing_of_versions_that_it_does_not_know(living: Livin
     assert living.said == []
 
 
-def test_an_unfinished_change_goes_on(living: Living) -> None:
+def test_an_unfinished_change_resumes(living: Living) -> None:
     news = living.props("demo-worker-1")
 
     assert living.preview(Owner(), {**news, "pending": True}, news)
@@ -189,7 +189,7 @@ def test_an_unfinished_change_goes_on(living: Living) -> None:
 # New and replaced servers
 
 
-def test_a_new_node_that_is_well_is_only_looked_at(living: Living, server: FakeServer) -> None:
+def test_a_new_node_that_is_healthy_is_only_looked_at(living: Living, server: FakeServer) -> None:
     created = Owner().create(living.props("demo-worker-1"))
 
     assert created.id == "demo-worker-1"
@@ -197,7 +197,7 @@ def test_a_new_node_that_is_well_is_only_looked_at(living: Living, server: FakeS
     assert living.cluster.done == []
 
 
-def test_a_new_worker_that_is_well_is_asked_for_its_boot_and_its_config(
+def test_a_new_worker_that_is_healthy_is_asked_for_its_boot_and_its_config(
     living: Living, server: FakeServer
 ) -> None:
     Owner().create(living.props("demo-worker-1"))
@@ -299,7 +299,7 @@ def test_a_replaced_control_plane_joins_after_its_stale_member_is_gone(
 
 
 @pytest.mark.parametrize("olds", [{}, {"server_id": "10"}, {"server_id": "11", "pending": True}])
-def test_a_living_member_is_never_removed(
+def test_a_running_member_is_never_removed(
     living: Living, server: FakeServer, olds: dict[str, Any]
 ) -> None:
     Owner().update("demo-cp-2", olds, living.props("demo-cp-2", server_id="11"))
@@ -371,7 +371,7 @@ def test_a_skipped_control_plane_does_not_keep_another_from_joining(
     assert "demo-cp-2" not in living.cluster.members
 
 
-def test_a_member_without_a_name_is_removed_only_when_nobody_starts_it(
+def test_a_member_without_a_name_is_removed_only_when_no_node_starts_it(
     living: Living, server: FakeServer
 ) -> None:
     olds, news = _replaced(living, "demo-cp-2")

@@ -236,7 +236,7 @@ def _refused(living: Living, olds: dict[str, Any], news: dict[str, Any]) -> str:
 ROLE = "node-role.kubernetes.io/db"
 
 
-def test_a_label_that_would_cost_a_worker_all_others_is_refused(living: Living) -> None:
+def test_a_label_that_would_cost_a_worker_all_others_is_rejected(living: Living) -> None:
     name = "demo-worker-1"
     olds, news = living.props(name), living.props(name, **config(name, nodeLabels={ROLE: "hush"}))
 
@@ -250,7 +250,7 @@ def test_a_label_that_would_cost_a_worker_all_others_is_refused(living: Living) 
     )
 
 
-def test_a_label_that_a_pool_has_since_an_earlier_release_is_not_refused(living: Living) -> None:
+def test_a_label_that_a_pool_has_since_an_earlier_release_is_not_rejected(living: Living) -> None:
     name = "demo-worker-1"
     bad, worse = config(name, nodeLabels={ROLE: ""}), config(name, nodeLabels={ROLE: "", "a": "b"})
     assert not _refused(living, living.props(name, **bad), living.props(name, **worse))
@@ -271,7 +271,7 @@ def test_a_label_that_a_pool_has_since_an_earlier_release_is_not_refused(living:
     assert not _refused(living, {}, {**newcomer, "pool": "db", "node_name": "demo-db-1"})
 
 
-def test_a_repeated_exemption_is_refused_unless_the_node_has_it(living: Living) -> None:
+def test_a_repeated_exemption_is_rejected_unless_the_node_has_it(living: Living) -> None:
     def exempting(*namespaces: str) -> dict[str, Any]:
         exemptions = {"exemptions": {"namespaces": list(namespaces)}}
         server = {"admissionControl": [{"name": "PodSecurity", "configuration": exemptions}]}
@@ -355,7 +355,7 @@ SYSTEM_DISK = {"diskSelector": {"match": "system_disk"}}
         ([], [_volume(name="KUBELET")], ""),
     ],
 )
-def test_what_talos_ignores_of_volumes_that_exist_is_refused(
+def test_what_talos_ignores_of_volumes_that_exist_is_rejected(
     living: Living, before: list[Any], after: list[Any], said: str
 ) -> None:
     name = "demo-worker-1"
@@ -522,7 +522,7 @@ def test_a_worker_is_not_touched_while_another_of_its_pool_is_down(living: Livin
     assert living.cluster.done == []
 
 
-def test_the_change_goes_on_when_the_other_comes_back(living: Living) -> None:
+def test_the_change_resumes_when_the_other_comes_back(living: Living) -> None:
     node = living.cluster.nodes["demo-worker-3"]
     ready = node["status"].pop("conditions")
     living.cluster.clock.after(30, lambda: node["status"].update(conditions=ready))

@@ -34,7 +34,7 @@ def _records(living: Living, error: str) -> dict[str, Any]:
     return outs
 
 
-def test_a_silent_node_fails_with_the_ways_out_and_is_recorded(living: Living) -> None:
+def test_a_silent_node_fails_with_the_fixes_and_is_recorded(living: Living) -> None:
     living.cluster.kill("demo-worker-1")
 
     with pytest.raises(OxideError, match=r"does not answer.*oxide replace.*rollout.skipNodes"):
@@ -58,7 +58,7 @@ def test_a_drain_that_fails_lets_the_node_take_pods_again(living: Living) -> Non
     assert living.said[-1] == "machine.udev.rules (drained and rebooted)"
 
 
-def test_a_refused_config_fails_with_its_reason_and_is_recorded(living: Living) -> None:
+def test_a_rejected_config_fails_with_its_reason_and_is_recorded(living: Living) -> None:
     labels = {"nodeLabels": {"a": "refused-by-talos"}}
 
     with pytest.raises(OxideError, match="a label is refused"):
@@ -67,7 +67,7 @@ def test_a_refused_config_fails_with_its_reason_and_is_recorded(living: Living) 
     _records(living, "a label is refused")
 
 
-def test_a_config_refused_when_it_is_staged_leaves_its_control_plane_in_service(
+def test_a_config_rejected_when_it_is_staged_leaves_its_control_plane_in_service(
     living: Living,
 ) -> None:
     main, hostname = yaml.safe_load_all(
@@ -195,7 +195,7 @@ def test_a_skipped_node_is_picked_up_when_its_name_is_taken_off(living: Living) 
 # Drift
 
 
-def test_a_config_that_somebody_else_has_changed_is_found_and_repaired(living: Living) -> None:
+def test_a_config_that_another_user_has_changed_is_found_and_repaired(living: Living) -> None:
     provider = Owner()
     name = "demo-worker-1"
     props = living.props(name)
@@ -257,7 +257,7 @@ def test_reading_a_dead_cluster_ends_soon(living: Living) -> None:
 # Taints
 
 
-def test_taints_of_a_living_worker_are_replaced_and_foreign_ones_stay(living: Living) -> None:
+def test_taints_of_a_running_worker_are_replaced_and_foreign_ones_stay(living: Living) -> None:
     name = "demo-worker-1"
     foreign = {"key": "node.example.com/foreign", "effect": "NoExecute"}
     old = {"key": "old", "value": "", "effect": "NoSchedule"}
@@ -324,7 +324,7 @@ def test_taints_that_could_not_be_set_are_set_by_the_next_run(
     assert taint["key"] == ("old" if taken_back else "new")
 
 
-def test_taints_of_a_config_that_talos_refused_go_with_it(living: Living) -> None:
+def test_taints_of_a_config_that_talos_rejected_go_with_it(living: Living) -> None:
     name = "demo-worker-1"
     before = living.props(name)
     refused = {**taints("new"), "nodeLabels": {"a": "refused-by-talos"}}

@@ -112,7 +112,7 @@ def test_an_upgrade_keeps_its_snapshot_in_the_bucket_that_no_node_records(
     assert SECRET_KEY not in str((engine.inputs, engine.outputs))
 
 
-def test_a_server_type_that_hetzner_refuses_twice_is_not_recorded(
+def test_a_server_type_that_hetzner_rejects_twice_is_not_recorded(
     living: Living, nodes: UnlikeNodes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     server = FakeServer(nodes, WORKER)
@@ -264,7 +264,7 @@ def _names(found: list[dict[str, Any]]) -> list[str]:
     return sorted(node["name"] for node in found)
 
 
-def test_a_smaller_cluster_that_fails_twice_can_be_taken_back(
+def test_a_scale_down_that_fails_twice_can_be_reverted(
     leaving: tuple[FakeCluster, list[str]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cluster, _ = leaving

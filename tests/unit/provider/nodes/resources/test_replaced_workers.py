@@ -58,7 +58,7 @@ def test_a_first_run_without_leavers_makes_no_call(
     ByText(ReplacedWorkersLifeCycle()).create({**_props(), "nodes": nodes})
 
 
-def test_a_first_run_that_goes_on_after_a_cut_lets_them_leave(cluster: FakeCluster) -> None:
+def test_a_first_run_that_resumes_after_a_cut_lets_them_leave(cluster: FakeCluster) -> None:
     ByText(ReplacedWorkersLifeCycle()).create(_props(1))
 
     assert cluster.done == ["reset demo-worker-1 graceful", "delete demo-worker-1"]

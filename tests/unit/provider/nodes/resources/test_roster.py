@@ -139,7 +139,7 @@ def test_ctrl_c_ends_a_drain_and_the_node_lives_on(
     assert cluster.done == []
 
 
-def test_the_next_run_goes_on_where_a_failed_one_stopped(cluster: FakeCluster) -> None:
+def test_the_next_run_resumes_where_a_failed_one_stopped(cluster: FakeCluster) -> None:
     cluster.blocked = {"demo-worker-2"}
     with pytest.raises(OxideError):
         update_roster(roster_props(3, 3), roster_props(3, 1))
@@ -348,14 +348,14 @@ def test_without_a_refuge_the_drain_is_skipped_with_a_warning(
     assert any("demo-worker-1 is not drained" in text for text in warnings)
 
 
-def test_a_silent_cluster_fails_with_the_way_out(cluster: FakeCluster) -> None:
+def test_a_silent_cluster_fails_with_the_fix(cluster: FakeCluster) -> None:
     cluster.alive.clear()
 
     with pytest.raises(OxideError, match=r"demo-worker-3 cannot be removed.*adminCidrs"):
         update_roster(roster_props(3, 3), roster_props(3, 2))
 
 
-def test_nobody_leaves_a_cluster_that_was_never_bootstrapped_nor_joins_it_later(
+def test_no_node_leaves_a_cluster_that_was_never_bootstrapped_or_joins_it_later(
     cluster: FakeCluster,
 ) -> None:
     cluster.members.clear()
@@ -433,7 +433,7 @@ def _refusals(olds: dict[str, Any], news: dict[str, Any]) -> list[str]:
     return [failure.reason for failure in ByText(RosterLifeCycle()).check(olds, news).failures]
 
 
-def test_a_protected_server_is_refused_in_the_preview_with_the_command_that_lifts_it(
+def test_a_protected_server_is_rejected_in_the_preview_with_the_command_that_lifts_it(
     cluster: LeavingCluster,
 ) -> None:
     cluster.protected = frozenset({"demo-worker-1", "demo-worker-3"})
@@ -446,7 +446,7 @@ def test_a_protected_server_is_refused_in_the_preview_with_the_command_that_lift
     assert _refusals(roster_props(3, 3), roster_props(2, 3)) == []
 
 
-def test_a_server_that_is_protected_after_the_preview_is_refused_before_its_node_is_touched(
+def test_a_server_that_is_protected_after_the_preview_is_rejected_before_its_node_is_touched(
     cluster: LeavingCluster,
 ) -> None:
     cluster.protected = frozenset({"demo-worker-3"})
@@ -456,7 +456,7 @@ def test_a_server_that_is_protected_after_the_preview_is_refused_before_its_node
     assert cluster.done == cluster.cordoned() == []
 
 
-def test_a_protected_server_that_somebody_has_renamed_keeps_its_node(
+def test_a_protected_server_that_a_user_has_renamed_keeps_its_node(
     cluster: LeavingCluster,
 ) -> None:
     cluster.protected = frozenset({"demo-worker-3"})
@@ -521,7 +521,7 @@ def test_what_servers_of_others_use_does_not_go(cluster: LeavingCluster) -> None
     assert _refusals(roster_props(3, 3), roster_props(3, 1)) == []
 
 
-def test_a_protected_load_balancer_is_not_switched_off(cluster: LeavingCluster) -> None:
+def test_a_protected_load_balancer_is_not_disabled(cluster: LeavingCluster) -> None:
     cluster.others = {"load_balancers": [_thing("front", protected=True)]}
     before = {**roster_props(3, 3), "load_balancer": "demo-api"}
     (reason,) = _refusals(before, roster_props(3, 3))
@@ -547,14 +547,14 @@ def test_two_control_planes_may_leave_in_one_run(after: int) -> None:
     assert _refusals(roster_props(after + 2, 3), roster_props(after, 3)) == []
 
 
-def test_more_than_two_are_refused_with_the_steps_to_take() -> None:
+def test_more_than_two_are_rejected_with_the_steps_to_take() -> None:
     (reason,) = _refusals(roster_props(7, 3), roster_props(1, 3))
 
     assert "6 of 7 control planes" in reason
     assert "in steps (7 -> 5 -> 3 -> 1)" in reason
 
 
-def test_a_cluster_without_any_of_its_control_planes_is_refused() -> None:
+def test_a_cluster_without_any_of_its_control_planes_is_rejected() -> None:
     (reason,) = _refusals(roster_props(1, 1), roster_props(0, 1))
 
     assert "pulumi destroy" in reason

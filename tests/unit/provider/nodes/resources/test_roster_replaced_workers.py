@@ -81,7 +81,7 @@ def test_replaced_workers_stay_until_the_new_ones_are_there(
 
 
 @pytest.mark.parametrize(("location", "is_refused"), [("nbg1", True), ("fsn1", False)])
-def test_a_pool_that_moves_away_from_its_volumes_is_refused_in_the_preview(
+def test_a_pool_that_moves_away_from_its_volumes_is_rejected_in_the_preview(
     cluster: FakeCluster, location: str, is_refused: bool
 ) -> None:
     cluster.databases = {"demo-worker-1"}
@@ -275,7 +275,7 @@ def test_a_silent_worker_with_a_local_volume_is_not_rebuilt(cluster: LeavingClus
     assert cluster.done == ["power on demo-worker-1", "rebuild demo-worker-2"]
 
 
-def test_a_control_plane_that_is_taken_back_serves_behind_the_load_balancer_again(
+def test_a_control_plane_whose_removal_is_reverted_serves_behind_the_load_balancer_again(
     cluster: LeavingCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     served: list[tuple[str, int, bool]] = []
@@ -345,7 +345,7 @@ def test_nodes_come_back_that_have_left_in_a_run_which_failed_before_it_deleted_
     assert outs["leaving"] == []
 
 
-def test_nodes_whose_servers_are_deleted_are_made_anew(
+def test_nodes_whose_servers_are_deleted_are_recreated(
     cluster: FakeCluster, announced: list[str]
 ) -> None:
     before = roster_props(3, 3)
@@ -361,7 +361,7 @@ def test_nodes_whose_servers_are_deleted_are_made_anew(
     assert cluster.done == []
 
 
-def test_too_many_control_planes_are_refused_after_a_failed_run_as_well(
+def test_too_many_control_planes_are_rejected_after_a_failed_run_as_well(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cluster = leaving_cluster(monkeypatch, tmp_path, control_planes=5, workers=1)
@@ -372,7 +372,7 @@ def test_too_many_control_planes_are_refused_after_a_failed_run_as_well(
     assert cluster.done == []
 
 
-def test_another_location_is_refused_with_the_generation_as_the_way() -> None:
+def test_another_location_is_rejected_with_the_generation_as_the_way() -> None:
     here, there = _generation(roster_props(3, 2), 1), _generation(roster_props(3, 2), 1, "nbg1")
     (reason,) = _refusals(here, there)
 
@@ -403,7 +403,7 @@ def test_the_location_of_another_pool_names_its_own_setting() -> None:
     assert "the generation of pool db by one" in reason
 
 
-def test_control_planes_cannot_move_and_the_way_out_is_told() -> None:
+def test_control_planes_cannot_move_and_the_fix_is_told() -> None:
     here = _generation(roster_props(3, 1), 1)
     there = json.loads(json.dumps(here))
     for node in there["nodes"]:
