@@ -49,7 +49,7 @@ class Summary:
         if "real" not in self._nodes:
             print("Not run:   real Talos nodes (make test-real)")
         # In CI, pytest's own list has whole logs between the names.
-        for test, reason in self._failures.items():
+        for test, reason in sorted(self._failures.items()):
             print(f"Failed:    {test}: {reason}")
         print(count, flush=True)
         if file := os.environ.get(COUNTS_FILE):
