@@ -1,0 +1,63 @@
+"""The README's program runs, and the manual's pictures are recordings of the lab."""
+
+import html
+import re
+
+import pytest
+from rich.console import Console
+
+from oxide_components import testing
+from scripts.pictures.svg import LABEL, svg
+from scripts.pictures.terminal import Terminal
+from tests.support import ROOT
+from tests.support.recipes import code
+
+README = (ROOT / "README.md").read_text()
+IMAGES = ROOT / "docs" / "images"
+
+
+def _text(picture):
+    cells = re.findall(r"<text [^>]*>(.*?)</text>", picture, re.DOTALL)
+    return html.unescape("".join(cells)).replace("\N{NO-BREAK SPACE}", " ")
+
+
+def test_the_components_declare_five_servers():
+    (program,) = code(README, "python")
+
+    recorder = testing.run(lambda: exec(program, {}))  # noqa: S102  our own README
+
+    assert len(recorder.of_type("hcloud:index/server:Server")) == 5
+
+
+def test_the_picture_of_the_plan_follows_from_the_changed_line():
+    (change,) = code(README, "diff")
+    old, new = re.findall(r"prod:talosVersion: (\S+)", change)
+
+    assert f"Talos {old} -> {new}" in _text((IMAGES / "plan.svg").read_text("utf-8"))
+
+
+@pytest.mark.parametrize("name", ["up", "plan", "status", "diagnose"])
+def test_a_picture_is_labelled_shown_and_loads_nothing(name):
+    picture = (IMAGES / f"{name}.svg").read_text("utf-8")
+    pages = "".join(page.read_text() for page in ROOT.glob("docs/*.md"))
+
+    assert LABEL in _text(picture)
+    assert f"images/{name}.svg)" in README + pages
+    assert not re.search(r"url\(.?http|href=", picture)
+
+
+def test_a_recording_has_the_final_screen_with_its_colours(tmp_path):
+    terminal = Terminal(tmp_path, {"PATH": "/usr/bin:/bin"}, columns=80)
+    (tmp_path / "output").write_text("waiting\r\x1b[K\x1b[33m<done>\x1b[0m\n")
+
+    terminal.run("cat output", exit_code=0)
+    screen = terminal.text()
+
+    assert screen.plain == "$ cat output\n<done>"
+    assert screen.get_style_at_offset(Console(), -1).color.name == "yellow"
+    assert "<done>" in _text(svg(screen, "sample", 80))
+
+
+def test_a_command_with_another_exit_code_is_not_recorded(tmp_path):
+    with pytest.raises(RuntimeError, match="exited with 3"):
+        Terminal(tmp_path, {"PATH": "/usr/bin:/bin"}, columns=80).run("exit 3", exit_code=0)
