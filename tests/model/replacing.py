@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 from unittest.mock import patch
 
 from oxide_components.commands import __main__ as command_line
+from oxide_components.commands import dispatch
 from oxide_components.commands.replace import command as replace  # noqa: F401  the fakes reach only loaded modules
 from tests.support.by_text import new_run
 
@@ -43,7 +44,7 @@ def oxide_replace(engine: Any, goals: Sequence[Goal], *arguments: str, typed: st
     output, code = io.StringIO(), None
     with (
         engine.in_place(),
-        patch.object(command_line, "PulumiCli", lambda *_: _Cli(engine, tuple(goals))),
+        patch.object(dispatch, "PulumiCli", lambda *_: _Cli(engine, tuple(goals))),
         patch("sys.stdin", io.StringIO(typed)),
         contextlib.redirect_stdout(output),
         contextlib.redirect_stderr(output),

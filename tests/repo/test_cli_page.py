@@ -6,6 +6,7 @@ import re
 import pytest
 
 from oxide_components.commands import __main__ as entry
+from oxide_components.commands import dispatch
 from oxide_components.commands.command_line import command_line
 from oxide_components.commands.plan import command as plan
 from oxide_components.errors import OxideError
@@ -59,7 +60,7 @@ def test_the_common_exit_codes(
     def fail(*_: object) -> None:
         raise error
 
-    monkeypatch.setattr(entry, "PulumiCli", fail)
+    monkeypatch.setattr(dispatch, "PulumiCli", fail)
 
     assert meaning in _rows(HEAD, "exit code")[str(entry.main(arguments))]
 

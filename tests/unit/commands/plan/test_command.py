@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from oxide_components.commands import __main__ as command
+from oxide_components.commands import dispatch
 from oxide_components.commands.__main__ import main
 from oxide_components.commands.plan.command import Plan, as_text, plan_of
 from oxide_components.commands.plan.preview import read
@@ -180,7 +180,7 @@ def test_exit_codes_are_those_that_pipelines_know(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     output = Path(FOLDER, f"{name}.json").read_text() if name else ""
-    monkeypatch.setattr(command, "PulumiCli", lambda *_: _Pulumi(output, code))
+    monkeypatch.setattr(dispatch, "PulumiCli", lambda *_: _Pulumi(output, code))
 
     assert main(["plan", *options]) == result
     printed = capsys.readouterr()
