@@ -8,8 +8,6 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final, Literal, Self
 
-import yaml
-
 from .own_command import spelled
 
 Form = Literal["stack", "schema", "cluster", "composed", "pool"]
@@ -298,6 +296,9 @@ def on_one_line(text: str) -> str:
 
 def unknown_keys(text: str) -> list[tuple[tuple[str, ...], Any]]:
     """Return the path and value of each key that a Talos error lists as unknown."""
+    # `oxide --version` imports this module, and should not wait for YAML.
+    import yaml
+
     _, *quoted = _UNKNOWN_KEYS.split(text.partition("diff:")[0], maxsplit=1)
     # The error quotes the unknown keys as YAML. That YAML cannot be parsed if other text follows
     # it.

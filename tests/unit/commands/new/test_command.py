@@ -561,4 +561,5 @@ def test_version_and_help_import_no_slow_library(flag: str) -> None:
 
     imported = {line.rpartition("|")[2].strip() for line in done.stderr.splitlines()}
     assert "argparse" in imported
-    assert imported & {"pulumi", "grpc", "hcloud", "requests", "cryptography", "boto3"} == set()
+    clients = {"pulumi", "grpc", "hcloud", "requests", "urllib3", "cryptography", "boto3"}
+    assert imported & {*clients, "yaml", "rich", "shtab"} == set()
