@@ -16,7 +16,7 @@ SWITCHES: Final = {
     **dict.fromkeys(("false", "no", "off", "n", "f", "0", "disabled", "disable"), False),
 }
 
-_CITIES: Final = {
+CITIES: Final = {
     **dict.fromkeys(("nuremberg", "nürnberg", "nuernberg", "nbg"), "nbg1"),
     **dict.fromkeys(("falkenstein", "fsn"), "fsn1"),
     **dict.fromkeys(("helsinki", "hel"), "hel1"),
@@ -79,8 +79,8 @@ def bare(text: str) -> str:
 def location(text: str) -> str | None:
     """Return the Hetzner location for a location code or city name, or None if it is invalid."""
     words = re.findall(r"[^\W_]+", text.lower())
-    found = {_CITIES.get(word, word) for word in words if word in _CITIES or word in ZONES}
-    others = [w for w in words if w not in _CITIES and w not in ZONES]
+    found = {CITIES.get(word, word) for word in words if word in CITIES or word in ZONES}
+    others = [w for w in words if w not in CITIES and w not in ZONES]
     if len(found) == 1 and all(re.fullmatch(_BESIDE_CITIES, one) for one in others):
         return found.pop()
     # Accept unknown codes: Hetzner may have added locations since this release.

@@ -21,12 +21,15 @@ NO_STORAGE_CLASS: Final = "none"
 ENCRYPTED_VOLUMES: Final = "hcloud-volumes-encrypted"
 """The name of the StorageClass for volumes that the nodes encrypt with LUKS."""
 
+_STORAGE_CLASSES: Final = (VOLUMES, ENCRYPTED_VOLUMES, NO_STORAGE_CLASS)
+
 StorageClass = Annotated[
     str,
     Format(
-        lambda text: chosen(text, (VOLUMES, ENCRYPTED_VOLUMES, NO_STORAGE_CLASS)),
+        lambda text: chosen(text, _STORAGE_CLASSES),
         "is not a storage class of the CSI add-on",
         f"use {VOLUMES}, {ENCRYPTED_VOLUMES} or {NO_STORAGE_CLASS}",
+        choices=_STORAGE_CLASSES,
     ),
 ]
 

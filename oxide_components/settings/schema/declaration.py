@@ -35,6 +35,10 @@ class Format(NamedTuple):
     Takes an invalid string, and returns the value that the user probably meant, or None. If there
     is such a value, the error message includes the command that sets it.
     """
+    choices: tuple[str, ...] = ()
+    """The canonical values, if they can be listed. Editors offer them."""
+    synonyms: tuple[str, ...] = ()
+    """Other words that `convert` accepts for a choice."""
 
 
 SECRET: Final = "secret"
@@ -256,8 +260,8 @@ def _written(value: Any) -> Any:
 
 def without_pages(meaning: str) -> str:
     """
-    Remove references such as "(docs/scaling.md)" from a setting's description, because the
-    installed package does not include these pages.
+    Remove references such as "(docs/scaling.md)" from a setting's description, for places where
+    they lead nowhere.
     """
     return re.sub(r" \(docs/[^)]*\)", "", meaning)
 

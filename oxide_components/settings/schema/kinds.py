@@ -23,7 +23,7 @@ from oxide_components.common.facts.kubernetes_labels import (
 from oxide_components.common.facts.naming import is_dns_label, is_dns_name
 from oxide_components.common.formats.cron import cron_schedule
 from oxide_components.common.formats.patch_text import patch_text
-from oxide_components.common.formats.spellings import EVERY_PORT, MAX_PORT, chosen, location
+from oxide_components.common.formats.spellings import CITIES, EVERY_PORT, MAX_PORT, chosen, location
 from oxide_components.common.formats.user_files import public_key
 
 from .declaration import ANY_TEXT, ANY_TYPE, NUMBER, PATH, UNIQUE, Between, Format
@@ -34,6 +34,10 @@ _DURATION: Final = (
     r"(?:([0-9]{1,9}) ?m(?:in(?:utes?|s)?)?)? ?"
     r"(?:([0-9]{1,9}) ?s(?:ec(?:onds?|s)?)?)?"
 )
+_DIRECTIONS: Final = {
+    **dict.fromkeys(("inbound", "ingress", "incoming"), "in"),
+    **dict.fromkeys(("outbound", "egress", "outgoing"), "out"),
+}
 _SELECTOR: Final = r"[A-Za-z0-9._/-]+((==?|!=)[A-Za-z0-9._-]+)?"
 
 
@@ -143,8 +147,7 @@ def _seconds(text: str) -> str:
 
 
 def _direction(text: str) -> str:
-    names = {"in": ("inbound", "ingress", "incoming"), "out": ("outbound", "egress", "outgoing")}
-    return next((one for one, others in names.items() if text.lower() in others), text)
+    return _DIRECTIONS.get(text.lower(), text)
 
 
 def _version(example: str, releases: Mapping[versions.Minor, str]) -> tuple[Format, str]:
@@ -200,6 +203,14 @@ _EFFECT: Final = Format(
     partial(chosen, choices=TAINT_EFFECTS),
     f"is not one of {', '.join(TAINT_EFFECTS)}",
     "use NoSchedule, or one of the other effects",
+    choices=tuple(TAINT_EFFECTS),
+)
+_LOCATION: Final = Format(
+    location,
+    "is not a location",
+    f"use one of {', '.join(sorted(ZONES))}",
+    choices=tuple(sorted(ZONES)),
+    synonyms=tuple(CITIES),
 )
 
 Count = Annotated[int, Between(0, MAX_SERVERS_PER_NETWORK)]
@@ -212,9 +223,7 @@ upper bound because a pool's generation becomes part of its server names.
 Id = Annotated[int, Between(1, 2**53)]
 DURATION: Final = Format(_seconds)
 Seconds = Annotated[int, Between(1, 86400), DURATION]
-Location = Annotated[
-    str, Format(location, "is not a location", f"use one of {', '.join(sorted(ZONES))}")
-]
+Location = Annotated[str, _LOCATION]
 ServerType = Annotated[str, _server_type]
 FallbackType = Annotated[str, _server_type, UNIQUE]
 LoadBalancerType = Annotated[str, _load_balancer_type]
@@ -253,4 +262,4 @@ AnyText = Annotated[str, ANY_TEXT]
 Path = Annotated[str, PATH]
 Effect = Annotated[str, _EFFECT]
 Role = Literal["controlPlane", "worker", "all"]
-RuleDirection = Annotated[Direction, Format(_direction)]
+RuleDirection = Annotated[Direction, Format(_direction, synonyms=tuple(_DIRECTIONS))]
