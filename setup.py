@@ -13,18 +13,40 @@ from setuptools.command.build_py import build_py
 
 ROOT = Path(__file__).parent
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+MANUAL = (
+    "README.md",
+    "docs/*.md",
+    "CHANGELOG.md",
+    "SECURITY.md",
+    "CONTRIBUTING.md",
+    "lab/README.md",
+    "examples/*/README.md",
+)
 
 
-class BuildWithTemplate(build_py):
-    """Adds the template and the locked versions to the package, for `oxide new`."""
+class BuildWithFiles(build_py):
+    """Adds the template and the locked versions for `oxide new`, and the pages for `oxide docs`."""
 
     def run(self) -> None:
         super().run()
-        files = Path(self.build_lib, "oxide_components", "commands", "new", "files")
-        shutil.rmtree(files, ignore_errors=True)
-        ignore = shutil.ignore_patterns("__pycache__")
-        shutil.copytree(ROOT / "template", files / "template", ignore=ignore)
-        shutil.copy(ROOT / "requirements.txt", files)
+        commands = Path(self.build_lib, "oxide_components", "commands")
+        copy_template(commands / "new" / "files")
+        copy_manual(commands / "pages")
+
+
+def copy_template(target: Path) -> None:
+    shutil.rmtree(target, ignore_errors=True)
+    ignore = shutil.ignore_patterns("__pycache__")
+    shutil.copytree(ROOT / "template", target / "template", ignore=ignore)
+    shutil.copy(ROOT / "requirements.txt", target)
+
+
+def copy_manual(target: Path) -> None:
+    shutil.rmtree(target, ignore_errors=True)
+    for page in (page for pattern in MANUAL for page in ROOT.glob(pattern)):
+        copy = target / page.relative_to(ROOT)
+        copy.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(page, copy)
 
 
 def description() -> str:
@@ -50,7 +72,7 @@ def commit_suffix() -> str:
 
 
 setup(
-    cmdclass={"build_py": BuildWithTemplate},
+    cmdclass={"build_py": BuildWithFiles},
     long_description=description(),
     long_description_content_type="text/markdown",
     options={"egg_info": {"tag_build": suffix}} if (suffix := commit_suffix()) else {},

@@ -5,6 +5,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+from oxide_components.commands.manual import pages
 from tests.support import ROOT
 
 
@@ -13,14 +14,10 @@ def copied_package(folder: Path) -> Path:
     ignore = shutil.ignore_patterns("__pycache__")
     for name in ("oxide_components", "template"):
         shutil.copytree(ROOT / name, folder / name, ignore=ignore)
-    for name in (
-        "pyproject.toml",
-        "setup.py",
-        "MANIFEST.in",
-        "requirements.txt",
-        "README.md",
-        "LICENSE",
-    ):
+    for name in ("pyproject.toml", "setup.py", "MANIFEST.in", "requirements.txt", "LICENSE"):
+        shutil.copy(ROOT / name, folder / name)
+    for name in pages():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(ROOT / name, folder / name)
     return folder
 

@@ -1,57 +1,71 @@
-"""Links in documents, messages and docstrings point to headings that exist."""
+"""Links in the manual and citations in the package lead to a page or section of `oxide docs`."""
 
+import ast
+import os
 import re
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from oxide_components.commands.manual import look_up, pages, sections
+from oxide_components.errors import OxideError
 from tests.support import ROOT
 
-DOCUMENTS = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").glob("*.md"), ROOT / "lab" / "README.md"])
-DOCUMENTS += sorted(ROOT.glob("examples/*/README.md"))
-_PYTHON = sorted((ROOT / "oxide_components").rglob("*.py"))
+PAGES = pages()
+
+_CITATION = re.compile(
+    r"(?<![\w/-])(?:docs/[\w-]+|(?:[a-z]+/)*[A-Z]+)\.md\b"
+    r"(?:#[\w.-]+|, '[^']+'|, [A-Z][^)\n]+(?=\)))?"
+)
 
 
-def _text(file: Path) -> str:
-    """Return the text without code, in which brackets and # have other meanings."""
-    text = re.sub(r"^```.*?^```", "", file.read_text(), flags=re.DOTALL | re.MULTILINE)
-    return re.sub(r"^ {4}.*", "", text, flags=re.MULTILINE)
-
-
-def _headings(file: Path) -> list[str]:
-    return re.findall(r"^#+ (.+)$", _text(file), re.MULTILINE)
-
-
-def _anchors(file: Path) -> list[str]:
-    """Return the explicit anchors and those that GitHub generates from headings."""
-    headings = [re.sub(r"[^\w\- ]", "", one.lower()).replace(" ", "-") for one in _headings(file)]
-    return [*headings, *re.findall(r'<a id="([^"]+)"', file.read_text())]
-
-
-@pytest.mark.parametrize("file", DOCUMENTS, ids=lambda file: file.name)
-def test_links_lead_somewhere(file: Path) -> None:
-    text = _text(file)
+def _links(page: str) -> list[str]:
+    """Return the relative links outside of code, in which brackets have other meanings."""
+    text = re.sub(r"^```(?s:.*?)^```|^ {4}.*", "", page, flags=re.MULTILINE)
     targets = re.findall(r"\]\(([^)\s]+)\)|^\[[^\]]+\]: (\S+)$", text, re.MULTILINE)
-    broken = []
-    for target in (inline or reference for inline, reference in targets):
-        if re.match(r"https?://", target):
-            continue
-        path, _, anchor = target.partition("#")
-        found = (file.parent / path).resolve() if path else file
-        if not found.exists() or (anchor and anchor not in _anchors(found)):
-            broken.append(target)
-    assert broken == []
+    return [link for link in map("".join, targets) if not re.match(r"https?://", link)]
 
 
-def test_messages_name_pages_and_headings_that_exist() -> None:
-    headings = {file.name: _headings(file) for file in DOCUMENTS}
+@pytest.mark.parametrize("page", PAGES)
+def test_links_lead_somewhere(page: str) -> None:
+    for link in _links(PAGES[page]):
+        path, _, anchor = link.partition("#")
+        target = os.path.normpath(Path(page).parent / path) if path else page
+        assert (ROOT / target).exists(), link
+        if anchor or target.endswith(".md"):
+            expected = sections(PAGES[target])[anchor] if anchor else PAGES[target]
+            assert look_up(link if path else f"{page}{link}") == expected, link
+
+
+def _texts(file: Path) -> Iterator[str]:
+    """Yield a file's text. Python's parser joins the literals of a string that spans lines."""
+    text = file.read_text()
+    if file.suffix != ".py" or not re.search(r"docs/|\.md", text):
+        yield text
+        return
+    for node in ast.walk(ast.parse(text)):
+        if isinstance(node, ast.Constant) and isinstance(node.value, str):
+            yield " ".join(node.value.split())
+
+
+def test_oxide_docs_finds_every_citation_in_the_package() -> None:
+    paths = [*(ROOT / "oxide_components").rglob("*"), *(ROOT / "template").rglob("*")]
+    files = [path for path in paths if path.is_file() and "__pycache__" not in path.parts]
+    citations = {
+        citation: file
+        for file in files
+        for text in _texts(file)
+        for citation in _CITATION.findall(text)
+    }
     broken = []
-    for file in _PYTHON:
-        # Join string literals that continue on the next line.
-        text = re.sub(r'"\s*\n\s*f?"', "", file.read_text())
-        for page, heading in re.findall(r"\bdocs/([\w-]+\.md)(?:, '?([A-Z][^')]+)[')])?", text):
-            if page not in headings or (heading and heading not in headings[page]):
-                broken.append(f"{file.name}: {page} {heading}")
+    for citation, file in citations.items():
+        try:
+            look_up(citation)
+        except OxideError as error:
+            broken.append(f"{file.relative_to(ROOT)}: {error}")
+
+    assert len(citations) > 20
     assert broken == []
 
 
