@@ -14,6 +14,7 @@ from oxide_components import ExtraRule
 from oxide_components.common.formats.cron import cron_schedule
 from oxide_components.errors import ConfigError
 from oxide_components.settings.cluster_config import ClusterConfig
+from tests.support.stack_files import SCHEMA, flagged, stack_file
 from tests.support.stack_values import pool, raw
 
 CIRCLE: list[Any] = []
@@ -153,6 +154,7 @@ def test_a_clear_meaning_gives_the_same_as_the_clean_form(
     others = {"network.natGateway": "10.0.2.2"} if setting == "network.publicNodes" else {}
 
     def said(value: Any) -> ClusterConfig:
+        assert flagged(SCHEMA, stack_file(setting, value)) == []
         return ClusterConfig.parse(raw({"clusterName": "demo", **others, setting: value}))
 
     def argued(value: Any) -> ClusterConfig:
