@@ -7,8 +7,10 @@ from oxide_components.grpc_forks import disable_fork_handlers
 disable_fork_handlers()
 
 import argparse
+import os
 import sys
 from collections.abc import Sequence
+from pathlib import Path
 
 from oxide_components.errors import OxideError
 
@@ -36,9 +38,43 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _run(given: argparse.Namespace) -> int:
-    from .dispatch import run_at_hetzner
+    """Run the subcommand. Those that need no stack do not wait for the imports of the clients."""
+    if given.command == "docs":
+        _docs(" ".join(given.page))
+    elif given.command == "schema":
+        from .stack_schema import schema_of_project
 
-    return run_at_hetzner(given)
+        _write(schema_of_project(Path.cwd()))
+    elif given.command == "completion":
+        from .completion import completion_script
+
+        _write(completion_script(given.shell))
+    else:
+        from .dispatch import run_at_hetzner
+
+        return run_at_hetzner(given)
+    return 0
+
+
+def _docs(citation: str) -> None:
+    from . import manual
+
+    if not citation:
+        _write(manual.contents())
+    elif sys.stdout.isatty():
+        manual.print_highlighted(manual.look_up(citation))
+    else:
+        _write(manual.look_up(citation))
+
+
+def _write(text: str) -> None:
+    """Print UTF-8 in any locale. A reader such as `head` may stop early."""
+    try:
+        sys.stdout.buffer.write(text.encode())
+        sys.stdout.flush()
+    except BrokenPipeError:
+        # Python flushes again when it exits.
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
 if __name__ == "__main__":

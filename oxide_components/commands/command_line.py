@@ -35,8 +35,9 @@ def command_line() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="oxide",
         description="Create a project, and inspect and repair its cluster. "
-        "Run all commands except `new` in the project directory.",
-        epilog="Run `oxide COMMAND --help` for the flags of a command.",
+        "Run the commands for a cluster in the project directory.",
+        epilog="Run `oxide COMMAND --help` for the flags of a command. If a message cites a page "
+        "such as docs/backups.md, read it with `oxide docs docs/backups.md`.",
     )
     parser.add_argument(
         "--version", action="version", version=f"oxide {VERSION}", help="show the version and exit"
@@ -55,7 +56,7 @@ def command_line() -> argparse.ArgumentParser:
         return command
 
     inspecting = (_access, _checks, _verify, _plan, _config, _secrets)
-    for declare in (_new, *inspecting, _recover, _replace, _move_in):
+    for declare in (_new, *inspecting, _recover, _replace, _move_in, _docs, _schema, _completion):
         declare(add)
     return parser
 
@@ -224,7 +225,7 @@ def _replace(add: _Add) -> None:
         "command is interrupted, run it again.",
     )
     replace.add_argument(
-        "node", metavar="NODE", nargs="+", help="name of a node, such as prod-worker-2"
+        "node", metavar="NODE", nargs="+", help="names of one or more nodes, such as prod-worker-2"
     )
     for flag, meaning in {
         "--yes": _NO_PROMPTS,
@@ -249,6 +250,40 @@ def _move_in(add: _Add) -> None:
         "file", help="talosconfig of the cluster, or machine config of a control plane"
     )
     move_in.add_argument("--node", help="address of a control plane that this machine can reach")
+
+
+def _docs(add: _Add) -> None:
+    docs = add(
+        "docs",
+        "read the manual of this version",
+        "Without PAGE, lists the pages.",
+        stack=False,
+    )
+    docs.add_argument(
+        "page",
+        metavar="PAGE",
+        nargs="*",
+        help="page or section as messages cite it, such as docs/backups.md#the-state, or backups",
+    )
+
+
+def _schema(add: _Add) -> None:
+    add(
+        "schema",
+        "print the JSON Schema of the project's stack files",
+        "Editors use it to complete and check settings (docs/cli.md#oxide-schema).",
+        stack=False,
+    )
+
+
+def _completion(add: _Add) -> None:
+    completion = add(
+        "completion",
+        "print a script for tab completion",
+        spelled('Use it as: eval "$(oxide completion bash)"'),
+        stack=False,
+    )
+    completion.add_argument("shell", metavar="SHELL", choices=("bash", "zsh"), help="bash or zsh")
 
 
 def _check_names(text: str) -> list[Check]:
