@@ -18,6 +18,7 @@ from oxide_components.errors import OxideError, without_credentials
 
 from . import dependency, questions
 from .ci_files import add_ci_files, update_renovate
+from .editor_schema import add_schema, update_schema
 from .first_settings import first_settings
 from .scripts import update_scripts
 from .stock import TOKEN, check_stock, store_token
@@ -58,6 +59,7 @@ def new(request: Request) -> None:
         dependency.add_oxide(project)
         update_scripts(project, dependency.FILES / "template")
         update_renovate(project)
+        update_schema(project)
         print(f"Updated Oxide in {project}. Next, run there: pulumi install && pulumi up")
         return
     # Pulumi has the exact rule. This spares the user the questions.
@@ -145,6 +147,7 @@ def _generate(request: Request, stack: str) -> None:
     # Pulumi records the template's path, which is temporary.
     file = project / "Pulumi.yaml"
     file.write_text(re.sub(r"(?m)^  pulumi:tags:\n(?:    .*\n)*", "", file.read_text()))
+    add_schema(project, stack)
     dependency.add_oxide(project)
 
 
@@ -219,4 +222,5 @@ def _next_steps(directory: Path, setup: Sequence[str]) -> str:
         "kubectl get nodes",
     ]
     head = "\nThe project is ready to commit. Review its settings, then create the cluster:\n"
-    return "\n    ".join([head, *commands])
+    manual = "Messages cite pages of the manual. To read one: bin/oxide docs docs/production.md"
+    return "\n    ".join([head, *commands]) + f"\n\n{manual}"

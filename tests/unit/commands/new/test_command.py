@@ -36,13 +36,16 @@ with open(sys.argv[0] + ".calls", "a") as calls:
     print(json.dumps(words), file=calls)
 if " ".join(words).startswith(os.environ.get("FAILS", "nothing")):
     sys.exit("error: planted")
-file = "Pulumi.prod.yaml"
+file = "config.json"
 config = json.load(open(file)) if os.path.exists(file) else {}
 match words:
     case ["whoami", *_]:
         print(json.dumps({"url": os.environ.get("BACKEND", "file://~")}))
     case ["new", template, *_]:
-        shutil.copytree(template, words[words.index("--dir") + 1], dirs_exist_ok=True)
+        project = shutil.copytree(template, words[words.index("--dir") + 1], dirs_exist_ok=True)
+        text = open(f"{project}/Pulumi.yaml").read()
+        text = text.replace("${PROJECT}", words[words.index("--name") + 1])
+        open(f"{project}/Pulumi.yaml", "w").write(text)
     case ["config", "set-all", "--path", *pairs, "--stack", _]:
         json.dump(dict(one.split("=", 2)[1:] for one in pairs), open(file, "w"))
     case ["config", "set", flag, key, *rest]:
@@ -101,7 +104,7 @@ class User:
 
     @property
     def config(self) -> dict[str, str]:
-        return json.loads((self.project / "Pulumi.prod.yaml").read_text())
+        return json.loads((self.project / "config.json").read_text())
 
     @property
     def chosen(self) -> dict[str, str]:
@@ -174,6 +177,34 @@ def test_a_new_project_is_named_after_its_directory_and_locked(user: User) -> No
     assert user.calls[-1] == "install"
     assert "toolchain: uv" in (user.project / "Pulumi.yaml").read_text()
     assert user.uv_calls == [f"add --no-sync --constraints {ROOT}/requirements.txt ./{wheel.name}"]
+
+
+@pytest.mark.parametrize("options", [["--stack=test"], ["-g", "--stack=acme/test"]])
+def test_the_stack_file_refers_to_the_projects_schema(user: User, options: list[str]) -> None:
+    assert user.new("--yes", "--name=shop", *options) == 0
+
+    comment = (user.project / "Pulumi.test.yaml").read_text().splitlines()[0]
+    assert comment == "# yaml-language-server: $schema=stack.schema.json"
+    assert '"shop:workers"' in (user.project / "stack.schema.json").read_text()
+
+
+def test_force_keeps_the_users_stack_file(user: User) -> None:
+    user.project.mkdir(parents=True)
+    (user.project / "Pulumi.prod.yaml").write_text("config: {a: b}\n")
+
+    assert user.new("-yf") == 0
+    assert (user.project / "Pulumi.prod.yaml").read_text().endswith(".json\n\nconfig: {a: b}\n")
+
+
+def test_an_update_refreshes_the_schema_but_adds_none(user: User, existing: Path) -> None:
+    schema = existing / "stack.schema.json"
+    (existing / "Pulumi.yaml").write_text("name: shop\n")
+    assert user.new() == 0
+    assert not schema.exists()
+
+    schema.write_text("{}")
+    assert user.new() == 0
+    assert '"shop:workers"' in schema.read_text()
 
 
 def test_without_uv_a_new_project_uses_pip(user: User, capsys: pytest.CaptureFixture[str]) -> None:
