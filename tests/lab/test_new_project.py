@@ -1,6 +1,7 @@
 """Users' projects, created as the README describes. The tests build on each other."""
 
 import fcntl
+import json
 import os
 import pty
 import re
@@ -23,9 +24,12 @@ import yaml
 
 from lab import api
 from lab.instance import Lab
+from oxide_components.commands.manual import contents, look_up, pages
 from tests.support import ROOT
+from tests.support.documented_commands import documented
 from tests.support.serving import serving
 from tests.support.soak import only_in_soak
+from tests.support.stack_files import flagged
 
 from .addons import deploy_web
 from .packages import copied_package, git, git_repository, uv, wheel_of_checkout
@@ -213,6 +217,66 @@ def test_it_locks_the_tested_versions(project: Stack) -> None:
     assert locked >= set(re.findall(r"(?m)^(\S+)==(\S+)", (ROOT / "requirements.txt").read_text()))
 
 
+def test_oxide_docs_prints_the_section_that_an_error_of_a_second_stack_cites(
+    project: Stack,
+) -> None:
+    second = ("--stack", "second")
+    project.ok("stack", "init", "second", "--no-select", "--copy-config-from", "prod")
+    project.ok("config", "set", *second, "--path", "addons.csi.values.storageClasses[0].name", "a")
+    refused = project.run("preview", *second)
+    project.ok("stack", "rm", "--yes", *second)
+    citation = re.findall(r"docs/storage\.md.+", refused.text)[0]
+
+    section = project.oxide("docs", citation).stdout
+
+    assert refused.code != 0
+    assert section == look_up(citation)
+    assert section.startswith("##")
+    assert project.oxide("docs").stdout == contents()
+
+
+def test_the_stack_file_stays_valid_and_keeps_its_schema_when_pulumi_edits_it(
+    project: Stack,
+) -> None:
+    file = project.project / "Pulumi.prod.yaml"
+    original = file.read_text()
+
+    def problems() -> list[str]:
+        (name,) = re.findall(r"\A# yaml-language-server: \$schema=(.+)", file.read_text())
+        schema = json.loads((project.project / name).read_text())
+        return flagged(schema, yaml.safe_load(file.read_text()))
+
+    try:
+        assert problems() == []
+        for command in (
+            "set workers 4",
+            "set --path cilium.hubble relay",
+            "set --path --secret backup.bucket.secretKey s3cret",
+            "set-all --plaintext deleteVolumes=true --plaintext 'adminCidrs=[\"current\"]'",
+            "rm workers",
+        ):
+            project.ok("config", *shlex.split(command))
+            assert problems() == [], command
+        project.set("wokers", 4)
+        (problem,) = problems()
+        assert "'prod:wokers'" in problem
+    finally:
+        file.write_text(original)
+
+
+def test_the_documented_commands_that_need_no_stack(project: Stack) -> None:
+    readme = re.findall(r"(?m)^    (.*)", (project.project / "README.md").read_text())
+    wanted = re.compile(r"bin/oxide (completion|docs|schema)")
+    commands = [command for command in (*documented(), *readme) if wanted.search(command)]
+    schema = (project.project / "stack.schema.json").read_text()
+
+    done = typed(project.lab, project.project, "\n".join([*commands, "complete -p oxide"]))
+
+    assert done.returncode == 0, done.stdout
+    assert look_up("docs/backups.md#the-state") in done.stdout
+    assert (project.project / "stack.schema.json").read_text() == schema
+
+
 def test_a_fresh_clone_needs_no_wheel_file_and_no_usable_python3(
     project: Stack, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -270,6 +334,7 @@ def test_bin_new_replaces_oxide_alone(project: Stack, without_downloads: str) ->
     assert after["pyproject.toml"] == before["pyproject.toml"].replace(old.encode(), new.encode())
     (installed,) = project.project.glob(".venv/lib/python*/site-packages/oxide_components-*")
     assert new.startswith(installed.name.removesuffix(".dist-info") + "-")
+    assert project.oxide("docs").stdout == contents()
     # The provider records the new build, so that colleagues with the old one are stopped.
     assert project.planned() == {("update", "pulumi:providers:oxide"): 1}
     assert project.up().changes == {"updated": 1}
@@ -315,6 +380,7 @@ def test_a_project_from_a_git_url_depends_on_its_commit(
     sources = tomllib.loads((stack.project / "pyproject.toml").read_text())["tool"]["uv"]["sources"]
     assert sources == {"oxide-components": {"git": url, "rev": git(source, "rev-parse", "HEAD")}}
     assert list(stack.project.glob("*.whl")) == []
+    assert stack.oxide("docs").stdout == contents()
     assert b"s3cret" not in _committed(stack.project)
     stack.destroy()
 
@@ -343,6 +409,15 @@ def test_the_commands_that_generate_only_prints_finish_the_project(
     stack = Stack(lab, folder / "later", "later")
     assert stack.ok("config", "get", "workers").text.strip() == "1"
     assert stack.ok("config", "get", "hcloud:token").text.strip() == lab.token
+
+
+def test_a_wheel_from_the_sdist_has_the_whole_manual(tmp_path: Path) -> None:
+    # uv builds the sdist, and then the wheel from it.
+    uv("build", "--out-dir", tmp_path, copied_package(tmp_path / "source"))
+
+    with zipfile.ZipFile(next(tmp_path.glob("*.whl"))) as wheel:
+        files = {name: wheel.read(name).decode() for name in wheel.namelist() if "/pages/" in name}
+    assert {name.partition("/pages/")[2]: text for name, text in files.items()} == pages()
 
 
 def test_the_links_of_the_description_for_pypi_are_absolute(tmp_path: Path) -> None:
