@@ -30,6 +30,7 @@ NOT_RUN = {
     r"git (clone|pull|-C oxide pull)": "the repository's address is not in it",
     r"cd prod ": "test_new_project.py::test_bin_new_replaces_oxide_alone",
     r"uvx |bin/oxide new |pulumi new$": "test_new_project.py::test_a_project_from_a_git_url_depends_on_its_commit",
+    r'(eval "\$\()?bin/oxide (completion|docs|schema)': "test_new_project.py::test_the_documented_commands_that_need_no_stack",
     r"devcontainer ": "it needs Docker",
     r"git rm": "it is for checkouts by Git for Windows",
     r"pulumi stack rm": "soak_leaving.py::test_a_cluster_outlives_its_stack",
