@@ -220,11 +220,11 @@ def test_it_locks_the_tested_versions(project: Stack) -> None:
 def test_oxide_docs_prints_the_section_that_an_error_of_a_second_stack_cites(
     project: Stack,
 ) -> None:
-    second = ("--stack", "second")
-    project.ok("stack", "init", "second", "--no-select", "--copy-config-from", "prod")
-    project.ok("config", "set", *second, "--path", "addons.csi.values.storageClasses[0].name", "a")
-    refused = project.run("preview", *second)
-    project.ok("stack", "rm", "--yes", *second)
+    project.ok("stack", "init", "second", "--copy-config-from", "prod")
+    project.ok("config", "set", "--path", "addons.csi.values.storageClasses[0].name", "a")
+    refused = project.run("preview")
+    project.ok("stack", "rm", "--yes", "second")
+    project.ok("stack", "select", "prod")
     citation = re.findall(r"docs/storage\.md.+", refused.text)[0]
 
     section = project.oxide("docs", citation).stdout
