@@ -93,6 +93,7 @@ NOT_CONTACTED = {
     "kubernetes.io",
     "www.talos.dev",
     "docs.astral.sh",
+    "json-schema.org",
     "fsn1.your-objectstorage.com",
 }
 """Hosts that messages only show, as a link or an example."""
