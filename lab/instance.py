@@ -183,13 +183,13 @@ class Lab:
                 *("--listen", f"127.0.0.1:{s.api_port}"),
                 *("--nodes", nodes_url),
                 *("--public-prefix", s.public_prefix),
+                *("--rescue-port", RESCUE_PORT),
                 *("--action-seconds", os.environ.get("LAB_ACTION_SECONDS", "0.2")),
                 *("--token", s.token),
                 *("--other-token", self.other_token),
             ],
             health=f"http://127.0.0.1:{s.api_port}/_lab/health",
             directory=log,
-            env={"OXIDE_RESCUE_PORT": RESCUE_PORT},
             cwd=paths.ROOT,
         )
         return [nodes, hetzner]

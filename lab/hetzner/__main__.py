@@ -18,6 +18,7 @@ def _arguments() -> argparse.Namespace:
     add("--state-file", type=Path, metavar="FILE", help="default: in memory only")
     add("--nodes", metavar="URL", help="URL of lab-node; default: servers run no machines")
     add("--public-prefix", default="127.16", metavar="A.B", help="prefix of public IPv4 addresses")
+    add("--rescue-port", type=int, default=0, help="SSH port of the rescue systems; default: any")
     add("--token", default="", help="the accepted API token; default: any")
     add("--other-token", default="", help="the token of a second, empty project; default: none")
     add("--talos-version", action="append", metavar="VERSION", help="seed snapshots; repeatable")
@@ -37,6 +38,7 @@ def main() -> int:
         state_file=given.state_file,
         nodes_url=given.nodes,
         public_prefix=given.public_prefix,
+        rescue_port=given.rescue_port,
         talos_versions=tuple(given.talos_version or defaults.talos_versions),
         action_seconds=given.action_seconds,
         requests_per_hour=given.requests_per_hour,

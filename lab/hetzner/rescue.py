@@ -5,7 +5,6 @@
 from __future__ import annotations
 
 import hashlib
-import os
 import re
 import socketserver
 import threading
@@ -16,9 +15,6 @@ import yaml
 from paramiko.common import AUTH_FAILED, AUTH_SUCCESSFUL, OPEN_SUCCEEDED
 
 from lab.hetzner.store import Record, Store
-
-PORT = int(os.environ.get("OXIDE_RESCUE_PORT", "22"))
-"""Port of the SSH servers; without root it has to be above 1023."""
 
 MISSING = ".99"
 """Version suffix that makes the emulated Image Factory report an unknown image."""
@@ -35,8 +31,9 @@ _SCHEMATICS = {"376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba
 class Rescue:
     """The running rescue systems. They stop with the emulator."""
 
-    def __init__(self, store: Store) -> None:
+    def __init__(self, store: Store, port: int) -> None:
         self._store = store
+        self._port = port
         self._running: dict[int, _SshServer] = {}
 
     def boot(self, server: Record) -> None:
@@ -48,7 +45,7 @@ class Rescue:
         server["rescue_enabled"] = False
         found = [self._store.get("ssh_key", key) for key in server["rescue_keys"]]
         keys = {key["public_key"].split()[1] for key in found if key}
-        self._running[server["id"]] = _SshServer(address["ip"], keys, server)
+        self._running[server["id"]] = _SshServer((address["ip"], self._port), keys, server)
 
     def end(self, key: int) -> None:
         """Stop the rescue system of a server that is powered off or deleted."""
@@ -65,8 +62,8 @@ class _SshServer(socketserver.ThreadingTCPServer):
     allow_reuse_address = True
     daemon_threads = True
 
-    def __init__(self, address: str, keys: Collection[str], server: Record) -> None:
-        super().__init__((address, PORT), _Connection)
+    def __init__(self, address: tuple[str, int], keys: Collection[str], server: Record) -> None:
+        super().__init__(address, _Connection)
         self.keys, self.machine = keys, server
         self.host_key = paramiko.ECDSAKey.generate()
         threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()

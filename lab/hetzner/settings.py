@@ -22,6 +22,8 @@ class Settings:
     """Base URL of the daemon that runs the machines. Default: servers have no machines."""
     public_prefix: str = "127.16"
     """First two octets of every public IPv4 address."""
+    rescue_port: int = 0
+    """SSH port of the rescue systems. 0: any free one, so that instances can share a prefix."""
     talos_versions: tuple[str, ...] = ("v1.14.9",)
     """Talos releases of which snapshots exist, the newest snapshot first."""
     action_seconds: float = 0.2
