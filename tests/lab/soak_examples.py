@@ -50,7 +50,7 @@ def test_an_example_creates_its_cluster(
     nodes: int,
 ) -> None:
     clone = copied_package(tmp_path / "clone")
-    project = shutil.copytree(EXAMPLES / example, clone / "examples" / example)
+    project = shutil.copytree(EXAMPLES / example, clone / "examples" / example, dirs_exist_ok=True)
     readme = (project / "README.md").read_text()
     lines = (_production_readme() if example == "production" else readme).splitlines()
     install, init, *others = (line.strip() for line in lines if line.startswith("    "))

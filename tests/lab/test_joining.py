@@ -73,7 +73,7 @@ def pool(cluster: Stack, virtualenv: Path) -> Stack:
 def test_the_template_makes_a_cluster_with_the_installed_package_alone(cluster: Stack) -> None:
     cluster.up()
     readme = (cluster.project / "README.md").read_text()
-    *_, access, nodes = re.findall(r"^    (\S.*)$", readme, re.MULTILINE)
+    access, nodes = re.findall(r"^    ((?:eval|kubectl) .*)$", readme, re.MULTILINE)
     shown = typed(cluster.lab, cluster.project, f"{access}\n{nodes}")
 
     assert shown.stdout.count(" Ready ") == 2, shown.stdout

@@ -115,7 +115,7 @@ def clone(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     shutil.copy(paths.ROOT / "requirements.txt", clone)
     installed = shutil.ignore_patterns(".venv", "sdks", "node_modules")
     for folder in ("plugin", "examples/yaml", "examples/typescript"):
-        shutil.copytree(paths.ROOT / folder, clone / folder, ignore=installed)
+        shutil.copytree(paths.ROOT / folder, clone / folder, ignore=installed, dirs_exist_ok=True)
     with pytest.MonkeyPatch.context() as patch:
         # Oxide's dependencies come from the virtualenv of these tests.
         patch.setenv("PIP_NO_DEPS", "1")

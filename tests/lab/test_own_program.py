@@ -49,7 +49,7 @@ def _fresh_clone(lab: Lab, folder: Path, name: str, toolchain: str, package: str
     script = _commands("The files")
     if toolchain == "uv":
         (original / "requirements.txt").unlink()
-        (add,) = re.findall(r"`(uv add .*?)`", MANUAL)
+        (add,) = re.findall(r"`(uv add .*?)`", _section("The files"))
         add = add.replace("<clone>", shlex.quote(str(ROOT))).replace("<source>", package)
         script += ["uv init --bare", f"{add} --no-sync"]
     done = typed(lab, original, "\n".join(script))
