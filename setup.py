@@ -2,6 +2,7 @@
 
 import os
 import re
+import runpy
 import shutil
 import subprocess
 import time
@@ -13,6 +14,7 @@ from setuptools.command.build_py import build_py
 
 ROOT = Path(__file__).parent
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+VERSION = runpy.run_path(str(ROOT / "oxide_components/engine/oxide_version.py"))["VERSION"]
 MANUAL = (
     "README.md",
     "docs/*.md",
@@ -51,7 +53,7 @@ def copy_manual(target: Path) -> None:
 
 def description() -> str:
     """Return README.md with absolute links, because PyPI has none of the other files."""
-    base = f"{PROJECT['urls']['Repository']}/blob/v{PROJECT['version']}/"
+    base = f"{PROJECT['urls']['Repository']}/blob/v{VERSION}/"
     return re.sub(r"(?<=\]\()(?![a-z]+:|#)", base, (ROOT / "README.md").read_text("utf-8"))
 
 
@@ -59,19 +61,23 @@ def commit_suffix() -> str:
     """
     Return the commit's time and hash as a version suffix, or "" for a release or without Git.
 
-    pip does not install another commit if it has the same version. Releases set SOURCE_DATE_EPOCH.
+    pip does not install another commit if it has the same version.
     """
-    if "SOURCE_DATE_EPOCH" in os.environ or not (ROOT / ".git").exists():
+    if not (ROOT / ".git").exists():
         return ""
     command = ["git", "-C", ROOT, "log", "-1", "--no-show-signature", "--format=%ct %H"]
     try:
         seconds, commit = subprocess.check_output(command, text=True).split()
     except (OSError, subprocess.CalledProcessError):
         return ""
+    # A release sets the commit's time. Nix sets another in each shell.
+    if os.getenv("SOURCE_DATE_EPOCH") == seconds:
+        return ""
     return f"+{time.strftime('%Y%m%d%H%M%S', time.gmtime(int(seconds)))}.g{commit[:8]}"
 
 
 setup(
+    version=VERSION,
     cmdclass={"build_py": BuildWithFiles},
     long_description=description(),
     long_description_content_type="text/markdown",

@@ -22,8 +22,8 @@ jobs:
           python-version: "3.11"
       - name: Check the tag and the URLs
         run: |
-          if ! grep -Fqx "version = \"${GITHUB_REF_NAME#v}\"" pyproject.toml; then
-            echo "::error::The tag is not the version in pyproject.toml"; exit 1
+          if ! grep -Fqx "VERSION: Final = \"${GITHUB_REF_NAME#v}\"" oxide_components/engine/oxide_version.py; then
+            echo "::error::The tag is not the version in oxide_version.py"; exit 1
           fi
           if grep -n 'oxide\.invalid\|<this repository>' pyproject.toml README.md docs/*.md; then
             echo "::error::Replace these placeholders with the repository's URL"; exit 1

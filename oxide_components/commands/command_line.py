@@ -6,7 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
-from oxide_components.engine.oxide_version import VERSION
+from oxide_components.engine.oxide_version import version_with_commit
 from oxide_components.own_command import spelled
 
 from .verify.checks import IMAGE, Check
@@ -40,7 +40,10 @@ def command_line() -> argparse.ArgumentParser:
         "such as docs/backups.md, read it with `oxide docs docs/backups.md`.",
     )
     parser.add_argument(
-        "--version", action="version", version=f"oxide {VERSION}", help="show the version and exit"
+        "--version",
+        action="version",
+        version=f"oxide {version_with_commit()}",
+        help="show the version and exit",
     )
     commands = parser.add_subparsers(dest="command", required=True)
 

@@ -16,8 +16,17 @@ ALLOW_DOWNGRADE: Final = "OXIDE_ALLOW_DOWNGRADE"
 _VERSION: Final = re.compile(r"(\d+)\.(\d+)\.(\d+)(?:\+(\d{14}))?")
 """Matches a release version and the optional build timestamp that `oxide new` appends."""
 
+_PACKAGES: Final = Path(__file__).parents[2]
 
-def installed_version(release: str, packages: Path = Path(__file__).parents[2]) -> str:
+
+def version_with_commit() -> str:
+    """Return the version for people to read. Only a build from Git has a commit."""
+    for metadata in _PACKAGES.glob(f"oxide_components-{VERSION}+*.g*.dist-info"):
+        return f"{VERSION} (commit {metadata.stem.rpartition('.g')[2]})"
+    return VERSION
+
+
+def installed_version(release: str, packages: Path = _PACKAGES) -> str:
     """
     Return the installed version of Oxide. That is the version number `release`, followed by
     `+<build timestamp>` if `oxide new` built the package.

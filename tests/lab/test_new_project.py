@@ -15,8 +15,6 @@ import tomllib
 import zipfile
 from collections.abc import Iterator
 from contextlib import suppress
-from functools import partial
-from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
@@ -25,14 +23,14 @@ import yaml
 from lab import api
 from lab.instance import Lab
 from oxide_components.commands.manual import contents, look_up, pages
+from oxide_components.engine.oxide_version import VERSION
 from tests.support import ROOT
 from tests.support.documented_commands import documented
-from tests.support.serving import serving
 from tests.support.soak import only_in_soak
 from tests.support.stack_files import flagged
 
 from .addons import deploy_web
-from .packages import copied_package, git, git_repository, uv, wheel_of_checkout
+from .packages import copied_package, git, git_repository, git_server, uv, wheel_of_checkout
 from .stacks import Stack, ready_rows, typed
 
 _, _, _SECTION = (ROOT / "README.md").read_text().partition("\n## A cluster at Hetzner\n")
@@ -354,10 +352,25 @@ def repository(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Path,
     """A repository of Oxide, and its URL on this machine."""
     served = tmp_path_factory.mktemp("served")
     source = git_repository(copied_package(served / "oxide"))
-    git(source, "update-server-info")
-    files = partial(SimpleHTTPRequestHandler, directory=served)
-    with serving(ThreadingHTTPServer(("127.0.0.1", 0), files)) as server:
-        yield source, f"http://127.0.0.1:{server.server_port}/oxide/.git"
+    with git_server(source) as url:
+        yield source, url
+
+
+def test_oxide_from_a_git_url_is_installed_once_and_names_its_commit(
+    repository: tuple[Path, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    source, url = repository
+    commit = git(source, "rev-parse", "HEAD")
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("SOURCE_DATE_EPOCH", "315532800")  # as in a shell of Nix
+    uv("init", "--bare", "--name=prod", "--python", sys.executable)
+    uv("add", "--constraints", ROOT / "requirements.txt", f"oxide-components @ git+{url}@{commit}")
+
+    command = ["uv", "run", "oxide", "--version"]
+    done = subprocess.run(command, check=True, capture_output=True, text=True)
+
+    assert "installed" not in done.stderr.lower()
+    assert done.stdout == f"oxide {VERSION} (commit {commit[:8]})\n"
 
 
 @only_in_soak
@@ -385,7 +398,6 @@ def test_a_project_from_a_git_url_depends_on_its_commit(
     stack.destroy()
 
     git(source, "commit", "--allow-empty", "-m", "Second")
-    git(source, "update-server-info")
     done = typed(lab, folder, f"{script}\npulumi install")
     assert done.returncode == 0, done.stdout
     (installed,) = stack.project.glob(".venv/lib/python*/site-packages/oxide_components-*")

@@ -26,10 +26,10 @@ def test_the_template_and_the_documents_install_the_clone() -> None:
 
 
 def test_the_checkout_is_no_older_than_the_last_release_and_has_one_version() -> None:
-    version = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 
-    assert version == plugin.VERSION
-    assert by_number(version) >= by_number(LAST)
+    assert "version" in project["dynamic"]
+    assert by_number(plugin.VERSION) >= by_number(LAST)
 
 
 def test_the_documents_show_its_program() -> None:
