@@ -43,6 +43,11 @@ def invalid_field(name: str, message: str) -> ApiError:
     return invalid_input({name: [message]})
 
 
+def unsupported_location() -> ApiError:
+    """422: the location does not supply the server type. Hetzner names no field."""
+    return ApiError(422, "invalid_input", "unsupported location for server type", {})
+
+
 def not_found(kind: str, key: object) -> ApiError:
     """404: no such object."""
     return ApiError(404, "not_found", f"{kind.replace('_', ' ')} with ID '{key}' not found")

@@ -16,9 +16,12 @@ KINDS = {
     "delay": "the request waits for `seconds` first",
     "action_fails": "the first action that the request starts ends with `code`",
     "no_stock": "412 resource_unavailable for an order, although the type is listed as available",
+    "unsupported_location": "422 invalid_input for an order, although the type is listed and priced",
     "order_vanishes": "an order is accepted, then its action fails and the server disappears",
     "listed_unavailable": "the type is listed as unavailable, although orders succeed",
     "sold_out": "only `stock` servers of the type can exist; then it is listed and refused as such",
+    "rescue_boots_base_image": "a server boots its own image, although rescue is enabled",
+    "rescue_never_answers": "a server boots the rescue system, whose SSH never comes up",
     "omitted_field": "the objects in responses lack `field`, as after its removal from the API",
     "limit": "403 resource_limit_exceeded beyond `servers`, `cores` or `primary_ips`",
 }
@@ -72,7 +75,7 @@ class Fault:
     def _matches(self, method: str, path: str, body: Mapping[str, Any]) -> bool:
         if self.method and self.method.upper() != method:
             return False
-        if self.kind in ("no_stock", "order_vanishes"):
+        if self.kind in ("no_stock", "unsupported_location", "order_vanishes"):
             is_order = (method, path) == ("POST", "/servers")
             if not (is_order and self.covers(body["server_type"], body["location"])):
                 return False

@@ -33,7 +33,7 @@ class Project:
         client = NodeClient(url, settings.node_patience) if url else None
         self.machines = Machines(self.store, client, self._machine_of, self.file.touch)
         self.balancers = Balancers(self.store, client)
-        self.rescue = Rescue(self.store, settings.rescue_port)
+        self.rescue = Rescue(self.store, self.faults, settings.rescue_port)
         self._background: set[asyncio.Task[None]] = set()
 
     def seen_by(self, project: str) -> Project:

@@ -8,17 +8,22 @@ import hashlib
 import re
 import socketserver
 import threading
-from collections.abc import Collection
+from collections.abc import Callable, Collection
+from functools import partial
 
 import paramiko
 import yaml
 from paramiko.common import AUTH_FAILED, AUTH_SUCCESSFUL, OPEN_SUCCEEDED
 
+from lab.hetzner.faults import Faults
 from lab.hetzner.store import Record, Store
 
 MISSING = ".99"
 """Version suffix that makes the emulated Image Factory report an unknown image."""
 
+_HOSTNAME = "rescue"
+
+_HOST_CHECK = re.compile(r'\[ "\$\(hostname\)" = (\S+) \] \|\| exit (\d+)\n')
 _SCHEMATIC = re.compile(r"--data-binary '([^']*)' https://factory\.talos\.dev/schematics")
 _IMAGE = re.compile(
     r"https://factory\.talos\.dev/image/([0-9a-f]{64})/(v[0-9.]+)/hcloud-(amd64|arm64)\.raw\.xz"
@@ -27,11 +32,14 @@ _IMAGE = re.compile(
 _SCHEMATICS = {"376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba"}
 """IDs of the schematics known to the shared Image Factory. Initially only the empty schematic."""
 
+_Shell = Callable[[str], tuple[str, int]]
+
 
 class Rescue:
     """The running rescue systems. They stop with the emulator."""
 
-    def __init__(self, store: Store, port: int) -> None:
+    def __init__(self, store: Store, faults: Faults, port: int) -> None:
+        self._faults = faults
         self._store = store
         self._port = port
         self._running: dict[int, _SshServer] = {}
@@ -43,9 +51,15 @@ class Rescue:
         if not server["rescue_enabled"] or address is None:
             return
         server["rescue_enabled"] = False
-        found = [self._store.get("ssh_key", key) for key in server["rescue_keys"]]
+        if self._faults.take("rescue_never_answers", "", ""):
+            return
+        hostname, key_ids = _HOSTNAME, server["rescue_keys"]
+        if self._faults.take("rescue_boots_base_image", "", ""):
+            hostname, key_ids = server["name"], server["ssh_keys"]
+        found = [self._store.get("ssh_key", key) for key in key_ids]
         keys = {key["public_key"].split()[1] for key in found if key}
-        self._running[server["id"]] = _SshServer((address["ip"], self._port), keys, server)
+        shell = partial(run, machine=server, hostname=hostname)
+        self._running[server["id"]] = _SshServer((address["ip"], self._port), keys, shell)
 
     def end(self, key: int) -> None:
         """Stop the rescue system of a server that is powered off or deleted."""
@@ -62,9 +76,9 @@ class _SshServer(socketserver.ThreadingTCPServer):
     allow_reuse_address = True
     daemon_threads = True
 
-    def __init__(self, address: tuple[str, int], keys: Collection[str], server: Record) -> None:
+    def __init__(self, address: tuple[str, int], keys: Collection[str], shell: _Shell) -> None:
         super().__init__(address, _Connection)
-        self.keys, self.machine = keys, server
+        self.keys, self.shell = keys, shell
         self.host_key = paramiko.ECDSAKey.generate()
         threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
 
@@ -79,15 +93,15 @@ class _Connection(socketserver.BaseRequestHandler):
     def handle(self) -> None:
         transport = paramiko.Transport(self.request)
         transport.add_server_key(self.server.host_key)
-        transport.start_server(server=_Login(self.server.keys, self.server.machine))
+        transport.start_server(server=_Login(self.server.keys, self.server.shell))
         transport.join()
 
 
 class _Login(paramiko.ServerInterface):
     """Accepts the given SSH keys and runs one command at a time."""
 
-    def __init__(self, keys: Collection[str], machine: Record) -> None:
-        self._keys, self._machine = keys, machine
+    def __init__(self, keys: Collection[str], shell: _Shell) -> None:
+        self._keys, self._shell = keys, shell
 
     def get_allowed_auths(self, username: str) -> str:
         return "publickey"
@@ -100,17 +114,19 @@ class _Login(paramiko.ServerInterface):
         return OPEN_SUCCEEDED
 
     def check_channel_exec_request(self, channel: paramiko.Channel, command: bytes) -> bool:
-        threading.Thread(target=_answer, args=(self._machine, channel), daemon=True).start()
+        threading.Thread(target=_answer, args=(self._shell, channel), daemon=True).start()
         return True
 
 
-def run(script: str, machine: Record) -> tuple[str, int]:
+def run(script: str, machine: Record, hostname: str = _HOSTNAME) -> tuple[str, int]:
     """
     Emulate a script, and return its output and exit status.
 
-    Only one script is supported: it optionally registers a schematic, then writes an Image Factory
-    image to the disk.
+    Only one script is supported: it optionally checks the hostname and registers a schematic, then
+    writes an Image Factory image to the disk.
     """
+    if (check := _HOST_CHECK.match(script)) and check[1] != hostname:
+        return "", int(check[2])
     if schematic := _SCHEMATIC.search(script):
         _SCHEMATICS.add(_id_of(schematic[1]))
     image = _IMAGE.search(script)
@@ -118,7 +134,9 @@ def run(script: str, machine: Record) -> tuple[str, int]:
         return "bash: command not found", 127
     if image[1] not in _SCHEMATICS or image[2].endswith(MISSING):
         return "curl: (22) The requested URL returned error: 404", 22
-    machine["disk"] = {"os": "talos", "talos_version": image[2], "schematic": image[1]}
+    # A system that runs from the disk keeps writing to it, which ruins the image without an error.
+    if hostname == _HOSTNAME:
+        machine["disk"] = {"os": "talos", "talos_version": image[2], "schematic": image[1]}
     return "", 0
 
 
@@ -135,8 +153,8 @@ def _id_of(schematic: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()
 
 
-def _answer(machine: Record, channel: paramiko.Channel) -> None:
-    said, code = run(channel.makefile("rb").read().decode(), machine)
+def _answer(shell: _Shell, channel: paramiko.Channel) -> None:
+    said, code = shell(channel.makefile("rb").read().decode())
     channel.sendall_stderr(said.encode())
     channel.send_exit_status(code)
     channel.close()

@@ -9,7 +9,7 @@ from lab.hetzner import catalog, firewalls, placement_groups, primary_ips, stock
 from lab.hetzner.actions import now
 from lab.hetzner.api import Call, Reply, Route
 from lab.hetzner.bodies import HOSTNAME, Body
-from lab.hetzner.errors import invalid_field, limit_exceeded, refused
+from lab.hetzner.errors import invalid_field, limit_exceeded, refused, unsupported_location
 from lab.hetzner.image_seed import system_of
 from lab.hetzner.machines import INITIALIZING
 from lab.hetzner.server_attach import attach
@@ -69,7 +69,7 @@ def _place(body: Body, kind: Record, ips: dict[str, Record]) -> str:
     if place is None:
         raise invalid_field("location", f"location {wanted} not found")
     if place["name"] not in sold:
-        raise invalid_field("location", "unsupported location for server type")
+        raise unsupported_location()
     if not sold[place["name"]]:
         message = f"server type {kind['name']} is not available in {place['name']}"
         raise refused("resource_unavailable", message, 412)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from lab.hetzner import catalog
 from lab.hetzner.actions import ActionFailed
-from lab.hetzner.errors import ApiError, limit_exceeded
+from lab.hetzner.errors import ApiError, limit_exceeded, unsupported_location
 from lab.hetzner.faults import Fault
 from lab.hetzner.project import Project
 from lab.hetzner.store import Record
@@ -26,13 +26,15 @@ def listed(project: Project, kind: Record) -> Record:
 
 
 def require_stock(project: Project, server_type: str, location: str) -> None:
-    """Raise `resource_unavailable` if no server can get this type in this location."""
+    """Raise one of Hetzner's refusals if no server can get this type in this location."""
     message = "server location is currently out of stock"
     if _is_sold_out(project, server_type, location):
         raise ApiError(412, "resource_unavailable", message)
     if fault := _take(project, "no_stock", server_type, location):
         code = fault.code or "resource_unavailable"
         raise ApiError(fault.status or 412, code, fault.message or message)
+    if _take(project, "unsupported_location", server_type, location):
+        raise unsupported_location()
 
 
 def late_refusal(project: Project, server_type: str, location: str) -> ActionFailed | None:

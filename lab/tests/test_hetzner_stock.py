@@ -47,6 +47,19 @@ def test_the_flag_can_be_wrong_in_both_directions(cloud: Client, root: str) -> N
     assert refusal(new_server, cloud, "c", location=Location("fsn1")) == "resource_unavailable"
 
 
+def test_a_listed_type_is_refused_as_unsupported(cloud: Client, root: str) -> None:
+    plan(root, "unsupported_location", server_type="cx33", location="nbg1")
+    assert "nbg1" in listed_in(cloud, "cx33")
+    new_server(cloud, "a", location=Location("fsn1"))
+    order = {"name": "b", "server_type": "cx33", "image": "debian-13", "location": "nbg1"}
+
+    status, answer, _ = ask("POST", f"{root}/v1/servers", order)
+
+    assert (status, answer["error"]["code"]) == (422, "invalid_input")
+    assert answer["error"]["message"] == "unsupported location for server type"
+    new_server(cloud, "b")
+
+
 def test_an_accepted_order_vanishes_with_its_addresses(cloud: Client, root: str) -> None:
     plan(root, "order_vanishes", server_type="cx33")
     with pytest.raises(ActionFailedException):
