@@ -147,14 +147,13 @@ class Catalogue:
         Return the server types that a new server in `location` can get, in order of preference.
 
         These are `server_type` and the fallback types with at least as much memory, if Hetzner
-        offers them there. Types that are listed as sold out come last.
+        offers them there. The stock list has no say, because it is often wrong.
         """
-        found = [
+        return [
             one
             for one in dict.fromkeys((server_type, *fallback_types))
             if self.can_stand_in(one, server_type) and self.is_offered(one, location)
         ]
-        return sorted(found, key=lambda one: not self.is_available(one, location))
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -9,7 +9,8 @@ import paramiko
 from hcloud.servers import BoundServer
 
 from oxide_components.common.process.failed_requests import failed_request
-from oxide_components.common.process.progress import comes_true, wait_until
+from oxide_components.common.process.progress import WaitTimeoutError, comes_true, wait_until
+from oxide_components.errors import OxideError
 
 RESCUE_PORT: Final = int(os.environ.get("OXIDE_RESCUE_PORT", "22"))
 """
@@ -24,6 +25,20 @@ _WRITE_TIMEOUT = 900.0
 """The timeout in seconds for downloading and writing the image."""
 
 _ERRORS: Final = (OSError, EOFError, paramiko.SSHException)
+
+_OTHER_SYSTEM: Final = 113
+"""The exit status of `_HOST_CHECK`. Neither bash nor curl uses it."""
+
+_HOST_CHECK: Final = f'[ "$(hostname)" = rescue ] || exit {_OTHER_SYSTEM}\n'
+"""Ends a script on a server that has booted from its disk, although rescue was enabled."""
+
+
+class NoRescueSystemError(OxideError):
+    """The server did not come up in the rescue system, so the script has not run."""
+
+
+class SilentServerError(NoRescueSystemError, WaitTimeoutError):
+    """The server accepted no SSH connection."""
 
 
 def run_script(
@@ -61,16 +76,10 @@ def run_script(
                 return failed_request(f"{address}: {str(error) or type(error).__name__}")
             return None
 
-        wait_until(
-            "the rescue system",
-            urn,
-            _BOOT_TIMEOUT,
-            reason_to_wait,
-            hint=lambda: (
-                f"; allow outbound connections to port {RESCUE_PORT} from this machine, or set "
-                "talos.image"
-            ),
-        )
+        try:
+            wait_until("the rescue system", urn, _BOOT_TIMEOUT, reason_to_wait)
+        except WaitTimeoutError as error:
+            raise SilentServerError(str(error)) from None
         when_it_answers()
         return _failure(ssh, script)
 
@@ -80,7 +89,7 @@ def _failure(ssh: paramiko.SSHClient, script: str) -> str | None:
         if transport := ssh.get_transport():
             transport.set_keepalive(15)
         stdin, stdout, stderr = ssh.exec_command("bash -euo pipefail -s")
-        stdin.write(script)
+        stdin.write(_HOST_CHECK + script)
         stdin.channel.shutdown_write()
         if not comes_true(stdout.channel.exit_status_ready, _WRITE_TIMEOUT):
             return f"not finished after {_WRITE_TIMEOUT:.0f} s"
@@ -88,5 +97,7 @@ def _failure(ssh: paramiko.SSHClient, script: str) -> str | None:
         code = stdout.channel.recv_exit_status()
     except _ERRORS as error:
         return str(error)
+    if code == _OTHER_SYSTEM:
+        raise NoRescueSystemError("the server booted its base image instead of the rescue system")
     # Keep several lines: each command of the pipeline may have printed an error.
     return None if code == 0 else "; ".join(said[-3:]) or f"exit {code}"

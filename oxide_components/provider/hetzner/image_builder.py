@@ -6,8 +6,9 @@ its own disk. The snapshot is then taken of that disk.
 """
 
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from functools import partial
+from math import inf
 from typing import Any, Final
 
 from hcloud import APIException, Client
@@ -28,9 +29,15 @@ from oxide_components.clients.hetzner.client import ERRORS, by_id
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.hetzner_limits import ZONES
 from oxide_components.common.facts.image_factory import SCHEMATICS, disk_image, schematic_of
-from oxide_components.common.process.progress import log_progress, log_warning
+from oxide_components.common.process.progress import (
+    log_info,
+    log_progress,
+    log_warning,
+    stop_if_interrupted,
+)
 from oxide_components.engine.properties import Properties, record
 from oxide_components.errors import OxideError
+from oxide_components.settings.catalogue import catalogue_of
 
 from .ownership import with_uid_label
 from .project import Project
@@ -39,11 +46,8 @@ from .temporary_servers import LIMIT_EXCEEDED, delete_all, is_delivered, order, 
 _SNAPSHOT_TIMEOUT = 1200.0
 """The timeout in seconds for Hetzner to create the snapshot."""
 
-_OFFERS = 5
-"""
-Limits the combinations of server type and location that are tried for the temporary server. It
-applies separately inside and outside the network zone, and to listed and sold-out offers.
-"""
+_SMALL_DISK = 80
+"""The disk size in GB of the default server type, on which a snapshot should be able to boot."""
 
 _MIN_MEMORY = 2
 """
@@ -251,7 +255,31 @@ def _remove_helpers(
 
 
 def _create(hetzner: Client, source: TalosSource, location: str) -> BoundImage:
+    """Build the snapshot, with a second builder if the first does not reach the rescue system."""
     # Import late: paramiko is slow to import, and most runs build no image.
+    from oxide_components.clients.hetzner import rescue_system
+
+    try:
+        return _build(hetzner, source, location)
+    except rescue_system.NoRescueSystemError as error:
+        log_info(source.urn, f"{source.name}: {error}. Trying again with a new temporary server")
+        was_silent = isinstance(error, rescue_system.SilentServerError)
+    try:
+        return _build(hetzner, source, location)
+    except rescue_system.NoRescueSystemError as error:
+        fix = "Run `pulumi up` again later"
+        if was_silent and isinstance(error, rescue_system.SilentServerError):
+            fix = (
+                f"Check that this machine may connect to port {rescue_system.RESCUE_PORT} and run "
+                "`pulumi up` again"
+            )
+        raise OxideError(
+            f"no Talos image for {source.architecture}: the second temporary server failed too "
+            f"({error}). {fix}, or set talos.image to your own snapshot"
+        ) from None
+
+
+def _build(hetzner: Client, source: TalosSource, location: str) -> BoundImage:
     import paramiko
 
     source.tell("starting a temporary server")
@@ -291,6 +319,7 @@ def _small_server(
     """Create the temporary server that builds the snapshot, powered off, and return it."""
 
     def delivered(server_type: str, at: str) -> BoundServer | None:
+        stop_if_interrupted("ordering a temporary server")
         try:
             created = order(hetzner, source.name, server_type, at, source.labels, [key])
         except APIException as error:
@@ -312,30 +341,34 @@ def _small_server(
         if server:
             return server
     raise OxideError(
-        f"no Talos image for {source.architecture}: Hetzner has no small server of that "
-        "architecture right now; try again later, or set talos.image to your own snapshot"
+        f"no Talos image for {source.architecture}: Hetzner refused every server type of that "
+        "architecture; try again later, or set talos.image to your own snapshot"
     )
 
 
-def _offers(hetzner: Client, architecture: str, location: str) -> Iterator[tuple[str, str]]:
+def _offers(hetzner: Client, architecture: str, location: str) -> list[tuple[str, str]]:
     """
-    Yield the server types and locations to try for the builder: first in the network zone of
-    `location`, and there first those that Hetzner lists as available.
+    Return the server types and locations to try for the builder. A refused order is free.
 
-    Smaller disks come first, because a snapshot boots only on servers whose disk is at least as
+    Small disks come first, because a snapshot boots only on servers whose disk is at least as
     large as the disk that it was taken from.
     """
-    groups: dict[tuple[bool, bool], list[tuple[int, bool, float, str, str]]] = {}
-    for kind in hetzner.server_types.get_all():
+    server_types = hetzner.server_types.get_all()
+    prices = catalogue_of(server_types).prices
+    ranks = {}
+    for kind in server_types:
         fits = kind.architecture == architecture and kind.memory >= _MIN_MEMORY
         for offer in kind.locations or ():
             if fits and not offer.deprecation:
                 at = offer.location.name
-                group = ZONES.get(at) != ZONES.get(location), offer.available is False
-                rank = kind.disk, at != location, kind.memory, kind.name, at
-                groups.setdefault(group, []).append(rank)
-    for group in sorted(groups):
-        yield from ((name, at) for *_, name, at in sorted(groups[group])[:_OFFERS])
+                ranks[kind.name, at] = (
+                    max(kind.disk, _SMALL_DISK),
+                    ZONES.get(at) != ZONES.get(location),
+                    kind.disk,
+                    at != location,
+                    prices.get((kind.name, at), inf),
+                )
+    return sorted(ranks, key=lambda offer: ranks[offer])
 
 
 def _write(server: BoundServer, private_key: Any, source: TalosSource) -> None:

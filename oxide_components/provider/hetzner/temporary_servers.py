@@ -24,11 +24,22 @@ LIMIT_EXCEEDED: Final = "resource_limit_exceeded"
 
 _NO_STOCK: Final = ("resource_unavailable", "placement_error")
 
+_UNSUPPORTED_LOCATION: Final = "unsupported location for server type"
+"""Hetzner also gives this answer for types that it lists and prices. It has no code of its own."""
+
 _BASE: Final = "debian-13"
-"""
-The OS image of temporary servers. Hetzner requires an image to create a server, but this one is
-never booted.
-"""
+"""The OS image of temporary servers. Hetzner requires one, although Oxide does not use it."""
+
+
+def is_out_of_stock(error: APIException | ActionFailedException) -> bool:
+    """Return whether Hetzner refused an order because the location cannot supply the type."""
+    if isinstance(error, ActionFailedException):
+        answer = error.action.error or {}
+    else:
+        answer = {"code": error.code, "message": error.message}
+    if answer.get("code") == "invalid_input":
+        return _UNSUPPORTED_LOCATION in str(answer.get("message")).lower()
+    return answer.get("code") in _NO_STOCK
 
 
 def order(
@@ -58,7 +69,7 @@ def order(
             public_net=ServerCreatePublicNetwork(enable_ipv4=public, enable_ipv6=public),
         )
     except APIException as error:
-        if error.code not in _NO_STOCK:
+        if not is_out_of_stock(error):
             raise
         return None
 
@@ -73,7 +84,7 @@ def is_delivered(created: CreateServerResponse, urn: str | None) -> bool:
         wait_for_action(created.action, f"the server {created.server.name}", urn)
     except ActionFailedException as error:
         delete_all([created.server], ACTION_TIMEOUT)
-        if (error.action.error or {}).get("code") not in _NO_STOCK:
+        if not is_out_of_stock(error):
             raise
         return False
     return True

@@ -1,29 +1,86 @@
-"""The image builder on the Hetzner emulator."""
+"""Builders that do not reach the rescue system, over SSH to the emulated Hetzner."""
+
+import socket
+import subprocess
+from collections.abc import Iterator
 
 import pytest
-from hcloud import Client
 
-from oxide_components.provider.hetzner import image_builder
-from tests.support.hetzner_fixtures import cloud, root
-from tests.support.hetzner_steps import finish, new_server
+from lab.hetzner.settings import Settings
+from lab.hetzner.testing import TOKEN, running
+from oxide_components.clients.hetzner import rescue_system
+from oxide_components.clients.hetzner.account import Account
+from oxide_components.provider.hetzner.image_resource import TalosImage
+from tests.support.by_text import this_run
+from tests.support.engine import Engine, FailedError
 
-__all__ = ["cloud", "root"]
+from .test_image_resource import WANTED
+from .test_server_types import Hetzner
+
+BASE_IMAGE = "rescue_boots_base_image"
+SILENT = "rescue_never_answers"
+EMPTY_SCHEMATIC = "376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba"
+IMAGE = {**WANTED, "schematic_id": EMPTY_SCHEMATIC}
 
 
-def test_a_snapshot_that_an_earlier_run_has_made_is_used(
-    cloud: Client, monkeypatch: pytest.MonkeyPatch
+@pytest.fixture
+def hetzner(monkeypatch: pytest.MonkeyPatch) -> Iterator[Hetzner]:
+    with socket.create_server(("127.0.0.1", 0)) as reserved:
+        port = reserved.getsockname()[1]
+        monkeypatch.setattr(rescue_system, "RESCUE_PORT", port)
+        monkeypatch.setattr(rescue_system, "_BOOT_TIMEOUT", 0)
+        with running(Settings(token=TOKEN, action_seconds=0, rescue_port=port)) as url:
+            this_run().account = Account(token=TOKEN, endpoint=f"{url}/v1")
+            project = Hetzner(url)
+            yield project
+            assert project.names() == project.client.ssh_keys.get_all() == []
+
+
+def _snapshots(hetzner: Hetzner) -> int:
+    return len(hetzner.client.images.get_all(label_selector="cluster=demo"))
+
+
+@pytest.mark.parametrize("fault", [BASE_IMAGE, SILENT])
+def test_a_second_builder_writes_the_image(hetzner: Hetzner, fault: str) -> None:
+    hetzner.plan({"kind": fault})
+
+    Engine(TalosImage).up(IMAGE)
+
+    assert (hetzner.orders(), _snapshots(hetzner)) == (2, 1)
+
+
+@pytest.mark.parametrize(
+    ("faults", "message"),
+    [
+        ([BASE_IMAGE, BASE_IMAGE], "booted its base image.*again later"),
+        ([SILENT, BASE_IMAGE], "again later"),
+        ([SILENT, SILENT], "may connect to port"),
+    ],
+)
+def test_there_is_no_third_builder(hetzner: Hetzner, faults: list[str], message: str) -> None:
+    for fault in faults:
+        hetzner.plan({"kind": fault})
+
+    with pytest.raises(FailedError, match=message):
+        Engine(TalosImage).up(IMAGE)
+    assert (hetzner.orders(), _snapshots(hetzner)) == (2, 0)
+
+
+def test_a_failed_download_gets_no_second_builder(hetzner: Hetzner) -> None:
+    with pytest.raises(FailedError, match="404"):
+        Engine(TalosImage).up({**IMAGE, "talos_version": "v1.14.99"})
+    assert hetzner.orders() == 1
+
+
+@pytest.mark.parametrize(
+    ("hostname", "status", "output"), [("rescue", 0, "written\n"), ("rescue-x86", 113, "")]
+)
+def test_bash_runs_the_script_only_in_the_rescue_system(
+    hostname: str, status: int, output: str
 ) -> None:
-    source = image_builder.TalosSource(
-        cluster_name="demo",
-        architecture="x86",
-        talos_version="v1.14.8",
-        schematic_id="0" * 64,
-        extensions=(),
-    )
-    made = new_server(cloud, "helper").create_image("made", "snapshot", source.labels)
-    finish(made.action)
-    for name in ("client", "cleanup_client"):
-        monkeypatch.setattr(image_builder, name, lambda *_: cloud)
+    script = f"hostname() {{ echo {hostname}; }}\n{rescue_system._HOST_CHECK}echo written"
+    command = ["bash", "-euo", "pipefail", "-s"]
 
-    assert image_builder.talos_snapshot(source, "fsn1", None) == str(made.image.id)
-    assert [server.name for server in cloud.servers.get_all()] == ["helper"]
+    done = subprocess.run(command, input=script, capture_output=True, text=True, check=False)
+
+    assert (done.returncode, done.stdout) == (status, output)

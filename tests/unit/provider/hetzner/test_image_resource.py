@@ -145,7 +145,9 @@ def _build(
     ("fault", "server_type"),
     [
         ({"kind": "listed_unavailable"}, "cax11"),
-        ({"kind": "listed_unavailable", "server_type": "cax11"}, "cax21"),
+        ({"kind": "listed_unavailable", "server_type": "cax11"}, "cax11"),
+        ({"kind": "unsupported_location", "server_type": "cax11", "count": 0}, "cax21"),
+        ({"kind": "no_stock", "server_type": "cax11,cax21", "count": 0}, "cax31"),
         ({"kind": "order_vanishes", "server_type": "cax11", "count": 0}, "cax21"),
         ({"kind": "action_fails", "path": "^/servers$"}, "cax11"),
     ],
@@ -232,6 +234,11 @@ def test_ctrl_c_ends_the_wait_for_any_action_within_two_minutes(
 def test_a_full_project_is_named_with_its_fix(monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(FailedError, match=r"one more server .* request a higher limit"):
         _build(monkeypatch, {"kind": "limit", "servers": 0})
+
+
+def test_the_builder_orders_the_cheapest_small_type_first(monkeypatch: pytest.MonkeyPatch) -> None:
+    listed = {"kind": "listed_unavailable", "server_type": "cx*"}
+    assert _build(monkeypatch, listed, "x86") == ("cx23", [])
 
 
 def test_the_builder_skips_types_with_1_gb(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -81,6 +81,7 @@ def _chosen(wanted: dict[str, Any] = WANTED) -> list[str]:
 
 
 CX33 = {"server_type": "cx33", "count": 0}
+UNSUPPORTED = {"code": "invalid_input", "message": "unsupported location for server type"}
 CPX32 = {"server_type": "cpx32", "count": 0}
 
 
@@ -90,7 +91,10 @@ CPX32 = {"server_type": "cpx32", "count": 0}
         ([{"kind": "sold_out", **CX33, "stock": 2}], ["cx33", "cx33", "cpx32"]),
         ([{"kind": "no_stock", **CX33}], ["cpx32"] * 3),
         ([{"kind": "order_vanishes", **CX33, "count": 1}], ["cpx32", "cx33", "cx33"]),
-        ([{"kind": "listed_unavailable", **CX33}], ["cpx32"] * 3),
+        ([{"kind": "listed_unavailable", **CX33}], ["cx33"] * 3),
+        ([{"kind": "unsupported_location", **CX33}], ["cpx32"] * 3),
+        ([{"kind": "order_vanishes", **CX33, **UNSUPPORTED}], ["cpx32"] * 3),
+        ([{"kind": "no_stock", **CX33}, {"kind": "listed_unavailable", **CPX32}], ["cpx32"] * 3),
         ([{"kind": "sold_out", **CX33}, {"kind": "no_stock", **CPX32}], ["ccx13"] * 3),
         # Each flag is wrong.
         (
@@ -114,6 +118,15 @@ def test_each_node_gets_the_first_type_that_hetzner_delivers(
 
     assert _chosen() == chosen
     assert hetzner.names() == []
+
+
+def test_other_invalid_input_is_no_reason_for_a_fallback_type(hetzner: Hetzner) -> None:
+    answer = {"status": 422, "code": "invalid_input", "message": "unsupported image"}
+    hetzner.plan({"kind": "error", "method": "POST", "path": "^/servers$", **answer})
+
+    with pytest.raises(OxideError, match="unsupported image"):
+        _chosen()
+    assert (hetzner.orders(), hetzner.names()) == (1, [])
 
 
 def test_only_a_node_without_a_server_causes_an_update_and_an_order(hetzner: Hetzner) -> None:
