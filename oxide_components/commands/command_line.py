@@ -68,7 +68,7 @@ def _new(add: _Add) -> None:
     new = add(
         "new",
         "create a project, or update Oxide in one",
-        "Asks for the Hetzner token, the node counts and the server types, and installs the "
+        "Asks for the Hetzner token, the location and the node counts, and installs the "
         "project. Creates nothing at Hetzner. Passes other flags to `pulumi new`.",
         stack=False,
     )

@@ -20,7 +20,7 @@ _PACKAGES: Final = Path(__file__).parents[2]
 
 
 def version_with_commit() -> str:
-    """Return the version for people to read. Only a build from Git has a commit."""
+    """Return the human-readable version. Only a build from Git has a commit."""
     for metadata in _PACKAGES.glob(f"oxide_components-{VERSION}+*.g*.dist-info"):
         return f"{VERSION} (commit {metadata.stem.rpartition('.g')[2]})"
     return VERSION

@@ -23,19 +23,26 @@ import yaml
 from lab import api
 from lab.instance import Lab
 from oxide_components.commands.manual import contents, look_up, pages
+from oxide_components.commands.new.config_paths import set_path
+from oxide_components.commands.new.stack_file import COMMENTS
 from oxide_components.engine.oxide_version import VERSION
 from tests.support import ROOT
 from tests.support.documented_commands import documented
-from tests.support.soak import only_in_soak
+from tests.support.released import LAST, WHEELS
+from tests.support.soak import SOAK, only_in_soak
 from tests.support.stack_files import flagged
 
 from .addons import deploy_web
-from .packages import copied_package, git, git_repository, git_server, uv, wheel_of_checkout
+from .node_events import of_stack
+from .packages import copied_package, git, git_repository, git_server, uv
 from .stacks import Stack, ready_rows, typed
 
 _, _, _SECTION = (ROOT / "README.md").read_text().partition("\n## A cluster at Hetzner\n")
 NEW, *OTHERS = re.findall(r"^    (\S.*)$", _SECTION.partition("\n## ")[0], re.MULTILINE)
 """README's commands."""
+
+NODES = 5 if SOAK else 2
+COST = "44.95 to 179.95 EUR" if SOAK else "17.98 to 71.98 EUR"
 
 
 def _without_gnu_tools(folder: Path) -> str:
@@ -110,6 +117,11 @@ def _at_terminal(lab: Lab, folder: Path, script: str, answers: list[tuple[str, s
     return screen.replace("\r", "")
 
 
+def _answers(lab: Lab, control_planes: str, workers: str) -> list[tuple[str, str]]:
+    counts = [("Control planes", control_planes), ("Workers", workers)]
+    return [("token", lab.token), ("Location", "fsn1"), *counts, ("Fallback type", "cpx32")]
+
+
 def _create_cluster(lab: Lab, project: Path) -> str:
     """Type README's other commands, and return their output."""
     charts = ROOT / "lab" / "charts"
@@ -154,22 +166,30 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="module")
-def screen(lab: Lab, folder: Path) -> str:
+def built(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Oxide's wheel. uv builds the sdist, and then the wheel from it."""
+    folder = tmp_path_factory.mktemp("built")
+    uv("build", "--out-dir", folder, copied_package(folder / "source"))
+    return next(folder.glob("*.whl"))
+
+
+@pytest.fixture(scope="module")
+def screen(lab: Lab, folder: Path, built: Path) -> str:
     """`oxide new` from a wheel that is then deleted, in a new account with cx and cax sold out."""
     api.plan_fault(lab, {"kind": "sold_out", "server_type": "cx*,cax*"})
-    api.plan_fault(lab, {"kind": "limit", "servers": 5})
-    wheel = wheel_of_checkout(folder.parent / "download")
-    answers = [("token", lab.token), ("Control planes", ""), ("Workers", ""), ("to keep it", "")]
+    api.plan_fault(lab, {"kind": "limit", "servers": NODES})
+    wheel = Path(shutil.copy(built, folder.parent))
+    answers = _answers(lab, "", "") if SOAK else _answers(lab, "1", "1")
     screen = _at_terminal(lab, folder, _from(wheel), answers)
-    shutil.rmtree(wheel.parent)
+    wheel.unlink()
     return screen
 
 
 @pytest.fixture(scope="module")
 def project(lab: Lab, folder: Path, screen: str) -> Stack:
     said = _create_cluster(lab, folder / "prod")
-    assert ready_rows(said) == 5
-    assert "Monthly cost of the cluster: 44.95 to 179.95 EUR" in said
+    assert ready_rows(said) == NODES
+    assert f"Monthly cost of the cluster: {COST}" in said
     return Stack(lab, folder / "prod", "prod")
 
 
@@ -179,8 +199,8 @@ def test_the_screen_has_questions_then_one_line_of_progress_then_readmes_command
     own = screen[screen.index("Hetzner API token") :]
     questions, progress, steps = re.split(r"(?m)^(Installing .*)$", own)
 
-    assert re.search(r"cpx32 +4 +8 GB +35.49 +177.45", questions), screen
-    assert "will cost 44.95 to 179.95 EUR" in questions
+    assert re.search(rf"cpx32 +4 +8 GB +35.49 +{NODES * 35.49:.2f}", questions), screen
+    assert f"will cost {COST}" in questions
     assert re.fullmatch(r".*\.\.\. done in \d+ s\.", progress)
     commands = [line.partition("#")[0].strip() for line in steps.splitlines() if line[:1] == " "]
     assert commands == ["cd prod", *(line.partition("#")[0].strip() for line in OTHERS)]
@@ -189,8 +209,9 @@ def test_the_screen_has_questions_then_one_line_of_progress_then_readmes_command
     assert lab.token not in screen
 
 
-def test_the_nodes_have_the_type_that_the_user_has_chosen(project: Stack) -> None:
-    assert [one.server_type.name for one in project.cloud.servers.get_all()] == ["cpx32"] * 5
+def test_the_nodes_have_the_type_and_location_that_the_user_has_chosen(project: Stack) -> None:
+    assert [one.server_type.name for one in project.cloud.servers.get_all()] == ["cpx32"] * NODES
+    assert {one.location.name for one in project.cloud.servers.get_all()} == {"fsn1"}
 
 
 def test_it_has_the_secure_settings(project: Stack) -> None:
@@ -233,7 +254,7 @@ def test_oxide_docs_prints_the_section_that_an_error_of_a_second_stack_cites(
     assert project.oxide("docs").stdout == contents()
 
 
-def test_the_stack_file_stays_valid_and_keeps_its_schema_when_pulumi_edits_it(
+def test_the_stack_file_stays_valid_and_keeps_its_comments_when_pulumi_edits_it(
     project: Stack,
 ) -> None:
     file = project.project / "Pulumi.prod.yaml"
@@ -255,11 +276,29 @@ def test_the_stack_file_stays_valid_and_keeps_its_schema_when_pulumi_edits_it(
         ):
             project.ok("config", *shlex.split(command))
             assert problems() == [], command
+            explained = re.findall(r"  # (.+)\n  prod:(\w+):", file.read_text())
+            kept = [(text, key) for key, text in COMMENTS.items() if command != f"rm {key}"]
+            assert explained == kept, command
         project.set("wokers", 4)
         (problem,) = problems()
         assert "'prod:wokers'" in problem
     finally:
         file.write_text(original)
+
+
+def test_validation_sees_the_values_that_pulumi_stores(project: Stack, tmp_path: Path) -> None:
+    texts = ["true", "True", "1", "-1", "+1", "0", "010", "1.20", "1e3", "", "a=b", "{}", "null"]
+    values = {f"x:list[{index}]": text for index, text in enumerate(texts)}
+    values |= {"x:top": "1", 'x:map["a.b:c"][0].d': "1", r'x:map["e\"f"]': "g", "x:map.0": "h"}
+    predicted: dict[str, object] = {}
+    for path, text in values.items():
+        set_path(predicted, path, text)
+    file = tmp_path / "config.yaml"
+
+    flags = (f"--plaintext={path}={text}" for path, text in values.items())
+    project.ok("config", "set-all", "--path", f"--config-file={file}", *flags)
+
+    assert yaml.safe_load(file.read_text())["config"] == predicted
 
 
 def test_the_documented_commands_that_need_no_stack(project: Stack) -> None:
@@ -289,6 +328,7 @@ def test_a_fresh_clone_needs_no_wheel_file_and_no_usable_python3(
     assert project.lab.token.encode() not in _committed(project.project)
 
 
+@only_in_soak
 @pytest.mark.parametrize("layout", ["workspace", "activated"])
 def test_it_runs_with_an_environment_elsewhere(
     project: Stack, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, layout: str
@@ -338,10 +378,8 @@ def test_bin_new_replaces_oxide_alone(project: Stack, without_downloads: str) ->
     assert project.up().changes == {"updated": 1}
 
 
-def test_a_fresh_clone_destroys_it_with_what_pods_have_ordered(
-    project: Stack, tmp_path: Path
-) -> None:
-    _fresh_clone(project, tmp_path).destroy()
+def test_a_destroy_includes_what_pods_have_ordered(project: Stack, tmp_path: Path) -> None:
+    (_fresh_clone(project, tmp_path) if SOAK else project).destroy()
 
     assert project.cloud.servers.get_all(label_selector="cluster=prod") == []
     assert project.cloud.load_balancers.get_all() == project.cloud.ssh_keys.get_all() == []
@@ -382,7 +420,7 @@ def test_a_project_from_a_git_url_depends_on_its_commit(
     api.plan_fault(lab, {"kind": "sold_out", "server_type": "cx*,cax*"})
     (source, url), folder = repository, _folder(tmp_path_factory)
     script = _from(f"git+{url.replace('//', '//me:s3cret@')}", "small")
-    answers = [("token", lab.token), ("Control planes", "1"), ("Workers", "0"), ("to keep it", "")]
+    answers = _answers(lab, "1", "0")
     passphrase = Path(lab.env()["PULUMI_CONFIG_PASSPHRASE_FILE"]).read_text().strip()
     answers = [("New passphrase", passphrase), ("again", passphrase), *answers]
     _at_terminal(lab, folder, f"unset PULUMI_CONFIG_PASSPHRASE_FILE\n{script}", answers)
@@ -423,17 +461,75 @@ def test_the_commands_that_generate_only_prints_finish_the_project(
     assert stack.ok("config", "get", "hcloud:token").text.strip() == lab.token
 
 
-def test_a_wheel_from_the_sdist_has_the_whole_manual(tmp_path: Path) -> None:
-    # uv builds the sdist, and then the wheel from it.
-    uv("build", "--out-dir", tmp_path, copied_package(tmp_path / "source"))
+@only_in_soak
+def test_a_project_with_secrets_and_an_older_talos_passes_its_first_preview(
+    lab: Lab, built: Path, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    folder = _folder(tmp_path_factory)
+    patch = "machine: {env: {PASSWORD: s3cret}}"
+    settings = {
+        "adminCidrs[0]": "127.0.0.0/8",
+        "talosVersion": "v1.13.9",
+        "addons.csi": "false",
+        "addons.cloudController": "false",
+        "cilium.chart": ROOT / "lab" / "charts" / "cilium",
+        "talos.patches.all[0]": patch,
+        "talos.patches.all[1]": "machine: {env: {A: b}}",
+    }
+    flags = shlex.join(f"-c{key}={value}" for key, value in settings.items())
+    script = _from(built, "older").replace(" new ", f" new {flags} ")
 
-    with zipfile.ZipFile(next(tmp_path.glob("*.whl"))) as wheel:
+    done = typed(lab, folder, f"{script} && pulumi preview")
+
+    assert done.returncode == 0, done.stdout
+    stack = Stack(lab, folder / "older", "older")
+    assert "s3cret" not in done.stdout + (stack.project / "Pulumi.older.yaml").read_text()
+    assert stack.ok("config", "get", "--path", "talos.patches.all[0]").text.strip() == patch
+
+
+@only_in_soak
+def test_a_project_of_the_last_release_works_before_and_after_an_update_of_its_files(
+    lab: Lab, built: Path, repository: tuple[Path, str], tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    api.clear_faults(lab)
+    source, url = repository
+    folder = _folder(tmp_path_factory)
+    stack = Stack(lab, folder / "earlier", "earlier")
+    flags = f"-c controlPlanes=1 -c workers=0 -c hcloud:token={lab.token}"
+    done = typed(lab, folder, _from(WHEELS[LAST], stack.name).replace(" new ", f" new {flags} "))
+    assert done.returncode == 0, done.stdout
+    assert ready_rows(_create_cluster(lab, stack.project)) == 1
+    assert stack.oxide("--version").stdout == f"oxide {LAST}\n"
+    servers = [server.id for server in stack.cloud.servers.get_all()]
+    restarts = of_stack(stack, "upgrade-begin", "reboot-begin")
+    settings = (stack.project / "Pulumi.earlier.yaml").read_text()
+    commit = git(source, "rev-parse", "HEAD")[:8]
+
+    for update, version in {
+        f"cd earlier && uv add {built}": VERSION,
+        _from(f"git+{url}", stack.name): f"{VERSION} (commit {commit})",
+    }.items():
+        done = typed(lab, folder, f"{update} && pulumi install && pulumi up && bin/oxide status")
+
+        assert done.returncode == 0, done.stdout
+        assert stack.oxide("--version").stdout == f"oxide {version}\n"
+        assert stack.planned() == {}
+        assert [server.id for server in stack.cloud.servers.get_all()] == servers
+        assert of_stack(stack, "upgrade-begin", "reboot-begin") == restarts
+    assert (stack.project / "Pulumi.earlier.yaml").read_text() == settings
+    for script in (ROOT / "template" / "bin").iterdir():
+        assert (stack.project / "bin" / script.name).read_text() == script.read_text()
+    stack.destroy()
+
+
+def test_a_wheel_from_the_sdist_has_the_whole_manual(built: Path) -> None:
+    with zipfile.ZipFile(built) as wheel:
         files = {name: wheel.read(name).decode() for name in wheel.namelist() if "/pages/" in name}
     assert {name.partition("/pages/")[2]: text for name, text in files.items()} == pages()
 
 
-def test_the_links_of_the_description_for_pypi_are_absolute(tmp_path: Path) -> None:
-    with zipfile.ZipFile(wheel_of_checkout(tmp_path)) as wheel:
+def test_the_links_of_the_description_for_pypi_are_absolute(built: Path) -> None:
+    with zipfile.ZipFile(built) as wheel:
         (name,) = (one for one in wheel.namelist() if one.endswith("/METADATA"))
         links = re.findall(r"\]\((.*?)\)", wheel.read(name).decode())
 

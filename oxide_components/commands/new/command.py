@@ -8,20 +8,22 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import chdir, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from oxide_components.commands.state.stack import PulumiCli, PulumiError
-from oxide_components.errors import OxideError, without_credentials
+from oxide_components.errors import OxideError, set_command, without_credentials
+from oxide_components.settings.parsing.unknown_keys import TOKEN
 
-from . import dependency, questions
+from . import dependency, dialogue
+from .arguments import check_names, config_values
 from .ci_files import add_ci_files, update_renovate
+from .draft import Draft
 from .editor_schema import add_schema, update_schema
-from .first_settings import first_settings
 from .scripts import update_scripts
-from .stock import TOKEN, check_stock, store_token
+from .stack_file import existing_config, stack_file, start_stack_file
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -45,6 +47,18 @@ class Request:
         return Path(os.path.abspath(self.directory))
 
     @property
+    def project_name(self) -> str:
+        return self.name or self.project.name
+
+    @property
+    def stack_name(self) -> str:
+        return self.stack or self.project.name
+
+    @property
+    def stack_file(self) -> Path:
+        return stack_file(self.project, self.stack_name)
+
+    @property
     def may_ask(self) -> bool:
         is_told = self.yes or self.generate_only or "--non-interactive" in self.others
         return sys.stdin.isatty() and not (is_told or os.getenv("PULUMI_SKIP_CONFIRMATIONS"))
@@ -60,69 +74,89 @@ def new(request: Request) -> None:
         update_scripts(project, dependency.FILES / "template")
         update_renovate(project)
         update_schema(project)
+        if request.config:
+            print("warning: --config is ignored in an existing project; use `pulumi config set`")
         print(f"Updated Oxide in {project}. Next, run there: pulumi install && pulumi up")
         return
-    # Pulumi has the exact rule. This spares the user the questions.
-    if not request.force and any(project.glob("[!.]*")):
-        raise OxideError(f"{project} is not empty; name a new directory, or add --force")
+    _check_arguments(request)
     try:
-        steps = _create(request)
-    except EOFError:
+        draft, steps = _valid_config(request)
+    except (EOFError, KeyboardInterrupt):
+        print("\nNothing was created.")
         raise KeyboardInterrupt from None
+    with _removed_on_failure(project):
+        _generate(request)
+        if not request.generate_only:
+            _create_stack(request, draft)
     failure = "" if request.generate_only else _install(project)
     first = ["pulumi install"] if failure or request.generate_only else []
-    print(_next_steps(request.directory, [*first, *steps]))
+    print(_next_steps(request, [*first, *steps]))
     if failure:
         raise OxideError(failure)
 
 
-def _create(request: Request) -> list[str]:
-    """Write the files and the stack, and return the commands that remain to set it up."""
-    project, may_ask = request.project, request.may_ask
-    stack = request.stack or project.name
-    pulumi = PulumiCli(stack)
-    pairs = (one.partition("=") for one in request.config)
-    # Pulumi also accepts its old form of a key, `hcloud:config:token`.
-    given = {key.replace(":config:", ":"): value for key, _, value in pairs}
-    token = given.pop(TOKEN, "")
-    steps = [] if request.generate_only else _prepare_secrets(request)
-    # The token comes before any question that would show a pasted one.
-    if may_ask and not token:
-        token = questions.ask_for_token()
-    counts = questions.node_counts(dependency.FILES / "template", given, may_ask=may_ask)
-    init = ["stack", "init", f"--secrets-provider={request.secrets_provider}"]
-    configure = _set_all(first_settings(counts | given))
-    ask_later = f"pulumi config set --secret {TOKEN}"
-    with _removed_on_failure(project):
-        _generate(request, stack)
-        if request.generate_only:
-            commands = ([*init, stack], configure)
-            return [*(shlex.join(["pulumi", *one]) for one in commands), ask_later]
-        with chdir(project), _new_stack(pulumi, init):
-            pulumi.read(*configure)
-            if token:
-                store_token(pulumi, token)
-            check_stock(pulumi, may_ask=may_ask)
-    return steps if token or os.getenv("HCLOUD_TOKEN") else [*steps, ask_later]
+def _check_arguments(request: Request) -> None:
+    """Spare the user the questions if `pulumi new` would fail."""
+    project = request.project
+    nearest = next(path for path in (project, *project.parents) if path.exists())
+    if not (nearest.is_dir() and os.access(nearest, os.W_OK)):
+        raise OxideError(f"{nearest} is not a directory that you can write to; name another")
+    if not request.force and any(project.glob("[!.]*")):
+        raise OxideError(f"{project} is not empty; name a new directory, or add --force")
+    check_names(request.project_name, request.stack_name)
+    if not request.others:
+        return
+    if not request.others[0].startswith("-"):
+        raise OxideError(
+            "there are too many arguments; name one directory, and write each setting as "
+            "`-c KEY=VALUE`"
+        )
+    _pulumi(PulumiCli(None), "new", "--help", *request.others, fix="; see `oxide new --help`")
 
 
-def _prepare_secrets(request: Request) -> list[str]:
-    """Make sure that Pulumi can encrypt, and return the commands that the user's shell needs."""
-    url = questions.backend(may_ask=request.may_ask)
-    if not questions.lacks_passphrase(url, request.secrets_provider):
-        return []
-    variable = "PULUMI_CONFIG_PASSPHRASE"
-    if not request.may_ask:
-        raise OxideError(f"the stack's secrets need a passphrase; set {variable}")
-    os.environ[variable] = questions.ask_for_passphrase()
-    return [f"read -rs {variable} && export {variable}    # type the passphrase"]
+def _valid_config(request: Request) -> tuple[Draft, list[str]]:
+    """Return the stack's config, and the commands that the user has to run before `pulumi up`."""
+    given = config_values(request.config, request.project_name)
+    token = given.pop(TOKEN, "").strip()
+    draft = Draft(
+        directory=request.project,
+        project=request.project_name,
+        stack=request.stack_name.rpartition("/")[2],
+        given=given,
+        existing=existing_config(request.stack_file, request.project_name),
+    )
+    if not request.generate_only:
+        return dialogue.complete(draft, token, request.secrets_provider, may_ask=request.may_ask)
+    dialogue.report(draft, None)
+    return draft, [
+        shlex.join(["pulumi", *_stack_init(request), request.stack_name]),
+        shlex.join(["pulumi", *_set_plain_values(draft)]),
+        *(set_command(path, secret=True).strip("`") for path in draft.secrets),
+        dialogue.SET_TOKEN,
+    ]
 
 
-def _set_all(settings: Mapping[str, str]) -> list[str]:
-    return ["config", "set-all", "--path", *(f"--plaintext={k}={v}" for k, v in settings.items())]
+def _create_stack(request: Request, draft: Draft) -> None:
+    pulumi = PulumiCli(request.stack_name)
+    with chdir(request.project), _new_stack(pulumi, _stack_init(request)):
+        _pulumi(pulumi, *_set_plain_values(draft))
+        for path, value in draft.secrets.items():
+            # Other users can read argument lists, but not stdin.
+            pulumi.write(value, "config", "set", "--secret", "--path", path)
 
 
-def _generate(request: Request, stack: str) -> None:
+def _stack_init(request: Request) -> list[str]:
+    return ["stack", "init", f"--secrets-provider={request.secrets_provider}"]
+
+
+def _set_plain_values(draft: Draft) -> list[str]:
+    # An empty value keeps the place of a secret in a list.
+    values = draft.values | dict.fromkeys(draft.secrets, "")
+    flags = (f"--plaintext={path}={value}" for path, value in values.items())
+    return ["config", "set-all", "--path", *flags]
+
+
+def _generate(request: Request) -> None:
     project = request.project
     with tempfile.TemporaryDirectory() as work:
         ignore = shutil.ignore_patterns("__pycache__")
@@ -137,17 +171,18 @@ def _generate(request: Request, stack: str) -> None:
         elif (project / "pyproject.toml").exists():
             # `--force` would overwrite the user's file.
             (template / "pyproject.toml").unlink()
-        add_ci_files(template, stack)
+        add_ci_files(template, request.stack_name)
         _pulumi(
             PulumiCli(None),
             *("new", str(template), "--generate-only", "--yes", "--dir", str(project)),
-            *("--name", request.name or project.name, *["--force"] * request.force),
+            *("--name", request.project_name, *["--force"] * request.force),
             *("--description", "A Kubernetes cluster on Hetzner Cloud", *request.others),
         )
     # Pulumi records the template's path, which is temporary.
     file = project / "Pulumi.yaml"
     file.write_text(re.sub(r"(?m)^  pulumi:tags:\n(?:    .*\n)*", "", file.read_text()))
-    add_schema(project, stack)
+    start_stack_file(request.stack_file, request.project_name)
+    add_schema(project, request.stack_file)
     dependency.add_oxide(project)
 
 
@@ -163,7 +198,8 @@ def _pulumi(pulumi: PulumiCli, *arguments: str, fix: str = "") -> None:
 @contextmanager
 def _removed_on_failure(project: Path) -> Iterator[None]:
     """Delete the new files after an error or Ctrl-C. A second run would take them for a project."""
-    existed, before = project.exists(), set(project.glob("*"))
+    before = set(project.glob("*"))
+    new_directories = [path for path in (project, *project.parents) if not path.exists()]
     try:
         yield
     except BaseException:
@@ -172,8 +208,9 @@ def _removed_on_failure(project: Path) -> Iterator[None]:
                 shutil.rmtree(path)
             else:
                 path.unlink()
-        if not existed and project.exists():
-            project.rmdir()
+        for directory in new_directories:
+            with suppress(OSError):
+                directory.rmdir()
         raise
 
 
@@ -213,14 +250,14 @@ def _install(project: Path) -> str:
     return "`pulumi install` failed; fix the cause above, then continue with these steps"
 
 
-def _next_steps(directory: Path, setup: Sequence[str]) -> str:
+def _next_steps(request: Request, setup: Sequence[str]) -> str:
     commands = [
-        f"cd {shlex.quote(str(directory))}",
+        f"cd {shlex.quote(str(request.directory))}",
         *setup,
         "pulumi up --suppress-outputs    # creates the cluster; some settings cannot change later",
         'eval "$(bin/oxide access)"      # sets KUBECONFIG and TALOSCONFIG',
         "kubectl get nodes",
     ]
-    head = "\nThe project is ready to commit. Review its settings, then create the cluster:\n"
+    head = f"\nThe project is ready to commit. Review {request.stack_file.name}, then create the cluster:\n"
     manual = "Messages cite pages of the manual. To read one: bin/oxide docs docs/production.md"
     return "\n    ".join([head, *commands]) + f"\n\n{manual}"

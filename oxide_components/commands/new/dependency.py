@@ -9,6 +9,8 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlsplit
 
+import yaml
+
 from oxide_components.errors import OxideError, without_credentials
 
 from .wheel import repack
@@ -33,6 +35,11 @@ def installation() -> Path:
     if found is None or not FILES.is_dir():
         raise OxideError(f"this Oxide runs from a checkout; use {SITE / 'bin' / 'new'} instead")
     return found
+
+
+def project_template() -> Any:
+    """Return the content of the template's Pulumi.yaml."""
+    return yaml.safe_load((FILES / "template" / "Pulumi.yaml").read_text())
 
 
 def check_dependency(project: Path) -> None:

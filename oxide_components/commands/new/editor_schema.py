@@ -10,13 +10,11 @@ SCHEMA_FILE: Final = "stack.schema.json"
 MODELINE: Final = f"# yaml-language-server: $schema={SCHEMA_FILE}"
 
 
-def add_schema(project: Path, stack: str) -> None:
+def add_schema(project: Path, file: Path) -> None:
     """Write the schema, and start the stack's file with a reference to it."""
     (project / SCHEMA_FILE).write_text(schema_of_project(project))
-    file = project / f"Pulumi.{stack.rpartition('/')[2]}.yaml"
-    # Pulumi drops the comment of a file without keys. Without the blank line, the comment belongs
-    # to the first key, and is removed with it.
-    content = file.read_text() if file.exists() else "config:\n"
+    # Without the blank line, the comment belongs to the first key, and is removed with it.
+    content = file.read_text()
     if MODELINE not in content:
         file.write_text(f"{MODELINE}\n\n{content}")
 

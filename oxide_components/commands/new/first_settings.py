@@ -10,6 +10,8 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from oxide_components.common.facts import versions
+from oxide_components.common.facts.document_kinds import NEWER_TALOS
+from oxide_components.common.formats.spellings import SWITCHES
 
 SECURE_SETTINGS: Final = {
     "cilium.encryption": "wireguard",
@@ -36,9 +38,15 @@ def first_settings(given: Mapping[str, str]) -> dict[str, str]:
     # The user's CIDRs could overlap it.
     if not (is_given("network.cidr", given) or is_given("serviceCidr", given)):
         own["podCidr"] = _POD_CIDR
+    if SWITCHES.get(given.get("addons.csi.encryptedStorageClass", "").lower()) is False:
+        del own["addons.csi.defaultStorageClass"]
+    talos = versions.parse(given.get("talosVersion", "").removeprefix("v"))
+    if talos and talos.series < NEWER_TALOS:
+        del own["talos.workloadIsolation"]
+        del own["talos.filesystemTrim"]
     return {**{path: one for path, one in own.items() if not is_given(path, given)}, **given}
 
 
 def is_given(path: str, given: Iterable[str]) -> bool:
-    """Return whether the keys, which may name the project, set this path or a parent of it."""
-    return any(f"{path}.".startswith(f"{key.rpartition(':')[2]}.") for key in given)
+    """Return whether the keys set this path or a parent of it."""
+    return any(f"{path}.".startswith(f"{key}.") for key in given)

@@ -1,19 +1,23 @@
-"""The questions of `oxide new` that need no stack."""
+"""The questions of `oxide new`."""
 
 import os
 import subprocess
-from collections.abc import Container, Iterable
+from collections.abc import Sequence
 from getpass import getpass
-from pathlib import Path
-
-import yaml
+from typing import Final
 
 from oxide_components.commands.state.stack import PulumiCli, PulumiError
-from oxide_components.common.facts.hetzner_limits import MAX_SERVERS_PER_NETWORK
+from oxide_components.common.facts.hetzner_limits import ZONES
 from oxide_components.errors import OxideError
-from oxide_components.settings.schema.settings import MAX_CONTROL_PLANES
+from oxide_components.settings.catalogue import Catalogue
+from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 
-from .first_settings import is_given
+from .dependency import project_template
+from .draft import Draft
+from .validation import examine
+
+TYPE_KEYS: Final = ("controlPlaneServerType", "workerServerType")
+_COUNT_KEYS: Final = ("controlPlanes", "workers")
 
 
 def backend(*, may_ask: bool) -> str:
@@ -50,31 +54,48 @@ def ask_for_passphrase() -> str:
             print("The passphrases differ.")
 
 
-def ask_for_token() -> str:
-    without = "use HCLOUD_TOKEN" if os.getenv("HCLOUD_TOKEN") else "set it later"
+def ask_for_token(*, has_default: bool) -> str:
+    without = "use HCLOUD_TOKEN" if has_default else "set it later"
     question = f"Hetzner API token with read and write access (hidden; Enter to {without}): "
     return getpass(question).strip()
 
 
-def node_counts(template: Path, given: Iterable[str], *, may_ask: bool) -> dict[str, str]:
-    """Return the counts that are not given: the user's answers, or the template's defaults."""
-    questions = yaml.safe_load((template / "Pulumi.yaml").read_text())["template"]["config"]
-    allowed = {
-        "controlPlanes": (range(1, MAX_CONTROL_PLANES + 1, 2), "an odd number"),
-        "workers": (range(MAX_SERVERS_PER_NETWORK), "a number"),
+def unanswered(draft: Draft) -> list[str]:
+    return [key for key in ("location", *_COUNT_KEYS, *TYPE_KEYS) if not draft.has(key)]
+
+
+def with_location_and_counts(draft: Draft, catalogue: Catalogue | None) -> Draft:
+    locations = ", ".join(catalogue.locations if catalogue else ZONES)
+    of_template = project_template()["template"]["config"]
+    texts = {
+        "location": f"Location, which cannot change later: {locations}",
+        **{key: of_template[key]["description"] for key in _COUNT_KEYS},
     }
-    counts = {}
-    for key, (numbers, kind) in allowed.items():
-        if not is_given(key, given):
-            text, default = questions[key]["description"], questions[key]["default"]
-            hint = f"Enter {kind} from {numbers[0]} to {numbers[-1]}."
-            counts[key] = choose(text, default, [*map(str, numbers)], hint) if may_ask else default
-    return counts
+    for key, question in texts.items():
+        if not draft.has(key):
+            draft = _with_answer(draft, key, question, catalogue)
+    return draft
 
 
-def choose(question: str, default: str, choices: Container[str], hint: str) -> str:
-    """Ask until the answer is a choice. A wrong answer is not repeated: it can be a token."""
-    prompt = f"{question} ({default}): " if default else f"{question}: "
-    while (answer := input(prompt).strip().lower() or default) not in choices:
-        print(hint)
+def _with_answer(draft: Draft, key: str, question: str, catalogue: Catalogue | None) -> Draft:
+    """Ask until the answer causes no error. A wrong answer is not repeated: it can be a secret."""
+    setting = SETTINGS_BY_KEY[key]
+    open_types = [name for name in TYPE_KEYS if not draft.has(name)]
+    # An error that the default has too may have another cause, which no answer would fix.
+    unrelated = {error.setting for error in examine(draft, catalogue, open_types).errors} - {key}
+    while True:
+        answer = input(f"{question} ({setting.default}): ").strip() or str(setting.default)
+        verdict = examine(draft.with_values({key: answer}), catalogue, open_types)
+        errors = [error for error in verdict.errors if error.setting not in unrelated]
+        if not errors:
+            return draft.with_values({key: str(getattr(verdict.settings, setting.name))})
+        if errors[0].setting == key:
+            print(f"That {errors[0].reason}; {errors[0].fix}.")
+        else:
+            print(errors[0].text(draft.project))
+
+
+def choose(question: str, default: str, choices: Sequence[str]) -> str:
+    while (answer := input(f"{question} ({default}): ").strip().lower() or default) not in choices:
+        print(f"Enter one of: {', '.join(choices)}.")
     return answer

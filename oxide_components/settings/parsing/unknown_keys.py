@@ -82,7 +82,7 @@ def report_unknown(
         fix = f"use {known}" if above else "docs/configuration.md lists all keys"
         if "token" in bare(key) and not above:
             fix = f"Hetzner's token is {TOKEN}"
-            if report.from_stack:
+            if report.from_stack and report.obstacle(path) is not None:
                 again = set_command(TOKEN, secret=True)
                 fix += f": {remove_command(key, whole=True)}, then {again}"
         if above and report.is_secret(above):

@@ -2,6 +2,8 @@
 
 import json
 import os
+import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -27,7 +29,7 @@ from tests.support.stack_values import raw
 OLD_WHEEL = "oxide_components-9.0.0+1-py3-none-any.whl"
 COMMIT = "c0ffee" * 6 + "c0ff"
 GIT = {"vcs_info": {"vcs": "git", "commit_id": COMMIT, "requested_revision": "main"}}
-SOLD_OUT = {"kind": "sold_out", "server_type": "cx*,cax*", "location": "nbg1,hel1"}
+UNLISTED = {"kind": "listed_unavailable", "server_type": "cx*,cax*", "location": "nbg1,hel1"}
 
 PULUMI = """
 import json, os, shutil, sys
@@ -41,6 +43,8 @@ config = json.load(open(file)) if os.path.exists(file) else {}
 match words:
     case ["whoami", *_]:
         print(json.dumps({"url": os.environ.get("BACKEND", "file://~")}))
+    case ["new", "--help", *flags]:
+        sys.exit("error: unknown flag: --typo" if "--typo" in flags else 0)
     case ["new", template, *_]:
         project = shutil.copytree(template, words[words.index("--dir") + 1], dirs_exist_ok=True)
         text = open(f"{project}/Pulumi.yaml").read()
@@ -48,14 +52,8 @@ match words:
         open(f"{project}/Pulumi.yaml", "w").write(text)
     case ["config", "set-all", "--path", *pairs, "--stack", _]:
         json.dump(dict(one.split("=", 2)[1:] for one in pairs), open(file, "w"))
-    case ["config", "set", flag, key, *rest]:
-        value = sys.stdin.read() if flag == "--secret" else rest[0]
-        json.dump(config | {key: value}, open(file, "w"))
-    case ["config", "--json", *_]:
-        if fallback := config.pop("fallbackServerTypes[0]", None):
-            config["fallbackServerTypes"] = json.dumps([fallback])
-        top = {k if ":" in k else f"prod:{k}": v for k, v in config.items() if "." not in k}
-        print(json.dumps({key: {"value": value} for key, value in top.items()}))
+    case ["config", "set", "--secret", "--path", key, *_]:
+        json.dump(config | {key: sys.stdin.read()}, open(file, "w"))
 """
 
 UV = """
@@ -123,7 +121,7 @@ class User:
 @pytest.fixture(scope="module")
 def hetzner() -> Iterator[str]:
     with running(Settings(token=TOKEN)) as url:
-        ask("POST", f"{url}/_lab/faults", SOLD_OUT)
+        ask("POST", f"{url}/_lab/faults", UNLISTED)
         yield url
 
 
@@ -171,9 +169,9 @@ def test_a_new_project_is_named_after_its_directory_and_locked(user: User) -> No
     assert user.new("--yes", "--offline") == 0
 
     (wheel,) = user.project.glob("*.whl")
-    assert f"--dir {user.project} --name prod " in user.calls[1]
-    assert user.calls[1].endswith(" --offline")
-    assert user.calls[2] == "stack init --secrets-provider=default --stack prod"
+    assert f"--dir {user.project} --name prod " in user.calls[2]
+    assert user.calls[2].endswith(" --offline")
+    assert user.calls[3] == "stack init --secrets-provider=default --stack prod"
     assert user.calls[-1] == "install"
     assert "toolchain: uv" in (user.project / "Pulumi.yaml").read_text()
     assert user.uv_calls == [f"add --no-sync --constraints {ROOT}/requirements.txt ./{wheel.name}"]
@@ -190,10 +188,10 @@ def test_the_stack_file_refers_to_the_projects_schema(user: User, options: list[
 
 def test_force_keeps_the_users_stack_file(user: User) -> None:
     user.project.mkdir(parents=True)
-    (user.project / "Pulumi.prod.yaml").write_text("config: {a: b}\n")
+    (user.project / "Pulumi.prod.yaml").write_text("config: {a:b: c}\n")
 
     assert user.new("-yf") == 0
-    assert (user.project / "Pulumi.prod.yaml").read_text().endswith(".json\n\nconfig: {a: b}\n")
+    assert (user.project / "Pulumi.prod.yaml").read_text().endswith(".json\n\nconfig: {a:b: c}\n")
 
 
 def test_an_update_refreshes_the_schema_but_adds_none(user: User, existing: Path) -> None:
@@ -407,6 +405,8 @@ def test_a_project_without_oxide_is_left_alone(
     ("options", "left_out"),
     [
         ([], []),
+        (["-ctalosVersion=v1.13.9"], ["talos.workloadIsolation", "talos.filesystemTrim"]),
+        (["-caddons.csi.encryptedStorageClass=false"], ["addons.csi.defaultStorageClass"]),
         (["-c=talos.diskEncryption=false"], []),
         (["-c", "serviceCidr=10.0.128.0/21"], ["podCidr"]),
         (
@@ -434,47 +434,52 @@ def test_the_first_settings_have_room_for_100_nodes() -> None:
 @pytest.mark.parametrize(
     ("options", "answers", "chosen"),
     [
-        ([], [""], {"fallbackServerTypes[0]": "cpx32"}),
-        ([], ["cpx12", "cx43", " CPX42"], {"fallbackServerTypes[0]": "cpx42"}),
-        ([], ["cpx22"], {"controlPlaneServerType": "cpx22", "workerServerType": "cpx22"}),
-        ([], ["fsn1"], {"location": "fsn1"}),
-        ([], ["cx33"], {}),
+        ([], ["", ""], {}),
+        ([], ["", "cx43"], {"fallbackServerTypes[0]": "cx43"}),
+        ([], ["", "cpx12", "cax31", " CPX42"], {"fallbackServerTypes[0]": "cpx42"}),
+        ([], ["mars", "abc1", "Helsinki", ""], {"location": "hel1"}),
         (["-clocation=fsn1"], [""], {"location": "fsn1"}),
-        (["-clocation=fsn1"], ["cx43"], {"location": "fsn1", "fallbackServerTypes[0]": "cx43"}),
-        (["-cfallbackServerTypes[0]=cpx32"], [], {"fallbackServerTypes[0]": "cpx32"}),
+        (["-cfallbackServerTypes[0]=cpx32"], [""], {"fallbackServerTypes[0]": "cpx32"}),
+        (["-cworkerServerType=cax21"], ["ash", "", "", ""], {"workerServerType": "cax21"}),
         (
-            ["-clocation=ash"],
-            ["cpx31"],
-            {"location": "ash", "controlPlaneServerType": "cpx31", "workerServerType": "cpx31"},
-        ),
-        (
-            ["-cworkerServerType=cax21", "-clocation=hel1", "-cfallbackServerTypes[0]=cpx32"],
-            [""],
-            {"location": "fsn1", "workerServerType": "cax21", "fallbackServerTypes[0]": "cpx32"},
+            ["-ccontrolPlaneLocations=hil"],
+            ["hil", "cx33", "cpx31", ""],
+            {"location": "hil", "controlPlaneLocations": "hil"}
+            | {"controlPlaneServerType": "cpx31", "workerServerType": "cpx31"},
         ),
     ],
 )
-def test_the_answer_sets_a_fallback_a_different_type_or_the_location(
+def test_the_answers_set_the_location_a_different_type_and_a_fallback(
     user: User, options: list[str], answers: list[str], chosen: dict[str, str]
 ) -> None:
-    assert user.new(*options, answers=[TOKEN, "", "", *answers]) == 0
+    assert user.new("-ccontrolPlanes=3", "-cworkers=2", *options, answers=[TOKEN, *answers]) == 0
 
-    assert user.chosen == chosen
+    assert user.chosen == {"location": "nbg1", **chosen}
 
 
-def test_without_a_terminal_it_prints_the_offers_and_chooses_none(
+def test_hetzners_stock_list_changes_nothing_and_a_fallback_has_a_price(
+    user: User, capsys: pytest.CaptureFixture[str]
+) -> None:
+    screens = []
+    for location in ("nbg1", "fsn1"):
+        assert user.new(answers=[TOKEN, location, "", "", "cpx32"]) == 0
+        screens.append(capsys.readouterr().out.partition("Installing")[0])
+        shutil.rmtree(user.project)
+
+    assert screens[0] == screens[1]
+    assert re.search(r"cpx32 +4 +8 GB +35.49 +177.45", screens[0])
+    assert "will cost 44.95 to 179.95 EUR" in screens[0]
+    assert "sold out" not in screens[0]
+
+
+def test_without_a_terminal_it_prints_the_cost_and_chooses_nothing(
     user: User, capsys: pytest.CaptureFixture[str]
 ) -> None:
     user.patch.setenv("HCLOUD_TOKEN", TOKEN)
 
     assert user.new() == 0
 
-    said = capsys.readouterr().out
-    rows = [line.split()[:7] for line in said.splitlines() if line.startswith("  c")]
-    assert rows[0] == ["cpx32", "4", "8", "GB", "35.49", "177.45", "fallback"]
-    assert ["cpx22", "2", "4", "GB", "19.49", "97.45", "replaces"] in rows
-    assert "cx33 is listed as sold out in nbg1, but is in stock in fsn1." in said
-    assert "`pulumi config set --path 'fallbackServerTypes[0]' cpx32`" in said
+    assert capsys.readouterr().out.startswith("The cluster will cost 44.95 EUR a month")
     assert user.chosen == {}
     assert "hcloud:token" not in user.config
 
@@ -482,13 +487,169 @@ def test_without_a_terminal_it_prints_the_offers_and_chooses_none(
 def test_the_token_is_asked_first_and_again_if_it_is_wrong(
     user: User, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert user.new(answers=["x" * 64, TOKEN, "2", "1", "", TOKEN, ""]) == 0
+    assert user.new(answers=["x" * 64, TOKEN, TOKEN, "", TOKEN, "2", "1", "100", "", ""]) == 0
 
-    subjects = [question.split()[0].rstrip(":") for question in user.asked]
-    assert subjects == ["Hetzner", *["Control"] * 3, "Workers", "Hetzner", "Server"]
+    subjects = " ".join(question.split()[0].rstrip(":,") for question in user.asked)
+    assert subjects == (
+        "Hetzner Hetzner Location Location Control Control Control Workers Workers Fallback"
+    )
     assert [user.config[key] for key in ("controlPlanes", "workers")] == ["1", "2"]
     assert user.config["hcloud:token"] == TOKEN
     assert TOKEN not in f"{capsys.readouterr()}{user.calls}"
+
+
+@pytest.mark.parametrize("variable", ["", "y" * 64, TOKEN], ids=["unset", "wrong", "right"])
+def test_a_rejected_token_is_not_stored(
+    user: User, capsys: pytest.CaptureFixture[str], variable: str
+) -> None:
+    user.patch.setenv("HCLOUD_TOKEN", variable)
+
+    assert user.new("-cfallbackServerTypes=[]", answers=["x" * 64, "", "", "", ""]) == 0
+
+    assert "hcloud:token" not in user.config
+    assert ("set --secret hcloud:token" in capsys.readouterr().out) == (variable != TOKEN)
+
+
+def test_a_token_of_the_right_length_is_stored_while_hetzner_is_down(user: User) -> None:
+    with running(Settings(token=TOKEN)) as url:
+        user.patch.setenv("HCLOUD_ENDPOINT", f"{url}/v1")
+    user.patch.setattr("oxide_components.settings.catalogue.TIMEOUT", 0.1)
+
+    assert user.new(answers=[TOKEN[1:], TOKEN, "", "", ""]) == 0
+    assert user.config["hcloud:token"] == TOKEN
+
+
+@pytest.mark.parametrize("mode", [[], ["--yes"], ["--generate-only"]])
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ("-cworker=3 -ccontrolPlanes=2", r"worker: 3 .*workers\?\n.*controlPlanes: 2 is even"),
+        ("-ccontrol_planes=3", "did you mean controlPlanes"),
+        ("-ctalos.diskEncryption=maybe", "talos.diskEncryption: maybe"),
+        ("-clocation=mars", "location: mars is not a location"),
+        ("-cworkers", "workers is not KEY=VALUE"),
+        ("-chcloud:token:s3cret", "is not KEY=VALUE"),
+        ("-cworkers=1 hcloud:token=s3cret", "too many arguments"),
+        ("-ctoken=s3cret", "token is hcloud:token"),
+        ("-chcloud:tokn=s3cret", "did you mean hcloud:token"),
+        ("-cbackup.bucket.secretKy=s3cret", "secretKy"),
+        ("-coxide:workers=1", "oxide:workers: 1 is ignored"),
+        ("-cadminCidrs[1]=current", "use the index 0"),
+        ("-cadminCidrs[=current", "not a valid path"),
+        ("-caddons.csi=true -caddons.csi.version=2.0.0", "another value of csi"),
+        ("-caddons={}", "set each key"),
+        ("--name=hcloud", "reserved"),
+        (f"--stack={'a' * 60}", "longer than 63"),
+        ("--typo", "unknown flag: --typo"),
+    ],
+)
+def test_bad_input_gets_one_message_before_any_question_or_file(
+    user: User, capsys: pytest.CaptureFixture[str], mode: list[str], options: str, message: str
+) -> None:
+    assert user.new(*mode, *options.split(), answers=[]) == 1
+
+    out, error = capsys.readouterr()
+    assert re.search(message, error)
+    assert not re.search("s3cret|pulumi config", error)
+    assert out == ""
+    assert user.calls in ([], ["new --help --typo"])
+    assert not user.project.parent.exists()
+
+
+@pytest.mark.parametrize(
+    ("option", "message"),
+    [
+        ("hcloud:token=s3cret", "Hetzner rejects the token"),
+        ("workerServerType=cx99", "cx99 does not exist at Hetzner"),
+        ("location=ash", "is not available in ash; use one that ash has: c"),
+    ],
+)
+def test_what_hetzner_rejects_creates_nothing(
+    user: User, capsys: pytest.CaptureFixture[str], option: str, message: str
+) -> None:
+    user.patch.setenv("HCLOUD_TOKEN", TOKEN)
+
+    assert user.new("-c", option) == 1
+
+    assert message in capsys.readouterr().err
+    assert user.calls == []
+
+
+@pytest.mark.parametrize(
+    ("name", "options"),
+    [("My_Cluster", []), ("my cluster", []), ("pulumi", []), ("a", ["-ctalosVersion=1.14"])],
+)
+def test_the_suggested_flags_work(
+    user: User, capsys: pytest.CaptureFixture[str], name: str, options: list[str]
+) -> None:
+    user.project = user.project.with_name(name)
+    assert user.new(*options) == 1
+
+    flags = shlex.split(" ".join(re.findall("`(-.*?)`", capsys.readouterr().err)))
+
+    assert user.new(*options, *flags) == 0
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        "--stack=My_Cluster -cclusterName=mine",
+        "--name=My_Shop.v2 --stack=acme/My_Shop.v2/Prod -cMy_Shop.v2:workers=1",
+        "-cprod:config:workers=1 -caws:region=eu-west-1 -chcloud:pollInterval=1s",
+        "-clocation=Helsinki -cdeletionProtection=no -cadminCidrs=10.1.1.1,current",
+        '-cworkerPools[0].name=a -cworkerPools[0].autoscale.max=2 -chetznerLabels["a.io/b"]=1',
+        "-cbackup.secretsFile=secrets.yaml -cbackup.directory=pulumi",
+        "-cbackup.bucket.endpoint=https://s3.test -cbackup.bucket.bucket=abc -cbackup.bucket.accessKey=a",
+    ],
+)
+def test_correct_input_that_looks_wrong_is_accepted(user: User, options: str) -> None:
+    assert user.new(*options.split()) == 0
+
+
+def test_force_does_not_ask_for_or_reject_what_the_stack_file_has(user: User) -> None:
+    user.project.mkdir(parents=True)
+    text = "config:\n  prod:location: hel1\n  prod:backup: {secure: abc}\n"
+    (user.project / "Pulumi.prod.yaml").write_text(text)
+
+    assert user.new("-f", answers=[TOKEN, "", "", ""]) == 0
+    assert user.chosen == {}
+
+
+@pytest.mark.parametrize("mode", ["--yes", "--generate-only"])
+@pytest.mark.parametrize(
+    ("path", "value"),
+    [
+        ("backup.bucket.secretKey", "s3cret"),
+        ("cloudflare:apiToken", "s3cret"),
+        ("cilium.repository", "https://me:s3cret@charts.test"),
+        ("talos.patches.all[0]", "machine: {env: {PASSWORD: s3cret}}"),
+    ],
+)
+def test_secrets_are_encrypted_and_never_shown(
+    user: User, capsys: pytest.CaptureFixture[str], mode: str, path: str, value: str
+) -> None:
+    keys = ("endpoint=https://s3.test", "bucket=abc", "accessKey=a")
+
+    assert user.new(mode, f"-c{path}={value}", *(f"-cbackup.bucket.{key}" for key in keys)) == 0
+
+    visible = "\n".join([*capsys.readouterr(), *user.calls])
+    assert "s3cret" not in visible
+    assert re.search(f"config set --secret (--path )?'?{re.escape(path)}", visible)
+
+
+def test_a_switch_that_is_named_like_a_secret_stays_a_boolean(user: User) -> None:
+    assert user.new("-caddons.csi.values.automountServiceAccountToken=false") == 0
+
+    assert "--secret " not in str(user.calls)
+
+
+def test_the_stack_file_explains_the_settings_to_review(user: User) -> None:
+    assert user.new() == 0
+
+    text = (user.project / "Pulumi.prod.yaml").read_text()
+    explained = dict(re.findall(r"  # .+\n  prod:(\w+): (.*)", text))
+    assert explained.items() >= {("location", "nbg1"), ("controlPlanes", "3"), ("workers", "2")}
+    assert explained.keys() >= {"controlPlaneServerType", "workerServerType", "adminCidrs"}
 
 
 @pytest.mark.parametrize(
@@ -497,7 +658,7 @@ def test_the_token_is_asked_first_and_again_if_it_is_wrong(
 def test_a_token_on_the_command_line_is_passed_on_as_a_secret(user: User, flag: list[str]) -> None:
     assert user.new("--yes", *flag[:-1], flag[-1] + TOKEN) == 0
 
-    assert "config set --secret hcloud:token --stack prod" in user.calls
+    assert "config set --secret --path hcloud:token --stack prod" in user.calls
     assert user.config["hcloud:token"] == TOKEN
     assert TOKEN not in str(user.calls)
 
@@ -511,7 +672,7 @@ def test_a_passphrase_is_asked_if_the_backend_needs_one(
     user.patch.delenv("PULUMI_CONFIG_PASSPHRASE")
     user.patch.setenv("BACKEND", backend)
 
-    assert user.new(answers=[*answers, "", "", ""]) == 0
+    assert user.new(answers=[*answers, "", "", "", ""]) == 0
 
     said = capsys.readouterr().out
     assert os.getenv("PULUMI_CONFIG_PASSPHRASE") == ("c" if answers else None)
@@ -532,20 +693,21 @@ def test_a_failure_leaves_nothing_and_keeps_an_existing_stack(
     said = capsys.readouterr().err
     assert "planted" in said
     assert TOKEN not in said
-    assert not user.project.exists()
+    assert not user.project.parent.exists()
     assert ("stack rm --yes --stack prod" in user.calls) == failing.startswith("config")
 
 
 @pytest.mark.parametrize("end", [KeyboardInterrupt(), EOFError()])
-def test_ctrl_c_at_the_last_question_leaves_only_the_users_files(
-    user: User, end: BaseException
+@pytest.mark.parametrize("answered", range(5))
+def test_ctrl_c_at_a_question_leaves_only_the_users_files(
+    user: User, end: BaseException, answered: int
 ) -> None:
     (user.project / ".git").mkdir(parents=True)
 
-    assert user.new(answers=[TOKEN, "", "", end]) == 130
+    assert user.new(answers=[*[TOKEN, "", "", ""][:answered], end]) == 130
 
     assert [one.name for one in user.project.iterdir()] == [".git"]
-    assert user.calls[-1] == "stack rm --yes --stack prod"
+    assert user.calls == ["whoami --json"]
 
 
 def test_a_directory_with_files_needs_force(user: User) -> None:
