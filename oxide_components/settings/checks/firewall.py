@@ -26,6 +26,9 @@ if TYPE_CHECKING:
 _KEY: Final = "firewall.rules"
 _EXAMPLE: Final = "192.0.2.255/32"
 _PRIVATE: Final = (*RFC1918, IPv4Network("100.64.0.0/10"))
+_DOCUMENTATION: Final = tuple(
+    map(IPv4Network, ("192.0.2.0/24", "198.51.100.0/24", "203.0.113.0/24"))
+)
 
 
 def admin_problems(settings: "Settings") -> Iterator[Problem]:
@@ -38,6 +41,20 @@ def admin_problems(settings: "Settings") -> Iterator[Problem]:
             allow_public=bool(settings.api.given("allow_public")),
             public_nodes=settings.network.public_control_planes,
         )
+
+
+def example_address_problems(settings: "Settings") -> Iterator[Problem]:
+    """Warn if only addresses from examples may reach the APIs, which are served over IPv4."""
+    cidrs = settings.fixed_admin_cidrs
+    if settings.allows_current or not settings.network.public_control_planes:
+        return
+    if any(_range_problems("adminCidrs", cidrs)):
+        return
+    networks = [IPv4Network(cidr) for cidr in cidrs if ":" not in cidr]
+    if networks and all(any(map(network.subnet_of, _DOCUMENTATION)) for network in networks):
+        reason = "is reserved for documentation, so neither you nor Pulumi could reach the cluster"
+        fix = f'use your own public IP address, or "{CURRENT}" to have it detected'
+        yield Problem("adminCidrs", ", ".join(map(str, networks)), reason, fix, level=WARNING)
 
 
 def opening_problems(settings: "Settings") -> Iterator[Problem]:

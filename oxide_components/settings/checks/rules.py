@@ -85,6 +85,8 @@ def problems(
         backup.snapshot_problems,
         backup.file_problems,
     ]
+    if catalogue and not catalogue.servers:
+        checks.append(firewall.example_address_problems)
     for one in checks:
         yield from check(one)(settings)
     if catalogue:

@@ -76,6 +76,18 @@ def misplaced_keys(
     yield from _outside(project, file)
 
 
+def setting_paths(key: str, value: str | None) -> list[str]:
+    """Return the settings in a top-level config value. Empty if it is not meant for Oxide."""
+    setting = SETTINGS_BY_KEY[key]
+    if setting.members:
+        return [
+            f"{key}.{member.key}" for member in setting.members if member.key in _keys_of(value)
+        ]
+    if key in _COMMON_KEYS:
+        return [key] if Reader.accepts(setting, value) else []
+    return [key] if value and _is_distinctive(f":{key}", value) else []
+
+
 def _is_distinctive(name: str, value: Any) -> bool:
     """Return whether a config key and its value are unlikely to be meant for anything but Oxide."""
     key = name.partition(":")[2]
