@@ -26,6 +26,15 @@ def command() -> str:
     return shlex.quote(os.path.relpath(next(found, "oxide")))
 
 
+def installed_command(directory: Path) -> str:
+    """Return the package's own `oxide`, as typed in `directory`. It works without the launcher."""
+    script = Path(sys.prefix, "bin", "oxide")
+    if not script.exists():
+        return "oxide"
+    is_inside = script.is_relative_to(directory)
+    return shlex.quote(str(script.relative_to(directory) if is_inside else script))
+
+
 def spelled(message: str) -> str:
     """Replace `oxide` with its path in the commands that a message suggests."""
     return _QUOTED_OR_COMMAND.sub(lambda one: one[1] + command() if one[1] else one[0], message)

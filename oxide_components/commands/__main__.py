@@ -41,6 +41,10 @@ def _run(given: argparse.Namespace) -> int:
     """Run the subcommand. Those that need no stack do not wait for the imports of the clients."""
     if given.command == "docs":
         _docs(" ".join(given.page))
+    elif given.command == "init":
+        from .init.command import init
+
+        init()
     elif given.command == "schema":
         from .stack_schema import schema_of_project
 

@@ -59,7 +59,8 @@ def command_line() -> argparse.ArgumentParser:
         return command
 
     inspecting = (_access, _checks, _verify, _plan, _config, _secrets)
-    for declare in (_new, *inspecting, _recover, _replace, _move_in, _docs, _schema, _completion):
+    helping = (_docs, _schema, _completion)
+    for declare in (_new, _init, *inspecting, _recover, _replace, _move_in, *helping):
         declare(add)
     return parser
 
@@ -95,6 +96,16 @@ def _new(add: _Add) -> None:
         ("-g", "--generate-only"): "only write the files, and print the remaining commands",
     }.items():
         new.add_argument(*flags, action="store_true", help=meaning)
+
+
+def _init(add: _Add) -> None:
+    add(
+        "init",
+        "add Oxide's plugin to an existing Pulumi program",
+        "Run it in the project directory. Writes the launcher bin/pulumi-resource-oxide and its "
+        "entry in Pulumi.yaml. Updates an older launcher, and never overwrites an edited one.",
+        stack=False,
+    )
 
 
 def _access(add: _Add) -> None:

@@ -12,7 +12,7 @@ from dataclasses import MISSING, is_dataclass
 from pathlib import Path
 from typing import Any, Final, get_args
 
-from oxide_components.common.formats import go_yaml
+from oxide_components.common.formats.project_file import find_project_file, read_project
 from oxide_components.common.formats.spellings import SWITCHES, bare, chosen, location
 from oxide_components.errors import OxideError
 from oxide_components.settings.schema.declaration import (
@@ -27,8 +27,6 @@ from oxide_components.settings.schema.settings import SETTINGS_BY_KEY, Settings
 
 Schema = dict[str, Any]
 
-_PROJECT_FILES: Final = ("Pulumi.yaml", "Pulumi.yml", "Pulumi.json")
-
 _STRING: Final = {"type": "string"}
 
 _PULUMI_KEYS: Final = {
@@ -41,17 +39,10 @@ _PULUMI_KEYS: Final = {
 
 def schema_of_project(directory: Path) -> str:
     """Return the schema as JSON, for the project in `directory` or above it."""
-    files = (folder / name for folder in (directory, *directory.parents) for name in _PROJECT_FILES)
-    file = next(filter(Path.is_file, files), None)
+    file = find_project_file(directory)
     if file is None:
         raise OxideError(f"{directory} has no Pulumi.yaml; run this command in a project")
-    try:
-        project = go_yaml.load(file.read_bytes())
-    except go_yaml.YAMLError as error:
-        reason = " ".join(str(error).split())
-        raise OxideError(f"{file} is not valid YAML; correct it: {reason}") from None
-    if not isinstance(project, dict) or not isinstance(project.get("name"), str | int):
-        raise OxideError(f"{file} does not name the project; add a line such as `name: prod`")
+    project = read_project(file)
     config = project.get("config")
     declared = map(str, config) if isinstance(config, dict) else ()
     return json.dumps(stack_schema(str(project["name"]), declared), indent=2) + "\n"

@@ -1,69 +1,112 @@
-"""The files and commands of docs/project.md, in a fresh clone of a program outside the checkout."""
+"""The manual's commands add Oxide to an existing program outside the checkout."""
 
 import re
 import shlex
 import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from lab.instance import Lab
 from tests.support import ROOT
-from tests.support.soak import SOAK
+from tests.support.recipes import code
+from tests.support.soak import SOAK, only_in_soak
 
-from .packages import copied_package, git_repository, wheel_of_checkout
+from .packages import copied_package, git_repository, git_server, wheel_of_checkout
 from .stacks import TRACEBACK, Stack, ready_rows, typed
 
 MANUAL = (ROOT / "docs" / "project.md").read_text()
-FILES = {
-    "text": "requirements.txt",
-    "yaml": "Pulumi.yaml",
-    "sh": "bin/pulumi-resource-oxide",
-    "python": "__main__.py",
-}
-"""The file that a code block of the manual shows, by the block's language."""
+README = (ROOT / "README.md").read_text()
+CHART = ROOT / "lab" / "charts" / "cilium"
+
+PROJECT = """\
+name: {name}  # ours
+runtime:
+  name: python
+  options: {{ toolchain: {toolchain}, virtualenv: .venv }}
+"""
+OWN_RESOURCE = """\
+import pulumi
+import pulumi_hcloud as hcloud
+
+group = hcloud.PlacementGroup("own", type="spread")
+pulumi.export("own", group.id)
+"""
 
 
-def _section(heading: str) -> str:
-    return MANUAL.partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
+def _section(page: str, heading: str) -> str:
+    return page.partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
 
 
-def _commands(heading: str) -> list[str]:
-    text = re.sub(r"```.*?```", "", _section(heading), flags=re.DOTALL)
+def _commands(page: str, heading: str) -> list[str]:
+    text = re.sub(r"```.*?```", "", _section(page, heading), flags=re.DOTALL)
     return re.findall(r"^    (\S.*)$", text, re.MULTILINE)
 
 
-def _fresh_clone(lab: Lab, folder: Path, name: str, toolchain: str, package: str) -> Path:
-    """Write the program as the manual says, commit it, and clone it."""
-    original = folder / "original"
-    (original / "bin").mkdir(parents=True)
-    blocks = dict(re.findall(r"```(\w+)\n(.*?)```", _section("The files"), re.DOTALL))
-    assert blocks.keys() == FILES.keys()
-    for language, text in blocks.items():
-        text = text.replace("file:///path/to/your/clone", package)
-        text = text.replace("name: prod", f"name: {name}")
-        text = text.replace("toolchain: pip", f"toolchain: {toolchain}")
-        (original / FILES[language]).write_text(text)
-    (original / ".gitignore").write_text(".venv\n")
-    script = _commands("The files")
-    if toolchain == "uv":
-        (original / "requirements.txt").unlink()
-        (add,) = re.findall(r"`(uv add .*?)`", _section("The files"))
-        add = add.replace("<clone>", shlex.quote(str(ROOT))).replace("<source>", package)
-        script += ["uv init --bare", f"{add} --no-sync"]
-    done = typed(lab, original, "\n".join(script))
+def _run(lab: Lab, project: Path, *commands: str) -> str:
+    done = typed(lab, project, "\n".join(commands))
     assert done.returncode == 0, done.stdout
-    subprocess.run(["git", "clone", "-q", git_repository(original), folder / name], check=True)
-    return folder / name
+    return done.stdout
 
 
-@pytest.fixture(scope="module")
-def sources(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
-    """The checkout's package as a wheel and as a Git repository."""
-    wheel = wheel_of_checkout(tmp_path_factory.mktemp("wheel"))
-    repository = git_repository(copied_package(tmp_path_factory.mktemp("repository")))
-    return {"wheel": wheel.as_uri(), "git": f"git+{repository.as_uri()}"}
+def _install(lab: Lab, project: Path, command: str = "pulumi install") -> None:
+    _run(lab, project, command)
+    if (project / "requirements.txt").exists():
+        (site,) = project.glob(".venv/lib/python*/site-packages")
+        (dependencies,) = (ROOT / ".venv").glob("lib/python*/site-packages")
+        (site / "dependencies.pth").write_text(str(dependencies))
+
+
+def _project_without_oxide(lab: Lab, project: Path, toolchain: str, program: str) -> Path:
+    project.mkdir(parents=True)
+    (project / "Pulumi.yaml").write_text(PROJECT.format(name=project.name, toolchain=toolchain))
+    (project / "__main__.py").write_text(program)
+    (project / ".gitignore").write_text(".venv\n")
+    if toolchain == "uv":
+        _run(lab, project, "uv init --bare", "uv add pulumi pulumi-hcloud")
+    else:
+        (project / "requirements.txt").touch()
+        _install(lab, project)
+    return project
+
+
+def _two_commands(toolchain: str, source: str) -> list[str]:
+    """Return the documented commands that add the package and the plugin."""
+    if toolchain == "uv" and source.startswith("git+"):
+        commands = _commands(README, "Use the components")
+        return [command.replace("git+<this repository>", source) for command in commands]
+    (row,) = re.findall(rf"^\| {toolchain} .*", _section(MANUAL, "The files"), re.MULTILINE)
+    spans = re.findall(r"`(.*?)`", row.replace("<source>", source))
+    if toolchain == "uv":
+        return spans
+    line, file, install, init = spans[:4]
+    return [f"echo {shlex.quote(line)} >> {file} && {install}", init]
+
+
+def _composed_example(control_planes: int, workers: int) -> str:
+    (program,) = code(_section(README, "Use the components"), "python")
+    for printed, for_the_lab in {
+        "203.0.113.7": "127.0.0.0/8",
+        '"count": 3': f'"count": {control_planes}',
+        '"count": 2': f'"count": {workers}',
+        "plane})": f'plane, "chart": "{CHART}"}})',
+    }.items():
+        assert program.count(printed) == 1
+        program = program.replace(printed, for_the_lab)
+    return program
+
+
+@pytest.fixture
+def source(form: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    """The URL of the checkout's package, as a wheel or on a Git server."""
+    folder = tmp_path_factory.mktemp(form)
+    if form == "wheel":
+        yield wheel_of_checkout(folder).as_uri()
+    else:
+        with git_server(git_repository(copied_package(folder))) as url:
+            yield f"git+{url}"
 
 
 @pytest.fixture(autouse=True)
@@ -75,25 +118,54 @@ def _package_managers(
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
     monkeypatch.setenv("UV_PYTHON", str(Path(sys.executable).resolve()))
     monkeypatch.setenv("UV_CACHE_DIR", str(tmp_path_factory.getbasetemp() / "uv-cache"))
+    monkeypatch.setenv("UV_CONSTRAINT", str(ROOT / "requirements.txt"))
     monkeypatch.setenv("PIP_NO_DEPS", "1")
 
 
 @pytest.mark.parametrize(
-    ("toolchain", "source"),
-    [("pip", "wheel"), ("uv", "git"), *([("pip", "git"), ("uv", "wheel")] if SOAK else [])],
+    ("toolchain", "form"), [("uv", "git"), pytest.param("pip", "wheel", marks=only_in_soak)]
 )
-def test_a_fresh_clone_creates_a_cluster_as_documented(
-    lab: Lab, tmp_path: Path, sources: dict[str, str], toolchain: str, source: str
+def test_an_existing_program_gets_the_composed_cluster_of_the_readme(
+    lab: Lab, tmp_path: Path, source: str, toolchain: str, form: str
 ) -> None:
-    name = f"{toolchain}-{source}"
-    project = _fresh_clone(lab, tmp_path, name, toolchain, sources[source])
-    install, init, *others = _commands("Creating, scaling and destroying the cluster")
-    done = typed(lab, project, install)
-    assert done.returncode == 0, done.stdout
-    if toolchain == "pip":
-        (site,) = project.glob(".venv/lib/python*/site-packages")
-        (dependencies,) = (ROOT / ".venv").glob("lib/python*/site-packages")
-        (site / "dependencies.pth").write_text(str(dependencies))
+    name = f"own-{form}"
+    project = _project_without_oxide(lab, tmp_path / name, toolchain, OWN_RESOURCE)
+    _run(lab, project, f"pulumi stack init {name}", "pulumi up --skip-preview")
+    own_id = _run(lab, project, "pulumi stack output own")
+    counts = (3, 2) if SOAK else (1, 1)
+    (project / "__main__.py").write_text(OWN_RESOURCE + _composed_example(*counts))
+    add, init = _two_commands(toolchain, source)
+    try:
+        _run(lab, project, add)
+        assert "run `.venv/bin/oxide init`" in typed(lab, project, "pulumi preview").stdout
+
+        assert "Updated Pulumi.yaml" in _run(lab, project, init)
+        assert "Nothing to change" in _run(lab, project, ".venv/bin/oxide init")
+        update = _run(lab, project, "pulumi up --skip-preview")
+        nodes = _run(lab, project, 'eval "$(.venv/bin/oxide access)"', "kubectl get nodes")
+
+        assert ready_rows(nodes) == sum(counts)
+        assert TRACEBACK not in update
+        assert "oxide init" not in update
+        assert _run(lab, project, "pulumi stack output own") == own_id
+    finally:
+        Stack(lab, project, name).discard()
+
+
+@only_in_soak
+@pytest.mark.parametrize("form", ["wheel", "git"])
+@pytest.mark.parametrize("toolchain", ["pip", "uv"])
+def test_a_fresh_clone_creates_a_cluster_as_documented(
+    lab: Lab, tmp_path: Path, source: str, toolchain: str, form: str
+) -> None:
+    name = f"{toolchain}-{form}"
+    (program,) = code(_section(MANUAL, "The files"), "python")
+    original = _project_without_oxide(lab, tmp_path / "original" / name, toolchain, program)
+    _run(lab, original, *_two_commands(toolchain, source))
+    project = tmp_path / name
+    subprocess.run(["git", "clone", "-q", git_repository(original), project], check=True)
+    install, init, *others = _commands(MANUAL, "Creating, scaling and destroying the cluster")
+    _install(lab, project, install)
     # Scaling and destroying do not depend on the installation: one case runs them.
     is_whole_life = name == "pip-wheel"
     if not is_whole_life:
@@ -102,7 +174,7 @@ def test_a_fresh_clone_creates_a_cluster_as_documented(
     settings = {
         **{"hcloud:endpoint": lab.endpoint, "clusterName": name, "controlPlanes": "1"},
         **{"workers": workers, "talos.image": "os=talos", "adminCidrs[0]": "127.0.0.0/8"},
-        "cilium.chart": str(ROOT / "lab" / "charts" / "cilium"),
+        "cilium.chart": str(CHART),
     }
     for_the_lab = shlex.join(f"--plaintext={key}={value}" for key, value in settings.items())
     script = [init, f"pulumi config set-all --path {for_the_lab}", *others]

@@ -20,9 +20,11 @@ TEMPLATE = ROOT / "template"
 
 def test_the_template_and_the_documents_install_the_clone() -> None:
     """The repository has no tags, and a clone can be newer than the last release."""
-    for file in (TEMPLATE / "pyproject.toml", ROOT / "docs" / "project.md"):
-        sources = re.findall(r'^[ "]*oxide-components @ ([^"\n]*)', file.read_text(), re.MULTILINE)
-        assert sources == ["file:///path/to/your/clone"], file.name
+    text = (TEMPLATE / "pyproject.toml").read_text()
+    sources = re.findall(r'^[ "]*oxide-components @ ([^"\n]*)', text, re.MULTILINE)
+
+    assert sources == ["file:///path/to/your/clone"]
+    assert sources[0] in (ROOT / "docs" / "project.md").read_text()
 
 
 def test_the_checkout_is_no_older_than_the_last_release_and_has_one_version() -> None:
@@ -36,12 +38,6 @@ def test_the_documents_show_its_program() -> None:
     _, _, program = (TEMPLATE / "__main__.py").read_text().partition("\n\n")
 
     assert f"```python\n{program}```" in (ROOT / "docs" / "project.md").read_text()
-
-
-def test_the_documents_show_its_plugin_script() -> None:
-    script = (TEMPLATE / "bin" / "pulumi-resource-oxide").read_text()
-
-    assert f"```sh\n{script}```" in (ROOT / "docs" / "project.md").read_text()
 
 
 def test_its_answers_make_a_highly_available_cluster_with_load_balancers_and_volumes() -> None:

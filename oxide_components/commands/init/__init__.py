@@ -1,0 +1,1 @@
+"""`oxide init`: adds the provider plugin to an existing Pulumi project."""
