@@ -9,6 +9,7 @@ from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
 from oxide_components.engine.oxide_version import version_with_commit
 from oxide_components.own_command import spelled
 
+from .usage import Parser
 from .verify.checks import IMAGE, Check
 
 _Add = Callable[..., argparse.ArgumentParser]
@@ -24,19 +25,40 @@ _NO_PROMPTS = "do not ask for confirmation"
 def parse(arguments: Sequence[str]) -> argparse.Namespace:
     """Parse a command line. Only `new` accepts unknown flags, which it gets as `others`."""
     parser = command_line()
-    given, others = parser.parse_known_args(arguments)
-    if given.command != "new":
-        return parser.parse_args(arguments)
-    return argparse.Namespace(**vars(given), others=others)
+    words = _with_flags_for_words(arguments)
+    is_own_flag = words[0] == "-h" or any(
+        flag.startswith(words[0]) for flag in ("--help", "--version")
+    )
+    if words[0] not in parser.commands and not (is_own_flag and words[0].strip("-")):
+        parser.reject_command(words)
+    given, others = parser.parse_known_args(words)
+    if given.command == "new":
+        given.others = others
+    elif others:
+        parser.commands[given.command].reject_extra(given, others[0])
+    return given
 
 
-def command_line() -> argparse.ArgumentParser:
+def _with_flags_for_words(arguments: Sequence[str]) -> Sequence[str]:
+    """Translate `help [COMMAND]` and `version`, which other tools have as commands."""
+    match arguments:
+        case [] | ["help"] | ["help", "help" | "version"]:
+            return ["--help"]
+        case ["help", command, *_]:
+            return [command, "--help"]
+        case ["version" | "-v" | "-V", *_]:
+            return ["--version"]
+    return arguments
+
+
+def command_line() -> Parser:
     """Return the parser of all commands."""
-    parser = argparse.ArgumentParser(
+    parser = Parser(
         prog="oxide",
         description="Create a project, and inspect and repair its cluster. "
-        "Run the commands for a cluster in the project directory.",
-        epilog="Run `oxide COMMAND --help` for the flags of a command. If a message cites a page "
+        "Run the commands for a cluster in the project directory. `pulumi up` creates and changes "
+        "the cluster, and `pulumi destroy` deletes it.",
+        epilog="Run `oxide help COMMAND` for the flags of a command. If a message cites a page "
         "such as docs/backups.md, read it with `oxide docs docs/backups.md`.",
     )
     parser.add_argument(
@@ -45,7 +67,7 @@ def command_line() -> argparse.ArgumentParser:
         version=f"oxide {version_with_commit()}",
         help="show the version and exit",
     )
-    commands = parser.add_subparsers(dest="command", required=True)
+    commands = parser.add_subparsers(dest="command", required=True, title="commands")
 
     def add(
         name: str, summary: str, details: str, *, stack: bool = True, cluster: bool = False
