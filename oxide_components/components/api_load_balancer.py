@@ -17,6 +17,7 @@ from oxide_components.engine.component import (
     without_skipped,
 )
 from oxide_components.engine.options import warn_of_ignored_options
+from oxide_components.engine.stack_traces import without_stack_traces
 from oxide_components.errors import refuse
 
 
@@ -65,6 +66,7 @@ class ApiLoadBalancer(pulumi.ComponentResource):
     public_addresses: pulumi.Output[list[str]]
     """Public IP addresses of the load balancer, IPv4 first. Empty if it is private."""
 
+    @without_stack_traces
     def __init__(
         self, name: str, args: ApiLoadBalancerArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:

@@ -22,6 +22,7 @@ from oxide_components.components.addons.objects import named, options_after
 from oxide_components.engine.component import child_options, computed
 from oxide_components.engine.options import warn_of_ignored_options
 from oxide_components.engine.properties import cast_input
+from oxide_components.engine.stack_traces import without_stack_traces
 from oxide_components.provider.addons.definitions import once_defined
 from oxide_components.provider.addons.gateway_api import GatewayApi, GatewayApiProps, digest
 from oxide_components.provider.addons.metadata_policy import metadata_rules
@@ -96,6 +97,7 @@ class CiliumRelease(pulumi.ComponentResource):
     values: pulumi.Output[Mapping[str, Any]]
     """The Helm values of the release."""
 
+    @without_stack_traces
     def __init__(
         self, name: str, args: CiliumReleaseSpec, opts: pulumi.ResourceOptions | None = None
     ) -> None:

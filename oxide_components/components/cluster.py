@@ -13,6 +13,7 @@ from oxide_components.engine.component import with_run_error
 from oxide_components.engine.options import warn_of_ignored_options
 from oxide_components.engine.resource import with_own_provider
 from oxide_components.engine.scope import Scope
+from oxide_components.engine.stack_traces import without_stack_traces
 from oxide_components.provider.hetzner.ownership import labelled
 from oxide_components.provider.nodes.node_info import NodeInfo
 from oxide_components.settings.cluster_config import ClusterConfig
@@ -62,6 +63,7 @@ class Cluster(pulumi.ComponentResource):
     version is reported.
     """
 
+    @without_stack_traces
     def __init__(
         self,
         name: str,

@@ -26,6 +26,7 @@ from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import cast_input, dump, load
 from oxide_components.engine.resource import with_own_provider
 from oxide_components.engine.scope import Scope
+from oxide_components.engine.stack_traces import without_stack_traces
 from oxide_components.provider.bootstrap.api_gate import ApiGate
 from oxide_components.provider.bootstrap.bootstrap import Bootstrap
 from oxide_components.provider.bootstrap.refusals import BootstrapNode, BootstrapProps, Way
@@ -148,6 +149,7 @@ class ControlPlane(Part):
     this update.
     """
 
+    @without_stack_traces
     def __init__(
         self,
         name: str,

@@ -8,6 +8,7 @@ import pulumi_hcloud as hcloud
 from oxide_components.common.facts import naming
 from oxide_components.components.servers.moved import refuse_if_moved
 from oxide_components.engine.component import apply_all, with_run_error
+from oxide_components.engine.stack_traces import without_stack_traces
 from oxide_components.settings.schema.settings import ExtraRule, Role
 
 from .parts.firewall_args import FirewallArgs, finished_rules
@@ -33,6 +34,7 @@ class Firewall(Part):
     worker_id: pulumi.Output[int]
     """ID of the workers' firewall."""
 
+    @without_stack_traces
     def __init__(
         self, name: str, args: FirewallSpec, opts: pulumi.ResourceOptions | None = None
     ) -> None:

@@ -4,6 +4,7 @@ import pulumi
 
 from oxide_components.components.servers.image_selection import Images
 from oxide_components.engine.argument_keys import require_mapping
+from oxide_components.engine.stack_traces import without_stack_traces
 
 from .parts.part import Part
 from .parts.spec_types import ImageSpec
@@ -24,6 +25,7 @@ class Image(Part):
     ids: pulumi.Output[Images]
     """IDs of the Hetzner snapshots by architecture: `x86` or `arm`."""
 
+    @without_stack_traces
     def __init__(
         self, name: str, args: ImageSpec, opts: pulumi.ResourceOptions | None = None
     ) -> None:

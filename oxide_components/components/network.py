@@ -7,6 +7,7 @@ import pulumi_hcloud as hcloud
 
 from oxide_components.common.facts import naming
 from oxide_components.components.servers.moved import refuse_if_moved
+from oxide_components.engine.stack_traces import without_stack_traces
 
 from .parts.part import Part
 from .parts.spec_types import NetworkSpec
@@ -56,6 +57,7 @@ class Network(Part):
     last: pulumi.Resource
     """The child resource that is created last. Depend on it to wait for the whole network."""
 
+    @without_stack_traces
     def __init__(
         self,
         name: str,

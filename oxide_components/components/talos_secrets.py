@@ -18,6 +18,7 @@ from oxide_components.components.servers.provider_functions import (
     MachineSecrets,
 )
 from oxide_components.engine.component import unknown_if_skipped
+from oxide_components.engine.stack_traces import without_stack_traces
 
 from .parts.part import Part
 from .parts.spec_types import TalosSecretsSpec
@@ -60,6 +61,7 @@ class TalosSecrets(Part):
     client_configuration: pulumi.Output[ClientConfiguration]
     """CA, certificate and key for talosctl (secret). `pulumi up` renews them before they expire."""
 
+    @without_stack_traces
     def __init__(
         self,
         name: str,

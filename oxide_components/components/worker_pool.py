@@ -17,6 +17,7 @@ from oxide_components.components.servers.join import JoinArgs
 from oxide_components.engine.argument_keys import require_mapping
 from oxide_components.engine.component import with_run_error
 from oxide_components.engine.dependencies import waits_for
+from oxide_components.engine.stack_traces import without_stack_traces
 from oxide_components.provider.hetzner.custom_labels import with_custom
 from oxide_components.provider.nodes.node_info import NodeInfo
 from oxide_components.settings.outputs import hetzner_labels
@@ -78,6 +79,7 @@ class WorkerPool(Part):
     server_ids: pulumi.Output[list[str]]
     """IDs of the servers, in index order."""
 
+    @without_stack_traces
     def __init__(
         self, name: str, args: WorkerPoolSpec, opts: pulumi.ResourceOptions | None = None
     ) -> None:

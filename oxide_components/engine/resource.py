@@ -17,6 +17,7 @@ from .life_cycle import LifeCycle, P
 from .own_plugin import explain_missing_plugin, warn_of_missing_plugin
 from .own_process import owns_process
 from .properties import inputs_of
+from .stack_traces import without_stack_traces
 
 PACKAGE = "oxide"
 """The name of Oxide's Pulumi package and provider plugin."""
@@ -83,6 +84,7 @@ class Resource(pulumi.CustomResource, Generic[P]):
         cls.type_token, cls.life_cycle = f"{PACKAGE}:index:{cls.__name__}", life_cycle
         cls._secret_outputs, cls._keeps_dependencies = secret_outputs, tuple(keeps_dependencies)
 
+    @without_stack_traces
     def __init__(
         self, name: str, properties: P, opts: pulumi.ResourceOptions | None = None
     ) -> None:
@@ -103,6 +105,7 @@ class Provider(pulumi.ProviderResource):
     configuration, a preview skips `check` and `diff`, and so would show no errors or changes.
     """
 
+    @without_stack_traces
     def __init__(
         self,
         name: str,

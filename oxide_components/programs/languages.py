@@ -21,6 +21,7 @@ from oxide_components.components.servers import dry_run
 from oxide_components.components.worker_pool import WorkerPool, WorkerPoolSpec
 from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.engine.servicer import ComponentInputs
+from oxide_components.engine.stack_traces import limited_stack_traces
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.schema.declaration import (
     BOOL_OR_MAPPING,
@@ -57,6 +58,7 @@ _CLUSTER_OUTPUTS: Final[Mapping[str, Any]] = {
 _POOL_OUTPUTS: Final = {"serverIds": {"type": "array", "items": _TEXT}}
 
 
+@limited_stack_traces()
 def construct(
     name: str, type_token: str, given: ComponentInputs, opts: pulumi.ResourceOptions | None
 ) -> ConstructResult:

@@ -1,0 +1,43 @@
+"""
+Keeps Python frames out of the errors of Oxide's resources, and out of the state.
+
+The SDK sends the call stack with each resource, and the engine prints it if that resource fails.
+With `sys.tracebacklimit = 1`, the SDK finds no frame to send.
+"""
+
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import wraps
+from typing import ParamSpec
+
+from . import own_process
+
+_P = ParamSpec("_P")
+
+
+@contextmanager
+def limited_stack_traces() -> Iterator[None]:
+    """Set the limit for the whole process. An exception that leaves the block has all frames."""
+    previous = getattr(sys, "tracebacklimit", None)
+    sys.tracebacklimit = 1
+    try:
+        yield
+    finally:
+        if previous is None:
+            del sys.tracebacklimit
+        else:
+            sys.tracebacklimit = previous
+
+
+def without_stack_traces(constructor: Callable[_P, None]) -> Callable[_P, None]:
+    """Decorate a constructor that declares resources. It leaves a caller's process unchanged."""
+
+    @wraps(constructor)
+    def declare(*args: _P.args, **kwargs: _P.kwargs) -> None:
+        if not own_process.owns_process():
+            return constructor(*args, **kwargs)
+        with limited_stack_traces():
+            return constructor(*args, **kwargs)
+
+    return declare
