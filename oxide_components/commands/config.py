@@ -88,7 +88,7 @@ def config(
 def dry_run(pulumi: PulumiCli) -> DryRun:
     """Run a preview, and collect the machine configs that the Pulumi program generates."""
     with receiving() as received, ThreadPoolExecutor() as threads:
-        stored = threads.submit(stack_secrets, pulumi)
+        lookup = threads.submit(stack_secrets, pulumi)
         preview = next_run(pulumi)
     if preview.refusals:
         raise OxideError("\n".join(["the next `pulumi up` would be rejected:", *preview.refusals]))
@@ -97,6 +97,8 @@ def dry_run(pulumi: PulumiCli) -> DryRun:
             "the program declares no Oxide nodes; run this command in the Pulumi project of a "
             "cluster"
         )
+    # The other thread cannot ask for the passphrase.
+    stored = stack_secrets(pulumi) if lookup.exception() else lookup.result()
     upgrades = {
         step.wanted["cluster_name"]: step.wanted["version"]
         for step in preview.of(KubernetesVersion.type_token)
@@ -104,7 +106,7 @@ def dry_run(pulumi: PulumiCli) -> DryRun:
         and not step.wanted.get("held")
         and step.wanted.get("version") != step.recorded.get("version")
     }
-    secrets = stored.result().with_marked(received.secrets)
+    secrets = stored.with_marked(received.secrets)
     return DryRun(sorted(received.configs, key=_order), secrets, upgrades)
 
 

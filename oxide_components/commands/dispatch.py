@@ -6,7 +6,8 @@ import sys
 from oxide_components.clients.hetzner.client import ERRORS, suggested_fix
 from oxide_components.errors import OxideError
 
-from .state.stack import PulumiCli, for_stack
+from .state.pulumi_errors import explanation
+from .state.stack import PulumiCli, PulumiError, for_stack
 
 
 def run_at_hetzner(given: argparse.Namespace) -> int:
@@ -47,6 +48,8 @@ def _run(given: argparse.Namespace) -> int:
     pulumi = PulumiCli(given.stack, cluster)
     try:
         return commands[given.command](pulumi, given)
+    except PulumiError as error:
+        raise OxideError(explanation(str(error))) from None
     except OxideError as error:
         raise OxideError(for_stack(str(error), given.stack, cluster)) from None
 

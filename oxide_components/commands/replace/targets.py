@@ -14,6 +14,7 @@ from oxide_components.commands.state.stack import (
     exported,
     identities_of,
     of_type,
+    require_cluster,
     resources_of,
     unwrapped,
 )
@@ -46,6 +47,7 @@ def targets_of(
     A failed or killed run may never have reached the node's own `Node` resource.
     """
     deployment = exported(pulumi, "--show-secrets")
+    require_cluster(deployment)
     finder = _TargetFinder(deployment, Accounts(pulumi, deployment))
     targets = filter(None, (finder.target(name, new_address=new_address) for name in names))
     return sorted(targets, key=lambda target: not target.props.is_control_plane)

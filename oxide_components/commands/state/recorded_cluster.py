@@ -27,6 +27,7 @@ from .stack import (
     identities_of,
     of_type,
     outputs_of,
+    require_cluster,
     resources_of,
     unwrapped,
 )
@@ -251,9 +252,11 @@ def _read_state(pulumi: PulumiCli) -> _State:
     # Read the stack's config and export its state in parallel, because each `pulumi` command can
     # take a second.
     with ThreadPoolExecutor() as threads:
-        account = threads.submit(stack_account, pulumi)
+        lookup = threads.submit(stack_account, pulumi)
         deployment = exported(pulumi, "--show-secrets")
-    return _State(pulumi.stack, deployment, Accounts(pulumi, deployment, account.result()))
+    # The other thread cannot ask for the passphrase. `Accounts` repeats a lookup that has failed.
+    account = None if lookup.exception() else lookup.result()
+    return _State(pulumi.stack, deployment, Accounts(pulumi, deployment, account))
 
 
 def recorded_cluster(pulumi: PulumiCli, *, partial: bool = False) -> RecordedCluster:
@@ -266,6 +269,7 @@ def recorded_cluster(pulumi: PulumiCli, *, partial: bool = False) -> RecordedClu
         names = [name for name in state.names if pulumi.cluster in (None, name)]
         if len(names) == 1 and (cluster := state.unexported(names[0], partial=partial)):
             return cluster
+        require_cluster(state.deployment)
         raise
 
 

@@ -7,14 +7,19 @@ import shlex
 import shutil
 import signal
 import subprocess
+import sys
+import threading
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from getpass import getpass
 from typing import Any, Final
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
 from oxide_components.errors import OxideError
 from oxide_components.own_command import spelled
+
+from .pulumi_errors import PASSPHRASE, lacks_passphrase, reason_in
 
 Resource = Mapping[str, Any]
 """A resource in an exported state."""
@@ -33,11 +38,7 @@ matches if the command also accepts `--cluster`.
 
 
 class PulumiError(OxideError):
-    """
-    A `pulumi` command failed.
-
-    The message is the last line of the command's error output. `output` is the command's stdout.
-    """
+    """A `pulumi` command failed. The message is Pulumi's reason, and `output` is its stdout."""
 
     def __init__(self, reason: str, output: str) -> None:
         super().__init__(reason)
@@ -57,6 +58,7 @@ class PulumiCli:
         self._executable = executable
         self.stack, self.cluster = stack, cluster
         self._stack = ["--stack", stack] if stack else []
+        self._variables: dict[str, str] = {}
 
     def show(self, *args: str) -> int:
         """Run `up`, `preview` or `refresh` in the user's terminal and return its exit code."""
@@ -67,17 +69,25 @@ class PulumiCli:
         # can push the errors off the screen.
         command = [self._executable, *args, "--suppress-outputs", *self._stack]
         try:
-            return subprocess.run(command, check=False).returncode
+            return subprocess.run(command, check=False, env=os.environ | self._variables).returncode
         finally:
             signal.signal(signal.SIGINT, before)
 
     def read(self, *args: str, text: str = "", **variables: str) -> str:
         """
         Run a non-interactive `pulumi` command with `text` as stdin, and return its stdout.
+        If Pulumi needs the passphrase, ask for it once on the terminal.
 
         Pass environment variables here. Changing `os.environ` makes the start of a process fail
         with EFAULT if another thread starts it at that moment.
         """
+        try:
+            return self._output(args, self._stack, text, **variables)
+        except PulumiError as error:
+            if not (lacks_passphrase(str(error)) and _may_ask()):
+                raise
+            with suppress(EOFError):
+                self._variables[PASSPHRASE] = getpass("Passphrase of the stack (hidden): ")
         return self._output(args, self._stack, text, **variables)
 
     def backend(self) -> str:
@@ -92,14 +102,12 @@ class PulumiCli:
             [self._executable, "--non-interactive", *args, *options],
             check=False,
             input=text,
-            env={**os.environ, **variables},
+            env=os.environ | self._variables | variables,
             capture_output=True,
             text=True,
         )
         if done.returncode != 0:
-            lines = done.stderr.strip().splitlines() or ["no reason given"]
-            reason = f"pulumi {' '.join(args)}: {lines[-1].removeprefix('error: ')}"
-            raise PulumiError(reason, done.stdout)
+            raise PulumiError(reason_in(done.stderr), done.stdout)
         return done.stdout
 
     def write(self, text: str, *args: str) -> None:
@@ -112,11 +120,20 @@ class PulumiCli:
         that must exist. See `outputs_of`.
         """
         found = json.loads(self.read("stack", "output", "--json", "--show-secrets"))
-        return outputs_of(found, self.cluster, needed)
+        try:
+            return outputs_of(found, self.cluster, needed)
+        except OxideError:
+            require_cluster(exported(self))
+            raise
 
     def stack_name(self) -> str:
         """Return the fully qualified stack name: `organization/project/stack`."""
         return self.read("stack", "--show-name", "--fully-qualify-stack-names").strip()
+
+
+def _may_ask() -> bool:
+    """Only the main thread asks, because Ctrl-C would not end a question in another one."""
+    return sys.stdin.isatty() and threading.current_thread() is threading.main_thread()
 
 
 def for_stack(advice: str, stack: str | None, cluster: str | None = None) -> str:
@@ -173,6 +190,13 @@ def outputs_of(
         f"the stack has no output {missing[0]}; run `pulumi up`. If the output is still missing, "
         "make the program export each key of `cluster.outputs`"
     )
+
+
+def require_cluster(deployment: Mapping[str, Any]) -> None:
+    """Raise OxideError if no update has begun to create a cluster."""
+    resources = resources_of(deployment)
+    if not of_type(resources, "ClusterIdentity", "Roster", "Node"):
+        raise OxideError("the stack has no cluster yet; run `pulumi up`")
 
 
 def exported(pulumi: PulumiCli, *options: str) -> dict[str, Any]:

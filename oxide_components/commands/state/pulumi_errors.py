@@ -1,0 +1,62 @@
+"""Explains why Pulumi cannot open a stack. Its CLI tells the causes apart only by their text."""
+
+import os
+import re
+import shlex
+import sys
+from pathlib import Path
+from typing import Final
+
+from oxide_components.errors import without_credentials
+
+PASSPHRASE: Final = "PULUMI_CONFIG_PASSPHRASE"
+_PASSPHRASE_FILE: Final = f"{PASSPHRASE}_FILE"
+_SET_PASSPHRASE: Final = f"run `read -rs {PASSPHRASE} && export {PASSPHRASE}`, and type it"
+
+
+def lacks_passphrase(reason: str) -> bool:
+    return "passphrase must be set" in reason
+
+
+def reason_in(stderr: str) -> str:
+    """Return Pulumi's last error on one line, without the warnings around it."""
+    errors = re.findall(r"(?ms)^error: (.*?)(?=^error: |^warning: |\Z)", stderr)
+    reasons = errors or stderr.strip().splitlines() or ["no reason given"]
+    return without_credentials(" ".join(reasons[-1].split()))
+
+
+def explanation(reason: str) -> str:
+    if lacks_passphrase(reason):
+        return f"the stack's secrets need their passphrase; {_SET_PASSPHRASE}"
+    if "incorrect passphrase" in reason:
+        return _wrong_passphrase()
+    if re.search(r"no Pulumi\.yaml|no project file found", reason):
+        return f"this directory is not in a Pulumi project; {_change_directory()}"
+    if "must be set for login" in reason:
+        return (
+            "Pulumi is not logged in; run `pulumi login`, with --local if the state is on this "
+            "computer, or with the URL of its bucket"
+        )
+    if "no stack selected" in reason:
+        return "no stack is selected; run `pulumi stack select`"
+    if unknown := re.search(r"no stack named '(.*)' found", reason):
+        return f"the stack {unknown[1]} does not exist; `pulumi stack ls` lists the stacks"
+    return f"Pulumi: {reason}"
+
+
+def _wrong_passphrase() -> str:
+    if PASSPHRASE in os.environ:
+        return f"{PASSPHRASE} is not the stack's passphrase; {_SET_PASSPHRASE}"
+    if os.getenv(_PASSPHRASE_FILE):
+        return f"the file in {_PASSPHRASE_FILE} does not have the stack's passphrase; correct it"
+    return "that is not the stack's passphrase; run the command again"
+
+
+def _change_directory() -> str:
+    """Name the project that has this command's virtual environment."""
+    project = Path(sys.prefix).parent
+    if not (project / "Pulumi.yaml").exists():
+        return "run the command in the directory that has your Pulumi.yaml"
+    if project.is_relative_to(Path.cwd()):
+        project = project.relative_to(Path.cwd())
+    return f"run `cd {shlex.quote(str(project))}` first"
