@@ -1,13 +1,16 @@
 """Defines the base class of the lifecycle (CRUD) handlers of Oxide's custom resources."""
 
 from collections.abc import Iterable, Mapping
-from typing import Any, ClassVar, Generic, TypeVar, get_args, get_origin
+from typing import Any, ClassVar, Final, Generic, TypeVar, get_args, get_origin
 
 from oxide_components.errors import OxideError
 
 from .properties import Properties
 
 P = TypeVar("P", bound=Properties)
+
+INTERRUPTED: Final = "interrupted"
+"""The output that tells an `UnfinishedError` after Ctrl-C from a failure, for `oxide diagnose`."""
 
 
 class UnfinishedError(OxideError):

@@ -18,10 +18,16 @@ from pulumi.runtime.proto import provider_pb2, status_pb2
 
 from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
 from oxide_components.common.private_names import require
-from oxide_components.common.process.progress import end_progress, interrupt, log_warning, word_with
+from oxide_components.common.process.progress import (
+    end_progress,
+    interrupt,
+    is_interrupted,
+    log_warning,
+    word_with,
+)
 from oxide_components.errors import OxideError
 
-from .life_cycle import LifeCycle, LifeCycles, P, UnfinishedError
+from .life_cycle import INTERRUPTED, LifeCycle, LifeCycles, P, UnfinishedError
 from .oxide_version import RECORDED, downgrade_problem, installed_version
 from .properties import Properties, dump, load
 from .refused_destroy import explain_protection
@@ -301,6 +307,8 @@ def _unfinished(life_cycle: LifeCycle[Any], request: Any, error: UnfinishedError
     """Return the gRPC error details that make the engine save a resource whose change failed."""
     id_ = getattr(request, "id", "") or error.recorded.id
     recorded = _recorded(life_cycle, error.recorded)
+    if is_interrupted():
+        recorded[INTERRUPTED] = True
     detail = any_pb2.Any()
     detail.Pack(provider_pb2.ErrorResourceInitFailed(id=id_, properties=recorded, reasons=[text]))
     unknown = grpc.StatusCode.UNKNOWN.value[0]

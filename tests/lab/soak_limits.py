@@ -58,8 +58,9 @@ def test_fewer_nodes_fit_the_limit_of_primary_ips(tight: Stack) -> None:
     api.plan_fault(tight.lab, {"kind": "limit", "primary_ips": 4})
     assert "resource_limit_exceeded" in tight.run("up", "--yes", "--skip-preview").text
     found = _findings(tight)
-    assert found.pop("cluster")["problem"] == "its creation has not finished"
-    assert {one["problem"] for one in found.values()} == {"its server has not been created yet"}
+    assert list(found) == ["cluster"]
+    assert found["cluster"]["problem"].startswith("its creation has not finished")
+    assert "its server has not been created yet" in found["cluster"]["problem"]
 
     tight.set("controlPlanes", 1)
     tight.up()

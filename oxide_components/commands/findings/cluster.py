@@ -30,8 +30,9 @@ from oxide_components.common.facts.rotation import PAGE as ROTATION_PAGE
 from oxide_components.errors import listed
 
 from .etcd import etcd_findings
-from .finding import Finding, Severity
+from .finding import Consequence, Finding, Severity
 from .hetzner import firewall_findings, server_findings, stock_findings
+from .last_update import with_last_update
 from .nodes import (
     access_findings,
     address_findings,
@@ -55,23 +56,27 @@ A value of None matches any value.
 def findings(survey: Survey, selected: str | None = None) -> list[Finding]:
     """`selected` is the value of `--cluster`, for the suggested commands."""
     cluster, configs = survey.cluster, credentials_of(survey.cluster)
-    found = [*_creation(cluster), *_expiry(configs), *server_findings(survey)]
+    found = [*_expiry(configs), *_rotation(cluster), *server_findings(survey)]
     # Skip these checks if credentials have expired. They would only report that nothing responds,
     # and the expired credentials are already reported as the cause.
     if not any(map(has_expired, configs.values())):
         found += access_findings(survey)
+        changing = survey.changing_nodes
         checks = [etcd_findings] if survey.is_bootstrapped else []
         for check in (*checks, secret_findings, health_findings, silent_findings, address_findings):
             # Skip a node or object that an earlier check has already reported, because further
             # findings about it are usually consequences of the first.
             named = {one.subject for one in found}
-            found += [one for one in check(survey) if one.subject not in named]
+            found += [
+                one.as_consequence(when=one.subject in changing)
+                for one in check(survey)
+                if one.subject not in named
+            ]
     with_other_secrets = {one.subject for one in secret_findings(survey)}
     found += [one for one in drift_findings(survey) if one.subject not in with_other_secrets]
     found += [
         *provider_id_findings(survey),
         *volume_findings(survey),
-        *_unfinished(cluster),
         *_releases(survey),
         *_components(survey),
     ]
@@ -84,6 +89,7 @@ def findings(survey: Survey, selected: str | None = None) -> list[Finding]:
         *leftover_findings(survey.verify_leftovers),
         *support_findings(cluster, versions.today()),
     ]
+    found = with_last_update(survey, found)
     if all(one.severity == Severity.WARNING for one in found):
         found += _unchecked(survey)
     complete = partial(for_stack, stack=cluster.stack, cluster=selected)
@@ -100,15 +106,6 @@ def verdict(found: list[Finding]) -> str:
 
 def credentials_of(cluster: RecordedCluster) -> dict[str, str]:
     return {name: cluster.outputs[name] for name in ("kubeconfig", "talosconfig")}
-
-
-def _creation(cluster: RecordedCluster) -> Iterator[Finding]:
-    if not cluster.outputs["kubeconfig"]:
-        step = (
-            "run `pulumi up`, which resumes it and reports the cause. If Hetzner has no servers or "
-            "the project is at a limit, see docs/scaling.md"
-        )
-        yield Finding("cluster", "its creation has not finished", step)
 
 
 def _expiry(configs: Mapping[str, str]) -> Iterator[Finding]:
@@ -128,19 +125,13 @@ def _expiry(configs: Mapping[str, str]) -> Iterator[Finding]:
         yield Finding("CAs", f"are valid until {end:%Y-%m-%d}", step, Severity.WARNING)
 
 
-def _unfinished(cluster: RecordedCluster) -> Iterator[Finding]:
-    if names := cluster.interrupted():
-        step = "if it is still running, wait for it; otherwise run `oxide recover`"
-        yield Finding("last update", f"is changing {listed(names)}, or was killed", step)
-    for name, error in cluster.unfinished():
-        step = "fix the cause, or revert your change to the settings. Then run `pulumi up`"
-        yield Finding("last update", f"failed at {name}: {error}", step)
+def _rotation(cluster: RecordedCluster) -> Iterator[Finding]:
     if cluster.keyring and cluster.is_rotating:
         generation, last_pass = cluster.keyring.stage
         problem = (
             f"the rotation to generation {generation} is not finished: it has reached {last_pass}"
         )
-        yield Finding("CAs", problem, f"run `pulumi up` ({ROTATION_PAGE})", Severity.WARNING)
+        yield Consequence("CAs", problem, f"run `pulumi up` ({ROTATION_PAGE})", Severity.WARNING)
 
 
 def _releases(survey: Survey) -> Iterator[Finding]:
@@ -148,7 +139,7 @@ def _releases(survey: Survey) -> Iterator[Finding]:
         if revision := (survey.incomplete_releases or {}).get(name):
             problem = f"its {revision} is pending or has failed, so it may be only partly applied"
             step = "unless an update is running, run `pulumi up --refresh`, which applies it again"
-            yield Finding(f"{RELEASE} {name}", problem, step)
+            yield Consequence(f"{RELEASE} {name}", problem, step)
 
 
 def _components(survey: Survey) -> Iterator[Finding]:
@@ -157,13 +148,14 @@ def _components(survey: Survey) -> Iterator[Finding]:
         subject = f"{one.kind} {one.name}"
         if one.kind == RELEASE and one.name not in survey.cluster.installed_releases:
             step = "run `pulumi up`, which installs it or reports the cause"
-            yield Finding(subject, "is enabled in the settings, but not installed", step)
+            yield Consequence(subject, "is enabled in the settings, but not installed", step)
         elif not one.exists:
             owner = f" from the Helm release {one.release}" if one.release else ""
             yield Finding(subject, f"is missing{owner}", _restoring(one, can_restore=can_restore))
         elif one.ready < one.desired:
             step = f"look at `kubectl -n {one.namespace} get pods -o wide`"
-            yield Finding(subject, f"has {one.ready} of {one.desired} pods ready", step)
+            finding = Finding(subject, f"has {one.ready} of {one.desired} pods ready", step)
+            yield finding.as_consequence(when=bool(survey.changing_nodes))
         elif not one.desired and one.kind == "Deployment":
             scale = f"kubectl -n {one.namespace} scale deployment {one.name} --replicas=1"
             yield Finding(subject, "is scaled to 0", f"run `{scale}`", Severity.WARNING)
@@ -180,7 +172,7 @@ def _restoring(component: Component, *, can_restore: bool) -> str:
 
 
 def _certificates(survey: Survey) -> Iterator[Finding]:
-    registered = {one.name for one in survey.nodes if one.observed.node}
+    registered = {one.name for one in survey.nodes if one.observed.node} - survey.changing_nodes
     if names := [name for name in survey.uncertified or () if name in registered]:
         yield Finding(
             "kubelet certificates",

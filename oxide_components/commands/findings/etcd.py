@@ -52,7 +52,7 @@ def _votes(survey: Survey, members: Sequence[NodeReport]) -> Iterator[Finding]:
             "start any control planes that are off. If a change to the settings broke etcd, revert "
             "it. Then run `pulumi up`. Restore a snapshot only if the control planes' disks are "
             "lost (docs/backups.md)",
-        )
+        ).as_consequence(when=survey.is_control_plane_changing)
         return
     for one in failed:
         if one.member and "etcd" not in one.given_up:

@@ -21,3 +21,10 @@ class Finding:
     problem: str
     next_step: str
     severity: Severity = Severity.PROBLEM
+
+    def as_consequence(self, *, when: bool) -> "Finding":
+        return Consequence(**vars(self)) if when else self
+
+
+class Consequence(Finding):
+    """A finding that needs no fix of its own if the last update did not finish."""

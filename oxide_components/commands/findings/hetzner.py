@@ -21,7 +21,7 @@ from oxide_components.errors import listed
 from oxide_components.provider.hetzner.manual_changes import added_rules
 from oxide_components.settings.catalogue import Catalogue
 
-from .finding import Finding, Severity
+from .finding import Consequence, Finding, Severity
 
 _RESTORE = "restore a snapshot: docs/backups.md, 'All control planes are lost'"
 
@@ -98,6 +98,13 @@ def kind_of(survey: Survey, report: NodeReport) -> str:
     return "unrecorded" if labels.get(LABEL_POOL) in pools else "external"
 
 
+def is_unrecorded(survey: Survey, report: NodeReport) -> bool:
+    """Return whether the node has a server that belongs in the state, but is not there."""
+    if report.server and report.recorded:
+        return survey.cluster.server_ids.get(report.name) != str(report.server.id)
+    return bool(report.server) and kind_of(survey, report) == "unrecorded"
+
+
 def is_replaceable(survey: Survey, report: NodeReport) -> bool:
     """Return False if `oxide replace` would reject the node because etcd needs its data or vote."""
     planes = [one for one in survey.nodes if one.observed.is_control_plane]
@@ -130,23 +137,26 @@ def _missing(survey: Survey) -> Iterator[Finding]:
             step = "run `pulumi up --refresh`, which creates it again"
             yield Finding(report.name, "has no server at Hetzner any more", step)
         else:
-            yield Finding(report.name, "its server has not been created yet", "run `pulumi up`")
+            yield Consequence(report.name, "its server has not been created yet", "run `pulumi up`")
 
 
 def _unexpected(survey: Survey, report: NodeReport) -> Iterator[Finding]:
     server, name, own, kind = report.server, report.name, report.recorded, kind_of(survey, report)
     assert server is not None  # noqa: S101
     address = server.public_net.ipv4.ip if server.public_net.ipv4 else "no public address"
+    is_changing = name in survey.changing_nodes
     if kind == "removed":
         problem = "was removed from the settings, but its server still exists and is billed"
-        yield Finding(name, problem, "run `pulumi up`, which deletes it")
-    elif kind == "unrecorded" or (own and survey.cluster.server_ids.get(name) != str(server.id)):
+        yield Consequence(name, problem, "run `pulumi up`, which deletes it")
+    elif is_unrecorded(survey, report):
         step = "run `oxide recover`, which imports the server unchanged"
-        yield Finding(name, "its server is not in the stack's state", step)
+        yield Consequence(name, "its server is not in the stack's state", step)
     elif own and server.status == "off":
-        yield Finding(name, "its server is off", f"start it: `hcloud server poweron {server.name}`")
+        step = f"start it: `hcloud server poweron {server.name}`"
+        yield Finding(name, "its server is off", step).as_consequence(when=is_changing)
     elif own and server.status != "running":
-        yield Finding(name, f"its server is {server.status}", "wait, then check again")
+        finding = Finding(name, f"its server is {server.status}", "wait, then check again")
+        yield finding.as_consequence(when=is_changing)
     elif own and own.public_address not in ("", own.private_address, address):
         if not own.is_control_plane and address in _recorded_addresses(survey):
             # A failed run has recreated the server, and has not updated the stack outputs.

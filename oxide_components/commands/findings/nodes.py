@@ -52,7 +52,7 @@ def access_findings(survey: Survey) -> Iterator[Finding]:
             f"check your connection. If adminCidrs (now: {', '.join(admitted) or 'none'}) does not "
             f"include your IP address, add the address and run {open_it}",
             Severity.UNKNOWN,
-        )
+        ).as_consequence(when=survey.is_control_plane_changing)
 
 
 def _lost_admin_cidrs(survey: Survey) -> list[str]:
@@ -126,7 +126,8 @@ def _health(survey: Survey, report: NodeReport) -> Iterator[Finding]:
     elif seen.node and seen.node.is_cordoned:
         resume = "run `pulumi up`, which resumes the change"
         step = resume if seen.node.has_cordon_annotation else f"run `kubectl uncordon {name}`"
-        yield Finding(name, "accepts no new pods: it is cordoned", step)
+        finding = Finding(name, "accepts no new pods: it is cordoned", step)
+        yield finding.as_consequence(when=seen.node.has_cordon_annotation)
 
 
 def provider_id_findings(survey: Survey) -> Iterator[Finding]:
@@ -158,7 +159,9 @@ def drift_findings(survey: Survey) -> Iterator[Finding]:
         if open_ := {kind: text for kind, text in one.drift.items() if kind not in held}:
             fixes = (fix(survey, one) for kind, fix in _DRIFT_FIXES.items() if kind in open_)
             step = next(filter(None, fixes), "run `pulumi up --refresh`")
-            yield Finding(one.name, f"has {', '.join(open_.values())}", step)
+            finding = Finding(one.name, f"has {', '.join(open_.values())}", step)
+            is_outstanding = bool(one.recorded and open_.keys() <= one.recorded.outstanding)
+            yield finding.as_consequence(when=is_outstanding or one.name in survey.changing_nodes)
         if waiting := {text: held[kind] for kind, text in one.drift.items() if kind in held}:
             settings = " and ".join(sorted({*waiting.values()}))
             step = f"to continue, remove {settings} and run `pulumi up`"
@@ -169,7 +172,8 @@ def drift_findings(survey: Survey) -> Iterator[Finding]:
             severity = Severity.WARNING if pool.get("held") else Severity.PROBLEM
             step = f"remove {pool['held']} and run" if pool.get("held") else "run"
             step += " `pulumi up`, which replaces it"
-            yield Finding(one.name, "has an outdated config", step, severity)
+            finding = Finding(one.name, "has an outdated config", step, severity)
+            yield finding.as_consequence(when=not pool.get("held"))
 
 
 def _type_fix(survey: Survey, report: NodeReport) -> str:
@@ -214,7 +218,8 @@ def address_findings(survey: Survey) -> Iterator[Finding]:
     if all(errors.values()):
         reasons = "; ".join(f"{server}: {reason}" for server, reason in errors.items())
         step = "fix the problems above; if there are none, run `pulumi up`"
-        yield Finding("Kubernetes API", f"does not answer: {reasons}", step)
+        finding = Finding("Kubernetes API", f"does not answer: {reasons}", step)
+        yield finding.as_consequence(when=survey.is_control_plane_changing)
         return
     owners = dict(_owners(survey))
     for server, reason in errors.items():

@@ -18,6 +18,7 @@ from oxide_components.settings.schema.charts import CloudController
 from oxide_components.settings.schema.wait_conditions import WaitCondition
 
 from .accounts import Accounts, stack_account
+from .last_update import LastUpdate
 from .rotated import current_outputs, keyring_of
 from .stack import (
     TYPE_PREFIX,
@@ -50,6 +51,10 @@ class RecordedNode:
     """The node's desired state. None if no update has got as far as recording it in the state."""
     is_pending: bool = False
     """Whether its last update has failed."""
+    is_new: bool = False
+    """Whether no update has reached its `Node` resource."""
+    outstanding: frozenset[str] = frozenset()
+    """The kinds of drift that the state knows, so that an update without a refresh ends them."""
     has_new_schematic: bool = False
     """Whether the desired schematic is not the one that its last update has recorded."""
     is_talos_chosen: bool = True
@@ -89,6 +94,8 @@ class RecordedCluster:
         }
         """The ID of each server in the state, by node name. Includes removed nodes."""
         self.nodes = list(self._nodes())
+        operations = self.deployment["deployment"].get("pending_operations") or ()
+        self.last_update = LastUpdate(self._resources, operations)
 
     @property
     def control_planes(self) -> list[Endpoint]:
@@ -103,6 +110,12 @@ class RecordedCluster:
             for node in self.nodes
             if node.is_control_plane and node.private_address
         ] or [Endpoint(**way) for way in joined]
+
+    @property
+    def leaving_nodes(self) -> list[str]:
+        """The nodes whose removal has begun."""
+        rosters = self._properties("Roster", "outputs")
+        return [node["name"] for roster in rosters for node in roster.get("leaving") or ()]
 
     @property
     def wait_conditions(self) -> list[WaitCondition]:
@@ -156,17 +169,6 @@ class RecordedCluster:
                 names.add(CloudController.chart)
         return sorted(names)
 
-    def unfinished(self) -> Iterator[tuple[str, str]]:
-        """Yield the name and error of each resource whose last change failed."""
-        for one in self._resources:
-            if errors := one.get("initErrors"):
-                yield _name(one), " ".join(str(errors[0]).split())
-
-    def interrupted(self) -> list[str]:
-        """Return the resources with pending operations, from a running or killed update."""
-        begun = self.deployment["deployment"].get("pending_operations") or ()
-        return [_name(one["resource"]) for one in begun]
-
     def _properties(self, kind: str, part: str) -> list[dict[str, Any]]:
         return [unwrapped(one.get(part) or {}) for one in of_type(self._resources, kind)]
 
@@ -181,6 +183,10 @@ class RecordedCluster:
         turns, configs = self._by_node("Node", "inputs"), self._by_node("NodeConfig", "inputs")
         reached = self._by_node("Node", "outputs")
         upgrade = {"Kubernetes": next(iter(self.inputs("KubernetesVersion")), {}).get("held")}
+        lacks_kubernetes = any(
+            one.get("pending") or one.get("version") != self.identity.get("kubernetes_version")
+            for one in self._properties("KubernetesVersion", "outputs")
+        )
         for node in planned:
             name = node["name"]
             given = {**turns.get(name, {}), **configs.get(name, {})}
@@ -189,6 +195,10 @@ class RecordedCluster:
             if name in (given.get("skip_nodes") or ()):
                 held = dict.fromkeys([*held, "type", "config", "unfinished"], "rollout.skipNodes")
             done, schematic = reached.get(name, {}), given.get("schematic_id") or ""
+            wanted = self._wanted(given)
+            outstanding = _outstanding(wanted, done)
+            if lacks_kubernetes:
+                outstanding.add("Kubernetes")
             yield RecordedNode(
                 name=name,
                 role=node["role"],
@@ -196,7 +206,9 @@ class RecordedCluster:
                 private_address=output.get("privateAddress") or where.get("private_address") or "",
                 public_address=output.get("publicAddress", where.get("public_address")) or "",
                 has_server=name in self.server_ids,
-                wanted=self._wanted(given),
+                wanted=wanted,
+                is_new=name not in turns,
+                outstanding=frozenset(outstanding),
                 is_pending=bool(done.get("pending")),
                 has_new_schematic=schematic != (done.get("schematic_id") or schematic),
                 is_talos_chosen=given.get("is_chosen", True),
@@ -296,6 +308,14 @@ def _of_cluster(state: _State, name: str) -> Iterator[Resource]:
                 yield one
 
 
-def _name(resource: Resource) -> str:
-    node = (resource.get("inputs") or {}).get("node_name")
-    return str(node or resource["urn"].rpartition("::")[2])
+def _outstanding(wanted: WantedNode | None, outputs: Mapping[str, Any]) -> set[str]:
+    """Compare a node's desired state with the outputs of its `Node`."""
+    if wanted is None or not outputs or outputs.get("pending"):
+        return {"type", "Talos", "extensions", "config", "unfinished"}
+    differs = {
+        "type": outputs.get("server_type") not in (wanted.server_type, *wanted.fallback_types),
+        "Talos": outputs.get("talos_version") != wanted.talos_version,
+        "extensions": (outputs.get("schematic_id") or "") != wanted.schematic_id,
+        "config": unpack(outputs.get("machine_configuration") or "") != wanted.config,
+    }
+    return {kind for kind in differs if differs[kind]}

@@ -121,6 +121,22 @@ class Survey:
     def is_bootstrapped(self) -> bool:
         return bool(self.cluster.outputs["kubeconfig"] or self.cluster.inputs("Bootstrap"))
 
+    @property
+    def changing_nodes(self) -> set[str]:
+        """The nodes that may be down only because an update stopped before it finished them."""
+        update = self.cluster.last_update
+        names = {*update.pending, *update.interrupted}
+        if not update.errors:
+            names.update(node.name for node in self.cluster.nodes if node.is_new)
+            names.update(self.cluster.server_ids.keys() - {one.name for one in self.cluster.nodes})
+            names.update(self.cluster.leaving_nodes)
+        return {one.name for one in self.nodes if one.name in names and not one.given_up}
+
+    @property
+    def is_control_plane_changing(self) -> bool:
+        """Whether `changing_nodes` explains an outage of etcd and the Kubernetes API."""
+        return {one.name for one in self.cluster.control_planes} <= self.changing_nodes
+
     def await_starting_pods(self) -> None:
         """Query the workloads again while pods are starting. `pulumi up` waits only for nodes."""
         if not (self._lacks_pods() and all(one.is_ready for one in self.nodes if one.recorded)):

@@ -110,7 +110,7 @@ def test_recovery_looks_for_the_project_before_it_asks(
 
     assert main(["recover"]) == 1
     said = capsys.readouterr()
-    assert "no Pulumi.yaml project file found" in said.err
+    assert "not in a Pulumi project" in said.err
     assert said.out == ""
 
 

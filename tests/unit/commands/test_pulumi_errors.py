@@ -1,4 +1,4 @@
-"""Commands explain why Pulumi cannot open a stack. tests/lab/test_stack_access.py has the real CLI."""
+"""Why Pulumi cannot open a stack. tests/lab/test_stack_access.py has the real CLI."""
 
 import sys
 

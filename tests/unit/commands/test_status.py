@@ -59,8 +59,9 @@ def test_a_failed_run_with_old_workers_and_removed_servers(demo: SurveyedCluster
     assert code == 1
     assert _row(text, WORKER_1) == "cx33 nbg1 v1.14.8 v1.36.8 Ready - Talos"
     assert _row(text, "demo-old-1").endswith("(removed)")
-    assert "- demo-worker-1..2: has Talos v1.14.8 instead of v1.14.9" in text
-    assert "- demo-old-1: was removed from the settings, but its server still exists" in text
+    words = " ".join(text.split())
+    assert "demo-worker-1..2: has Talos v1.14.8 instead of v1.14.9" in words
+    assert "demo-old-1: was removed from the settings, but its server still exists" in words
     assert f"- last update: failed at {WORKER_1}: the installer is not found" in text
     assert max(map(len, text.splitlines())) <= 120
 

@@ -104,11 +104,11 @@ def test_a_first_run_that_failed(demo: SurveyedCluster, kinds: tuple[str, ...]) 
     demo.outputs.clear()
     found = demo.findings()
 
-    assert found.pop("cluster").startswith(
-        "problem: its creation has not finished -> run `pulumi up`"
-    )
-    assert list(found) == (NAMES[1:] if kinds else [])
-    assert all("has not been created yet" in said for said in found.values())
+    assert list(found) == ["cluster"]
+    assert found["cluster"].startswith("problem: its creation has not finished")
+    assert "-> run `pulumi up`" in found["cluster"]
+    missing = "demo-cp-2..3, demo-worker-1..2: its server has not been created yet"
+    assert (missing in found["cluster"]) == bool(kinds)
     assert demo.run("status", "--timeout=20")[1].startswith("Cluster demo: unhealthy")
 
 

@@ -1,0 +1,83 @@
+"""Reports an update that did not finish as one finding, which includes its consequences."""
+
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import Final
+
+from oxide_components.commands.state.last_update import LastUpdate
+from oxide_components.commands.survey.cluster import Survey
+from oxide_components.commands.survey.nodes import NodeReport
+from oxide_components.commands.terminal import spans
+from oxide_components.errors import listed
+
+from .finding import Consequence, Finding
+from .hetzner import is_unrecorded
+
+_MOST_DETAILS: Final = 3
+
+
+def with_last_update(survey: Survey, found: Sequence[Finding]) -> list[Finding]:
+    """If the last update did not finish, put that first, in place of its consequences."""
+    consequences = [one for one in found if isinstance(one, Consequence)]
+    update = survey.cluster.last_update
+    is_created = bool(survey.cluster.outputs["kubeconfig"])
+    if is_created and not (update.is_unfinished or (update.lacks_versions and consequences)):
+        return list(found)
+    if is_created or update.pending or update.errors:
+        subject = "last update"
+        cause = _cause(update)
+    else:
+        subject = "cluster"
+        cause = "its creation has not finished"
+    problem = ". ".join(filter(None, [cause, _progress(survey), _details(consequences)]))
+    others = [one for one in found if not isinstance(one, Consequence)]
+    return [Finding(subject, problem, _next_step(survey)), *others]
+
+
+def _cause(update: LastUpdate) -> str:
+    causes = [f"failed at {name}: {error}" for name, error in update.errors.items()]
+    if update.pending:
+        causes.insert(0, f"is changing {listed(update.pending)}, or was killed")
+    elif update.interrupted:
+        causes.insert(0, f"was interrupted at {listed(spans(update.interrupted))}")
+    return "; ".join(causes) or "did not finish"
+
+
+def _progress(survey: Survey) -> str:
+    nodes = [report for report in survey.nodes if report.recorded]
+    done = sum(map(_is_up_to_date, nodes))
+    return f"Nodes up to date: {done} of {len(nodes)}" if nodes else ""
+
+
+def _is_up_to_date(report: NodeReport) -> bool:
+    if not report.recorded or report.recorded.is_new or report.recorded.is_pending:
+        return False
+    if report.observed.config is None:
+        return not report.recorded.outstanding
+    return not report.drift
+
+
+def _details(consequences: Sequence[Finding]) -> str:
+    subjects = defaultdict[str, list[str]](list)
+    for finding in consequences:
+        subjects[finding.problem].append(finding.subject)
+    details = [f"{listed(spans(names))}: {problem}" for problem, names in subjects.items()]
+    if len(details) > _MOST_DETAILS + 1:
+        details[_MOST_DETAILS:] = [f"{len(details) - _MOST_DETAILS} more"]
+    return "; ".join(details)
+
+
+def _next_step(survey: Survey) -> str:
+    update = survey.cluster.last_update
+    if update.pending:
+        return "if it is still running, wait for it; otherwise run `oxide recover`"
+    command = "`pulumi up`"
+    if any(is_unrecorded(survey, report) for report in survey.nodes):
+        command = "`oxide recover`"
+    elif survey.cluster.installed_releases & set(survey.incomplete_releases or ()):
+        command = "`pulumi up --refresh`"
+    if update.errors:
+        return f"fix the cause, or revert your change to the settings. Then run {command}"
+    if update.interrupted:
+        return f"run {command}, which resumes it"
+    return f"run {command}, which resumes it or reports the cause"

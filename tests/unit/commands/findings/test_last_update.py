@@ -1,0 +1,84 @@
+"""An update that did not finish is one finding with one command, and hides no other problem."""
+
+import re
+
+import pytest
+
+from oxide_components.engine.life_cycle import INTERRUPTED
+from tests.support.surveyed_cluster import NAMES, NOT_READY, TALOS, SurveyedCluster
+
+CP_1, CP_2, CP_3, WORKER_1, WORKER_2 = NAMES
+NEW = "v1.14.9"
+
+
+@pytest.fixture
+def upgrading(demo: SurveyedCluster) -> SurveyedCluster:
+    """A Talos upgrade has finished the first node."""
+    demo.identity["talos_version"] = NEW
+    demo.machine(CP_1)["version"] = NEW
+    for name in NAMES:
+        version = demo.machine(name)["version"]
+        demo.resource("Node", name)["inputs"] |= {"talos_version": version, "is_chosen": False}
+    return demo
+
+
+def stop_at(demo: SurveyedCluster, name: str, *, by_user: bool = True) -> None:
+    resource = demo.resource("Node", name)
+    resource["initErrors"] = ["not Ready"]
+    resource["outputs"] |= {"pending": True, INTERRUPTED: by_user}
+    demo.node(name)["status"]["conditions"] = NOT_READY
+    demo.machine(name)["refuses"] = True
+
+
+def only_finding(demo: SurveyedCluster, command: str = "pulumi up") -> str:
+    (said,) = "".join(demo.findings().values()).splitlines()
+    assert re.findall("`(?:.*/)?(.*?)`", said) == [command]
+    return said
+
+
+def test_ctrl_c_while_a_node_reboots(upgrading):
+    stop_at(upgrading, CP_2)
+
+    said = only_finding(upgrading)
+
+    assert said.startswith(f"problem: was interrupted at {CP_2}. Nodes up to date: 1 of 5")
+    assert f"{CP_3}, demo-worker-1..2: has Talos {TALOS} instead of {NEW}" in said
+
+
+def test_ctrl_c_between_two_nodes(upgrading):
+    assert "did not finish. Nodes up to date: 1 of 5" in only_finding(upgrading)
+
+
+def test_a_killed_upgrade(upgrading):
+    upgrading.pending.append({"resource": upgrading.resource("Node", CP_2)})
+    upgrading.cloud.servers.get_by_name(CP_2).power_off()
+
+    assert f"{CP_2}: its server is off" in only_finding(upgrading, "oxide recover")
+
+
+@pytest.mark.parametrize(("has_server", "command"), [(False, "pulumi up"), (True, "oxide recover")])
+def test_ctrl_c_while_workers_are_added(demo, has_server, command):
+    demo.add_node("demo-worker-3")
+    stop_at(demo, "demo-worker-3")
+    demo.roster["nodes"].append({"name": "demo-worker-4", "role": "worker", "pool": "worker"})
+    if has_server:
+        demo.add_server("demo-worker-4")
+
+    assert "Nodes up to date: 5 of 7" in only_finding(demo, command)
+
+
+def test_problems_of_other_nodes_keep_their_own_fixes(upgrading):
+    stop_at(upgrading, WORKER_1)
+    upgrading.cloud.servers.get_by_name(WORKER_2).power_off()
+    upgrading.machine(CP_1)["version"] = TALOS
+
+    assert list(upgrading.findings()) == ["last update", WORKER_2, CP_1]
+
+
+def test_a_node_at_which_the_update_failed_keeps_its_fix(upgrading):
+    stop_at(upgrading, WORKER_1, by_user=False)
+
+    found = upgrading.findings()
+
+    assert list(found) == ["last update", WORKER_1]
+    assert "hcloud server reset" in found[WORKER_1]
