@@ -1,20 +1,25 @@
 """Warns if the stack has Oxide's settings, but the program reads none of them."""
 
+import json
+from contextlib import suppress
+from pathlib import Path
+
 import pulumi
 
+from oxide_components.common.formats.paths import value_at
+from oxide_components.common.formats.project_file import find_project_file, read_project
 from oxide_components.engine.program_data import program_data
 from oxide_components.engine.program_end import at_program_end
 from oxide_components.engine.program_source import calling_files, may_read
+from oxide_components.errors import OxideError
 from oxide_components.settings.parsing.misplaced_keys import setting_paths
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 
 
 def warn_of_unread_settings() -> None:
-    config = pulumi.Config()
-    paths = [path for key in SETTINGS_BY_KEY for path in setting_paths(key, config.get(key))]
     files = calling_files()
     run = program_data("unread_settings")
-    if not paths or not files or run:
+    if not files or run or not (paths := _chosen_settings()):
         return
 
     def warn() -> None:
@@ -28,3 +33,18 @@ def warn_of_unread_settings() -> None:
 
     # By then, the program has imported all its modules.
     run["check"] = at_program_end(warn)
+
+
+def _chosen_settings() -> list[str]:
+    """Return the paths of the stack's settings, without the defaults that Pulumi.yaml declares."""
+    project = {}
+    with suppress(OSError, OxideError):
+        if file := find_project_file(Path.cwd()):
+            project = read_project(file)
+    paths = []
+    for key in SETTINGS_BY_KEY:
+        value = pulumi.Config().get(key)
+        default = value_at(project, f"config.{key}.default")
+        if value not in (default, json.dumps(default, separators=(",", ":"), default=str)):
+            paths += setting_paths(key, value)
+    return paths

@@ -78,6 +78,8 @@ def misplaced_keys(
 
 def setting_paths(key: str, value: str | None) -> list[str]:
     """Return the settings in a top-level config value. Empty if it is not meant for Oxide."""
+    if not value:
+        return []
     setting = SETTINGS_BY_KEY[key]
     if setting.members:
         return [
@@ -85,7 +87,7 @@ def setting_paths(key: str, value: str | None) -> list[str]:
         ]
     if key in _COMMON_KEYS:
         return [key] if Reader.accepts(setting, value) else []
-    return [key] if value and _is_distinctive(f":{key}", value) else []
+    return [key] if _is_distinctive(f":{key}", value) else []
 
 
 def _is_distinctive(name: str, value: Any) -> bool:

@@ -1,5 +1,6 @@
 """A program that ignores the stack's settings gets a warning, and no other program does."""
 
+import shutil
 import sys
 
 import pytest
@@ -80,3 +81,10 @@ def test_keys_that_only_resemble_settings_are_not_reported(tmp_path):
     }
 
     assert _warnings(tmp_path, CHECK, config) == []
+
+
+def test_declared_defaults_are_not_reported(tmp_path):
+    shutil.copy(ROOT / "Pulumi.yaml", tmp_path)
+
+    assert _warnings(tmp_path, CHECK, {}) == []
+    assert ": workers, talos.diskEncryption. " in _warnings(tmp_path, CHECK)[0]
