@@ -9,6 +9,7 @@ from oxide_components.errors import OxideError
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 
 from .config_paths import short_key
+from .first_settings import first_settings
 
 COMMENTS: Final = {
     "location": "Hetzner location. The control planes cannot move after the first `pulumi up`.",
@@ -32,7 +33,7 @@ def start_stack_file(file: Path, project: str) -> None:
         return
     lines = ["config:"]
     for key, comment in COMMENTS.items():
-        default = SETTINGS_BY_KEY[key].default
+        default = first_settings({}).get(key, SETTINGS_BY_KEY[key].default)
         value = "[]" if default == () else default or '""'
         # Pulumi drops a comment behind a value if the value becomes a list.
         lines += [f"  # {comment}", f"  {project}:{key}: {value}"]

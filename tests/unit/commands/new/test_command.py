@@ -650,6 +650,7 @@ def test_the_stack_file_explains_the_settings_to_review(user: User) -> None:
     explained = dict(re.findall(r"  # .+\n  prod:(\w+): (.*)", text))
     assert explained.items() >= {("location", "nbg1"), ("controlPlanes", "3"), ("workers", "2")}
     assert explained.keys() >= {"controlPlaneServerType", "workerServerType", "adminCidrs"}
+    assert explained["talosVersion"] == user.config["talosVersion"]
 
 
 @pytest.mark.parametrize(
