@@ -352,7 +352,9 @@ def test_it_runs_with_an_environment_elsewhere(
     assert not (clone.project / ".venv").exists()
 
 
-def test_bin_new_replaces_oxide_alone(project: Stack, without_downloads: str) -> None:
+def test_an_update_replaces_oxide_alone(
+    project: Stack, built: Path, without_downloads: str
+) -> None:
     def files() -> dict[str, bytes]:
         return {
             file.name: file.read_bytes() for file in project.project.iterdir() if file.is_file()
@@ -361,8 +363,11 @@ def test_bin_new_replaces_oxide_alone(project: Stack, without_downloads: str) ->
     before = files()
     folder = project.project.parent
     (folder / "oxide").symlink_to(ROOT)
-    script = f"({without_downloads}; oxide/bin/new prod) && cd prod && pulumi install"
-    done = typed(project.lab, folder, f"{_without_gnu_tools(folder)}\n{script}")
+    with_bin_new = (
+        f"{_without_gnu_tools(folder)}\n({without_downloads}; oxide/bin/new prod) && cd prod"
+    )
+    script = f"{with_bin_new if SOAK else _from(built)} && pulumi install"
+    done = typed(project.lab, folder, script)
     after = files()
 
     assert done.returncode == 0, done.stdout

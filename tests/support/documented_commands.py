@@ -28,7 +28,7 @@ NOT_RUN = {
     r"kubectl .* port-forward ": "the emulated pods serve nothing",
     r"kubectl .* snapshots\.k8up\.io": "the cluster does not have K8up",
     r"git (clone|pull|-C oxide pull)": "the repository's address is not in it",
-    r"cd prod ": "test_new_project.py::test_bin_new_replaces_oxide_alone",
+    r"cd prod ": "test_new_project.py::test_an_update_replaces_oxide_alone",
     r"uvx |bin/oxide new |pulumi new$": "test_new_project.py::test_a_project_from_a_git_url_depends_on_its_commit",
     r'(eval "\$\()?bin/oxide (completion|docs|schema)': "test_new_project.py::test_the_documented_commands_that_need_no_stack",
     r"devcontainer ": "it needs Docker",
