@@ -1,0 +1,107 @@
+"""What each command says if the real Pulumi cannot open the stack. No cluster is needed."""
+
+import os
+import pty
+import subprocess
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+from lab import paths
+from oxide_components.commands.access import NO_ACCESS
+from tests.support import ROOT
+
+OXIDE = [sys.executable, "-m", "oxide_components.commands"]
+QUESTION = "Passphrase of the stack (hidden): "
+PASSPHRASE = "planted phrase"
+
+
+def _environment(project: Path) -> dict[str, str]:
+    return {
+        "PATH": f"{paths.BIN}:{os.environ['PATH']}",
+        "HOME": str(project),
+        "PYTHONPATH": str(ROOT),
+        "PULUMI_BACKEND_URL": f"file://{project}",
+        "PULUMI_SKIP_UPDATE_CHECK": "true",
+    }
+
+
+@pytest.fixture(scope="module")
+def project(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A project whose stack has a secret in its state, but no cluster."""
+    directory = tmp_path_factory.mktemp("locked")
+    program = "name: prod\nruntime: yaml\noutputs: {word: {fn::secret: hush}}\n"
+    (directory / "Pulumi.yaml").write_text(program)
+    variables = _environment(directory) | {"PULUMI_CONFIG_PASSPHRASE": PASSPHRASE}
+    for command in ("stack init prod", "config set --secret own:key hush", "up -fy"):
+        subprocess.run(["pulumi", *command.split()], cwd=directory, env=variables, check=True)
+    return directory
+
+
+def _on_terminal(project: Path, command: str, answer: str) -> str:
+    """Return what the terminal shows while a shell captures the command's standard output."""
+    terminal, device = pty.openpty()
+    screen = ""
+    with subprocess.Popen(
+        ["setsid", "--ctty", *OXIDE, *command.split()],
+        cwd=project,
+        env=_environment(project),
+        stdin=device,
+        stdout=subprocess.DEVNULL,
+        stderr=device,
+    ):
+        os.close(device)
+        # Reading a closed terminal raises an error.
+        with suppress(OSError):
+            while output := os.read(terminal, 4096):
+                screen += output.decode()
+                if screen.endswith(QUESTION):
+                    os.write(terminal, answer.encode())
+    os.close(terminal)
+    return screen
+
+
+@pytest.mark.parametrize(
+    ("command", "answer", "message"),
+    [
+        ("access", f"{PASSPHRASE}\n", "the stack has no cluster yet; run `pulumi up`"),
+        ("status", f"{PASSPHRASE}\n", "the stack has no cluster yet; run `pulumi up`"),
+        ("config", f"{PASSPHRASE}\n", "the program declares no Oxide nodes"),
+        ("access", "planted typo\n", "that is not the stack's passphrase"),
+        ("plan", "planted typo\n", "that is not the stack's passphrase"),
+        ("diagnose", "\x03", ""),
+    ],
+)
+def test_a_terminal_is_asked_once(project: Path, command: str, answer: str, message: str) -> None:
+    screen = _on_terminal(project, command, answer)
+
+    assert screen.count(QUESTION) == 1, screen
+    assert message in screen
+    assert len(screen.splitlines()) <= 2
+    assert "planted" not in screen
+
+
+@pytest.mark.parametrize(
+    ("variables", "fix"),
+    [
+        ({}, "need their passphrase; run `read -rs PULUMI_CONFIG_PASSPHRASE"),
+        ({"PULUMI_CONFIG_PASSPHRASE": "typo"}, "PULUMI_CONFIG_PASSPHRASE is not the stack's"),
+        ({"PULUMI_HOME": "new-home"}, "run `pulumi stack select`"),
+        ({"PULUMI_STACK": "staging"}, "staging does not exist; `pulumi stack ls`"),
+    ],
+)
+def test_a_script_gets_one_line(project: Path, variables: dict[str, str], fix: str) -> None:
+    done = subprocess.run(
+        [*OXIDE, "access"],
+        cwd=project,
+        env=_environment(project) | variables,
+        input="",
+        capture_output=True,
+        text=True,
+    )
+
+    (line,) = done.stderr.splitlines()
+    assert fix in line
+    assert (done.returncode, done.stdout) == (1, f"{NO_ACCESS}\n")
