@@ -42,6 +42,11 @@ class Account:
             return f"the `token` of the provider {self.provider_name}"
         return "`pulumi config set --secret hcloud:token`, or HCLOUD_TOKEN"
 
+    @property
+    def missing_token(self) -> str:
+        """The error for an account without a token."""
+        return f"no Hetzner Cloud token: set it with {self.token_setting}"
+
     def with_environment(self) -> Self:
         """Fill in missing values from the environment, as the hcloud provider does."""
         return replace(

@@ -121,5 +121,5 @@ def cleanup_client(account: Account, timeout: float) -> Client:
 
 def _client(account: Account, **options: Any) -> Client:
     if not account.token:
-        raise OxideError(f"no Hetzner Cloud token: set it with {account.token_setting}")
+        raise OxideError(account.missing_token)
     return hetzner_client(account.token, account.endpoint, **options)

@@ -60,10 +60,7 @@ def hcloud_credentials(
     else:
         account = account.with_environment()
     if not account.token:
-        raise pulumi.RunError(
-            f"{pulumi.get_project()}:addons: the cluster's controllers need a Hetzner API token, but "
-            f"no token is set; set one with {account.token_setting}"
-        )
+        raise pulumi.RunError(account.missing_token)
     hidden = pulumi.Output.secret(account.token)
     texts = {"token": hidden, "network": id_text(network_id)}
     secret = fixed_secret(name, named("hcloud"), texts, opts)
