@@ -157,7 +157,8 @@ class Problem:
         command = command or (self.replacement and f": {self.replacement}")
         # Omit the command if it has unprintable characters or credentials. Once these are escaped
         # or redacted, the command would set the wrong value.
-        if not command.isprintable() or without_credentials(command) != command:
+        raw = " ".join([command, *(self.correction or ())])
+        if not raw.isprintable() or without_credentials(raw) != raw:
             command = ""
         setting = without_credentials(self.setting)
         line = (
@@ -191,10 +192,25 @@ def set_command(
     """
     words = ["--secret"] * secret + _as_words(path)
     if value is not None:
-        words += ["--"] * (value.startswith("-") and "--" not in words) + [shlex.quote(value)]
+        words += ["--"] * (value.startswith("-") and "--" not in words) + [_shell_word(value)]
     if file is not None:
         words += ["<", shlex.quote(file)]
     return f"`pulumi config set {' '.join(words)}`"
+
+
+def _shell_word(value: str) -> str:
+    """Quote a value for a command on one line, with the escapes of bash and zsh if it needs any."""
+    if value.isprintable():
+        return shlex.quote(value)
+    return f"$'{''.join(map(_shell_escape, value))}'"
+
+
+def _shell_escape(character: str) -> str:
+    if character == "\n":
+        return r"\n"
+    if character.isprintable() and character not in "\\'`!":
+        return character
+    return "".join(rf"\x{byte:02x}" for byte in character.encode(errors="replace"))
 
 
 def remove_command(path: str, *, whole: bool = False) -> str:

@@ -211,3 +211,15 @@ def _by_namespace(values: dict[str, str]) -> dict[str, dict[str, str]]:
         namespace, _, name = key.partition(":")
         found.setdefault(namespace, {})[name] = value
     return found
+
+
+def test_a_patch_of_several_lines_moves_to_the_right_key_unchanged(tmp_path: Path) -> None:
+    stack = Stack(tmp_path)
+    patch = "machine:\n  env:\n    A: it's `é` $HOME \\n!\n"
+    stack.run(shlex.join(["pulumi", "config", "set", "--path", "talos.patches.al", patch]))
+    (problem,) = _said(_by_namespace(stack.values())["oxide"])
+
+    for command in re.findall("`([^`]+)`", problem) * 2:
+        stack.run(shlex.join(["bash", "-c", command]))
+
+    assert json.loads(stack.values()["oxide:talos"]) == {"patches": {"all": patch}}

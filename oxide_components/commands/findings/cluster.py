@@ -248,7 +248,7 @@ def _backups(survey: Survey) -> Iterator[Finding]:
             "backups",
             f"the last etcd backup failed: {backups.failure}; {good}",
             "correct backup.bucket, run `pulumi up`, and try again with "
-            f"`{kubectl} create job --from=cronjob/{ETCD_BACKUP} try`",
+            f"`{kubectl} create job --from=cronjob/{ETCD_BACKUP} {ETCD_BACKUP}-$(date +%s)-$RANDOM`",
         )
 
 

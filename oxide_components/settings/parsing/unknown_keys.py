@@ -6,7 +6,14 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
 
 from oxide_components.common.formats.spellings import bare
-from oxide_components.errors import Problem, inside, remove_command, set_command, show
+from oxide_components.errors import (
+    Problem,
+    inside,
+    remove_command,
+    set_command,
+    show,
+    without_credentials,
+)
 from oxide_components.settings.schema.declaration import NEVER_SHOWN, SECRET, Setting, settings_of
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 
@@ -102,7 +109,9 @@ def report_unknown(
     # If the stack file stores the top-level setting as one string, suggest no command: Pulumi would
     # replace the string with a new mapping, and the other values in it would be lost.
     is_lost = top != where and top in report.texts and report.written.get(top)
-    if report.from_stack and is_single and not is_lost and report.obstacle(path) is not None:
+    has_credentials = is_valid and without_credentials(str(value)) != str(value)
+    can_move = is_single and not is_lost and not has_credentials
+    if report.from_stack and can_move and report.obstacle(path) is not None:
         may_be_secret = SECRET in SETTINGS_BY_KEY[top].notes
         is_secret = NEVER_SHOWN in setting.notes or (key in report.secret_keys and may_be_secret)
         command = set_command(where, str(value) if is_valid else None, secret=is_secret)
