@@ -59,7 +59,7 @@ def test_labels_change_in_place_and_those_added_by_hand_stay(stack: Stack) -> No
     expected[f"servers {WORKER}"]["by"] = "hand"
     assert custom_labels(stack) == expected
     assert run.changes.keys() == {"updated"}
-    assert "changes the Hetzner labels of its server (changed in service)" in run.text
+    assert "changes the Hetzner labels of its server (no reboot)" in run.text
     assert "drained" not in run.text
     assert of_stack(stack, *DISRUPTIONS, after=start) == []
 

@@ -70,6 +70,7 @@ _TONES: Final = {
     Effect.DELETED: Tone.HARM,
     Effect.REBOOTED: Tone.WARNING,
     Effect.DRAINED: Tone.WARNING,
+    Effect.UNCERTAIN: Tone.WARNING,
     Effect.SERVING: Tone.HEALTHY,
     Effect.WAITING: Tone.WARNING,
 }
@@ -164,7 +165,7 @@ def _notes(preview: Preview, steps: Sequence[NodeStep]) -> Iterator[str]:
         is_of_node = urn in preview.steps and preview.steps[urn].kind in READERS
         if not is_of_node or (text in preview.warnings and text not in in_rows):
             tone = Tone.WARNING if text in preview.warnings else Tone.PLAIN
-            yield Styled(" ".join(text.split()), tone)
+            yield Styled(text, tone)
 
 
 def _amounts(
@@ -224,13 +225,31 @@ def as_text(plan: Plan, *, markdown: bool) -> str:
     return _as_markdown(plan) if markdown else plain_text(_blocks(plan))
 
 
+def _as_json(plan: Plan) -> str:
+    data = asdict(plan)
+    for step in data["nodes"]:
+        # Scripts depend on the values of earlier releases.
+        if step["effect"] in (Effect.UNCERTAIN, Effect.SERVING):
+            step["effect"] = "changed in service"
+    return json.dumps(data, indent=2)
+
+
 def _as_markdown(plan: Plan) -> str:
     if plan.refused:
         return "\n".join([f"**{_REFUSAL}**", "", *code_block(plan.refused)])
     lines = [f"**{_summary(plan)}**", ""]
     if plan.nodes:
         lines += [*table(list(_rows(plan.nodes))), ""]
-    return "\n".join([*lines, *(f"- {inline(item)}" for item in _items(plan))])
+    for item in _items(plan):
+        first, *details = _lines_of(item)
+        lines += [f"- {inline(first)}", *(f"  - {inline(detail)}" for detail in details)]
+    return "\n".join(lines)
+
+
+def _lines_of(item: str) -> list[str]:
+    """Split an item into its first line and the indented lines below it, with the same tone."""
+    tone = item.tone if isinstance(item, Styled) else Tone.PLAIN
+    return [Styled(" ".join(line.strip().splitlines()), tone) for line in item.split("\n  ")]
 
 
 def _blocks(plan: Plan) -> Iterator[Block]:
@@ -246,15 +265,18 @@ def _blocks(plan: Plan) -> Iterator[Block]:
         yield Table(list(_rows(plan.nodes)))
         yield Line()
     for item in _items(plan):
+        first, *details = _lines_of(item)
         # The other items can contain commands, which must stay on one line to be copied.
-        yield Line("- ", item, always_wrap=item.startswith(_OTHERS))
+        yield Line("- ", first, always_wrap=item.startswith(_OTHERS))
+        yield from (Line("  - ", detail, indent=4) for detail in details)
 
 
 def _summary(plan: Plan) -> Line:
     counts = []
     for effect in Effect:
         if nodes := {one.node for one in plan.nodes if one.effect == effect}:
-            counts.append(Styled(f"{len(nodes)} {effect}", _TONES[effect], bold=True))
+            outcome = f"changed with {effect}" if effect == Effect.SERVING else effect
+            counts.append(Styled(f"{len(nodes)} {outcome}", _TONES[effect], bold=True))
     if plan.unknown:
         counts.append(Styled("drift unknown", Tone.WARNING, bold=True))
     first, *others = counts or [Styled("no changes", Tone.HEALTHY, bold=True)]
@@ -303,7 +325,7 @@ def plan(
     if found.has_changes or not (found.refused or found.unknown):
         found = replace(found, obstacles=[*_obstacles(pulumi, found.nodes)])
     if as_json:
-        print(json.dumps(asdict(found), indent=2))
+        print(_as_json(found))
     elif markdown:
         print(as_text(found, markdown=True))
     else:

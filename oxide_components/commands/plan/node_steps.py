@@ -32,6 +32,7 @@ _MINUTES: Final = {
     Effect.DELETED: 1.0,
     Effect.REBOOTED: 3.0,
     Effect.DRAINED: 1.0,
+    Effect.UNCERTAIN: 0.2,
     Effect.SERVING: 0.2,
     Effect.WAITING: 0.0,
 }
@@ -127,7 +128,7 @@ def _votes(step: NodeStep, members: set[str]) -> str:
     `members` holds the names of the etcd members. If the change adds or removes a member, this
     function updates the set.
     """
-    is_same = step.effect in (Effect.DRAINED, Effect.SERVING, Effect.WAITING)
+    is_same = step.effect in (Effect.DRAINED, Effect.UNCERTAIN, Effect.SERVING, Effect.WAITING)
     if not members or step.role != ROLE_CONTROL_PLANE or is_same:
         return ""
     voting = len(members - {step.node})
@@ -165,7 +166,7 @@ def _node(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
         yield from _announced(preview, urn, news)
     elif is_known(news.server_id) and preview.steps[news.server_urn].recorded:
         # Only the `Node` resource is new, for example because a failed run created the server.
-        change, effect = f"finishes its creation, so {MAY_RESTART}", Effect.SERVING
+        change, effect = f"finishes its creation, so {MAY_RESTART}", Effect.UNCERTAIN
         if news.is_skipped:
             change, effect = "skipped (rollout.skipNodes)", Effect.WAITING
         yield NodeStep(news.cluster_name, news.node_name, news.role, change, effect)

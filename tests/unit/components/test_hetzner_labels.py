@@ -249,7 +249,7 @@ def test_a_change_of_labels_asks_no_node(living: Living) -> None:
     assert living.preview(Owner(), olds, news)
     recorded = Owner().update(WORKER, olds, news).outs
 
-    assert living.said == ["changes the Hetzner labels of its server (changed in service)"]
+    assert living.said == ["changes the Hetzner labels of its server (no reboot)"]
     assert living.server.labels == {"team": "data", "by": "hand"}
     assert living.cluster.calls == []
     assert not living.preview(Owner(), recorded, news)

@@ -15,7 +15,8 @@ class Effect(StrEnum):
     DELETED = "drained and deleted"
     REBOOTED = "drained and rebooted"
     DRAINED = "drained"
-    SERVING = "changed in service"
+    UNCERTAIN = "possibly rebooted"
+    SERVING = "no reboot"
     WAITING = "waiting"
 
     @property

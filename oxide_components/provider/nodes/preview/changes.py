@@ -28,10 +28,13 @@ from oxide_components.provider.nodes.view import NodeView
 from .announcement import MAY_RESTART, Effect
 
 
-def effect_of(todo: list[Do]) -> Effect:
+def effect_of(recorded: NodeView, wanted: WantedNode) -> Effect:
+    todo = steps(recorded, wanted)
     if restarts(todo):
         return Effect.REBOOTED
-    return Effect.DRAINED if Do.EVICT in todo else Effect.SERVING
+    if Do.EVICT in todo:
+        return Effect.DRAINED
+    return Effect.UNCERTAIN if wanted.config and not recorded.config else Effect.SERVING
 
 
 def described(node: NodeInputs, recorded: NodeView, wanted: WantedNode) -> Iterator[str]:

@@ -33,7 +33,7 @@ from oxide_components.provider.nodes.preview import changes as planned
 from oxide_components.provider.nodes.preview.announcement import MAY_RESTART, Effect, announce
 from oxide_components.provider.nodes.preview.restarts import foresee_repairs, foresee_restart
 from oxide_components.provider.nodes.servers import Servers, may_replace_servers
-from oxide_components.provider.nodes.steps import config_changes, needs_type, steps
+from oxide_components.provider.nodes.steps import config_changes, needs_type
 from oxide_components.provider.nodes.view import NodeView
 from oxide_components.settings.checks.upgrade_steps import talos_step_problem
 
@@ -187,7 +187,7 @@ def _resumption(effects: Set[Effect]) -> dict[str, Effect]:
         return {_RESUMES: Effect.REBOOTED}
     if effects & {Effect.CREATED, Effect.REBOOTED}:
         return {}
-    return {f"{_RESUMES}, so {MAY_RESTART}": Effect.SERVING}
+    return {f"{_RESUMES}, so {MAY_RESTART}": Effect.UNCERTAIN}
 
 
 def _foresee(props: NodeProps, effect: Effect) -> None:
@@ -352,7 +352,7 @@ def _changes(olds: NodeProps, news: NodeProps) -> Iterator[tuple[str, Effect]]:
     is_config_known = is_known(wanted.config)
     wanted = wanted if is_config_known else replace(wanted, config="")
     for text in planned.described(news, recorded, wanted):
-        yield text, planned.effect_of(steps(recorded, wanted)) if text else Effect.SERVING
+        yield text, planned.effect_of(recorded, wanted) if text else Effect.SERVING
     if not is_config_known:
         text = "its config depends on values that are not known until the update"
-        yield f"{text}, and {MAY_RESTART}", Effect.SERVING
+        yield f"{text}, and {MAY_RESTART}", Effect.UNCERTAIN

@@ -127,12 +127,12 @@ def test_the_text_alone_says_what_will_happen(name: str) -> None:
     said = {
         "scale": "**Nodes: 1 created**|lab-worker-3|new server: cx33",
         "generation": "**Nodes: 2 created, 2 drained and deleted**",
-        "label": '**Nodes: 2 changed in service**|machine.nodeLabels["example.com/disk"]',
+        "label": '**Nodes: 2 changed with no reboot**|machine.nodeLabels["example.com/disk"]',
         "talos": "**Nodes: 5 drained and rebooted**|Talos v1.14.6 -> v1.14.8",
         "canary": "1 drained and rebooted, 4 waiting**|waits (rollout.canary)",
         "server-type": "**Nodes: 2 drained and rebooted**|cx33 -> cx43, keeping its disk size",
         "together": "**Nodes: 5 drained and rebooted**|Talos v1.14.6 -> v1.14.8",
-        "control-planes": "**Nodes: 2 drained and deleted, 3 changed in service**",
+        "control-planes": "**Nodes: 2 drained and deleted, 3 changed with no reboot**",
         "refused": "**`pulumi up` is refused and changes nothing**|10.0.16.0/20 cannot become 10.0.64.0/20",
     }
     text = as_text(_plan(name), markdown=True)
@@ -250,6 +250,7 @@ def test_a_node_whose_server_exists_gets_no_new_server() -> None:
 
     assert (row.node, row.effect) == ("lab-worker-2", Effect.SERVING)
     assert row.change == "finishes its creation, so it may be drained and rebooted"
+    assert row.effect == Effect.UNCERTAIN
 
 
 def test_the_price_is_known_after_the_servers_were_renamed() -> None:
@@ -280,3 +281,21 @@ def test_many_new_resources_are_counted_and_hide_no_other_change(
         "  etcd has no data, create 22 resources",
     ]
     assert lines(*new[:2]) == [f"- Other changes: {new[0]}, {new[1]}"]
+
+
+@pytest.mark.parametrize("markdown", [True, False])
+def test_a_message_with_a_list_keeps_its_lines(markdown: bool) -> None:
+    message = {"severity": "info", "message": "Permanent:\n  location: nbg1\n  size: 100\n"}
+    plan = plan_of(read(json.dumps({"diagnostics": [message]})))
+
+    assert "- Permanent:\n  - location: nbg1\n  - size: 100" in as_text(plan, markdown=markdown)
+
+
+def test_json_keeps_the_released_name_of_an_effect(monkeypatch, capsys) -> None:
+    preview = (FOLDER / "label.json").read_text()
+    monkeypatch.setattr(dispatch, "PulumiCli", lambda *_: _Pulumi(preview, 0))
+
+    main(["plan", "--json"])
+
+    nodes = json.loads(capsys.readouterr().out)["nodes"]
+    assert {node["effect"] for node in nodes} == {"changed in service"}

@@ -77,9 +77,7 @@ def test_a_server_that_lacks_something_gets_it_back_once(living: Living) -> None
     assert not living.preview(Owner(), olds, {**olds, "lacks": {}})
     assert not living.preview(Owner(), olds, {**olds, "lacks": Unknown()})
     assert living.preview(Owner(), olds, news)
-    assert living.said == [
-        "restores missing settings of its server: its firewall (changed in service)"
-    ]
+    assert living.said == ["restores missing settings of its server: its firewall (no reboot)"]
     # The state shows no diff until a refresh reads the actual value.
     assert not living.preview(Owner(), news, news)
     assert living.preview(Owner(), Owner().read("id", news).outs, news)

@@ -37,7 +37,7 @@ def test_the_preview_names_the_keys_of_a_change_that_needs_no_reboot(living: Liv
     news = living.props(name, **config(name, **LABELS))
 
     assert living.preview(Owner(), living.props(name), news)
-    assert living.said == ["machine.nodeLabels.tier (changed in service)"]
+    assert living.said == ["machine.nodeLabels.tier (no reboot)"]
     assert living.cluster.calls == []
 
 
@@ -117,7 +117,7 @@ def test_the_preview_tells_that_etcd_takes_its_settings_with_a_reboot(living: Li
 
     on_control_plane, on_worker = living.said
     assert on_control_plane.endswith("(drained and rebooted)")
-    assert on_worker.endswith("(changed in service)")
+    assert on_worker.endswith("(no reboot)")
 
 
 @pytest.mark.parametrize(
@@ -384,9 +384,7 @@ def test_other_hetzner_volumes_are_selected_without_a_reboot(living: Living) -> 
     )
 
     assert living.preview(Owner(), first, second)
-    assert living.said == [
-        "UserVolumeConfig/data.provisioning.diskSelector.match (changed in service)"
-    ]
+    assert living.said == ["UserVolumeConfig/data.provisioning.diskSelector.match (no reboot)"]
 
 
 def test_a_volume_that_may_grow_does_so_with_a_reboot(living: Living) -> None:

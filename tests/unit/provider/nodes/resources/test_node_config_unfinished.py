@@ -204,7 +204,7 @@ def test_a_config_that_another_user_has_changed_is_found_and_repaired(living: Li
     outs = provider.read(name, props).outs or {}
 
     assert living.preview(provider, outs, props)
-    assert living.said == ["machine.nodeLabels.tier (changed in service)"]
+    assert living.said == ["machine.nodeLabels.tier (no reboot)"]
     provider.update(name, outs, props)
     assert living.cluster.configs[name] == props["machine_configuration"]
     assert provider.read(name, props).outs == props
