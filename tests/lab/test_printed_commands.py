@@ -219,7 +219,7 @@ def test_a_patch_of_several_lines_moves_to_the_right_key_unchanged(tmp_path: Pat
     stack.run(shlex.join(["pulumi", "config", "set", "--path", "talos.patches.al", patch]))
     (problem,) = _said(_by_namespace(stack.values())["oxide"])
 
-    for command in re.findall("`([^`]+)`", problem) * 2:
+    for command in re.findall("`(pulumi [^`]+)`", problem) * 2:
         stack.run(shlex.join(["bash", "-c", command]))
 
     assert json.loads(stack.values()["oxide:talos"]) == {"patches": {"all": patch}}

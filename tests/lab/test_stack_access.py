@@ -1,5 +1,6 @@
 """What each command says if the real Pulumi cannot open the stack. No cluster is needed."""
 
+import json
 import os
 import pty
 import subprocess
@@ -24,6 +25,7 @@ def _environment(project: Path) -> dict[str, str]:
         "HOME": str(project),
         "PYTHONPATH": str(ROOT),
         "PULUMI_BACKEND_URL": f"file://{project}",
+        "PULUMI_DISABLE_AUTOMATIC_PLUGIN_ACQUISITION": "true",
         "PULUMI_SKIP_UPDATE_CHECK": "true",
     }
 
@@ -32,8 +34,10 @@ def _environment(project: Path) -> dict[str, str]:
 def project(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A project whose stack has a secret in its state, but no cluster."""
     directory = tmp_path_factory.mktemp("locked")
-    program = "name: prod\nruntime: yaml\noutputs: {word: {fn::secret: hush}}\n"
-    (directory / "Pulumi.yaml").write_text(program)
+    runtime = {"name": "python", "options": {"virtualenv": sys.prefix}}
+    (directory / "Pulumi.yaml").write_text(json.dumps({"name": "prod", "runtime": runtime}))
+    program = "import pulumi\npulumi.export('word', pulumi.Output.secret('hush'))\n"
+    (directory / "__main__.py").write_text(program)
     variables = _environment(directory) | {"PULUMI_CONFIG_PASSPHRASE": PASSPHRASE}
     for command in ("stack init prod", "config set --secret own:key hush", "up -fy"):
         subprocess.run(["pulumi", *command.split()], cwd=directory, env=variables, check=True)
@@ -89,7 +93,7 @@ def test_a_terminal_is_asked_once(project: Path, command: str, answer: str, mess
         ({}, "need their passphrase; run `read -rs PULUMI_CONFIG_PASSPHRASE"),
         ({"PULUMI_CONFIG_PASSPHRASE": "typo"}, "PULUMI_CONFIG_PASSPHRASE is not the stack's"),
         ({"PULUMI_HOME": "new-home"}, "run `pulumi stack select`"),
-        ({"PULUMI_STACK": "staging"}, "staging does not exist; `pulumi stack ls`"),
+        ({"PULUMI_OPTION_STACK": "staging"}, "staging does not exist; `pulumi stack ls`"),
     ],
 )
 def test_a_script_gets_one_line(project: Path, variables: dict[str, str], fix: str) -> None:

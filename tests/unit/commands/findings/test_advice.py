@@ -1,11 +1,13 @@
 """`oxide diagnose` raises no false alarm, and starts with the mildest fix that works."""
 
+import subprocess
 from datetime import UTC, datetime, timedelta
 
 import pytest
 from hcloud.server_types import ServerType
 
 from oxide_components.clients.hetzner.api import FIREWALL
+from oxide_components.commands.survey.workloads import Backups
 from tests.support.surveyed_cluster import NAMES, NOT_READY, SurveyedCluster
 
 CP_1, CP_2, CP_3, WORKER_1, WORKER_2 = NAMES
@@ -137,3 +139,13 @@ def test_kubelets_that_wait_for_a_certificate(demo: SurveyedCluster) -> None:
     )
     (said,) = demo.findings().values()
     assert "talos.signedKubeletCertificates true" in said
+
+
+def test_each_try_of_the_backup_job_has_a_new_name(demo: SurveyedCluster, monkeypatch) -> None:
+    failed = Backups(last_success=None, is_suspended=False, failure="wrong region")
+    monkeypatch.setattr("oxide_components.commands.survey.cluster.backups_of", lambda _: failed)
+    command = demo.findings()["backups"].split("`")[-2]
+
+    first, second = subprocess.check_output(["bash", "-c", f"echo {command};" * 2]).splitlines()
+
+    assert first != second

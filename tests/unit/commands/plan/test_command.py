@@ -155,7 +155,7 @@ class _Pulumi(PulumiCli):
 
     def read(self, *_: str, **_variables: str) -> str:
         if self._code:
-            raise PulumiError("pulumi preview: no such stack", self._output)
+            raise PulumiError("no such stack", self._output)
         return self._output
 
 
@@ -185,7 +185,7 @@ def test_exit_codes_are_those_that_pipelines_know(
     assert main(["plan", *options]) == result
     printed = capsys.readouterr()
     if name != "refused" and code:
-        assert (printed.out, printed.err) == ("", "oxide: pulumi preview: no such stack\n")
+        assert (printed.out, printed.err) == ("", "oxide: Pulumi: no such stack\n")
 
 
 def test_a_stack_without_changes_and_one_without_a_cluster_have_a_plan() -> None:
@@ -248,9 +248,8 @@ def test_a_node_whose_server_exists_gets_no_new_server() -> None:
 
     (row,) = plan_of(read(json.dumps(preview))).nodes
 
-    assert (row.node, row.effect) == ("lab-worker-2", Effect.SERVING)
+    assert (row.node, row.effect) == ("lab-worker-2", Effect.UNCERTAIN)
     assert row.change == "finishes its creation, so it may be drained and rebooted"
-    assert row.effect == Effect.UNCERTAIN
 
 
 def test_the_price_is_known_after_the_servers_were_renamed() -> None:
