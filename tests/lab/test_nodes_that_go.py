@@ -202,6 +202,8 @@ def test_the_preview_says_who_leaves_and_how(down: Stack) -> None:
     ]
     assert third[0] < second[0]
     assert not any("down-worker-1 will be removed" in line for line in announced)
+    # The changes of the output `nodes` can push the diagnostics off the screen.
+    assert "down-worker-2, down-worker-3 will be removed" in "".join(run.text.splitlines()[-12:])
 
 
 def test_a_budget_that_cannot_be_met_fails_the_run_and_costs_no_server(down: Stack) -> None:

@@ -13,7 +13,7 @@ from oxide_components.settings.outputs import pending_paths
 
 from . import arguments
 from .context import Assembly
-from .summary import print_summary, what_next
+from .summary import print_summary, what_next, with_removals
 
 
 def set_outputs(
@@ -37,7 +37,7 @@ def set_outputs(
         "join": pulumi.Output.secret(for_export(plane.join, unknown_settings)),
         "versions": versions.after(after, is_held=bool(arguments.held(config))),
         # Pulumi sorts the outputs by name, so this one is shown last.
-        "whatNext": what_next(plane.kubeconfig),
+        "whatNext": with_removals(what_next(plane.kubeconfig), plane.roster.to_remove),
     }
     if config.given("admin_cidrs") is None:
         warn_of_new_address(cluster.identity.admin_cidrs)

@@ -11,7 +11,8 @@ import pulumi
 from pulumi.runtime import get_root_resource
 
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE
-from oxide_components.engine.component import none_if_skipped
+from oxide_components.engine.component import none_if_skipped, none_if_unknown
+from oxide_components.errors import listed
 from oxide_components.own_command import command
 from oxide_components.provider.nodes.node_info import NodeInfo
 
@@ -52,6 +53,21 @@ def what_next(kubeconfig: pulumi.Output[str]) -> pulumi.Output[str]:
     """
     # Use `apply` to delay the lookup until the program has exported its outputs.
     return pulumi.Output.from_input("").apply(lambda _: _access(kubeconfig))
+
+
+def with_removals(
+    next_step: pulumi.Output[str], to_remove: pulumi.Output[Sequence[str] | None]
+) -> pulumi.Output[str]:
+    """
+    In a preview that removes nodes, name them instead of `next_step`.
+
+    Pulumi prints the changes of `nodes` after the diagnostics, and they can fill the screen.
+    """
+    if not pulumi.runtime.is_dry_run():
+        return next_step
+    return none_if_unknown(to_remove).apply(
+        lambda names: f"{listed(names, 3)} will be removed" if names else next_step
+    )
 
 
 def _access(kubeconfig: pulumi.Output[str]) -> str:

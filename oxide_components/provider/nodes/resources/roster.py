@@ -26,6 +26,7 @@ from oxide_components.common.process.progress import log_info
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.properties import is_known
 from oxide_components.engine.resource import Resource
+from oxide_components.engine.update_plans import may_use_update_plan
 from oxide_components.errors import OxideError, UntouchedError
 from oxide_components.provider.nodes import departures
 from oxide_components.provider.nodes.journal import Do
@@ -103,8 +104,13 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
 
     def previewed(self, olds: RosterProps, news: RosterProps) -> RosterProps:
         """An unknown `superseded` would show `ReplacedWorkers` as changed with every node."""
-        is_same = olds.names == news.names and not olds.superseded
-        return replace(news, superseded=()) if is_same else news
+        if olds.names == news.names and not olds.superseded:
+            return replace(news, superseded=())
+        are_known = is_known(news.nodes) and all(is_known(node.name) for node in news.planned)
+        if not are_known or may_use_update_plan():
+            return news
+        nodes = [*olds.planned, *olds.with_server(olds.superseded or ())]
+        return replace(news, to_remove=[node.name for node in nodes if node.name not in news.names])
 
     def create(self, props: RosterProps) -> RosterProps:
         props = _repair_nodes(props, props.control_planes)
@@ -150,6 +156,7 @@ class Roster(Resource[RosterProps], life_cycle=RosterLifeCycle):
 
     superseded: pulumi.Output[Sequence[Any]]
     """Old workers whose removal is deferred until the new workers that replace them are Ready."""
+    to_remove: pulumi.Output[Sequence[str] | None]
 
 
 def nodes_to_remove(

@@ -28,6 +28,8 @@ class RosterProps(ChangeInputs):
     """Output: old workers, which `ReplacedWorkers` removes once the new workers are Ready."""
     leaving: Sequence[PlannedNode] | None = None
     """Output: nodes whose removal has begun. They can be added back while their servers exist."""
+    to_remove: Sequence[str] | None = None
+    """Output, only in a preview: the names of the nodes that the update will remove."""
     wanted: str = ""
     """
     A hash of the nodes' desired state, so that a change to any node updates this resource. The

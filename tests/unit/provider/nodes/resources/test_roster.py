@@ -12,6 +12,7 @@ from pulumi.output import Unknown
 from oxide_components.clients.talos.talosctl import TalosError
 from oxide_components.common.facts import naming
 from oxide_components.common.process import progress
+from oxide_components.engine import update_plans
 from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError, UntouchedError
 from oxide_components.provider.hetzner.project import Project
@@ -758,3 +759,13 @@ def test_a_preview_knows_that_a_change_of_the_nodes_replaces_no_worker() -> None
 
     assert RosterLifeCycle().previewed(olds, olds).superseded == ()
     assert RosterLifeCycle().previewed(olds, more).superseded is None
+
+
+@pytest.mark.parametrize(("flag", "names"), [("--diff", ["demo-worker-2"]), ("--strict", None)])
+def test_a_preview_outputs_the_removals_unless_an_update_plan_would_record_them(
+    monkeypatch: pytest.MonkeyPatch, flag: str, names: list[str] | None
+) -> None:
+    monkeypatch.setattr(update_plans, "engine_command", lambda: ["pulumi", "up", flag])
+    olds, news = (load(RosterProps, roster_props(1, workers)) for workers in (2, 1))
+
+    assert RosterLifeCycle().previewed(olds, news).to_remove == names
