@@ -1,4 +1,4 @@
-"""What the state shows of an update that did not finish."""
+"""The traces that an unfinished update leaves in the state."""
 
 import re
 from collections.abc import Sequence
