@@ -340,7 +340,7 @@ def test_everything_inside_the_cluster_goes_with_it_whatever_becomes_of_its_api(
 
 def test_no_token_is_an_error_of_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("HCLOUD_TOKEN", raising=False)
-    with pytest.raises(pulumi.RunError, match=r"oxide:addons: .* API token"):
+    with pytest.raises(pulumi.RunError, match=r"^no Hetzner Cloud token: .* hcloud:token"):
         _run(ADDONS)
 
 

@@ -10,7 +10,7 @@ import yaml
 from oxide_components import Cluster
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.components.addons.credentials import hcloud_credentials
-from tests.support.recording import Recorder, prepare, record, resolve
+from tests.support.recording import Recorder, record, resolve
 
 RELEASE = "kubernetes:helm.sh/v3:Release"
 SECRET = "kubernetes:core/v1:Secret"
@@ -278,12 +278,3 @@ def test_private_workers_of_the_autoscaler_have_no_firewall() -> None:
         "false",
         "false",
     )
-
-
-@pytest.mark.usefixtures("no_hetzner")
-def test_a_missing_token_is_not_blamed_on_the_add_ons(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.delenv("HCLOUD_TOKEN", raising=False)
-    prepare()
-
-    with pytest.raises(pulumi.RunError, match=r"^no Hetzner Cloud token: set it with `pulumi con"):
-        hcloud_credentials("token", Account(), 1, pulumi.ResourceOptions())
