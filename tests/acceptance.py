@@ -12,7 +12,7 @@ pulumi, kubectl and talosctl must be on PATH. Other variables:
 
 - ACCEPTANCE_YES: 1 accepts the price without a prompt.
 - ACCEPTANCE_SETTINGS: stack settings as JSON with string values, such as {"location": "hel1"} if
-  nbg1 is sold out.
+  Hetzner refuses the server type in nbg1.
 - ACCEPTANCE_OTHER_TYPE: the workers' later server types, in order. Default: cx43,cpx32.
 - ACCEPTANCE_SKIP: the value of `oxide verify --skip`.
 - ACCEPTANCE_REPORT: the report's file. Default: acceptance-report.md.
@@ -43,10 +43,13 @@ from requests import RequestException
 from lab.paths import ROOT
 from lab.program import copy_program
 from lab.tools.progress import duration
+from oxide_components.clients.hetzner.client import ACTION_TIMEOUT
 from oxide_components.commands.new.first_settings import first_settings
 from oxide_components.common.facts.naming import api_load_balancer_name
 from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, DEFAULT_TALOS_VERSION
 from oxide_components.common.process.progress import comes_true
+from oxide_components.provider.hetzner.ssh_key import public_key
+from oxide_components.provider.hetzner.temporary_servers import delete_all, is_delivered, order
 from tests.acceptance_report import Report, Stage
 
 NAME = "acceptance"
@@ -170,6 +173,32 @@ def _verify(cluster: _Cluster, cloud: Client, report: Report, name: str) -> None
     print(f"  checks: {verified['result']}", flush=True)
 
 
+def _needed_types(settings: Mapping[str, str]) -> dict[str, str]:
+    """Return the types without which the test fails, and the variable that sets each."""
+    needed = dict.fromkeys(_OTHER_TYPES, "ACCEPTANCE_OTHER_TYPE")
+    if not any(key.startswith("fallbackServerTypes") for key in settings):
+        for key in ("controlPlaneServerType", "workerServerType"):
+            needed[settings[key]] = "ACCEPTANCE_SETTINGS"
+    return needed
+
+
+def _check_stock(cloud: Client, settings: Mapping[str, str]) -> None:
+    """Order each type once, so that a refusal comes now and not after two billed hours."""
+    location, name = settings["location"], f"trial-{NAME}"
+    refused = []
+    for server_type, variable in _needed_types(settings).items():
+        try:
+            key = cloud.ssh_keys.create(name, public_key(name, None))
+            created = order(cloud, name, server_type, location, {}, [key], public=False)
+            if not (created and is_delivered(created, None)):
+                refused.append(f"{server_type} (set another type in {variable})")
+        finally:
+            made = [*cloud.servers.get_all(name=name), *cloud.ssh_keys.get_all(name=name)]
+            delete_all(made, ACTION_TIMEOUT)
+    if refused:
+        raise RuntimeError(f"in {location}, Hetzner refused {' and '.join(refused)}")
+
+
 def _live(cluster: _Cluster, cloud: Client, settings: dict[str, str], report: Report) -> None:
     step, verify = partial(_step, report), partial(_verify, cluster, cloud, report)
     rolled_out = ("kubectl", "rollout", "status", "deployment/web", "--timeout=5m")
@@ -271,6 +300,7 @@ def _cost(cloud: Client, settings: Mapping[str, str]) -> str:
     # One worker is lost, and two servers, which cost about as much, write the images of both Talos
     # versions.
     brief = 3 * prices[workers, location] + sum(2 * prices[one, location] for one in _OTHER_TYPES)
+    brief += sum(prices[one, location] for one in _needed_types(settings))
     total = 2 * hourly + brief + (3 + len(_OTHER_TYPES)) * balancer
     return (
         f"3 {control_planes}, 2 {workers} and a load balancer in {location} for about two hours, at "
@@ -330,6 +360,8 @@ def main() -> None:
         cluster = _Cluster(Path(folder))
         # The failing step has already printed its error.
         with suppress(Exception, KeyboardInterrupt):
+            with _step(report, "order one server of each type"):
+                _check_stock(cloud, settings)
             try:
                 _live(cluster, cloud, settings, report)
             finally:

@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 from hcloud import Client
 
+from lab.api import clear_faults, plan_fault
 from lab.instance import Lab, running
 from tests.acceptance import NAME, contents
 from tests.acceptance_report import OPEN_QUESTIONS
@@ -34,6 +35,8 @@ def own_lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
 
 @pytest.fixture
 def cloud(own_lab: Lab) -> Client:
+    clear_faults(own_lab)
+    plan_fault(own_lab, {"kind": "listed_unavailable", "server_type": "cx*"})
     return Client(token=own_lab.token, api_endpoint=own_lab.endpoint)
 
 
@@ -73,6 +76,20 @@ def test_a_project_that_holds_something_is_rejected(
     assert said.startswith(f"the project is not empty: network mine (id {network.id}); use ")
     assert contents(cloud) == before
     network.delete()
+
+
+def test_a_refused_type_ends_the_run_before_the_cluster_is_created(
+    own_lab: Lab, cloud: Client, tmp_path: Path
+) -> None:
+    plan_fault(own_lab, {"kind": "unsupported_location", "server_type": "cx43", "count": 0})
+    before = contents(cloud)
+    process = _start(own_lab, tmp_path)
+    said, _ = process.communicate(timeout=120)
+
+    assert process.returncode == 1
+    assert "Hetzner refused cx43 (set another type in ACCEPTANCE_OTHER_TYPE)\n" in said
+    assert "create 3 control planes" not in said
+    assert contents(cloud) == before
 
 
 def test_a_whole_life_passes_and_leaves_nothing(
