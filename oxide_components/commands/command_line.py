@@ -267,7 +267,7 @@ def _replace(add: _Add) -> None:
         "--yes": _NO_PROMPTS,
         "--new-server": "delete the server, and create a new one with `pulumi up --refresh`",
         "--new-address": "only restart the node with a new public IP address, and erase nothing",
-        "--ignore-stock": "with --new-server: continue even if Hetzner lists the type as sold out",
+        "--ignore-stock": "with --new-server: delete the server without checking the stock",
         "--erase-local-volumes": "continue even if a node has, or may have, local PersistentVolumes",
     }.items():
         replace.add_argument(flag, action="store_true", help=meaning)

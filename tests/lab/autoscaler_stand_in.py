@@ -37,6 +37,8 @@ from hcloud.networks import Network
 from hcloud.server_types import ServerType
 from hcloud.servers import BoundServer, ServerCreatePublicNetwork
 
+from oxide_components.provider.hetzner.temporary_servers import is_out_of_stock
+
 from .autoscaler_template import GROUP, LEAVES, Template, is_example, of_config, of_node
 from .stacks import Stack
 
@@ -266,7 +268,7 @@ def _scale(program: Program, stack: Stack) -> None:
             try:
                 _create(program, stack, group)
             except APIException as error:
-                if error.code != "resource_unavailable":
+                if not is_out_of_stock(error):
                     raise
                 program.failed_at[group] = time.monotonic()
             continue

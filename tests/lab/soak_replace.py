@@ -43,10 +43,10 @@ def _boots(stack: Stack) -> dict[str, str]:
 
 def test_a_plain_replacement_is_rejected(swap: Stack) -> None:
     before, urn = _servers(swap), swap.server_urn("swap-worker-1")
-    for command in (["preview"], ["up", "--yes", "--skip-preview"]):
+    for command in (["up", "--yes"], ["up", "--yes", "--skip-preview"]):
         run = swap.run(*command, "--replace", urn)
         assert run.code != 0
-        assert "as sold out in nbg1, so swap-worker-1 may not get a new server" in run.text
+        assert "in nbg1 (sold out), so swap-worker-1 keeps its server" in run.text
         assert TRACEBACK not in run.text
     assert "sold out" in swap.oxide("replace", "swap-worker-1", "--new-server", "--yes").stderr
     assert _servers(swap) == before

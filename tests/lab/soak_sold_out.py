@@ -83,6 +83,37 @@ def test_a_fallback_type_finishes_a_first_run_and_brings_back_a_lost_control_pla
     assert not stack.planned()
 
 
+def test_a_server_is_replaced_only_after_a_delivered_order(
+    new_cluster: Callable[..., Stack],
+) -> None:
+    stack = new_cluster("trial", controlPlanes=1, workers=1)
+    stack.up()
+    name = "trial-worker-1"
+    urn = stack.server_urn(name)
+    first = stack.cloud.servers.get_by_name(name).id
+
+    api.plan_fault(stack.lab, {"kind": "unsupported_location", "server_type": "cx33", "count": 0})
+    stack.ok("preview", "--replace", urn)
+    for option in ("--replace", "--target-replace"):
+        run = stack.run("up", "--yes", "--skip-preview", option, urn)
+        assert run.code != 0, run.text
+        assert f"so {name} keeps its server" in run.text, run.text
+        assert "kubeconfig" in stack.ok("stack", "output").text
+        assert TRACEBACK not in run.text, run.text
+    assert "keeps its server" in stack.oxide("replace", name, "--new-server", "--yes").stderr
+    assert stack.cloud.servers.get_by_name(name).id == first
+
+    stack.set("fallbackServerTypes[0]", "cpx32")
+    stack.ok("up", "--yes", "--skip-preview", "--replace", urn)
+    assert _servers(stack) == {"trial-cp-1": "cx33 nbg1", name: "cpx32 nbg1"}
+
+    api.clear_faults(stack.lab)
+    api.plan_fault(stack.lab, {"kind": "listed_unavailable", "server_type": "cx*"})
+    stack.ok("up", "--yes", "--replace", "**Server::*-worker-1")
+    assert _servers(stack) == dict.fromkeys(stack.agreed(), "cx33 nbg1")
+    assert not stack.planned()
+
+
 def test_a_protected_cluster_moves_and_then_shrinks_to_its_limit(
     new_cluster: Callable[..., Stack],
 ) -> None:
@@ -137,7 +168,7 @@ def test_a_vanished_order_is_repeated_and_the_autoscaler_falls_back(
     _failed(stack, "resource_unavailable")
     _follow(stack, stack.run("up", "--yes"), "pulumi up --refresh")
 
-    api.plan_fault(stack.lab, {"kind": "sold_out", "server_type": "cx33"})
+    api.plan_fault(stack.lab, {"kind": "unsupported_location", "server_type": "cx33", "count": 0})
     spec = {"nodeSelector": {"kind": "burst"}, "containers": [{"name": "web", "image": "nginx"}]}
     stack.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web"}, "spec": spec})
     with autoscaler(stack) as failures:

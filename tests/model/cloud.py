@@ -13,7 +13,7 @@ from oxide_components.common.facts.hetzner_limits import server_type_architectur
 
 from .primary_ips import PrimaryIps
 from .program import PRIMARY_IP, SERVER
-from .stock import LIMIT, LOCATIONS, NO_STOCK, SIZES, exceeds
+from .stock import LIMIT, LOCATIONS, NO_STOCK, SIZES, UNSUPPORTED, exceeds
 from .things import Server
 from .world import World, labels_match
 
@@ -272,7 +272,7 @@ class _Servers:
         if any(one.name == name for one in world.trials.values()):
             raise APIException("uniqueness_error", name, None)
         if code := _refusal(world, kind.name, options["location"].name):
-            raise APIException(code, code, None)
+            raise _api_error(code)
         unused: dict[str, Any] = dict.fromkeys(("private", "public", "user_data", "config"), "")
         server = Server(
             id=world.new_id(),
@@ -301,6 +301,10 @@ def _refusal(world: World, kind: str, location: str) -> str | None:
         world.no_stock -= 1
         return NO_STOCK
     return world.stock.refusal(kind, location, _types(world))
+
+
+def _api_error(refusal: str) -> APIException:
+    return APIException("invalid_input" if refusal == UNSUPPORTED else refusal, refusal, None)
 
 
 def _only(found: list[Any]) -> Any:
@@ -432,7 +436,7 @@ class _BoundServer:
         code = _refusal(self._world, server_type.name, _PLACE.name)
         self._server.type = old
         if code:
-            raise APIException(code, "no stock", None)
+            raise _api_error(code)
         self._world.touch(self._server.name, "server type changed")
         self._server.type = server_type.name
         if self._world.random.random() < 0.5:

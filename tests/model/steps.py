@@ -9,7 +9,7 @@ from .flaws import Flaw
 from .life import NONE, Life, Trouble
 from .program import OWN
 from .promises import is_ill
-from .stock import SIZES, Stock
+from .stock import SIZES, UNSUPPORTED, Stock
 from .things import Server
 from .wish import Pool, Wish
 
@@ -148,7 +148,7 @@ def _change_stock(life: Life, step: Step) -> None:
     life.world.stock = (
         Stock(most={"cx33": types.count("cx33") + more}),
         Stock(most={"cx33": 0, "cx43": more, "cx53": more}),
-        Stock(most={"cx33": 0}, flags={"cx33": True}),
+        Stock(most={"cx33": 0}, flags={"cx33": True}, answer=UNSUPPORTED),
         Stock(flags={"cx33": False, "cx43": False}),
         Stock(vanishing=1 + more),
         Stock(servers=len(types) + more),

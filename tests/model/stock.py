@@ -16,6 +16,7 @@ SIZES: Final = {
 
 LOCATIONS: Final = ("nbg1", "fsn1")
 NO_STOCK: Final = "resource_unavailable"
+UNSUPPORTED: Final = "unsupported location for server type"
 LIMIT: Final = "resource_limit_exceeded"
 
 
@@ -27,6 +28,8 @@ class Stock:
     """How many servers of a type can exist in nbg1. Other locations are unlimited."""
     flags: dict[str, bool] = field(default_factory=dict)
     """Overrides of the `available` flag, for types whose flag does not match the stock."""
+    answer: str = NO_STOCK
+    """How Hetzner refuses a type: NO_STOCK or UNSUPPORTED."""
     vanishing: int = 0
     """How many of the next accepted orders fail, and leave no server."""
     servers: int | None = None
@@ -38,11 +41,11 @@ class Stock:
         return self.flags.get(kind, self._has(kind, location, there))
 
     def refusal(self, kind: str, location: str, there: Collection[str]) -> str | None:
-        """Return the code with which Hetzner refuses one more server, if it does."""
+        """Return the answer with which Hetzner refuses one more server, if it does."""
         cores = sum(SIZES[one][0] for one in (*there, kind))
         if exceeds(len(there) + 1, self.servers) or exceeds(cores, self.cores):
             return LIMIT
-        return None if self._has(kind, location, there) else NO_STOCK
+        return None if self._has(kind, location, there) else self.answer
 
     def vanishes(self) -> bool:
         """Whether the order that was just accepted fails after all."""

@@ -15,7 +15,7 @@ from .flaws import talos_version
 from .life import Life
 from .program import wanted
 from .replacing import Result, oxide_replace
-from .stock import SIZES
+from .stock import SIZES, Stock
 from .wish import Wish
 
 WORKER, CONTROL_PLANE = "demo-worker-1", "demo-cp-1"
@@ -159,22 +159,36 @@ def test_a_local_volume_is_erased_only_with_consent(monkeypatch: pytest.MonkeyPa
 
 
 @pytest.mark.parametrize("name", [WORKER, CONTROL_PLANE])
-def test_a_new_server_is_rejected_while_its_type_looks_sold_out(name: str) -> None:
+def test_a_new_server_is_rejected_only_while_hetzner_refuses_its_type(name: str) -> None:
     life = _started()
     world, old = life.world, life.world.server_named(name)
+    world.stock.flags = {"cx33": True}
     refused = _replace(life, name, "--new-server", "--yes")
-    assert "Hetzner lists cx33 as sold out in nbg1" in refused.text
+    assert "Hetzner refused an order of cx33 in nbg1" in refused.text
     assert world.touched == []
     assert _replace(life, *_advice(refused, 0)).code == 0
     assert world.server_named(name) is old
 
     # The flag is wrong.
     world.stock.most, world.stock.flags = {}, {"cx33": False}
-    result = _replace(life, *_advice(refused))
+    result = _replace(life, name, "--new-server", "--yes")
 
     assert result.code == 0, result.text
     assert world.server_named(name).id != old.id
     _check(life, name)
+
+
+def test_a_project_without_room_for_a_trial_server_gets_a_command_that_works() -> None:
+    life = _started()
+    world, old = life.world, life.world.server_named(WORKER)
+    world.stock = Stock(servers=len(world.servers))
+    refused = _replace(life, WORKER, "--new-server", "--yes")
+    assert "the project's limits" in refused.text
+    assert world.touched == []
+
+    assert _replace(life, *_advice(refused)).code == 0
+    assert world.server_named(WORKER).id != old.id
+    _check(life, WORKER)
 
 
 def test_a_run_that_was_killed_after_the_deletion_orders_the_new_server() -> None:

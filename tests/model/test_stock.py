@@ -9,7 +9,7 @@ import pytest
 from .life import Life
 from .program import wanted
 from .state import Run, recovered
-from .stock import Stock
+from .stock import UNSUPPORTED, Stock
 from .wish import Pool, Wish
 
 FIRST = Wish(pools={"worker": Pool(count=2), "db": Pool(count=1)})
@@ -58,6 +58,8 @@ def _assert_destroyed(life: Life) -> None:
         (Stock(most={"cx33": 2}), 2),
         (Stock(most={"cx33": 4}, flags={"cx33": True}, servers=6), 4),
         (Stock(most={"cpx32": 0}, flags={"cx33": False, "cpx32": True}), 6),
+        (Stock(flags={"cx33": False}), 6),
+        (Stock(most={"cx33": 2}, flags={"cx33": True}, answer=UNSUPPORTED), 2),
         (Stock(vanishing=1), 5),
     ],
 )

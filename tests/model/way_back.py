@@ -17,7 +17,7 @@ from .advice import PLAIN_UP, advice_in
 from .flaws import BAD, PATCHES, TYPES
 from .program import OWN, SERVER
 from .state import Run
-from .stock import LIMIT, NO_STOCK, Stock
+from .stock import LIMIT, NO_STOCK, UNSUPPORTED, Stock
 from .wish import Pool, Wish
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ _CAN_BE_BAD = (*PATCHES, "control_plane_type", "type", "talos", "extensions")
 _IN_STEPS = re.compile(r"Scale down in steps \(\d+ -> (\d+) -> \d+\)")
 _SERVER_FIRST = re.compile(r"Set controlPlanes back to (\d+) and run `pulumi up --refresh`")
 _SKIP = re.compile(r"To update the other nodes first, add (.+?) to rollout.skipNodes")
-_NO_SERVER = re.compile(f"{NO_STOCK}|{LIMIT}|sold out")
+_NO_SERVER = re.compile(f"{NO_STOCK}|{UNSUPPORTED}|{LIMIT}|sold out")
 _LAST_RESORT = re.compile(r"restore an etcd snapshot|pulumi destroy|hcloud server poweroff")
 _REFRESH = "has no server: `pulumi up --refresh`"
 _REVERT_FIRST = "If a setting is the cause and you have not reverted it yet"

@@ -10,12 +10,12 @@ from oxide_components.clients.kubernetes.stale_nodes import delete_node_of
 from oxide_components.commands.state.stack import PulumiCli, for_stack
 from oxide_components.common.process.progress import on_terminal
 from oxide_components.errors import OxideError, listed
-from oxide_components.provider.hetzner.project import Project
-from oxide_components.provider.hetzner.sold_out import sold_out_reason
+from oxide_components.provider.hetzner.server_types import NoTrialServerError
 from oxide_components.provider.nodes.replacement import Loss, Replacement, Target
 from oxide_components.provider.nodes.rescheduling import maybe_local_warning
 
 from . import address as replace_address
+from .stock import require_stock
 from .targets import targets_of
 
 
@@ -51,13 +51,15 @@ def replace_nodes(pulumi: PulumiCli, request: Request) -> int:
     if request.new_address:
         return _change_addresses(pulumi, request)
     targets = targets_of(pulumi, request.nodes)
-    if request.new_server and targets:
-        _refuse_new_servers(pulumi, targets, request)
+    if request.new_server and targets and pulumi.show("preview"):
+        raise OxideError("The preview has failed, so no server was deleted")
     losses, batches = _checked(targets, request)
     if targets and not _is_agreed(request, targets, losses):
         print("Nothing was changed.", file=sys.stderr)
         return 1
     for batch in batches:
+        if request.new_server and not request.ignore_stock:
+            _refuse_without_stock(request, batch)
         _run(request, batch, losses, pulumi.stack)
         request = request.without([one.wanted.name for one in batch])
         if request.new_server:
@@ -153,22 +155,19 @@ def _create_servers(pulumi: PulumiCli, rest: Request) -> None:
         )
 
 
-def _refuse_new_servers(pulumi: PulumiCli, targets: Sequence[Target], request: Request) -> None:
+def _refuse_without_stock(request: Request, batch: Sequence[Target]) -> None:
     """Raise if a node might not get a new server. It must then keep its old one."""
-    for target in () if request.ignore_stock else targets:
-        project, wanted = Project.of(target.props.run, target.props.cluster_name), target.wanted
-        if reason := sold_out_reason(
-            project, target.location, wanted.server_type, wanted.fallback_types
-        ):
-            keep = replace(request, new_server=False).command()
-            raise OxideError(
-                f"{reason}, so {wanted.name} may not get a new server. Nothing was changed. To "
-                f"reinstall the node on its current server, run `{keep}`. To allow another server "
-                "type, add it to fallbackServerTypes and run `pulumi up`. To try anyway, run "
-                f"`{request.command('--ignore-stock')}`"
-            )
-    if pulumi.show("preview"):
-        raise OxideError("The preview has failed, so no server was deleted")
+    try:
+        with on_terminal():
+            require_stock(batch)
+    except NoTrialServerError as error:
+        keep = replace(request, new_server=False).command()
+        raise OxideError(
+            f"{error}, so {error.node.name} keeps its server. To reinstall the node on that "
+            f"server, run `{keep}`. To allow another server type, add it to fallbackServerTypes "
+            "and run `pulumi up`. To delete the server anyway, run "
+            f"`{request.command('--ignore-stock')}`"
+        ) from None
 
 
 def _is_agreed(request: Request, targets: Sequence[Target], losses: Mapping[str, Loss]) -> bool:
@@ -185,6 +184,8 @@ def _is_agreed(request: Request, targets: Sequence[Target], losses: Mapping[str,
     if maybe_local := sorted({claim for loss in losses.values() for claim in loss.maybe_local}):
         print(f"{maybe_local_warning(maybe_local)}.")
     print("Hetzner volumes keep their data.")
+    if request.new_server and not request.ignore_stock:
+        print("Before each deletion, a trial server checks the stock. It is billed for one hour.")
     if not request.new_server:
         versions = listed(sorted({one.wanted.talos_version for one in targets}))
         print(

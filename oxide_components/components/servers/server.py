@@ -6,7 +6,7 @@ replacing a server when its inputs change.
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import partial
+from functools import cached_property, partial
 from ipaddress import IPv4Address, IPv4Network
 from typing import Any, Self
 
@@ -33,6 +33,7 @@ from oxide_components.provider.hetzner.user_data import user_data
 
 from .cluster_args import ClusterArgs
 from .moved import refuse_if_moved
+from .replaced_servers import replacement_types
 from .retention import retention
 from .transformations import TransformedGroup, TransformedServer
 
@@ -94,7 +95,8 @@ class ServerPool:
     instead of `join`. Each server's `Deletion` resource stores this value, and rejects a switch
     between the two arguments.
     """
-    _types: ServerTypes | None = None
+    _new_types: pulumi.Input[Mapping[str, str] | None] = None
+    _replacement_types: pulumi.Input[Mapping[str, str] | None] = None
     _addresses: list[hcloud.PrimaryIp] = field(default_factory=list)
     _groups: dict[int, tuple[hcloud.PlacementGroup, TransformedGroup]] = field(default_factory=dict)
     _custom_labels: dict[int, pulumi.Input[Labels | None]] = field(default_factory=dict)
@@ -109,13 +111,10 @@ class ServerPool:
 
     def with_types(self, nodes: Sequence[PlannedNode], opts: pulumi.ResourceOptions) -> Self:
         """
-        Declare a `ServerTypes` resource, which finds a server type that is in stock for each of
-        `nodes`. Return a copy of this pool that creates its servers with the chosen types.
+        Return a copy of this pool that orders its servers with types that are in stock.
 
-        If the pool has no fallback types, declare nothing and return this pool unchanged.
+        If the pool has fallback types, this declares the `ServerTypes` resource that chooses them.
         """
-        if not self.fallback_types:
-            return self
         props = ServerTypesProps(
             cluster_name=cast_input(self.cluster["name"]),
             uid=cast_input(self.cluster.get("uid")),
@@ -125,10 +124,14 @@ class ServerPool:
             fallback_types=self.fallback_types,
             ssh_key_id=cast_input(self.cluster.get("ssh_key_id")),
         )
-        options = child_options(self.parent, opts, depends_on=[self._image_built()])
-        return replace(
-            self, _types=ServerTypes(f"{self.parent.pulumi_resource_name}-types", props, options)
-        )
+        new_types = None
+        if self.fallback_types:
+            options = child_options(self.parent, opts, depends_on=[self._image_built()])
+            resource = ServerTypes(f"{self.parent.pulumi_resource_name}-types", props, options)
+            new_types = without_dependencies(resource.chosen)
+        after = [new_types, self._image_built()]
+        replacements = replacement_types(self.parent, self._prefix, props, after)
+        return replace(self, _new_types=new_types, _replacement_types=replacements)
 
     def _image_built(self) -> Any:
         """
@@ -136,6 +139,12 @@ class ServerPool:
         it counts against the project's limits of servers and primary IPs.
         """
         return without_dependencies(apply_all(lambda _: None, self.image))
+
+    @cached_property
+    def _image_after_stock_check(self) -> pulumi.Input[str]:
+        """The image ID. Waiting for it keeps `--replace` from deleting a server too early."""
+        image = computed(lambda id_, _: id_, self.image, self._replacement_types)
+        return without_dependencies(image)
 
     def primary_ip(self, node: PlannedNode, *, protect: bool, moves: bool) -> hcloud.PrimaryIp:
         """
@@ -211,7 +220,7 @@ class ServerPool:
             name=node.name,
             server_type=self._type_to_order(node),
             location=node.location,
-            image=without_dependencies(self.image),
+            image=self._image_after_stock_check,
             # The secret machine config, with the cluster's CAs. Talos reads it at its first boot.
             user_data=without_dependencies(config.apply(with_run_error(user_data))),
             ssh_keys=computed(lambda key: [key] if key else None, ssh_key_id),
@@ -315,13 +324,14 @@ class ServerPool:
         return found
 
     def _type_to_order(self, node: PlannedNode) -> pulumi.Input[str]:
-        if self._types is None:
+        if not self.fallback_types:
             return self.server_type
 
         def of_node(chosen: Mapping[str, str] | None, otherwise: str) -> str:
             return (chosen or {}).get(str(node.index), otherwise)
 
-        return apply_all(of_node, without_dependencies(self._types.chosen), self.server_type)
+        if_new = computed(of_node, self._new_types, self.server_type)
+        return computed(of_node, self._replacement_types, if_new)
 
     def _group(self, node: PlannedNode) -> tuple[hcloud.PlacementGroup, TransformedGroup]:
         """

@@ -7,12 +7,15 @@ The only reliable way to learn whether a type is in stock is to try to create a 
 creates temporary trial servers, one for each new node and all at the same time, and then deletes
 them. A request that Hetzner rejects is free. Each trial server that is created is billed for one
 hour.
+
+The same trial runs before a server is deleted to be replaced, in any pool.
 """
 
+import os
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import Final
+from typing import Any, Final
 
 import pulumi
 from hcloud import APIException
@@ -32,6 +35,7 @@ from oxide_components.common.facts.nodes import PlannedNode
 from oxide_components.common.process.progress import log_progress, log_warning, stop_if_interrupted
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import Properties, record
+from oxide_components.engine.replace_option import is_replaced
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.settings.catalogue import catalogue_of
@@ -40,7 +44,18 @@ from .ownership import with_uid_label
 from .project import Project
 from .temporary_servers import LIMIT_EXCEEDED, delete_all, is_delivered, order
 
-_TRIAL: Final = "trial"
+TRIAL: Final = "trial"
+
+IGNORE_STOCK: Final = "OXIDE_IGNORE_STOCK"
+"""The environment variable that lets `--replace` delete a server without a successful trial."""
+
+
+class NoTrialServerError(OxideError):
+    """Hetzner has delivered no trial server of any type that a node may get."""
+
+    def __init__(self, node: PlannedNode, reason: str) -> None:
+        super().__init__(reason)
+        self.node = node
 
 
 @record
@@ -56,6 +71,8 @@ class ServerTypesProps(Properties):
     server_type: str
     fallback_types: Sequence[str] = ()
     ssh_key_id: str | None = None
+    server_urn_prefix: str | None = None
+    """Only for `call`: the URN of each node's server, without the node's index at its end."""
     chosen: Mapping[str, str] | None = None
     """The server type to create each node's server with, keyed by the node's index in the pool."""
 
@@ -72,7 +89,7 @@ class ServerTypesProps(Properties):
         with that label are not mistaken for nodes, and are deleted by a destroy.
         """
         labels = with_uid_label(naming.labels(self.cluster_name, pool=self.pool), self.uid)
-        return {**labels, naming.LABEL_IMAGE: _TRIAL}
+        return {**labels, naming.LABEL_IMAGE: TRIAL}
 
     def is_trial(self, server: BoundServer) -> bool:
         """
@@ -112,24 +129,41 @@ class ServerTypesLifeCycle(LifeCycle[ServerTypesProps]):
         return False
 
     def create(self, props: ServerTypesProps) -> ServerTypesProps:
-        """
-        Choose a server type for each node.
-
-        If a node already has a server of one of the allowed types, that type is chosen, so it stays
-        the same even if the server is recreated with `--replace`.
-        """
+        """Choose a type for each node without a server. The others keep their fallback type."""
         _delete_trial_servers(props)
         servers = props.servers(REQUEST_TIMEOUT)
         has = {name: one.server_type.name for name, one in servers.items()}
         chosen = {name: kind for name, kind in has.items() if kind in props.fallback_types}
         if new := [node for node in props.nodes if node.name not in servers]:
-            try:
-                with explained(f"server types of pool {props.pool}"):
-                    chosen |= _Trial(props).choose(new)
-            finally:
-                _delete_trial_servers(props)
+            fresh = try_types(replace(props, nodes=new), must_deliver=False)
+            _warn_of_fallbacks(props, fresh)
+            chosen |= {node.name: kind for node, kind in fresh.items()}
         types = {str(node.index): chosen.get(node.name, props.server_type) for node in props.nodes}
         return replace(props, chosen=types)
+
+    def call(self, props: ServerTypesProps) -> dict[str, Any]:
+        """Choose types for the servers that `--replace` is about to delete, or refuse it."""
+        prefix = props.server_urn_prefix
+        named = [node for node in props.nodes if is_replaced(f"{prefix}{node.index}")]
+        if not named:
+            return {}
+        is_forced = os.environ.get(IGNORE_STOCK, "").lower() in ("1", "true")
+        # Return errors as a result, because Pulumi wraps those of a function in its own text.
+        try:
+            servers = props.servers(REQUEST_TIMEOUT)
+            replaced = [node for node in named if node.name in servers]
+            types = try_types(replace(props, nodes=replaced), must_deliver=not is_forced)
+        except NoTrialServerError as error:
+            name = error.node.name
+            return {
+                "error": f"{error}, so {name} keeps its server. To reinstall the node on that "
+                f"server, run `oxide replace {name}`. To delete the server anyway, set "
+                f"{IGNORE_STOCK}=true in the environment"
+            }
+        except OxideError as error:
+            return {"error": str(error)}
+        _warn_of_fallbacks(props, types)
+        return {"chosen": {str(node.index): kind for node, kind in types.items()}}
 
     def delete(self, props: ServerTypesProps) -> None:
         """Delete the trial servers that a killed run has left behind."""
@@ -149,6 +183,28 @@ class ServerTypes(Resource[ServerTypesProps], life_cycle=ServerTypesLifeCycle):
     """
 
 
+def try_types(props: ServerTypesProps, *, must_deliver: bool) -> dict[PlannedNode, str]:
+    """
+    Return for each node the first of its types that Hetzner does not refuse.
+
+    With `must_deliver`, raise NoTrialServerError unless each node gets a trial server. Otherwise
+    the last type is not tried, and the order of the real server reports any failure.
+    """
+    _delete_trial_servers(props)
+    try:
+        with explained(f"server types of pool {props.pool}"):
+            return _Trial(props, must_deliver=must_deliver).choose()
+    finally:
+        _delete_trial_servers(props)
+
+
+def _warn_of_fallbacks(props: ServerTypesProps, types: Mapping[PlannedNode, str]) -> None:
+    for node, kind in types.items():
+        if kind != props.server_type:
+            reason = f"{props.server_type} is sold out in {node.location}"
+            log_warning(props.urn, f"{node.name} is ordered as {kind}, because {reason}")
+
+
 class _Trial:
     """
     Tests which server types are in stock by creating temporary servers.
@@ -156,44 +212,52 @@ class _Trial:
     The servers stay powered off and have no IP address. The caller must delete them.
     """
 
-    def __init__(self, props: ServerTypesProps) -> None:
+    def __init__(self, props: ServerTypesProps, *, must_deliver: bool) -> None:
         self._props = props
+        self._must_deliver = must_deliver
         self._hetzner = Project.of(props.run, props.cluster_name).client
         self._catalogue = catalogue_of(self._hetzner.server_types.get_all())
 
-    def choose(self, nodes: Sequence[PlannedNode]) -> dict[str, str]:
-        """
-        Return the first server type that is in stock for each node, keyed by node name.
-
-        The preferred type is tested first, then the fallback types in order. The last candidate is
-        not tested: it is returned if all earlier ones are sold out.
-        """
-        props = self._props
-        left = {node: self._candidates(node.location) for node in nodes}
-        waiting = list(nodes)
-        while waiting := [node for node in waiting if len(left[node]) > 1]:
-            orders = {}
-            for node in waiting:
-                try:
-                    orders[node] = self._order(node, left[node][0])
-                except APIException as error:
-                    if error.code != LIMIT_EXCEEDED:
-                        raise
-                    # Reaching a project limit does not show whether the type is in stock, so keep
-                    # this type. The creation of the node's real server reports the limit.
+    def choose(self) -> dict[PlannedNode, str]:
+        waiting = list(self._props.nodes)
+        left = {node: self._candidates(node.location) for node in waiting}
+        while waiting := [node for node in waiting if self._must_deliver or len(left[node]) > 1]:
+            orders = self._order_all({node: left[node][0] for node in waiting})
             waiting = [node for node, one in orders.items() if self._is_sold_out(node, one)]
             for node in waiting:
                 left[node].pop(0)
-        for node, (kind, *_) in left.items():
-            if kind != props.server_type:
-                reason = f"{props.server_type} is sold out in {node.location}"
-                log_warning(props.urn, f"{node.name} is ordered as {kind}, because {reason}")
-        return {node.name: types[0] for node, types in left.items()}
+                if not left[node]:
+                    tried = " and ".join(self._candidates(node.location))
+                    raise NoTrialServerError(
+                        node, f"Hetzner refused an order of {tried} in {node.location} (sold out)"
+                    )
+        return {node: types[0] for node, types in left.items()}
+
+    def _order_all(
+        self, types: Mapping[PlannedNode, str]
+    ) -> dict[PlannedNode, CreateServerResponse | None]:
+        """Order trial servers. Omit those beyond a project limit, whose stock stays unknown."""
+        orders = {}
+        for node, server_type in types.items():
+            try:
+                orders[node] = self._order(node, server_type)
+            except APIException as error:
+                if error.code != LIMIT_EXCEEDED:
+                    raise
+                if self._must_deliver:
+                    raise NoTrialServerError(
+                        node,
+                        f"Checking the stock of {server_type} takes one more server than the "
+                        f"project's limits allow: {error}",
+                    ) from None
+        return orders
 
     def _is_sold_out(self, node: PlannedNode, created: CreateServerResponse | None) -> bool:
         try:
             return not (created and is_delivered(created, self._props.urn))
         except ActionFailedException as error:
+            if self._must_deliver:
+                raise NoTrialServerError(node, f"A trial server failed: {error}") from None
             # Other failures do not show whether the type is in stock, and fallbacks cost more.
             log_warning(
                 self._props.urn,
@@ -210,7 +274,7 @@ class _Trial:
         props = self._props
         stop_if_interrupted("ordering a trial server")
         log_progress(props.urn, f"{node.name}: trying {server_type} in {node.location}")
-        name = f"{_TRIAL}-{node.name[-naming.MAX_HOSTNAME_LENGTH + len(_TRIAL) + 1 :]}"
+        name = f"{TRIAL}-{node.name[-naming.MAX_HOSTNAME_LENGTH + len(TRIAL) + 1 :]}"
         keys = [SSHKey(id=int(props.ssh_key_id))] if props.ssh_key_id else []
         return order(
             self._hetzner, name, server_type, node.location, props.trial_labels, keys, public=False
@@ -224,5 +288,5 @@ def _delete_trial_servers(props: ServerTypesProps) -> None:
     )
     with explained(subject):
         hetzner = cleanup_client(props.run.account, ACTION_TIMEOUT)
-        found = hetzner.servers.get_all(label_selector=f"{naming.LABEL_IMAGE}={_TRIAL}")
+        found = hetzner.servers.get_all(label_selector=f"{naming.LABEL_IMAGE}={TRIAL}")
         delete_all(filter(props.is_trial, found), ACTION_TIMEOUT)

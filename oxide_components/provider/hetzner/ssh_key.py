@@ -68,6 +68,13 @@ def _find(hetzner: Client, key: str) -> BoundSSHKey | None:
     return next((one for one in hetzner.ssh_keys.get_all() if one.public_key.startswith(key)), None)
 
 
+def ssh_key_id(project: Project) -> str | None:
+    """Return the ID of the cluster's placeholder SSH key, if it exists."""
+    with explained(f"SSH key of {project.cluster}"):
+        key = _find(project.client, public_key(project.cluster, project.uid))
+    return str(key.id) if key else None
+
+
 def remove_ssh_key(account: Account, cluster_name: str, uid: str | None) -> None:
     """
     Delete the cluster's placeholder SSH key at Hetzner, if it exists. Servers that were created

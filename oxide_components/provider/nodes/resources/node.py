@@ -7,7 +7,6 @@ from dataclasses import replace
 import pulumi
 
 from oxide_components.clients.hetzner import api as hetzner_api
-from oxide_components.clients.hetzner.api import explained
 from oxide_components.clients.hetzner.client import by_id
 from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.clients.talos.node_api import TalosNode
@@ -19,8 +18,6 @@ from oxide_components.engine.properties import cast_input, dump, is_known
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner.attachment import ServerDrift
-from oxide_components.provider.hetzner.project import Project
-from oxide_components.provider.hetzner.sold_out import IGNORE_STOCK, sold_out_reason
 from oxide_components.provider.nodes import (
     config_change,
     journal,
@@ -64,7 +61,6 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
 
     def diff(self, olds: NodeProps, news: NodeProps) -> bool:
         """Report the node's changes in the preview. Raise if a change cannot be applied."""
-        _refuse_sold_out(olds, news)
         if not (is_known(news.server_id) or news.kubeconfig):
             # With `--replace`, Pulumi calls `diff` without the program's inputs before it deletes
             # the server. Skip the checks: Pulumi calls `diff` again later, with the inputs.
@@ -207,28 +203,6 @@ def _announce_first_update(props: NodeProps) -> None:
         return
     if props.node_name not in props.run.cluster(props.cluster_name).new_servers:
         log_info(props.urn, f"finishes the creation of {props.node_name}, so {MAY_RESTART}")
-
-
-def _refuse_sold_out(olds: NodeProps, news: NodeProps) -> None:
-    """Reject `pulumi up --replace` before it deletes a server whose type is sold out."""
-    if is_known(news.server_id):
-        return
-    reason = None
-    # Ignore errors: if Hetzner is unreachable, Pulumi cannot delete the server either.
-    with suppress(OxideError), explained(olds.node_name):
-        project = Project.for_preview(olds.run, olds.cluster_name)
-        if server := by_id(project.client.servers, olds.server_id or None):
-            is_new_type = is_known(news.server_type) and needs_type(olds.view, news.wanted)
-            ordered = news.server_type if is_new_type else olds.server_type
-            reason = sold_out_reason(project, server.location.name, ordered)
-    if reason:
-        command = f"oxide replace {olds.node_name}"
-        raise OxideError(
-            f"{reason}, so {olds.node_name} may not get a new server. Oxide has therefore kept "
-            f"the current server. To reinstall that server, run `{command}`. To get a new server "
-            f"that can also be one of the fallbackServerTypes, run `{command} --new-server`. To "
-            f"skip this check, set {IGNORE_STOCK}=true in the environment"
-        )
 
 
 def _warn_if_gone(props: NodeProps) -> None:

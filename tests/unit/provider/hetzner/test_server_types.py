@@ -14,11 +14,11 @@ from lab.hetzner.testing import TOKEN, ask, running
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.common.facts import naming
 from oxide_components.common.process import progress
+from oxide_components.engine import replace_option
+from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner import server_types
 from oxide_components.provider.hetzner.image_builder import remove_snapshots
-from oxide_components.provider.hetzner.project import Project
-from oxide_components.provider.hetzner.sold_out import sold_out_reason
 from tests.support.by_text import ByText, this_run
 from tests.support.hetzner_steps import client
 
@@ -168,9 +168,56 @@ def test_trial_servers_of_a_killed_run_are_deleted_and_no_others(
     assert hetzner.names() == ["foreign"]
 
 
-def test_a_replacement_counts_only_on_the_types_that_a_new_server_may_get(hetzner: Hetzner) -> None:
-    hetzner.plan({"kind": "sold_out", **CX33})
-    project = Project.of(this_run(), "demo")
+PREFIX = "urn:pulumi:prod::demo::oxide:index:WorkerPool$hcloud:index/server:Server::worker-"
 
-    assert sold_out_reason(project, "nbg1", "cx33", ["cpx22", "cpx31"])
-    assert not sold_out_reason(project, "nbg1", "cx33", ["cpx22", "cpx32"])
+
+def _replacing(monkeypatch: pytest.MonkeyPatch, *options: str) -> dict[str, Any]:
+    monkeypatch.setattr(replace_option, "engine_command", lambda: ["pulumi", "up", *options])
+    values = {**WANTED, "server_urn_prefix": PREFIX, "run": this_run()}
+    return server_types.ServerTypesLifeCycle().call(load(server_types.ServerTypesProps, values))
+
+
+@pytest.mark.parametrize(
+    ("options", "chosen"),
+    [
+        (["--replace", f"{PREFIX}1"], {"1": "cx33"}),
+        (["--target-replace=**Server::worker-*"], {"1": "cx33"}),
+        (["--replace", f"{PREFIX}10"], {}),
+        (["--replace", "*Server::worker-1"], {}),
+        (["--target", f"{PREFIX}1"], {}),
+    ],
+)
+def test_a_replaced_server_returns_to_the_preferred_type_whatever_the_list_says(
+    hetzner: Hetzner, monkeypatch: pytest.MonkeyPatch, options: list[str], chosen: dict[str, str]
+) -> None:
+    hetzner.add_node(1, "cpx32")
+    hetzner.plan({"kind": "listed_unavailable"})
+
+    assert _replacing(monkeypatch, *options).get("chosen", {}) == chosen
+    assert (hetzner.orders(), hetzner.names()) == (1 + len(chosen), ["demo-worker-1"])
+
+
+@pytest.mark.parametrize(
+    ("fault", "reason"),
+    [
+        (
+            {"kind": "unsupported_location", "server_type": "cx33,cpx32,ccx13"},
+            "refused an order of cx33 and cpx32 and ccx13 in nbg1",
+        ),
+        ({"kind": "limit", "servers": 1}, "the project's limits"),
+        ({"kind": "action_fails", "path": "^/servers$"}, "A trial server failed"),
+    ],
+)
+def test_a_replacement_needs_a_trial_server_of_a_type_that_the_node_may_get(
+    hetzner: Hetzner, monkeypatch: pytest.MonkeyPatch, fault: dict[str, Any], reason: str
+) -> None:
+    hetzner.add_node(1, "cx33")
+    hetzner.plan({**fault, "count": 0})
+
+    error = _replacing(monkeypatch, "--replace=**")["error"]
+
+    assert reason in error
+    assert "`oxide replace demo-worker-1`" in error
+    assert hetzner.names() == ["demo-worker-1"]
+    monkeypatch.setenv("OXIDE_IGNORE_STOCK", "true")
+    assert "error" not in _replacing(monkeypatch, "--replace=**")

@@ -38,22 +38,14 @@ def test_a_change_that_a_node_knows_nothing_of_is_none(living: Living) -> None:
     assert living.said == []
 
 
-def test_a_server_whose_type_looks_sold_out_is_not_replaced(
+def test_the_stock_list_does_not_stop_a_replacement(
     living: Living, server: FakeServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(hetzner_api, "lookup_client", lambda _account: server)
     olds = living.props("demo-worker-1")
-    news = {**olds, "server_id": Unknown()}
-    assert living.preview(Owner(), olds, news)
-
     server.offers.available = False
-    with pytest.raises(
-        OxideError, match=r"cpx21 as sold out in fsn1.*`oxide replace demo-worker-1`"
-    ):
-        living.preview(Owner(), olds, news)
 
-    monkeypatch.setenv("OXIDE_IGNORE_STOCK", "true")
-    assert living.preview(Owner(), olds, news)
+    assert living.preview(Owner(), olds, {**olds, "server_id": Unknown()})
 
 
 def test_another_server_type_is_announced_with_what_it_does(

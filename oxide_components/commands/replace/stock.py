@@ -1,0 +1,39 @@
+"""Checks Hetzner's stock before `oxide replace --new-server` deletes servers."""
+
+from collections import defaultdict
+from collections.abc import Sequence
+
+from oxide_components.common.facts.nodes import PlannedNode
+from oxide_components.provider.hetzner.project import Project
+from oxide_components.provider.hetzner.server_types import ServerTypesProps, try_types
+from oxide_components.provider.hetzner.ssh_key import ssh_key_id
+from oxide_components.provider.nodes.replacement import Target
+
+
+def require_stock(targets: Sequence[Target]) -> None:
+    """Raise NoTrialServerError unless Hetzner delivers a trial server for each node."""
+    pools = defaultdict[tuple[str, str], list[Target]](list)
+    for target in targets:
+        pools[target.props.cluster_name, target.wanted.pool].append(target)
+    for (cluster, pool), members in pools.items():
+        first = members[0]
+        project = Project.of(first.props.run, cluster)
+        props = ServerTypesProps(
+            run=first.props.run,
+            cluster_name=cluster,
+            uid=project.uid,
+            pool=pool,
+            nodes=[_planned(target) for target in members],
+            server_type=first.wanted.server_type,
+            fallback_types=first.wanted.fallback_types,
+            ssh_key_id=ssh_key_id(project),
+        )
+        try_types(props, must_deliver=True)
+
+
+def _planned(target: Target) -> PlannedNode:
+    wanted = target.wanted
+    index = int(wanted.name.rpartition("-")[2])
+    return PlannedNode(
+        name=wanted.name, role=wanted.role, pool=wanted.pool, index=index, location=target.location
+    )
