@@ -133,7 +133,7 @@ class Catalogue:
         return self.memory.get(fallback, 0) >= self.memory.get(server_type, 0)
 
     def available_fallbacks(self, server_type: str, location: str) -> list[str]:
-        """Return all types in stock that can stand in for `server_type`."""
+        """Return the types that are listed as available and can stand in for `server_type`."""
         return [
             fallback
             for fallback in alternatives(server_type, self.server_types)

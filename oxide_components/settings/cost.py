@@ -115,7 +115,10 @@ def announcement(settings: Settings, catalogue: Catalogue, cost: MonthlyCost | N
         return ""
     new = Counter[str]()
     for group in groups(settings):
-        new[group.pool.server_type] += len(group.names - catalogue.servers)
+        kind, *fallbacks = _types(group, catalogue)
+        if fallbacks:
+            kind += f" (if refused: {' or '.join(fallbacks)})"
+        new[kind] += len(group.names - catalogue.servers)
     listed = ", ".join(f"{count} {kind}" for kind, count in new.items() if count)
     parts = ", ".join(f"{name} {span}" for name, span in cost.parts.items())
     before = f", now {cost.now:.2f}" if cost.now else ""

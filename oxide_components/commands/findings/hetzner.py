@@ -16,9 +16,11 @@ from oxide_components.commands.state.stack import of_type, resources_of
 from oxide_components.commands.survey.cluster import Survey, Topic
 from oxide_components.commands.survey.hetzner import image_ids
 from oxide_components.commands.survey.nodes import NodeReport
-from oxide_components.common.facts.naming import LABEL_POOL, NODE_GROUP_LABEL
+from oxide_components.common.facts.hetzner_limits import alternatives
+from oxide_components.common.facts.naming import LABEL_IMAGE, LABEL_POOL, NODE_GROUP_LABEL
 from oxide_components.errors import listed
 from oxide_components.provider.hetzner.manual_changes import added_rules
+from oxide_components.provider.hetzner.server_types import TRIAL
 from oxide_components.settings.catalogue import Catalogue
 
 from .finding import Consequence, Finding, Severity
@@ -145,7 +147,10 @@ def _unexpected(survey: Survey, report: NodeReport) -> Iterator[Finding]:
     assert server is not None  # noqa: S101
     address = server.public_net.ipv4.ip if server.public_net.ipv4 else "no public address"
     is_changing = name in survey.changing_nodes
-    if kind == "removed":
+    if server.labels.get(LABEL_IMAGE) == TRIAL:
+        step = f"unless a command is still running, delete it: `hcloud server delete {server.id}`"
+        yield Finding(name, "is a trial server from a stock check, and is billed", step)
+    elif kind == "removed":
         problem = "was removed from the settings, but its server still exists and is billed"
         yield Consequence(name, problem, "run `pulumi up`, which deletes it")
     elif is_unrecorded(survey, report):
@@ -173,8 +178,8 @@ def _recorded_addresses(survey: Survey) -> set[str]:
 
 def stock_findings(survey: Survey) -> Iterator[Finding]:
     """
-    Yield a warning for each configured server type that is unavailable, and for each node that runs
-    on a fallback type although a cheaper preferred type is available again.
+    Yield a warning for each configured server type that Hetzner no longer sells, and for each node
+    that runs on a fallback type which costs more than a preferred type.
     """
     if (catalogue := survey.catalogue) is None:
         return
@@ -191,15 +196,14 @@ def stock_findings(survey: Survey) -> Iterator[Finding]:
         if groups := [one.lower().split(":") for one in options]:
             pools[tuple(one[2] for one in groups), groups[0][3]].append(pool["pool"])
     for (types, location), names in pools.items():
-        if not catalogue.is_available(types[0], location):
-            yield _sold_out(catalogue, types, location, listed([*dict.fromkeys(names)]))
+        if not catalogue.is_offered(types[0], location):
+            yield _not_sold(catalogue, types, location, listed([*dict.fromkeys(names)]))
 
 
-def _sold_out(catalogue: Catalogue, types: Sequence[str], location: str, pools: str) -> Finding:
+def _not_sold(catalogue: Catalogue, types: Sequence[str], location: str, pools: str) -> Finding:
     first = types[0]
-    state = "is listed as sold out" if catalogue.is_offered(first, location) else "is not sold"
-    problem = f"{state} in {location} (pool {pools})"
-    usable = catalogue.available_fallbacks(first, location)
+    problem = f"is not sold in {location} (pool {pools})"
+    usable = catalogue.orderable(first, alternatives(first, catalogue.server_types), location)
     if stand_in := next((one for one in types if one in usable), None):
         problem += f"; new servers get {_priced(catalogue, stand_in, first, location)}"
         step = "no action is needed: existing servers keep their type"
@@ -225,7 +229,7 @@ def _cheaper(
     assert report.server is not None  # noqa: S101
     has, location = report.observed.server_type or "", report.server.location.name
     earlier = types[: types.index(has)] if has in types else ()
-    better = next((one for one in earlier if catalogue.is_available(one, location)), "")
+    better = next((one for one in earlier if catalogue.is_offered(one, location)), "")
     if catalogue.prices.get((better, location), inf) < catalogue.prices.get((has, location), 0):
         ways = []
         if better == types[0] and fits_disk(survey, report, better):
@@ -236,10 +240,13 @@ def _cheaper(
         if is_replaceable(survey, report):
             ways.append(f"run `oxide replace {report.name} --new-server`, which erases the disk")
         step = f"to switch back, {', or '.join(ways)}" if ways else f"keep it: {NEEDS_OTHERS}"
+        state = "available"
+        if not catalogue.is_available(better, location):
+            state = "unavailable, but orders often succeed anyway"
         yield Finding(
             report.name,
-            f"runs on the fallback type {has}, although the preferred type "
-            f"{_priced(catalogue, better, has, location)} is available again",
+            f"runs on the fallback type {has}; the preferred type "
+            f"{_priced(catalogue, better, has, location)} is listed as {state}",
             step,
             Severity.WARNING,
         )

@@ -53,7 +53,7 @@ def _generation(node: NodeInputs) -> str:
 
 
 def preview(client: Client, node: NodeInputs, wanted: str) -> None:
-    """Raise if the server cannot change to the type, and warn if the type is only sold out."""
+    """Raise if the server cannot change to the type, and warn if it is listed as unavailable."""
     cluster = node.run.cluster(node.cluster_name)
     if time.monotonic() < cluster.skip_type_checks_until:
         return
@@ -80,7 +80,7 @@ def warn_of_firmware(node: NodeInputs, old: str, new: str) -> None:
 def obstacles(
     client: Client, server: BoundServer, wanted: str, node: NodeInputs
 ) -> tuple[str, str]:
-    """Return an error if the change is impossible, and a warning if the type is sold out."""
+    """Return an error if the change is impossible, and a warning if Hetzner may refuse it."""
     kind = client.server_types.get_by_name(wanted)
     if kind is None:
         return f"Hetzner has no server type {wanted}; choose a different type", ""
@@ -116,7 +116,8 @@ def obstacles(
         ), ""
     if offer.available is False:
         return "", (
-            f"{wanted} is listed as sold out in {here}, so Hetzner may reject the change. In that "
-            f"case, the node restarts as {server.server_type.name} and the update fails"
+            f"{wanted} is listed as unavailable in {here}, but that list is often wrong. If "
+            f"Hetzner refuses the change, the node restarts as {server.server_type.name} and the "
+            "update fails"
         )
     return "", ""

@@ -129,7 +129,6 @@ def _instead(group: Group, catalogue: Catalogue) -> tuple[str, str]:
     server_type, location, now = group.pool.server_type, group.pool.location, datetime.now(UTC)
     free = {
         name: {where for where, last in ends.items() if not last or last > now}
-        - {where for sold_out, where in catalogue.sold_out if sold_out == name}
         for name, ends in catalogue.server_types.items()
     }
     zone = catalogue.locations.get(location)
@@ -137,11 +136,17 @@ def _instead(group: Group, catalogue: Catalogue) -> tuple[str, str]:
     others = [one for one in free if one != server_type and (not zone or location in free[one])]
     is_control_plane = group.pool.name == CONTROL_PLANE_POOL
     others = [x for x in others if catalogue.is_large_enough(x, is_control_plane=is_control_plane)]
+    if (server_type, location) in catalogue.sold_out and catalogue.is_offered(
+        server_type, location
+    ):
+        # The list is the only reason to look for another type.
+        others = [one for one in others if catalogue.is_available(one, location)]
     if is_control_plane and group.names & catalogue.servers:
         others = list(alternatives(server_type, others))
     named = ", ".join(_likely(others, server_type, location, catalogue))
     near = [one for one in free.get(server_type, ()) if catalogue.locations.get(one, one) == zone]
-    places = f"{' or '.join(sorted(near))}, where it is available" if near else ""
+    near = [one for one in near if catalogue.is_available(server_type, one)]
+    places = f"{' or '.join(sorted(near))}, where it is listed as available" if near else ""
     if not named:
         return f"use {places}" if places and not group.names & catalogue.servers else "", ""
     # The group has existing nodes, which a change of its type would restart. Say so for control
@@ -170,33 +175,33 @@ def _problems_of_offer(group: Group, catalogue: Catalogue) -> Iterator[Problem]:
         yield problem(f"is not available in {location}", use)
     elif end and end <= datetime.now(UTC):
         yield problem(f"can no longer be ordered in {location} since {end:%Y-%m-%d}", use)
-    elif (server_type, location) in catalogue.sold_out:
-        yield _sold_out_warning(group, catalogue, other_fix)
     elif end:
         reason = f"can be ordered in {location} until {end:%Y-%m-%d} only"
         yield problem(reason, f"for later nodes, {use}", level=WARNING)
+    elif _may_find_no_stock(group, catalogue):
+        yield _stock_warning(group, catalogue, other_fix)
 
 
-def _sold_out_warning(group: Group, catalogue: Catalogue, other_fix: str) -> Problem:
-    """
-    Build the warning for a server type that Hetzner lists as sold out.
+def _may_find_no_stock(group: Group, catalogue: Catalogue) -> bool:
+    """Return whether this update may order servers whose types are all listed as unavailable."""
+    pool = group.pool
+    if pool.autoscale and not catalogue.has_orders:
+        return False
+    types = catalogue.orderable(pool.server_type, pool.fallback_types, pool.location)
+    return not any(catalogue.is_available(one, pool.location) for one in types)
 
-    It is not an error, because creating the server may succeed nevertheless.
-    """
+
+def _stock_warning(group: Group, catalogue: Catalogue, other_fix: str) -> Problem:
     server_type, location = group.pool.server_type, group.pool.location
-    reason = f"is listed as sold out in {location}"
-    usable = catalogue.orderable(server_type, group.pool.fallback_types, location)
-    if free := [one for one in usable if catalogue.is_available(one, location)]:
-        reason += f", so new servers get {free[0]} if Hetzner has it"
-        fix = f"to wait for {server_type} instead, remove {group.fallback_path}"
-        return Problem(group.type_path, server_type, reason, fix, level=WARNING)
-    reason += ", so Hetzner may reject new servers"
+    reason = f"is listed as unavailable in {location}, but orders often succeed anyway"
+    fix = "if Hetzner refuses one, try again later"
     offered = catalogue.available_fallbacks(server_type, location)
     if not offered:
-        fix = f"wait, or {other_fix}" if other_fix else "wait"
+        if other_fix:
+            fix += f", or {other_fix}"
         return Problem(group.type_path, server_type, reason, fix, level=WARNING)
     best = min(offered, key=lambda one: (catalogue.prices.get((one, location), inf), one))
-    fix = f"wait, or let them fall back to {best}"
+    fix += f", or let new servers fall back to {best}"
     price, usual = (catalogue.prices.get((one, location)) for one in (best, server_type))
     if price and usual:
         fix += f" ({price:.2f} a month instead of {usual:.2f})"

@@ -19,7 +19,9 @@ from oxide_components.common.facts.versions import (
     TALOS_PLANNED_END,
     TALOS_RELEASES,
 )
+from oxide_components.provider.hetzner.server_types import ServerTypesProps
 from tests.support.certificates import day, kubeconfig, talosconfig
+from tests.support.hetzner_steps import new_server
 from tests.support.stored_objects import APPS
 from tests.support.surveyed_cluster import NAMES, NOT_READY, SECRETS, SurveyedCluster, set_date
 
@@ -327,20 +329,34 @@ def test_every_known_talos_version_has_an_end_of_support() -> None:
     assert [*TALOS_ENDS, TALOS_PLANNED_END[0]] == sorted(TALOS_RELEASES)
 
 
-def test_sold_out_types_and_their_return(demo: SurveyedCluster) -> None:
+def test_the_stock_list_changes_only_the_wording(demo: SurveyedCluster) -> None:
     demo.add_node("demo-web-1", "cpx32", fallback_types=["cpx32"])
     found = demo.findings()
     assert list(found) == ["demo-web-1"]
-    assert "cx33 (8.49 EUR a month instead of 35.49) is available again" in found["demo-web-1"]
+    assert "cx33 (8.49 EUR a month instead of 35.49) is listed as available" in found["demo-web-1"]
 
-    demo.fault(kind="sold_out", server_type="cx*,cax*")
-    (found_text,) = demo.findings().values()
-    without, with_fallback = found_text.splitlines()
-    price = "(35.49 EUR a month instead of 8.49)"
-    assert without.startswith(
-        "warning: is listed as sold out in nbg1 (pool cp, worker), and no fallback type is available"
-    )
-    assert f"(pool web); new servers get cpx32 {price}" in with_fallback
+    demo.fault(kind="listed_unavailable", server_type="cx*,cax*")
+    found = demo.findings()
+    assert list(found) == ["demo-web-1"]
+    assert "is listed as unavailable, but orders often succeed" in found["demo-web-1"]
+
+
+def test_a_retired_type_is_reported_with_its_successor(demo: SurveyedCluster) -> None:
+    demo.add_node("demo-web-1", "cpx32", fallback_types=["cpx32"])
+    demo.resource("Node", "demo-web-1")["inputs"]["server_type"] = "cx32"
+
+    finding = demo.findings()["server type cx32"]
+
+    assert "is not sold in nbg1 (pool web); new servers get cpx32 (35.49 EUR" in finding
+
+
+def test_a_trial_server_of_a_killed_run_is_reported(demo: SurveyedCluster) -> None:
+    props = ServerTypesProps(cluster_name="demo", pool="worker", server_type="cx33")
+    server = new_server(demo.cloud, "trial-demo-worker-1", labels=props.trial_labels)
+
+    (finding,) = demo.findings().values()
+
+    assert f"`hcloud server delete {server.id}`" in finding
 
 
 @pytest.mark.parametrize(("lost", "subjects"), [([CP_1], [CP_1]), ([CP_1, CP_3], ["etcd"])])

@@ -86,6 +86,11 @@ def test_the_cost_follows_the_settings(parse: Parse, values: dict[str, Any], tot
     assert f"cluster: {total} EUR" in parse(values).cost
 
 
+def test_the_announcement_says_when_a_fallback_type_is_used(parse: Parse) -> None:
+    cost = parse({"fallbackServerTypes": ["cpx32"]}).cost
+    assert cost.startswith("new servers: 5 cx33 (if refused: cpx32). ")
+
+
 def test_a_node_on_a_fallback_type_costs_that_until_the_type_is_unlisted(
     root: str, parse: Parse
 ) -> None:

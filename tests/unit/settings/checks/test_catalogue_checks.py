@@ -146,15 +146,20 @@ STOCK = replace(
 )
 
 
-def test_a_type_that_is_listed_as_sold_out_gets_a_warning_with_a_fix_that_works() -> None:
+def test_a_type_that_is_listed_as_unavailable_gets_a_warning_with_a_fix_that_works() -> None:
     (warning,) = _config({}, STOCK).warnings
     assert warning.endswith(
-        "cx33 (also in workerServerType) is listed as sold out in nbg1, so Hetzner may reject new "
-        "servers; wait, or let them fall back to cpx32 (35.49 a month instead of 8.49): "
+        "cx33 (also in workerServerType) is listed as unavailable in nbg1, but orders often "
+        "succeed anyway; if Hetzner refuses one, try again later, or let new servers "
+        "fall back to cpx32 (35.49 a month instead of 8.49): "
         "`pulumi config set --path 'fallbackServerTypes[0]' cpx32`"
     )
-    (warning,) = _config({"fallbackServerTypes": ["cpx32"]}, STOCK).warnings
-    assert "so new servers get cpx32 if Hetzner has it" in warning
+    assert not _config({"fallbackServerTypes": ["cpx32"]}, STOCK).warnings
+
+
+def test_the_stock_list_hides_no_type_from_a_suggestion() -> None:
+    (problem,) = _problems({"workerServerType": "cx34"}, STOCK)
+    assert "cx33" in problem
 
 
 SIZES = replace(
@@ -191,8 +196,8 @@ def test_a_type_that_is_too_small_is_named_with_its_size() -> None:
 @pytest.mark.parametrize(
     ("locations", "fix"),
     [
-        (["nbg1"], "wait, or use fsn1 or new1, where it is available"),
-        (["nbg1", "fsn1", "new1"], "wait"),
+        (["nbg1"], "later, or use fsn1 or new1, where it is listed as available"),
+        (["nbg1", "fsn1", "new1"], "later"),
     ],
 )
 def test_a_location_without_any_stock_has_no_type_to_propose(
@@ -200,7 +205,7 @@ def test_a_location_without_any_stock_has_no_type_to_propose(
 ) -> None:
     empty = {(name, location) for name in OFFERS.server_types for location in locations}
     (warning,) = _config({}, replace(OFFERS, sold_out=empty)).warnings
-    assert warning.endswith(f"may reject new servers; {fix}")
+    assert warning.endswith(f"if Hetzner refuses one, try again {fix}")
 
 
 def test_the_fix_extends_the_list_that_the_pool_uses() -> None:
@@ -260,7 +265,9 @@ def test_a_sold_out_type_stops_no_other_change_of_a_cluster_that_lives() -> None
     """The workers have the same type as the existing control planes."""
     names = frozenset({"oxide-cp-1", "oxide-cp-2", "oxide-cp-3", "oxide-worker-1"})
     offers = replace(OFFERS, servers=names, sold_out=frozenset({("cx33", "nbg1")}))
-    assert any("sold out" in warning for warning in _config({"workers": 2}, offers).warnings)
+    assert any(
+        "listed as unavailable" in warning for warning in _config({"workers": 2}, offers).warnings
+    )
 
 
 @pytest.mark.parametrize(
@@ -279,8 +286,8 @@ def test_no_fix_restarts_the_nodes_that_there_are(values: dict[str, Any], fix: s
     living = replace(OFFERS, servers=frozenset(names), sold_out=frozenset({("cx33", "nbg1")}))
     # No fallback type is suitable.
     living = replace(living, memory={"cx33": 8, "cpx41": 4})
-    (warning,) = [one for one in _config(values, living).warnings if "sold out" in one]
-    assert "; wait, or " in warning
+    (warning,) = [one for one in _config(values, living).warnings if "listed as unavailable" in one]
+    assert "try again later, or " in warning
     assert fix in warning
 
 

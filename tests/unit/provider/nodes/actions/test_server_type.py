@@ -149,12 +149,12 @@ def test_ctrl_c_ends_a_change_that_takes_long_and_the_next_run_starts_the_server
     assert living.cluster.cordoned() == []
 
 
-def test_a_type_that_is_listed_as_sold_out_gets_a_warning_and_is_tried(
+def test_a_type_that_is_listed_as_unavailable_gets_a_warning_and_is_tried(
     living: Living, server: FakeServer
 ) -> None:
     server.offers.available = False
     assert living.preview(Owner(), living.props(NAME), living.props(NAME, server_type="cpx31"))
-    assert "cpx31 is listed as sold out in fsn1" in living.said[0]
+    assert "cpx31 is listed as unavailable in fsn1" in living.said[0]
 
     _change(living)
 
@@ -313,7 +313,7 @@ def test_a_preview_asks_for_the_next_node_where_hetzner_has_rejected_the_query_f
         olds = living.props(name)
         living.preview(Owner(), olds, {**olds, "server_type": "cpx31"})
 
-    assert [text.partition(":")[0] for text in living.said if "sold out" in text] == [NAME]
+    assert [text.partition(":")[0] for text in living.said if "listed as" in text] == [NAME]
 
 
 @pytest.mark.parametrize(
