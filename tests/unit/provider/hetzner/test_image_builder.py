@@ -13,14 +13,19 @@ from oxide_components.clients.hetzner.account import Account
 from oxide_components.provider.hetzner.image_resource import TalosImage
 from tests.support.by_text import this_run
 from tests.support.engine import Engine, FailedError
-
-from .test_image_resource import WANTED
-from .test_server_types import Hetzner
+from tests.support.hetzner_project import Hetzner
 
 BASE_IMAGE = "rescue_boots_base_image"
 SILENT = "rescue_never_answers"
 EMPTY_SCHEMATIC = "376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba"
-IMAGE = {**WANTED, "schematic_id": EMPTY_SCHEMATIC}
+IMAGE = {
+    "cluster_name": "demo",
+    "uid": "0123",
+    "architecture": "x86",
+    "talos_version": "v1.14.8",
+    "location": "nbg1",
+    "schematic_id": EMPTY_SCHEMATIC,
+}
 
 
 @pytest.fixture

@@ -5,12 +5,9 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from hcloud.images import Image
-from hcloud.locations import Location
-from hcloud.server_types import ServerType
 
 from lab.hetzner.settings import Settings
-from lab.hetzner.testing import TOKEN, ask, running
+from lab.hetzner.testing import TOKEN, running
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.common.facts import naming
 from oxide_components.common.process import progress
@@ -20,7 +17,7 @@ from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner import server_types
 from oxide_components.provider.hetzner.image_builder import remove_snapshots
 from tests.support.by_text import ByText, this_run
-from tests.support.hetzner_steps import client
+from tests.support.hetzner_project import Hetzner
 
 LIFE_CYCLE = ByText(server_types.ServerTypesLifeCycle())
 WANTED: dict[str, Any] = {
@@ -36,36 +33,6 @@ WANTED: dict[str, Any] = {
     ],
 }
 """cpx22 has too little memory, and nbg1 no longer sells cpx31."""
-
-
-class Hetzner:
-    """A project in the emulator."""
-
-    def __init__(self, root: str) -> None:
-        self._root, self.client = root, client(root)
-
-    def plan(self, fault: dict[str, Any]) -> None:
-        assert ask("POST", f"{self._root}/_lab/faults", fault)[0] == 201
-
-    def add(self, name: str, server_type: str, labels: dict[str, str]) -> None:
-        self.client.servers.create(
-            name,
-            ServerType(server_type),
-            Image(name="debian-13"),
-            location=Location("nbg1"),
-            labels=labels,
-        ).action.wait_until_finished()
-
-    def add_node(self, index: int, server_type: str) -> None:
-        labels = naming.labels("demo", pool="worker", index=index)
-        self.add(f"demo-worker-{index}", server_type, labels)
-
-    def names(self) -> list[str]:
-        return [server.name for server in self.client.servers.get_all()]
-
-    def orders(self) -> int:
-        counts = ask("GET", f"{self._root}/_lab/requests")[1]["requests"]
-        return int(counts.get("POST /servers", 0))
 
 
 @pytest.fixture
