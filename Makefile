@@ -31,10 +31,10 @@ export GOGC ?= 400
 export GOMEMLIMIT ?= 1GiB
 
 .DEFAULT_GOAL := help
-.PHONY: help install install-all install-emulated collect-soak venv lock up down env recover status check smoke soak lint test test-all test-rest test-real test-lab test-lowest test-go bench acceptance
+.PHONY: help install install-all install-emulated collect-soak venv lock up down env recover status check smoke soak lint test test-all test-rest test-releases test-real test-lab test-lowest test-go bench acceptance
 
 help: ## Show this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 install: ## Install the virtualenv in .venv, and download or build the lab's tools in .lab
 	@$(PYTHON3) -m lab install
@@ -71,6 +71,9 @@ test-all: install-emulated lint collect-soak ## Run test, the model, all other t
 
 test-rest: install-emulated collect-soak ## Run the part of test-all that test omits
 	@$(PYTEST) $(EMULATED) $(OTHER_TESTS)
+
+test-releases: install-emulated ## Create a cluster with each released wheel, and update it with the current code
+	@OXIDE_SOAK=1 $(PYTEST) --dist load tests/lab/test_released_clusters.py
 
 test-real: ## Run the tests with real Talos nodes (needs root and Linux 6.15 or newer)
 	@$(PYTHON3) -m lab install real-nodes

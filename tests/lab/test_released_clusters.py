@@ -13,7 +13,8 @@ import pytest
 
 from lab.instance import Lab
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
-from tests.support.released import VERSIONS
+from tests.support.released import LAST, VERSIONS
+from tests.support.soak import SOAK
 
 from .node_events import last_order, of_stack
 from .released_state import WITH_OLD_FLAG, released_stack, untouched_nodes, use_checkout
@@ -21,7 +22,7 @@ from .talos_support import eventually
 from .versions_seen import running
 
 
-@pytest.mark.parametrize("version", VERSIONS)
+@pytest.mark.parametrize("version", VERSIONS if SOAK else [VERSIONS[0], LAST])
 def test_a_newer_oxide_touches_no_node_and_destroys_the_cluster(
     version: str, lab: Lab, tmp_path: Path
 ) -> None:
