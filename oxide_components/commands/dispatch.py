@@ -116,6 +116,8 @@ def _verify(pulumi: PulumiCli, given: argparse.Namespace) -> int:
 
 
 def _replace(pulumi: PulumiCli, given: argparse.Namespace) -> int:
+    from oxide_components.provider.hetzner.server_types import is_stock_ignored
+
     from .replace.command import Request, replace_nodes
 
     request = Request(
@@ -124,6 +126,6 @@ def _replace(pulumi: PulumiCli, given: argparse.Namespace) -> int:
         new_server=given.new_server,
         new_address=given.new_address,
         erase_local_volumes=given.erase_local_volumes,
-        ignore_stock=given.ignore_stock,
+        ignore_stock=given.ignore_stock or (given.new_server and is_stock_ignored()),
     )
     return replace_nodes(pulumi, request)

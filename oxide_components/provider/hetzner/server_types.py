@@ -47,7 +47,11 @@ from .temporary_servers import LIMIT_EXCEEDED, delete_all, is_delivered, order
 TRIAL: Final = "trial"
 
 IGNORE_STOCK: Final = "OXIDE_IGNORE_STOCK"
-"""The environment variable that lets `--replace` delete a server without a successful trial."""
+"""The environment variable that lets a replacement delete a server without a successful trial."""
+
+
+def is_stock_ignored() -> bool:
+    return os.environ.get(IGNORE_STOCK, "").lower() in ("1", "true")
 
 
 class NoTrialServerError(OxideError):
@@ -147,12 +151,11 @@ class ServerTypesLifeCycle(LifeCycle[ServerTypesProps]):
         named = [node for node in props.nodes if is_replaced(f"{prefix}{node.index}")]
         if not named:
             return {}
-        is_forced = os.environ.get(IGNORE_STOCK, "").lower() in ("1", "true")
         # Return errors as a result, because Pulumi wraps those of a function in its own text.
         try:
             servers = props.servers(REQUEST_TIMEOUT)
             replaced = [node for node in named if node.name in servers]
-            types = try_types(replace(props, nodes=replaced), must_deliver=not is_forced)
+            types = try_types(replace(props, nodes=replaced), must_deliver=not is_stock_ignored())
         except NoTrialServerError as error:
             name = error.node.name
             return {
