@@ -111,7 +111,8 @@ def untouched_nodes(
     yield
     assert {server.id for server in stack.cloud.servers.get_all()} == servers
     has_old_flag = version in WITH_OLD_FLAG
-    changes = set(re.findall(r"((?:cluster|machine)\..*) \(no reboot\)", stack.log))
+    change = r"((?:cluster|machine)\..*) \((?:no reboot|possibly rebooted)\)"
+    changes = set(re.findall(change, stack.log))
     assert changes == ({_RENAMED} if has_old_flag else set())
     # Ignore harmless events: an API server can miss a probe on a busy machine, and the autoscaler
     # restarts if its config has grown.

@@ -148,7 +148,7 @@ def test_recover_without_a_stack_says_so_in_one_line(halt: Stack) -> None:
 
     assert done.returncode == 1
     (line,) = done.stderr.splitlines()
-    assert line.endswith("no stack named 'nobody' found")
+    assert line.endswith("the stack nobody does not exist; `pulumi stack ls` lists the stacks")
 
 
 def _webhook(port: int) -> dict[str, Any]:

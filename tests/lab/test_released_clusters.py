@@ -66,7 +66,7 @@ def test_a_pause_repairs_the_controller_manager_that_an_upgrade_has_stopped(
     use_checkout(stack.project)
     file.write_text(json.dumps({**arguments, "rollout": {"pause": True}}))
     before = last_order(lab)
-    assert re.search(r"node-cidr-mask-size-ipv4.* \(no reboot\)", stack.up().text)
+    assert re.search(r"node-cidr-mask-size-ipv4.* \(possibly rebooted\)", stack.up().text)
     assert of_stack(stack, "upgrade-begin", "reboot-begin", after=before) == []
 
     file.write_text(json.dumps(arguments))
