@@ -110,7 +110,7 @@ def test_concurrent_creations_get_distinct_ids_and_addresses(cloud: Client) -> N
         ({"server_type": "cx99"}, "invalid_input", 422, "server_type"),
         ({"server_type": "cax11"}, "invalid_input", 422, "image"),
         ({"server_type": "cpx11"}, "resource_unavailable", 412, None),
-        ({"location": "ash"}, "invalid_input", 422, "location"),
+        ({"location": "ash"}, "invalid_input", 422, None),
         ({"datacenter": "nbg1-dc3"}, "invalid_input", 422, "datacenter"),
         ({"image": "ubuntu-4.10"}, "invalid_input", 422, "image"),
         ({"networks": [7]}, "not_found", 404, None),

@@ -57,6 +57,7 @@ def test_a_listed_type_is_refused_as_unsupported(cloud: Client, root: str) -> No
 
     assert (status, answer["error"]["code"]) == (422, "invalid_input")
     assert answer["error"]["message"] == "unsupported location for server type"
+    assert answer["error"]["details"] == {}
     new_server(cloud, "b")
 
 
