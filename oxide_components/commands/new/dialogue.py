@@ -4,6 +4,7 @@ import os
 from contextlib import suppress
 from typing import Final
 
+from oxide_components.commands.state.pulumi_errors import PASSPHRASE
 from oxide_components.commands.terminal import wrapped
 from oxide_components.errors import OxideError
 from oxide_components.settings.catalogue import Catalogue
@@ -66,8 +67,7 @@ def _prepare_secrets(secrets_provider: str, *, may_ask: bool) -> list[str]:
     url = questions.backend(may_ask=may_ask)
     if not questions.lacks_passphrase(url, secrets_provider):
         return []
-    variable = "PULUMI_CONFIG_PASSPHRASE"
     if not may_ask:
-        raise OxideError(f"the stack's secrets need a passphrase; set {variable}")
-    os.environ[variable] = questions.ask_for_passphrase()
-    return [f"read -rs {variable} && export {variable}    # type the passphrase"]
+        raise OxideError(f"the stack's secrets need a passphrase; set {PASSPHRASE}")
+    os.environ[PASSPHRASE] = questions.ask_for_passphrase()
+    return [f"read -rs {PASSPHRASE} && export {PASSPHRASE}    # type the passphrase"]

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from getpass import getpass
 from typing import Final
 
+from oxide_components.commands.state.pulumi_errors import PASSPHRASE
 from oxide_components.commands.state.stack import PulumiCli, PulumiError
 from oxide_components.common.facts.hetzner_limits import ZONES
 from oxide_components.errors import OxideError
@@ -37,7 +38,7 @@ def lacks_passphrase(url: str, secrets_provider: str) -> bool:
     uses_one = secrets_provider == "passphrase" or (
         secrets_provider == "default" and not is_service
     )
-    is_set = "PULUMI_CONFIG_PASSPHRASE" in os.environ or os.getenv("PULUMI_CONFIG_PASSPHRASE_FILE")
+    is_set = PASSPHRASE in os.environ or os.getenv(f"{PASSPHRASE}_FILE")
     return uses_one and not is_set
 
 
