@@ -5,7 +5,7 @@ import re
 import shlex
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any, Final, Literal, Self
 
 from .own_command import spelled
@@ -88,17 +88,15 @@ class ConfigError(OxideError):
 Correction = tuple[str, str]
 """The path of a setting, and the value that fixes it."""
 
-Level = Literal["refused", "refused in new clusters", "warned of"]
-"""
-The severity of a `Problem`.
+Level = Literal["refused", "refused if new", "warned of", "needs attention"]
+"""The kind of a problem, for `settings.policy`. "refused" means that this run cannot work."""
 
-"refused" is always an error, and `WARNING` is always a warning. `ONLY_NEW` is an error for a new
-cluster but a warning for an existing one, because that cluster may have had the value before Oxide
-began to check it.
-"""
-
-ONLY_NEW: Final = "refused in new clusters"
+ONLY_NEW: Final = "refused if new"
+"""The value fails or does lasting harm, but a cluster may already run with it."""
 WARNING: Final = "warned of"
+"""The value is probably a mistake, or turns off a protection. Shown until it has been applied."""
+ATTENTION: Final = "needs attention"
+"""Matters although no setting has changed, such as a retired server type. Shown in every run."""
 
 
 @dataclass(frozen=True)
@@ -138,6 +136,12 @@ class Problem:
     A corrected value to show at the end of the message, in place of a `pulumi config set` command.
     It is not shown if the setting is a secret.
     """
+    evidence: str = field(default="", repr=False)
+    """The value whose change makes the problem new, if `value` hides it. It is never shown."""
+
+    @property
+    def is_warning(self) -> bool:
+        return self.level in (WARNING, ATTENTION)
 
     def as_argument(self, *, in_python: bool = True) -> Self:
         """
@@ -341,6 +345,6 @@ def refuse(title: str, problems: Iterable[Problem]) -> None:
 
     Warnings are ignored. `title` names the component at the start of each line.
     """
-    lines = [one.as_argument().text(title) for one in problems if one.level != WARNING]
+    lines = [one.as_argument().text(title) for one in problems if not one.is_warning]
     if lines:
         raise ConfigError(dict.fromkeys(lines))

@@ -6,7 +6,8 @@ from dataclasses import replace
 from typing import Any, Final
 
 from oxide_components.common.formats.secret_patches import SecretPatch
-from oxide_components.errors import ONLY_NEW, SECRET_TEXT, WARNING, Problem, show
+from oxide_components.errors import SECRET_TEXT, Problem, show
+from oxide_components.settings.policy import Verdict, assumed_history, judge
 
 from .stack_file import StackFile
 
@@ -81,19 +82,15 @@ class Report:
         for problem in problems:
             self.add(problem)
 
-    def problems(self, *, may_exist: bool) -> tuple[list[Problem], list[Problem]]:
-        """
-        Return the errors and the warnings.
-
-        If the cluster may already exist, problems of level `ONLY_NEW` count as warnings.
-        """
-        allowed = {WARNING, ONLY_NEW} if may_exist else {WARNING}
-        refused = [one for one in self._found if one.level not in allowed]
-        if refused:
+    def problems(self, *, may_exist: bool, is_restore: bool = False) -> Verdict:
+        """Return the errors, and all warnings: only the state shows which of them are new."""
+        history = assumed_history(may_exist=may_exist, is_restore=is_restore)
+        errors, warnings = judge(self._found, history)
+        if errors:
             # Report some warnings as errors too. Fixing an error with `pulumi config set` rewrites
             # the stack file, and these problems could then no longer be detected.
-            refused += [one for one in self._found if one.level in allowed and one.is_erasable]
-        return refused, [one for one in self._found if one.level in allowed]
+            errors += [warning for warning in warnings if warning.is_erasable]
+        return Verdict(errors, warnings)
 
     def obstacle(self, path: str) -> str | None:
         """

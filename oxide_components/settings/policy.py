@@ -1,0 +1,86 @@
+"""
+Decides whether a problem rejects a run, is shown as a warning, or is left out.
+
+A check only says what it knows, with the `Level` of its `Problem`. It never asks whether the value
+is new.
+"""
+
+import hashlib
+import logging
+import re
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import wraps
+from typing import NamedTuple, ParamSpec, TypeVar
+
+from oxide_components.errors import ATTENTION, ONLY_NEW, WARNING, Problem
+
+_P = ParamSpec("_P")
+_T = TypeVar("_T")
+
+History = Sequence[str] | None
+"""The `fingerprints` of the problems that a cluster already has. None if it may have any."""
+
+
+class Verdict(NamedTuple):
+    errors: list[Problem]
+    warnings: list[Problem]
+
+
+def judge(problems: Iterable[Problem], history: History) -> Verdict:
+    distinct = list(dict.fromkeys(problems))
+    before = Counter(history or ())
+    added = Counter(fingerprints(distinct)) - before
+    verdict = Verdict([], [])
+    for problem in distinct:
+        key = fingerprint(problem)
+        is_certainly_new = history is not None and key not in before
+        if problem.level == "refused" or (problem.level == ONLY_NEW and is_certainly_new):
+            verdict.errors.append(problem)
+        elif problem.level == ATTENTION:
+            verdict.warnings.append(problem)
+        elif key in added:
+            verdict.warnings.append(replace(problem, level=WARNING))
+    return verdict
+
+
+def assumed_history(*, may_exist: bool, is_restore: bool = False) -> History:
+    """Stand in for a missing record. A restore continues a cluster that ran with unknown values."""
+    return None if may_exist or is_restore else ()
+
+
+def fingerprints(problems: Iterable[Problem]) -> list[str]:
+    """Store the result as a secret: a short secret value could be guessed from its fingerprint."""
+    return sorted(
+        fingerprint(problem) for problem in set(problems) if problem.level in (ONLY_NEW, WARNING)
+    )
+
+
+def fingerprint(problem: Problem) -> str:
+    # Ignore list indexes: an entry moves when another one is inserted before it.
+    setting = re.sub(r"\[\d+\]", "", problem.setting)
+    parts = problem.namespace, setting, problem.evidence or problem.value, problem.reason
+    return hashlib.sha256(ascii(parts).encode()).hexdigest()[:16]
+
+
+@contextmanager
+def never_failing() -> Iterator[None]:
+    """Wrap or decorate code that only warns, so that unusual input cannot fail the run."""
+    try:
+        yield
+    except Exception as error:
+        # The error's text may quote a secret.
+        logging.getLogger(__name__).debug("a warning was skipped: %s", type(error).__name__)
+
+
+def only_warns(check: Callable[_P, Iterable[_T]]) -> Callable[_P, Iterator[_T]]:
+    """Like `never_failing`, for a generator of warnings."""
+
+    @wraps(check)
+    def guarded(*args: _P.args, **options: _P.kwargs) -> Iterator[_T]:
+        with never_failing():
+            yield from check(*args, **options)
+
+    return guarded
