@@ -243,7 +243,7 @@ func (p *Plane) controllerManager(cfg config.Config) Command {
 		args["node-cidr-mask-size-ipv4"] = strconv.Itoa(network.NodeCIDRMaskSizeIPv4())
 	}
 
-	merge(args, manager.ExtraArgs(), []string{"controllers", "feature-gates"}, []string{
+	merge(args, manager.ExtraArgs(), []string{"controllers", "service-cluster-ip-range"}, []string{
 		"cluster-signing-cert-file", "cluster-signing-key-file", "authentication-kubeconfig", "authorization-kubeconfig",
 		"kubeconfig", "root-ca-file", "service-account-private-key-file", "bind-address",
 	})
@@ -283,7 +283,7 @@ func (p *Plane) scheduler(cfg config.Config) (Command, error) {
 		"tls-min-version":                        "VersionTLS13",
 		"tls-private-key-file":                   p.path("apiserver.key"),
 	}
-	merge(args, scheduler.ExtraArgs(), []string{"feature-gates"}, []string{
+	merge(args, scheduler.ExtraArgs(), nil, []string{
 		"kubeconfig", "authentication-kubeconfig", "authorization-kubeconfig", "config", "bind-address",
 	})
 
@@ -299,16 +299,27 @@ const repeated = "\n"
 // merge lays the config's extra arguments over the defaults: additive ones are joined, fixed ones are left alone.
 func merge(args map[string]string, extra map[string][]string, additive, fixed []string) {
 	for name, values := range extra {
-		value := strings.Join(values, ",")
-
-		switch current := args[name]; {
+		switch {
 		case slices.Contains(fixed, name):
-		case current != "" && slices.Contains(additive, name):
-			args[name] = current + "," + value
+		case slices.Contains(additive, name):
+			args[name] = union(append([]string{args[name]}, values...))
 		default:
-			args[name] = value
+			args[name] = strings.Join(values, repeated)
 		}
 	}
+}
+
+// union joins comma-separated lists without blank or repeated items, as Talos does (pkg/argsbuilder).
+func union(lists []string) string {
+	var items []string
+
+	for item := range strings.SplitSeq(strings.Join(lists, ","), ",") {
+		if item = strings.TrimSpace(item); item != "" && !slices.Contains(items, item) {
+			items = append(items, item)
+		}
+	}
+
+	return strings.Join(items, ",")
 }
 
 func (p *Plane) command(component, image string, args map[string]string, files ...[]byte) Command {
