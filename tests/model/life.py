@@ -402,8 +402,11 @@ class Life:
             )
 
     def _check_settings(self, server: Server) -> None:
-        """Kubernetes versions are not compared: a node that is down gets them when it returns."""
-        live = main_document(with_kubernetes(server.config or "", self._kubernetes))
+        config = server.config or ""
+        if any(server.name in one and "was not upgraded" in one for one in self.world.warnings):
+            # A node without a Node object gets the Kubernetes version when it returns.
+            config = with_kubernetes(config, self._kubernetes)
+        live = main_document(config)
         meant = self._wanted_config(server)
         assert live["machine"] == meant["machine"], f"config of {server.name}"
         assert live["cluster"] == meant["cluster"], f"config of {server.name}"

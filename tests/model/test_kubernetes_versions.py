@@ -1,11 +1,16 @@
 """Kubernetes upgrades that fail or wait, and the version of servers that are created meanwhile."""
 
+import copy
 from typing import Any
+from unittest.mock import patch
 
 import pytest
+from hcloud import APIException
 
 from oxide_components.clients.talos.talosctl import TalosError
 
+from . import cloud
+from .advice import advice_in
 from .fake_talosctl import FakeTalosctl
 from .life import Life
 from .program import wanted
@@ -94,6 +99,98 @@ def test_a_revert_that_fails_in_its_last_step_runs_again(upgrades: Upgrades) -> 
 
     assert _up(life, OLD).ok
     assert upgrades.calls == 3
+
+
+def _kill_after(life: Life, nodes: int, version: str, wish: Wish) -> None:
+    """Kill an upgrade to `version` once it has changed this number of nodes."""
+    with patch.object(life.world, "touch", side_effect=[*[None] * nodes, KilledError]):
+        assert _up(life, version, wish).killed
+
+
+@pytest.mark.parametrize("is_revert_killed", [False, True])
+def test_a_killed_upgrade_is_reverted_without_a_refresh(is_revert_killed: bool) -> None:
+    life = _started(Wish())
+    _kill_after(life, 2, NEW, Wish())
+    if is_revert_killed:
+        _kill_after(life, 1, OLD, Wish())
+    assert set(_kubelets(life).values()) == {OLD, NEW}
+
+    run = _up(life, OLD, Wish())
+
+    assert run.ok
+    assert set(_kubelets(life).values()) == {OLD}
+    assert f"Kubernetes {OLD} (no reboot)" in str(run.announced)
+    assert _up(life, OLD, Wish()).ops == []
+
+
+def test_a_revert_succeeds_wherever_the_upgrade_was_killed() -> None:
+    started = _started()
+    versions_at_kill = set()
+    for call in range(1000):
+        life = copy.deepcopy(started)
+        life.world.calls_until_kill = call
+        if not _up(life, "1.35.5").killed:
+            break
+        versions_at_kill.update(_kubelets(life).values())
+
+        assert _up(life, OLD).ok, call
+        assert set(_kubelets(life).values()) == {OLD}, call
+    assert versions_at_kill == {OLD, "1.35.5"}
+
+
+def test_an_upgrade_that_finished_but_was_not_recorded_is_reverted() -> None:
+    life = _started()
+    state = copy.deepcopy(life.engine.state)
+    assert _up(life, "1.35.5").ok
+    life.engine.state = state
+
+    assert _up(life, OLD).ok
+    assert set(_kubelets(life).values()) == {OLD}
+
+
+def test_a_killed_upgrade_that_cannot_be_reverted_names_the_version_to_set(
+    upgrades: Upgrades,
+) -> None:
+    life = _started()
+    upgrades.error = KilledError()
+    assert _up(life, NEW).killed
+
+    for _ in range(2):
+        advice = advice_in(_up(life, OLD).failures.values())
+        assert f"pulumi config set kubernetesVersion {NEW}" in [one.command for one in advice]
+    assert _up(life, NEW).ok
+    assert _up(life, NEW).ops == []
+
+
+def test_a_revert_does_not_trust_pods_that_may_lag_behind_a_killed_upgrade(
+    upgrades: Upgrades,
+) -> None:
+    life = _started()
+    _kill_after(life, 0, NEW, SMALL)
+
+    assert _up(life, OLD).ok
+    assert upgrades.calls == 2
+
+
+def test_a_dead_worker_does_not_block_the_revert_of_the_upgrade_that_it_stopped(
+    upgrades: Upgrades,
+) -> None:
+    life = _started()
+    life.world.server_named("demo-worker-1").dead = True
+    assert not _up(life, NEW).ok
+
+    assert _up(life, OLD).ok
+    assert upgrades.calls == 1
+    assert _up(life, OLD).ops == []
+
+
+def test_an_upgrade_that_hetzner_does_not_record_does_not_start(upgrades: Upgrades) -> None:
+    life = _started()
+    refusal = APIException("forbidden", "read-only token", None)
+
+    with patch.object(cloud._BoundServer, "update", side_effect=refusal):
+        assert "read-only token" in str(_up(life, NEW).failures)
+    assert upgrades.calls == 0
 
 
 def test_the_advice_for_a_dead_first_control_plane_lets_the_upgrade_finish() -> None:

@@ -8,6 +8,7 @@ import pytest
 
 from oxide_components.commands.new.first_settings import SECURE_SETTINGS
 from oxide_components.common.facts import firewall_rules, hetzner_limits
+from oxide_components.common.facts.naming import LABEL_KUBERNETES_ATTEMPT
 from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, DEFAULT_TALOS_VERSION
 from oxide_components.components.servers.join import JoinArgs
 from oxide_components.provider.nodes import journal
@@ -201,7 +202,8 @@ def test_the_paths_in_the_contributors_pages_exist(page: str) -> None:
         return any((base / f"{path}{end}").exists() for base in bases for end in ("", ".py"))
 
     assert len(paths) > 10
-    assert sorted(path for path in paths - {journal.LABEL} if not exists(path)) == []
+    labels = {journal.LABEL, LABEL_KUBERNETES_ATTEMPT}
+    assert sorted(path for path in paths - labels if not exists(path)) == []
 
 
 def test_the_label_of_the_journal_is_explained() -> None:

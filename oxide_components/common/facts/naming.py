@@ -62,6 +62,8 @@ LABEL_KUBERNETES: Final = "kubernetes-upgraded-to"
 The Hetzner label on control plane servers that holds the version of the last finished Kubernetes
 upgrade.
 """
+LABEL_KUBERNETES_ATTEMPT: Final = "oxide/kubernetes-upgrade"
+"""The Hetzner label on control plane servers that holds the version of an unfinished upgrade."""
 LABEL_NETWORK: Final = "network"
 """
 The Hetzner label on volumes that holds the ID of the cluster's network. The cluster's name is not

@@ -19,7 +19,12 @@ from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT, explained
 from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl
-from oxide_components.common.facts.naming import LABEL_KUBERNETES, LABEL_ROLE, ROLE_CONTROL_PLANE
+from oxide_components.common.facts.naming import (
+    LABEL_KUBERNETES,
+    LABEL_KUBERNETES_ATTEMPT,
+    LABEL_ROLE,
+    ROLE_CONTROL_PLANE,
+)
 from oxide_components.common.facts.versions import oldest
 from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.engine.life_cycle import LifeCycle
@@ -123,12 +128,21 @@ def _assumed(olds: RunningKubernetesProps, news: RunningKubernetesProps) -> str:
     return olds.running
 
 
+def label_attempt(cluster: ClusterAccess, version: str) -> None:
+    """Record an upgrade before it begins. Unlike the state, a label survives a killed run."""
+    with explained(f"label {LABEL_KUBERNETES_ATTEMPT}"):
+        for server in _servers(cluster):
+            server.update(labels={**server.labels, LABEL_KUBERNETES_ATTEMPT: version})
+
+
 def label_upgrade(cluster: ClusterAccess, version: str) -> None:
-    """Label the control planes' servers with the version, for runs in which the cluster is down."""
+    """Replace the attempt on the control planes' servers with the version that was reached."""
     with explained(f"label {LABEL_KUBERNETES}"):
         for server in _servers(cluster):
-            if server.labels.get(LABEL_KUBERNETES) != version:
-                server.update(labels={**server.labels, LABEL_KUBERNETES: version})
+            labels = {**server.labels, LABEL_KUBERNETES: version}
+            labels.pop(LABEL_KUBERNETES_ATTEMPT, None)
+            if labels != server.labels:
+                server.update(labels=labels)
 
 
 def _servers(cluster: ClusterAccess) -> list[BoundServer]:

@@ -9,7 +9,13 @@ from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesA
 from oxide_components.clients.kubernetes.kubeconfig import server_url
 from oxide_components.clients.kubernetes.objects import KubeNode
 from oxide_components.clients.kubernetes.talos_manifests import coredns_reset_warning
-from oxide_components.common.facts.naming import NODE_GROUP_LABEL, ROLE_CONTROL_PLANE
+from oxide_components.common.facts.naming import (
+    LABEL_KUBERNETES,
+    LABEL_KUBERNETES_ATTEMPT,
+    LABEL_ROLE,
+    NODE_GROUP_LABEL,
+    ROLE_CONTROL_PLANE,
+)
 from oxide_components.common.facts.talosctl_versions import talosctl_problem
 from oxide_components.common.facts.versions import Version, oldest, version_of
 from oxide_components.common.process.progress import log_progress, log_warning, stop_if_interrupted
@@ -22,7 +28,8 @@ from oxide_components.provider.nodes.health import COMPONENTS
 from oxide_components.provider.nodes.inputs import ChangeInputs
 from oxide_components.provider.nodes.loop import await_others
 from oxide_components.provider.nodes.preview.announcement import Effect, announce
-from oxide_components.provider.nodes.running_kubernetes import label_upgrade
+from oxide_components.provider.nodes.running_kubernetes import label_attempt, label_upgrade
+from oxide_components.provider.nodes.servers import Servers
 from oxide_components.settings.checks.upgrade_steps import kubernetes_step_problem, order_problem
 
 UPGRADE_TIMEOUT_PER_NODE = 600
@@ -46,7 +53,7 @@ class KubernetesVersionProps(ChangeInputs):
     left_out: Sequence[str] | None = None
     """Names of the nodes in `rollout.skipNodes` that still run an older kubelet."""
     has_failed: bool | None = None
-    """Whether the manifests may be outdated although all components have the new version."""
+    """Whether talosctl has to run again, even if all components have the desired version."""
 
 
 class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
@@ -56,6 +63,7 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
 
     def diff(self, olds: KubernetesVersionProps, news: KubernetesVersionProps) -> bool:
         """Report a pending upgrade in the preview. Raise if the upgrade path is not supported."""
+        olds = _with_killed_upgrade(olds)
         before, after = olds.version, news.version
         # A refresh calls `diff` too, and must not fail on the version that it has just read.
         if news.run.has_program and is_known(after) and before != after:
@@ -81,6 +89,7 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
     def update(
         self, olds: KubernetesVersionProps, news: KubernetesVersionProps
     ) -> KubernetesVersionProps:
+        olds = _with_killed_upgrade(olds)
         unfinished = replace(news, version=olds.version, pending=True, has_failed=olds.has_failed)
         # If the state has a different version, run talosctl even if all components are already
         # upgraded. An earlier run may have been killed before talosctl finished, and a killed run
@@ -131,6 +140,25 @@ class KubernetesVersion(Resource[KubernetesVersionProps], life_cycle=KubernetesV
 
 class _ManifestsError(OxideError):
     """talosctl failed with all components upgraded, so presumably at the manifests."""
+
+
+def _with_killed_upgrade(olds: KubernetesVersionProps) -> KubernetesVersionProps:
+    """Add an upgrade that the servers' labels record, and the state does not."""
+    servers = Servers(olds)
+    # While the servers are unknown, `Roster` is updated, and fails unless it can list them.
+    if olds.pending or not (olds.run.has_program and servers.are_known()):
+        return olds
+    all_labels = [
+        server.labels
+        for server in servers.by_node().values()
+        if server.labels.get(LABEL_ROLE) == ROLE_CONTROL_PLANE
+    ]
+    if any(LABEL_KUBERNETES_ATTEMPT in labels for labels in all_labels):
+        # talosctl has to run: a machine config can have a version that no pod shows yet.
+        return replace(olds, pending=True, has_failed=True)
+    if any(labels.get(LABEL_KUBERNETES, olds.version) != olds.version for labels in all_labels):
+        return replace(olds, pending=True)
+    return olds
 
 
 def _check_step(before: str, news: KubernetesVersionProps) -> None:
@@ -207,6 +235,7 @@ def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
         # Kubernetes cannot be downgraded to an older minor version, so take a snapshot first.
         etcd_snapshot.take_once(talosctl, replace(props, control_planes=present))
         stop_if_interrupted("the Kubernetes upgrade")
+        label_attempt(props, version)
         is_behind = False
         try:
             talosctl.run(
@@ -238,8 +267,7 @@ def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
 
 
 def _label(props: KubernetesVersionProps) -> None:
-    # Ignore errors: the version label on the servers is only needed if the next run cannot reach
-    # any control plane.
+    # Ignore errors: the upgrade is done, and the next run finds the outdated labels.
     with suppress(OxideError):
         label_upgrade(props, props.version)
 
