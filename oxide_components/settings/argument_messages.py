@@ -1,8 +1,13 @@
-"""Rewords messages about settings for a program that passes the settings as arguments."""
+"""
+Names the arguments in messages, for a program that passes the settings as arguments.
+
+A setting becomes one word, such as `Network.pod_cidr`, which fits wherever the setting did. A
+`pulumi config` command becomes an instruction, so it must follow "run" or begin a clause.
+"""
 
 import re
 from dataclasses import replace
-from functools import cache
+from functools import cache, partial
 from typing import Any, Final
 
 from oxide_components.errors import Form, Problem, snake_case
@@ -23,6 +28,7 @@ _PATH: Final = r"[a-z]\w*(?:\.[a-z]\w*|\[\d+\])*"
 _COMMAND: Final = re.compile(
     rf"(?P<run>[Rr]un )?`pulumi config (?P<verb>set|rm)(?: --\w*)* '?(?P<path>{_PATH})'?"
     r"(?: --)?(?: (?P<value>(?!< )[^`&]+)| < [^`]+)?`"
+    r"(?P<then>(?:,? and|, then) (?=`pulumi up))?"
 )
 _KEYS: Final = re.compile(r"(?<=a mapping with the keys )[\w, ]+")
 _NAME: Final = re.compile(
@@ -54,17 +60,22 @@ def with_arguments(message: str, form: Form) -> str:
             return found[0]
         return _argument(path, form, is_subject=bool(prefix)) or found[0]
 
-    def instruction(found: re.Match[str]) -> str:
-        if not _is_setting(found["path"]):
-            return found[0]
-        verb = "set" if found["verb"] == "set" else "remove"
-        name = _argument(found["path"], form, is_subject=False)
-        text = f"{verb} {name}" + (f" to {found['value']}" if found["value"] else "")
-        return text[0].upper() + text[1:] if found["run"] == "Run " else text
-
     if form != "schema":
         message = _KEYS.sub(lambda keys: " ".join(map(snake_case, keys[0].split(" "))), message)
-    return _COMMAND.sub(instruction, _NAME.sub(renamed, message))
+    return _COMMAND.sub(partial(_instruction, form=form), _NAME.sub(renamed, message))
+
+
+def _instruction(found: re.Match[str], form: Form) -> str:
+    if not _is_setting(found["path"]):
+        return found[0]
+    verb = "set" if found["verb"] == "set" else "remove"
+    name = _argument(found["path"], form, is_subject=False)
+    text = f"{verb} {name}"
+    if value := found["value"]:
+        text += " to " + (value.strip("'") or value)
+    if found["then"]:
+        text += f"{found['then']}run "
+    return text[0].upper() + text[1:] if found["run"] == "Run " else text
 
 
 def _argument(path: str, form: Form, *, is_subject: bool) -> str | None:
@@ -82,14 +93,15 @@ def _argument(path: str, form: Form, *, is_subject: bool) -> str | None:
     if path in _OF_POOL:
         component, name = "WorkerPool", _OF_POOL[path]
     elif path == "workerPools":
-        return "the WorkerPools"
+        return "WorkerPools"
     elif entry := re.match(r"workerPools(?:\[(\d+)\])?\.?", path):
         # The pools are numbered in the order of their declaration.
-        component = f"WorkerPool #{int(entry[1]) + 1}" if entry[1] else "WorkerPool"
+        component = f"WorkerPool#{int(entry[1]) + 1}" if entry[1] else "WorkerPool"
         name = path[entry.end() :]
     elif argument := argument_at(path):
         component, name = argument.component, argument.name + path.removeprefix(argument.path)
-    return f"{component}:{snake_case(name)}" if is_subject else f"{component}'s {snake_case(name)}"
+    separator = ":" if is_subject else "."
+    return separator.join(filter(None, (component, snake_case(name))))
 
 
 def _is_setting(path: str) -> bool:

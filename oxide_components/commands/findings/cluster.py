@@ -8,12 +8,10 @@ Problems that are likely causes are listed before their consequences.
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime
-from functools import partial
 from typing import Any, Final
 
 from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
-from oxide_components.commands.state.stack import for_stack
 from oxide_components.commands.survey.cluster import Survey, Topic
 from oxide_components.commands.survey.workloads import RELEASE, Component
 from oxide_components.commands.verify.leftovers import leftover_findings
@@ -92,8 +90,7 @@ def findings(survey: Survey, selected: str | None = None) -> list[Finding]:
     found = with_last_update(survey, found)
     if all(one.severity == Severity.WARNING for one in found):
         found += _unchecked(survey)
-    complete = partial(for_stack, stack=cluster.stack, cluster=selected)
-    return [replace(one, next_step=complete(one.next_step)) for one in found]
+    return [replace(one, next_step=cluster.advice(one.next_step, selected)) for one in found]
 
 
 def verdict(found: list[Finding]) -> str:

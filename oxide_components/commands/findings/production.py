@@ -9,7 +9,7 @@ from typing import Final
 
 from oxide_components.clients.kubernetes.kubeconfig import credentials, server_url
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
-from oxide_components.commands.state.stack import PulumiCli, PulumiError, for_stack
+from oxide_components.commands.state.stack import PulumiCli, PulumiError
 from oxide_components.errors import listed, set_command
 
 PAGE: Final = "docs/production.md"
@@ -61,7 +61,7 @@ def production_gaps(cluster: RecordedCluster, backend: str, selected: str | None
     if cluster.identity:
         steps.update([*_availability(cluster), *_recovery(cluster), *_access(cluster)])
     return [
-        Gap(name, risk, for_stack(steps[name], cluster.stack, selected))
+        Gap(name, risk, cluster.advice(steps[name], selected))
         for name, risk in RISKS.items()
         if name in steps
     ]

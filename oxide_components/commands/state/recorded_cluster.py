@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from oxide_components.clients.hetzner.api import FIREWALL, SERVER
 from oxide_components.common.facts import naming
@@ -11,9 +11,11 @@ from oxide_components.common.facts.firewall_rules import FOR_ADMINISTRATORS, FOR
 from oxide_components.common.facts.nodes import Endpoint, WantedNode
 from oxide_components.engine.compression import unpack
 from oxide_components.engine.properties import load
+from oxide_components.engine.resource import FORM
 from oxide_components.engine.shared_credentials import CREDENTIALS
-from oxide_components.errors import OxideError
+from oxide_components.errors import Form, OxideError
 from oxide_components.provider.addons.addon_guard import CLOUD_CONTROLLER
+from oxide_components.settings.argument_messages import with_arguments
 from oxide_components.settings.schema.charts import CloudController
 from oxide_components.settings.schema.wait_conditions import WaitCondition
 
@@ -25,6 +27,7 @@ from .stack import (
     PulumiCli,
     Resource,
     exported,
+    for_stack,
     identities_of,
     of_type,
     outputs_of,
@@ -140,6 +143,19 @@ class RecordedCluster:
     @property
     def is_protected(self) -> bool:
         return any(one.get("protect") for one in of_type(self._resources, "ClusterIdentity"))
+
+    @property
+    def form(self) -> Form:
+        used = {roster.get("provider", "") for roster in of_type(self._resources, "Roster")}
+        urns = {reference.rpartition("::")[0] for reference in used}
+        for provider in resources_of(self.deployment):
+            if provider["urn"] in urns:
+                return cast(Form, provider["inputs"].get(FORM) or "stack")
+        return "stack"
+
+    def advice(self, text: str, selected: str | None = None) -> str:
+        """Fit advice to this stack and its program. `selected` is the value of `--cluster`."""
+        return for_stack(with_arguments(text, self.form), self.stack, selected)
 
     def inputs(self, kind: str) -> list[dict[str, Any]]:
         """Return the inputs of the cluster's resources of a type. `oxide:index:` is optional."""

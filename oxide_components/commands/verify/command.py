@@ -8,7 +8,7 @@ from typing import Any, Final
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.kubernetes.objects import KubeNode
 from oxide_components.commands.state.recorded_cluster import RecordedCluster, recorded_cluster
-from oxide_components.commands.state.stack import PulumiCli, for_stack
+from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.commands.survey.deadlines import TimedTalosctl
 from oxide_components.commands.terminal import print_report
 from oxide_components.common.formats.user_files import private_keys
@@ -37,7 +37,7 @@ def verify(pulumi: PulumiCli, request: Request, *, as_json: bool) -> int:
     """Print the report. Return 0 if no check has failed or is incomplete, otherwise 1."""
     keys = _keys(request.age_key)
     cluster = recorded_cluster(pulumi)
-    report = Report(cluster.name, partial(for_stack, stack=cluster.stack, cluster=pulumi.cluster))
+    report = Report(cluster.name, partial(cluster.advice, selected=pulumi.cluster))
     report.add(*_not_requested(cluster, request))
     api = KubernetesApi(cluster.outputs["kubeconfig"])
     with on_terminal():

@@ -77,8 +77,8 @@ def kubernetes_step_problem(current: str, wanted: str) -> str | None:
         return None
     if there.series < here.series:
         return (
-            f"Kubernetes {current} cannot be downgraded to {wanted}, an older minor version; stay "
-            f"at {here.series} with {set_command('kubernetesVersion', current)}, or restore a "
+            f"Kubernetes {current} cannot be downgraded to {wanted}, an older minor version; run "
+            f"{set_command('kubernetesVersion', current)} to stay at {here.series}, or restore a "
             "snapshot into a new cluster"
         )
     return (

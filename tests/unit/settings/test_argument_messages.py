@@ -7,10 +7,13 @@ import pytest
 
 from oxide_components.errors import ConfigError, Problem
 from oxide_components.settings.argument_messages import for_program, with_arguments
+from oxide_components.settings.checks.upgrade_steps import kubernetes_step_problem
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.component_arguments import POOL_SETTINGS, all_arguments
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 from tests.support.bad_settings import BAD
 from tests.support.stack_values import raw
+from tests.support.surveyed_cluster import SurveyedCluster
 
 UNCHANGED = (
     'the pod "podCidr" of cluster.clusterName has maxUnavailable 0 in its location; see '
@@ -27,16 +30,16 @@ UNCHANGED = (
         (
             "composed",
             "oxide:workerPools[1].configPatches[0]: x",
-            "WorkerPool #2:config_patches[0]: x",
+            "WorkerPool#2:config_patches[0]: x",
         ),
         ("schema", "oxide:podCidr: x", "Cluster:podCidr: x"),
         ("cluster", "correct cilium.values.routingMode", "correct cilium.values.routingMode"),
-        ("composed", "set workerServerType", "set WorkerPool's server_type"),
+        ("composed", "set workerServerType", "set WorkerPool.server_type"),
         ("pool", "add it to rollout.skipNodes", "add it to skip_nodes"),
         (
             "composed",
             "Run `pulumi config set talosVersion v1.14.9`",
-            "Set Image's talos_version to v1.14.9",
+            "Set Image.talos_version to v1.14.9",
         ),
         (
             "schema",
@@ -51,7 +54,21 @@ UNCHANGED = (
         (
             "composed",
             "or: `pulumi config set --path 'adminCidrs[0]' <address>/32`",
-            "or: set Firewall's admin_cidrs[0] to <address>/32",
+            "or: set Firewall.admin_cidrs[0] to <address>/32",
+        ),
+        ("composed", "use a different clusterName.", "use a different ControlPlane.cluster_name."),
+        ("composed", "the cluster's workerPools", "the cluster's WorkerPools"),
+        ("composed", "a lower workerPools[1].count", "a lower WorkerPool#2.count"),
+        (
+            "composed",
+            "run `pulumi config set adminCidrs '[\"current\"]'`, then `pulumi up`",
+            'set Firewall.admin_cidrs to ["current"], then run `pulumi up`',
+        ),
+        (
+            "cluster",
+            kubernetes_step_problem("1.36.8", "1.35.4"),
+            "Kubernetes 1.36.8 cannot be downgraded to 1.35.4, an older minor version; set "
+            "kubernetes_version to 1.36.8 to stay at 1.36, or restore a snapshot into a new cluster",
         ),
         ("stack", "Run `pulumi config set podCidr x`", "Run `pulumi config set podCidr x`"),
         *((form, UNCHANGED, UNCHANGED) for form in ("cluster", "composed", "schema")),
@@ -59,6 +76,24 @@ UNCHANGED = (
 )
 def test_a_message_of_the_plugin_is_reworded(form, message: str, expected: str) -> None:
     assert with_arguments(message, form) == expected
+
+
+def test_each_setting_becomes_one_word_so_that_it_fits_any_sentence() -> None:
+    for path in (*POOL_SETTINGS, *(argument.path for argument in all_arguments())):
+        assert re.fullmatch(r"a new [\w.]+", with_arguments(f"a new {path}", "composed"))
+
+
+def test_diagnose_names_the_arguments_of_a_composed_cluster(demo: SurveyedCluster) -> None:
+    demo.record("pulumi:providers:oxide", "own", settings_form="composed")
+    demo.resource("Roster", "roster")["provider"] = f"{demo.resources[-1]['urn']}::1"
+    demo.own_address = "198.51.100.9"
+    demo.close_firewall()
+
+    _, report = demo.run("diagnose")
+
+    assert 'set Firewall.admin_cidrs to ["203.0.113.7/32", "198.51.100.9/32"]' in report
+    assert "set ControlPlane.deletion_protection to true and run `pulumi up`" in report
+    assert "pulumi config" not in report
 
 
 def test_no_problem_names_a_setting_or_a_config_command() -> None:

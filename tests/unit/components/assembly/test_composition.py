@@ -131,7 +131,7 @@ def test_one_message_names_the_problems_of_all_components() -> None:
     assert head == f"The configuration has {len(problems)} problems:"
     for expected in (
         "Network c-network:pod_cidr: pods ",
-        "Firewall c-firewall:admin_cidrs: 0.0.0.0/0 .*Firewall's allow_public_api",
+        "Firewall c-firewall:admin_cidrs: 0.0.0.0/0 .*Firewall.allow_public_api",
         "TalosSecrets c-secrets:contract: the argument does not exist; use .*secrets_file",
         "ControlPlane c-cp:count: 2 is even",
         "ControlPlane c-cp:talos_version: .* pass it to the Image",
@@ -159,7 +159,7 @@ def test_one_message_names_the_problems_of_all_components() -> None:
         ({"plane": {"api": {"load_balancer": "x"}}}, "c-cp:api.load_balancer: x is not a"),
         (
             {"plane": {"talos": {"disk_encrytion": True}}},
-            "did you mean ControlPlane's disk_encryption",
+            "did you mean ControlPlane.disk_encryption",
         ),
         (
             {"plane": {"talos": {"patches": {"all": []}}, "cluster_config_patches": []}},

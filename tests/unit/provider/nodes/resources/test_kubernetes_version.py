@@ -37,7 +37,7 @@ def test_a_version_that_waits_can_be_reverted_and_no_other_minor_is_reached(
     [
         (
             "v1.36.0",
-            r"1\.36\.0 cannot be downgraded to 1\.35\.4, an older minor version; stay at 1\.36",
+            r"1\.36\.0 cannot be downgraded to 1\.35\.4, an older minor version; .* stay at 1\.36",
         ),
         ("v1.35.4", "talosctl's turn"),
     ],
