@@ -63,7 +63,7 @@ def _prices(monthly: float, places: tuple[str, ...]) -> list[dict[str, Any]]:
 
 
 _ANNOUNCED_2024 = {"announced": "2024-06-06T08:00:00Z", "unavailable_after": "2024-09-06T08:00:00Z"}
-_ANNOUNCED_2025 = {"announced": "2025-10-16T06:00:00Z", "unavailable_after": "2025-12-31T23:59:59Z"}
+ANNOUNCED_2025 = {"announced": "2025-10-16T06:00:00Z", "unavailable_after": "2025-12-31T23:59:59Z"}
 
 
 def _server_type(
@@ -109,7 +109,7 @@ def _server_type(
 
 
 _OLD = _ANNOUNCED_2024
-_GONE_EU: dict[str, Any] = {"retired": _ANNOUNCED_2025, "retired_in": EU}
+_GONE_EU: dict[str, Any] = {"retired": ANNOUNCED_2025, "retired_in": EU}
 
 SERVER_TYPES: dict[str, Record] = {
     kind["name"]: kind
@@ -131,10 +131,10 @@ SERVER_TYPES: dict[str, Record] = {
         _server_type(99, "ccx43", (16, 64, 360), 275.99, EVERYWHERE),
         _server_type(100, "ccx53", (32, 128, 600), 533.49, EVERYWHERE),
         _server_type(101, "ccx63", (48, 192, 960), 853.49, EVERYWHERE),
-        _server_type(104, "cx22", (2, 4, 40), 3.79, EU, retired=_ANNOUNCED_2025),
-        _server_type(105, "cx32", (4, 8, 80), 6.80, EU, retired=_ANNOUNCED_2025),
-        _server_type(106, "cx42", (8, 16, 160), 16.40, EU, retired=_ANNOUNCED_2025),
-        _server_type(107, "cx52", (16, 32, 320), 32.40, EU, retired=_ANNOUNCED_2025),
+        _server_type(104, "cx22", (2, 4, 40), 3.79, EU, retired=ANNOUNCED_2025),
+        _server_type(105, "cx32", (4, 8, 80), 6.80, EU, retired=ANNOUNCED_2025),
+        _server_type(106, "cx42", (8, 16, 160), 16.40, EU, retired=ANNOUNCED_2025),
+        _server_type(107, "cx52", (16, 32, 320), 32.40, EU, retired=ANNOUNCED_2025),
         _server_type(108, "cpx12", (1, 2, 40), 11.49, EU + SIN),
         _server_type(109, "cpx22", (2, 4, 80), 19.49, EU + SIN),
         _server_type(110, "cpx32", (4, 8, 160), 35.49, EU + SIN),

@@ -13,23 +13,18 @@ from lab.hetzner.project import Project
 _DATACENTERS_GONE = "https://docs.hetzner.cloud/changelog#2026-06-02-datacenters-deprecated"
 
 
-def _pair(
-    path: str,
-    key: str,
-    things: dict[str, Record],
-    view: Callable[[Project, Record], Record] = lambda _, thing: thing,
-) -> list[Route]:
+def _pair(path: str, key: str, things: Callable[[Project], dict[str, Record]]) -> list[Route]:
     plural = path.lstrip("/")
 
     def listed(call: Call) -> Reply:
-        shown = [view(call.project, thing) for thing in things.values()]
+        shown = list(things(call.project).values())
         return call.listing(plural, shown, dict, sort=("id", "name"), exact=("architecture",))
 
     def one(call: Call) -> Reply:
-        found = catalog.lookup(things, str(call.params["id"]))
+        found = catalog.lookup(things(call.project), str(call.params["id"]))
         if found is None:
             raise not_found(key, call.params["id"])
-        return Reply(200, {key: view(call.project, found)})
+        return Reply(200, {key: found})
 
     return [Route("GET", path, listed), Route("GET", path + "/{id:int}", one)]
 
@@ -43,7 +38,7 @@ def _gone(announcement: str) -> Callable[[Call], Reply]:
     return handler
 
 
-def _pricing(_: Call) -> Reply:
+def _pricing(call: Call) -> Reply:
     def listed(kinds: dict[str, Record]) -> list[Record]:
         return [{name: kind[name] for name in ("id", "name", "prices")} for kind in kinds.values()]
 
@@ -73,7 +68,7 @@ def _pricing(_: Call) -> Reply:
         "traffic": {"price_per_tb": catalog.price(0.0)},
         "server_backup": {"percentage": "20.000000"},
         "volume": {"price_per_gb_month": catalog.price(0.044)},
-        "server_types": listed(catalog.SERVER_TYPES),
+        "server_types": listed(stock.server_types(call.project)),
         "load_balancer_types": listed(catalog.LOAD_BALANCER_TYPES),
     }
     return Reply(200, {"pricing": pricing})
@@ -82,10 +77,10 @@ def _pricing(_: Call) -> Reply:
 _no_datacenters: Handler = _gone(_DATACENTERS_GONE)
 
 ROUTES = [
-    *_pair("/locations", "location", catalog.LOCATIONS),
-    *_pair("/server_types", "server_type", catalog.SERVER_TYPES, stock.listed),
-    *_pair("/load_balancer_types", "load_balancer_type", catalog.LOAD_BALANCER_TYPES),
-    *_pair("/isos", "iso", catalog.ISOS),
+    *_pair("/locations", "location", lambda _: catalog.LOCATIONS),
+    *_pair("/server_types", "server_type", stock.listed_types),
+    *_pair("/load_balancer_types", "load_balancer_type", lambda _: catalog.LOAD_BALANCER_TYPES),
+    *_pair("/isos", "iso", lambda _: catalog.ISOS),
     Route("GET", "/datacenters", _no_datacenters),
     Route("GET", "/datacenters/{id:int}", _no_datacenters),
     Route("GET", "/pricing", _pricing),

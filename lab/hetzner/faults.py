@@ -20,6 +20,8 @@ KINDS = {
     "order_vanishes": "an order is accepted, then its action fails and the server disappears",
     "listed_unavailable": "the type is listed as unavailable, although orders succeed",
     "sold_out": "only `stock` servers of the type can exist; then it is listed and refused as such",
+    "retired": "the type is listed as deprecated since 2025, and orders are refused",
+    "removed_type": "the type is unknown to the API, except as that of existing servers",
     "rescue_boots_base_image": "a server boots its own image, although rescue is enabled",
     "rescue_never_answers": "a server boots the rescue system, whose SSH never comes up",
     "omitted_field": "the objects in responses lack `field`, as after its removal from the API",

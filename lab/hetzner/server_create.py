@@ -24,13 +24,13 @@ DEFAULT_LOCATIONS = ("fsn1", "nbg1", "hel1", "ash", "hil", "sin")
 """Tried in this order when a request names none."""
 
 
-def orderable_type(reference: str) -> Record:
+def orderable_type(call: Call, reference: str) -> Record:
     """The server type, if it is still sold somewhere.
 
     Raises:
         ApiError: invalid_input.
     """
-    kind = catalog.lookup(catalog.SERVER_TYPES, reference)
+    kind = catalog.lookup(stock.server_types(call.project), reference)
     if kind is None:
         raise invalid_field("server_type", f"server type {reference} not found")
     if kind["deprecated"]:
@@ -118,7 +118,7 @@ def _create(call: Call) -> Reply:
     body.check()
 
     store.require_free_name("server", name)
-    kind = orderable_type(type_name or "")
+    kind = orderable_type(call, type_name or "")
     image = usable_image(call, image_name or "", kind["architecture"])
     ips = _own_ips(call, net)
     location = _place(body, kind, ips)

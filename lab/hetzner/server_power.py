@@ -90,7 +90,7 @@ def _change_type(call: Call) -> Reply:
     if upgrade_disk is None:
         body.fail("upgrade_disk", "Missing data for required field.")
     body.check()
-    old, new = catalog.server_type(server["server_type"]), orderable_type(reference or "")
+    old, new = catalog.server_type(server["server_type"]), orderable_type(call, reference or "")
     require_off(server)
     sold = {place["name"] for place in new["locations"] if place["available"]}
     if (

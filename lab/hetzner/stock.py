@@ -10,7 +10,32 @@ from lab.hetzner.project import Project
 from lab.hetzner.store import Record
 
 
-def listed(project: Project, kind: Record) -> Record:
+def server_types(project: Project) -> dict[str, Record]:
+    """Return the catalog's server types after the injected retirements and removals."""
+    removed = project.faults.lasting("removed_type")
+    return {
+        name: _with_retirements(project, kind)
+        for name, kind in catalog.SERVER_TYPES.items()
+        if not any(fault.covers(name, "") for fault in removed)
+    }
+
+
+def _with_retirements(project: Project, kind: Record) -> Record:
+    faults = project.faults.lasting("retired")
+    end = {"deprecation": catalog.ANNOUNCED_2025}
+    offers = [dict(offer) for offer in kind["locations"]]
+    ended = [x for x in offers if any(fault.covers(kind["name"], x["name"]) for fault in faults)]
+    for offer in ended:
+        offer.update(end, available=False, recommended=False)
+    everywhere = {**end, "deprecated": True} if ended == offers else {}
+    return {**kind, **everywhere, "locations": offers}
+
+
+def listed_types(project: Project) -> dict[str, Record]:
+    return {name: _listed(project, kind) for name, kind in server_types(project).items()}
+
+
+def _listed(project: Project, kind: Record) -> Record:
     """Return a server type with its `available` flags set according to the injected faults."""
     hidden = project.faults.lasting("listed_unavailable")
 

@@ -38,6 +38,19 @@ def test_stock_ends_per_type_and_location_and_returns_with_a_deletion(
     new_server(cloud, "c")
 
 
+def test_a_type_is_retired_and_then_removed_while_its_servers_stay(
+    cloud: Client, root: str
+) -> None:
+    plan(root, "retired", server_type="cx33", location="nbg1")
+    assert listed_in(cloud, "cx33") == {"fsn1", "hel1"}
+    assert refusal(new_server, cloud, "a") == "resource_unavailable"
+    new_server(cloud, "a", location=Location("fsn1"))
+    plan(root, "removed_type", server_type="cx33")
+    assert cloud.server_types.get_by_name("cx33") is None
+    assert refusal(new_server, cloud, "b", location=Location("fsn1")) == "invalid_input"
+    assert cloud.servers.get_by_name("a").server_type.name == "cx33"
+
+
 def test_the_flag_can_be_wrong_in_both_directions(cloud: Client, root: str) -> None:
     plan(root, "listed_unavailable", server_type="cx33", location="nbg1")
     plan(root, "no_stock", location="fsn1", count=0, after=1)
