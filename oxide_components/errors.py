@@ -42,8 +42,8 @@ _QUOTED_VALUE = re.compile(r"(!!\w+) `.*?`(?= into | as a |$)", re.DOTALL)
 _QUOTED = re.compile(r""""(?:[^"\\]|\\.)*"|(?<!\w)'[^']*'|`[^`]*`""")
 _WORD = re.compile(r"""[^\s"'`()\[\],;:]{4,}""")
 _UNPARSED_URL = re.compile(r'''(?<=parse )"((?:[^"\\]|\\.)*)"''')
-_URL_CREDENTIALS = re.compile(r"(?<=://)\S+(?=@(?!sha256:))")
-_URL_QUERY = re.compile(r"""(://[^\s?]{1,2000}\?)[^\s"#]+""")
+_URL_CREDENTIALS = re.compile(r"(?<!\S)((?>\S*?://))\S+(?=@(?!sha256:))")
+_URL_QUERY = re.compile(r"""(://[^\s?]{1,2000}+\?)[^\s"#]+""")
 
 SECRET_TEXT = "[secret]"
 """The placeholder that messages show instead of a secret value."""
@@ -255,7 +255,7 @@ def show(value: object) -> str:
 
 def without_credentials(text: str) -> str:
     """Redact Hetzner tokens, private age keys, and the user, password and query of URLs."""
-    text = _URL_CREDENTIALS.sub(SECRET_TEXT, _CREDENTIAL.sub(SECRET_TEXT, text))
+    text = _URL_CREDENTIALS.sub(rf"\1{SECRET_TEXT}", _CREDENTIAL.sub(SECRET_TEXT, text))
     return _URL_QUERY.sub(rf"\1{SECRET_TEXT}", text)
 
 

@@ -18,7 +18,7 @@ from rich.text import Text
 from .terminal import Block, Styled, Table
 
 _COMMAND: Final = re.compile(r"`[^`]+`")
-_WORD: Final = re.compile(rf'(?:{_COMMAND.pattern}|"(?:[^"\\`]|\\.)*"|\S)+')
+_WORD: Final = re.compile(rf'(?:{_COMMAND.pattern}|(?<!\\)"(?:[^"\\`]|\\.)*"|\S)+')
 """Commands and quoted values count as words, because users copy them."""
 _GAP: Final = "  "
 _NARROWEST_PROSE: Final = 14

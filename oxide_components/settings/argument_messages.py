@@ -32,7 +32,7 @@ _COMMAND: Final = re.compile(
 )
 _KEYS: Final = re.compile(r"(?<=a mapping with the keys )[\w, ]+")
 _NAME: Final = re.compile(
-    rf'"(?:[^"\\\n]|\\.)*"|`[^`]* [^`]*`|(?<![\w./:-])(oxide:)?({_PATH})(?![\w/-])'
+    rf'(?<!\\)"(?:[^"\\\n]|\\.)*"|`[^` ]* [^`]*`|(?<![\w./:-])(oxide:)?({_PATH})(?![\w/-])'
 )
 """Matches a possible setting as group 2, and quoted values and commands, which must not change."""
 

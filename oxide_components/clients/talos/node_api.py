@@ -20,7 +20,7 @@ _NEEDS_REBOOT = re.compile(r"can't be applied in immediate mode|requires a reboo
 _TAG = re.compile(r"Tag:\s+(\S+)")
 _REFUSED = re.compile(r"^error applying (new )?configuration: ")
 _PUBLIC_IMAGE = re.compile(r"(ghcr\.io/siderolabs|registry\.k8s\.io)/[\w/-]+:[\w.-]+$")
-_LIKE_A_VALUE = re.compile(r'"([^"]*)"|([^\s"]*[\d/=@_][^\s"]*)')
+_LIKE_A_VALUE = re.compile(r'"([^"]*)"|(?<![^\s"])([^\s"]*[\d/=@_][^\s"]*)')
 _LOST = re.compile(
     r"Unavailable|DeadlineExceeded|Canceled|EOF|no answer within|connection (reset|closed)"
 )

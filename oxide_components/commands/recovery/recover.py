@@ -70,7 +70,7 @@ The server inputs that the Hetzner API never returns. They are left out of an im
 because they would cause a diff that replaces it.
 """
 
-_IPV4 = re.compile(r"\d+(?:\.\d+){3}")
+_IPV4 = re.compile(r"(?<!\d)\d+(?:\.\d+){3}")
 
 _SECRET = "[secret]"
 """The placeholder that a preview prints instead of a secret."""

@@ -7,6 +7,7 @@ import json
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from itertools import pairwise
 from typing import Final
 
 import yaml
@@ -25,7 +26,8 @@ Typographic quotes, for use in a regex character class. YAML treats them as ordi
 """
 
 _AROUND_VALUES: Final = re.compile(
-    rf"^[ \t{_BLANKS}]*(?:-[ \t{_BLANKS}]+)*(?:[\w./-]+:(?=[ \t{_BLANKS}]))?[ \t{_BLANKS}]*|[{_BLANKS}]+$",
+    rf"^[ \t{_BLANKS}]*(?:-[ \t{_BLANKS}]+)*(?:[\w./-]+:(?=[ \t{_BLANKS}]))?[ \t{_BLANKS}]*"
+    rf"|(?<![{_BLANKS}])[{_BLANKS}]++$",
     re.M,
 )
 """
@@ -148,11 +150,15 @@ def _flaws(text: str, node: yaml.Node) -> Iterator[tuple[str, str, str] | None]:
     elif node.tag == go_yaml.TIMESTAMP:
         yield line, "has a date where Talos expects a string", "put it in quotes"
     elif isinstance(node, yaml.ScalarNode):
-        before = text[start.index - start.column : start.index]
         if node.style == '"' and _SLASH.search(text[start.index : node.end_mark.index]):
             yield line, "has a backslash before a slash, which is not a YAML escape", "remove it"
-        if not node.style and _PART.match(node.value) and not before.strip(" -"):
+        if not node.style and _PART.match(node.value) and _begins_line(text, node):
             yield _cause(text, start.line, start.line + 1)
+
+
+def _begins_line(text: str, node: yaml.Node) -> bool:
+    start = node.start_mark
+    return not text[start.index - start.column : start.index].strip(" -")
 
 
 def doubts(text: str) -> Iterator[tuple[str, str, str]]:
@@ -222,7 +228,8 @@ def _readings(text: str) -> Iterator[str]:
         if isinstance(found := json.loads(text), dict):
             yield go_yaml.dump(found)
     text = re.sub("\r\n?", "\n", text.replace("\0", "").lstrip("\ufffd\ufeff"))
-    text = re.sub(r"^\s*```.*\n|\n\s*```\s*$", "", text)
+    text = re.sub(r"^\s*```.*\n", "", text)
+    text = re.sub(r"(?<!\s)([^\S\n]*+)\n\s*+```\s*$", r"\1", text)
     yield _dates_quoted(text)
     # Do not repair whitespace if tabs and spaces are mixed (the tab width is unknown), or if there
     # is a block scalar (its spaces are content).
@@ -243,6 +250,8 @@ def _dates_quoted(text: str) -> str:
     except go_yaml.YAMLError:
         return text
     dates = (node for node in go_yaml.nodes(documents) if node.tag == go_yaml.TIMESTAMP)
-    for start in sorted((date.start_mark.index for date in dates), reverse=True):
-        text = text[:start] + re.sub(r"^[\w:.+-]+(?: [\d:.]+)?", r"'\g<0>'", text[start:])
-    return text
+    bounds = [*sorted(date.start_mark.index for date in dates), len(text)]
+    return text[: bounds[0]] + "".join(
+        re.sub(r"^[\w:.+-]+(?: [\d:.]+)?", r"'\g<0>'", text[start:end])
+        for start, end in pairwise(bounds)
+    )

@@ -6,7 +6,8 @@ number, and a predefined reason.
 """
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from functools import cache, cached_property, partial
 from typing import Final, Self
 
 from oxide_components.errors import SECRET_TEXT, Problem, redacted, unknown_keys, without_values
@@ -71,9 +72,8 @@ class SecretPatch(PatchWithSecrets):
             value = SECRET_TEXT
         if not value.startswith("line") and (line := self._line_of(path)):
             value = f"{value} in line {line}"
-        values = go_yaml.values(self)
         reason, fix = (
-            redacted(re.sub(r'"[^"]*"', SECRET_TEXT, text), values)
+            self._redacted(re.sub(r'"[^"]*"', SECRET_TEXT, text))
             for text in (problem.reason, problem.fix)
         )
         return Problem(self.entry + checked, value, reason, fix, level=problem.level)
@@ -85,13 +85,27 @@ class SecretPatch(PatchWithSecrets):
         If the patch does not contain the whole path, return the line of the path's closest parent
         key.
         """
-        words = re.findall(r"\w+", path)
-        lines: dict[int, int] = {}
+        words = _words(path)
+        parents = (words[:length] for length in range(len(words), 0, -1))
+        return next(filter(None, map(self._lines.get, parents)), None)
+
+    @cached_property
+    def _lines(self) -> dict[tuple[str, ...], int]:
+        """The first line of each key and value, by the words of the key's path or of the value."""
+        lines: dict[tuple[str, ...], int] = {}
         for keys, node, is_key in go_yaml.scalars(self if self.has_lines else ""):
-            own = re.findall(r"\w+", " ".join(keys) if is_key else node.value)
-            if own and own == words[: len(own)]:
-                lines.setdefault(len(own), node.start_mark.line + 1)
-        return lines[max(lines)] if lines else None
+            words = _words(" ".join(keys) if is_key else node.value)
+            lines.setdefault(words, node.start_mark.line + 1)
+        return lines
+
+    @cached_property
+    def _redacted(self) -> Callable[[str], str]:
+        """A cached function, because thousands of problems can share a reason or a fix."""
+        return cache(partial(redacted, values=go_yaml.values(self)))
+
+
+def _words(text: str) -> tuple[str, ...]:
+    return tuple(re.findall(r"\w+", text)[: go_yaml.MAX_DEPTH])
 
 
 def talos_reason(message: str, patches: Sequence[str]) -> str:

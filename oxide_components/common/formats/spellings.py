@@ -38,6 +38,7 @@ _INVISIBLE: Final = dict.fromkeys(
     [0, 0xAD, *range(0x200B, 0x2010), *range(0x202A, 0x202F), 0x2060, 0xFEFF]
 )
 _QUOTES: Final = "\"'`\u2018\u2019\u201a\u201c\u201d\u201e\u00ab\u00bb"
+_MAX_QUOTE_DEPTH: Final = 10
 _PLAIN: Final = re.compile("[^\u00b2\u00b3\u00b9\u2070-\u209c]+")
 """
 Matches runs of characters that are safe to normalize with Unicode NFKC: all except superscripts and
@@ -54,9 +55,15 @@ def tidy(text: str) -> str:
     """Remove surrounding quotes, brackets and whitespace, and normalize full-width characters."""
     text = visible(_PLAIN.sub(lambda found: unicodedata.normalize("NFKC", found[0]), text))
     text = re.sub(r"^\[([^],]*)\]$", r"\1", text)
-    while len(text) > 1 and text[0] in _QUOTES and text[-1] in _QUOTES:
-        text = text[1:-1].strip()
+    for _ in range(_MAX_QUOTE_DEPTH):
+        if len(text) > 1 and text[0] in _QUOTES and text[-1] in _QUOTES:
+            text = text[1:-1].strip()
     return text
+
+
+def without_spaces_around(separator_pattern: str, text: str) -> str:
+    # A regex that begins with optional whitespace would take quadratic time.
+    return "".join(part.strip() for part in re.split(f"({separator_pattern})", text))
 
 
 def chosen(text: str, choices: Iterable[str]) -> str | None:

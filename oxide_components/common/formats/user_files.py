@@ -58,7 +58,12 @@ def whole_path(text: str) -> str:
     text = text.replace("\0", "").strip("\ufeff\u200b \t\r\n\u00a0")
     if quoted := _QUOTED.fullmatch(text):
         text = quoted[2]
-    return os.path.expanduser(os.path.expandvars(text.removeprefix("file://")))
+    return os.path.expanduser(with_variables(text.removeprefix("file://")))
+
+
+def with_variables(text: str) -> str:
+    """Expand environment variables. `expandvars` takes quadratic time if it gets the whole text."""
+    return re.sub(r"\$(\w+|\{[^{}]*\})", lambda match: os.path.expandvars(match[0]), text)
 
 
 def _decoded(file: str) -> tuple[str, bool]:

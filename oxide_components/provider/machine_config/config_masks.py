@@ -42,8 +42,10 @@ _SECRET_KEY: Final = re.compile(rf"(?i)(?!.*publickey$).*(?:{_SECRET_WORD}|usern
 _SECRET_VALUE: Final = re.compile(
     # A multi-line value, such as a script, a manifest or a PEM block.
     r"\n."
-    # An assignment to a name that suggests a secret, such as in a kernel argument.
-    rf"|(?i:(?:{_SECRET_WORD}|talos\.environment|talos\.config)[\w.\"'-]*\s*[=:]|bearer\s)"
+    # An assignment to a name that suggests a secret, such as in a kernel argument. A very long
+    # name is enough, which keeps the search linear.
+    rf"|(?i:(?:{_SECRET_WORD}|talos\.environment|talos\.config)"
+    r"(?:[\w.\"'-]{200}|[\w.\"'-]*+\s*+[=:])|bearer\s)"
     # A random-looking string. Digests and schematic IDs do not match, because they have no capital
     # letters.
     r"|(?<![\w+=-])(?=[\w+=-]*[a-z])(?=[\w+=-]*[A-Z])(?=[\w+=-]*\d)[\w+=-]{24}"

@@ -21,7 +21,7 @@ LABEL: Final = "oxide/change"
 ANY_BOOT: Final = "any"
 """Stands for the node's current boot if its ID was not known."""
 
-_KUBERNETES_TAG = re.compile(r"(kubelet|kube-[a-z-]+):v[\w.+-]+")
+_KUBERNETES_TAG = re.compile(r"(kubelet|kube-[a-z-]{1,128}):v[\w.+-]+")
 _LONGEST_VALUE: Final = 63
 
 

@@ -21,8 +21,8 @@ from .machine_config_patches import documents
 POD_ROUTES: Final = "HCLOUD_NETWORK_ROUTES_ENABLED"
 """The cloud controller's environment variable that enables a pod route for each node."""
 
-_REPOSITORY: Final = re.compile(r"https?://[^\s/]+\S*")
-_PINNED_URL: Final = re.compile(r"https?://[^\s/#]+[^\s#]*#sha256=[0-9a-f]{64}")
+_REPOSITORY: Final = re.compile(r"https?://[^\s/]\S*")
+_PINNED_URL: Final = re.compile(r"https?://[^\s/#][^\s#]*#sha256=[0-9a-f]{64}")
 _CONTROLLER: Final = ("addons.cloudController", "true")
 _SCHEDULING: Final = "cluster.allowSchedulingOnControlPlanes"
 _ADD_NODES: Final = (

@@ -6,6 +6,7 @@ until every agent is ready. The rules come from these directories of cilium/cili
 pkg/kpr/initializer, daemon/cmd, pkg/egressgateway and pkg/datapath/linux/bandwidth.
 """
 
+import fnmatch
 import re
 from collections.abc import Iterator, Mapping
 from ipaddress import IPv4Network
@@ -174,7 +175,7 @@ def doubtful_values(values: Mapping[str, Any], own: Mapping[str, Any]) -> Iterat
         )
         yield agent.problem("ipv4-native-routing-cidr", reason)
     devices = set(re.findall(r"[\w.+!-]+", agent["devices"]))
-    patterns = [re.escape(device).replace(r"\+", ".*") for device in devices]
+    patterns = [fnmatch.translate(device.replace("+", "*")) for device in devices]
     if devices and not all(re.fullmatch("|".join(patterns), link) for link in ("eth0", "eth1")):
         reason = (
             "leaves out eth0 or eth1, the interfaces of a node: services and masquerading work "

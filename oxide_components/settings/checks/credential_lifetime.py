@@ -8,7 +8,7 @@ from oxide_components.common.facts.certificates import LIFETIME_PATH, MIN_LIFETI
 from oxide_components.common.formats.paths import value_at
 from oxide_components.errors import Problem, show
 
-_PART: Final = re.compile(r"(\d+\.?\d*|\.\d+)(h|ms|m|s|[uµμ]s|ns)")
+_PART: Final = re.compile(r"((?<!\d)\d++\.?\d*+|\.\d+)(h|ms|m|s|[uµμ]s|ns)")
 _SECONDS: Final = {"h": 3600, "m": 60, "s": 1, "ms": 1e-3, "ns": 1e-9}
 
 

@@ -12,7 +12,13 @@ from ipaddress import IPv4Address, IPv4Network
 from typing import Any, Final, Literal, get_args, get_origin
 
 from oxide_components.common.formats import go_yaml
-from oxide_components.common.formats.spellings import SWITCHES, chosen, tidy, visible
+from oxide_components.common.formats.spellings import (
+    SWITCHES,
+    chosen,
+    tidy,
+    visible,
+    without_spaces_around,
+)
 from oxide_components.common.formats.user_files import whole_path
 from oxide_components.settings.schema.declaration import (
     ANY_TEXT,
@@ -120,7 +126,7 @@ def _split(text: str, entry: Setting) -> Any:
     has_no_text_form = entry.members and not hasattr(entry.type, "typed")
     if has_no_text_form or re.match(r"\s*(\[|\{|- )", text):
         return structure(text)
-    without_comments = re.sub(r"(?m)(^|\s)#.*$", "", re.sub(r"\s*/\s*", "/", tidy(text)))
+    without_comments = re.sub(r"(?m)(^|\s)#.*$", "", without_spaces_around("/", tidy(text)))
     return [one for one in re.split(_SEPARATOR, without_comments) if one]
 
 
@@ -225,7 +231,7 @@ def _integer(text: str, setting: Setting) -> int:
 
 
 def _ipv4_range(text: str, fix: str) -> IPv4Network:
-    text = re.sub(r"\s*/\s*", "/", text)
+    text = without_spaces_around("/", text)
     try:
         loose = IPv4Network(text, strict=False)
     except ValueError:

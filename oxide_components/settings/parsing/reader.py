@@ -1,6 +1,5 @@
 """Parses a stack's raw values according to the declared settings, and collects all problems."""
 
-import os
 import re
 from collections.abc import Collection, Mapping
 from dataclasses import MISSING
@@ -10,6 +9,7 @@ from oxide_components.common.formats.go_yaml import MAX_KEYS
 from oxide_components.common.formats.secret_patches import PatchWithSecrets, SecretPatch
 from oxide_components.common.formats.spellings import SWITCHES, tidy, visible
 from oxide_components.common.formats.split_keys import split_key
+from oxide_components.common.formats.user_files import with_variables
 from oxide_components.errors import (
     ONLY_NEW,
     SECRET_TEXT,
@@ -209,7 +209,7 @@ class Reader(Report):
         return patch
 
     def _check_address(self, path: str, text: str) -> None:
-        if "://" in (expanded := os.path.expandvars(text)) and expanded != text:
+        if "://" in (expanded := with_variables(text)) and expanded != text:
             self.unexpanded[path] = text
         elif _PASSWORD.match(f"{path} {text}") and self.from_stack and not self.is_secret(path):
             fix = (

@@ -23,7 +23,14 @@ from oxide_components.common.facts.kubernetes_labels import (
 from oxide_components.common.facts.naming import is_dns_label, is_dns_name
 from oxide_components.common.formats.cron import cron_schedule
 from oxide_components.common.formats.patch_text import patch_text
-from oxide_components.common.formats.spellings import CITIES, EVERY_PORT, MAX_PORT, chosen, location
+from oxide_components.common.formats.spellings import (
+    CITIES,
+    EVERY_PORT,
+    MAX_PORT,
+    chosen,
+    location,
+    without_spaces_around,
+)
 from oxide_components.common.formats.user_files import public_key
 
 from .declaration import ANY_TEXT, ANY_TYPE, NUMBER, PATH, UNIQUE, Between, Format
@@ -64,7 +71,7 @@ def _load_balancer_type(text: str) -> str | None:
     "is neither an id nor a label selector", "write one like 12345678 or os=talos,version=v1.13.9"
 )
 def _image(text: str) -> str | None:
-    text = re.sub(r"\s*(,|==?|!=)\s*", r"\1", text)
+    text = without_spaces_around(",|==?|!=", text)
     if re.fullmatch(r"[-+.0-9]*|true|false", text):
         return _matching(r"0*[1-9][0-9]{0,15}", text)
     return _matching(f"{_SELECTOR}(,{_SELECTOR})*", text)
@@ -105,7 +112,7 @@ def _ip_range(text: str) -> str | None:
     A CIDR with host bits set is returned unchanged, so that the firewall checks can reject it with
     a more specific message.
     """
-    text = re.sub(r"\s*/\s*", "/", text)
+    text = without_spaces_around("/", text)
     with suppress(ValueError):
         return str(ip_network(text))
     with suppress(ValueError):
