@@ -11,7 +11,8 @@ from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 import grpc
-from pulumi.runtime.proto import engine_pb2, engine_pb2_grpc
+from pulumi.runtime import Settings
+from pulumi.runtime.proto import engine_pb2
 
 from oxide_components.common.facts.naming import PLAN_DATA
 from oxide_components.errors import OxideError
@@ -26,9 +27,9 @@ message. Such errors are normal while a node boots. This period is at most half 
 timeout.
 """
 
-_engine: list[str] = []
+_engine: list[Any] = []
 """
-A list that holds the address of the Pulumi engine. It is empty unless this process is Oxide's
+A list that holds the client of the Pulumi engine. It is empty unless this process is Oxide's
 provider plugin.
 """
 
@@ -52,9 +53,19 @@ class WaitTimeoutError(OxideError):
     """The condition that `wait_until` was waiting for was not met before the timeout."""
 
 
+class _Connection(Settings):
+    """Keeps its attributes to itself. Those of `Settings` are shared by all instances."""
+
+    engine: Any = None
+
+    def __setattr__(self, name: str, value: object) -> None:
+        vars(self)[name] = value
+
+
 def report_to(engine: str) -> None:
     """Send all later progress and log messages to the Pulumi engine at this address."""
-    _engine[:] = [engine]
+    # Let the SDK connect, because it knows whether and how the engine authenticates its clients.
+    _engine[:] = [_Connection(project=None, stack=None, engine=engine).engine]
 
 
 def word_with(wording: Callable[[str, str | None], str]) -> None:
@@ -151,20 +162,28 @@ def _log(urn: str | None, message: str, *, ephemeral: bool, severity: Any) -> No
     message = _wording[0](message, urn)
     if _printed and _printed != [message]:
         _printed[:] = [message]
-        prefix = "warning: " if severity == engine_pb2.WARNING else ""
-        with contextlib.suppress(OSError):
-            print(f"{prefix}{message}", file=sys.stderr, flush=True)
+        _print(message, severity)
     if not _engine:
         return
     if ephemeral:
         _in_progress.add(urn)
-    with contextlib.suppress(grpc.RpcError), grpc.insecure_channel(_engine[0]) as channel:
-        engine_pb2_grpc.EngineStub(channel).Log(
+    try:
+        _engine[0].Log(
             engine_pb2.LogRequest(
                 severity=severity, message=message, urn=urn or "", ephemeral=ephemeral
             ),
             timeout=5,
         )
+    except grpc.RpcError:
+        if not ephemeral:
+            # The engine also shows a plugin's stderr.
+            _print(message, severity)
+
+
+def _print(message: str, severity: Any) -> None:
+    prefix = "warning: " if severity == engine_pb2.WARNING else ""
+    with contextlib.suppress(OSError):
+        print(f"{prefix}{message}", file=sys.stderr, flush=True)
 
 
 def wait_until(

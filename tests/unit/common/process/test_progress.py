@@ -1,10 +1,16 @@
 """The progress messages in a resource's row."""
 
 import ssl
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from unittest.mock import MagicMock
 
+import grpc
 import paramiko
 import pytest
+from google.protobuf.empty_pb2 import Empty
+from pulumi.runtime import settings
+from pulumi.runtime.proto import engine_pb2_grpc
 
 from oxide_components.clients.hetzner import rescue_system
 from oxide_components.clients.kubernetes.api import KubernetesApi
@@ -26,8 +32,7 @@ def shown(monkeypatch):
     monkeypatch.setattr("time.monotonic", lambda: clock.now)
     engine = MagicMock()
     engine.Log.side_effect = lambda request, **_: messages.append((clock.now, request.message))
-    monkeypatch.setattr(progress.engine_pb2_grpc, "EngineStub", lambda _: engine)
-    monkeypatch.setattr(progress, "_engine", ["127.0.0.1:1"])
+    monkeypatch.setattr(progress, "_engine", [engine])
     return messages
 
 
@@ -121,3 +126,55 @@ def test_the_outcome_replaces_a_progress_message_once(shown):
         progress.end_progress(urn, "done")
 
     assert [text for _, text in shown] == ["rebooting", "done"]
+
+
+TOKEN = ("test-token", "planted")
+
+
+class StrictEngine(engine_pb2_grpc.EngineServicer):
+    """Accepts only messages with a token."""
+
+    def __init__(self, address):
+        self.address = address
+        self.messages = []
+
+    def Log(self, request, context):  # noqa: N802  the wire's name
+        if TOKEN not in context.invocation_metadata():
+            context.abort(grpc.StatusCode.UNAUTHENTICATED, "no token")
+        self.messages.append(request.message)
+        return Empty()
+
+
+@pytest.fixture
+def strict_engine(monkeypatch):
+    monkeypatch.setattr(progress, "_engine", [])
+    server = grpc.server(ThreadPoolExecutor(1))
+    engine = StrictEngine(f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}")
+    engine_pb2_grpc.add_EngineServicer_to_server(engine, server)
+    server.start()
+    yield engine
+    server.stop(None).wait()
+
+
+def test_messages_are_authenticated_like_those_of_the_sdk(strict_engine, monkeypatch):
+    def authenticated_stub(channel):
+        stub = engine_pb2_grpc.EngineStub(channel)
+        stub.Log = partial(stub.Log, metadata=[TOKEN])
+        return stub
+
+    monkeypatch.setattr(settings, "engine_pb2_grpc", MagicMock(EngineStub=authenticated_stub))
+    before = settings.get_engine(), settings.get_project()
+
+    progress.report_to(strict_engine.address)
+    progress.log_warning(None, "a node is down")
+
+    assert strict_engine.messages == ["a node is down"]
+    assert (settings.get_engine(), settings.get_project()) == before
+
+
+def test_a_warning_that_the_engine_rejects_goes_to_stderr(strict_engine, capsys):
+    progress.report_to(strict_engine.address)
+    progress.log_progress(None, "waiting")
+    progress.log_warning(None, "a node is down")
+
+    assert capsys.readouterr().err == "warning: a node is down\n"
