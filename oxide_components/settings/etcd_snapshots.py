@@ -20,11 +20,13 @@ IN_STORAGE: Final = "s3://"
 LATEST: Final = "latest"
 """The last segment of an S3 URL that selects the newest snapshot in a folder."""
 
-_HETZNER: Final = re.compile(r"([a-z0-9]+)\.your-objectstorage\.com")
-"""
-Matches a Hetzner Object Storage hostname and captures its region. See
-https://docs.hetzner.com/storage/object-storage/overview
-"""
+_REGIONAL_HOSTS: Final = (
+    r"([a-z0-9]+)\.your-objectstorage\.com",
+    r"(?:.+\.)?s3(?:-fips)?(?:\.dualstack)?[.-]([a-z]{2}(?:-[a-z]+)+-[0-9]+)"
+    r"(?:\.vpce)?\.amazonaws\.com(?:\.cn)?",
+    r"s3\.([a-z0-9-]+)\.(?:scw\.cloud|io\.cloud\.ovh\.net)",
+)
+"""Each regex captures the region in a hostname of Hetzner, AWS, Scaleway or OVHcloud."""
 
 
 _MAGIC = b"\xed\xda\x0c\xed"
@@ -75,17 +77,24 @@ def bucket_of(settings: "SnapshotBucket | None", cluster_name: str = "") -> Buck
     """
     if settings is None:
         return None
-    hetzner = _HETZNER.fullmatch(urlsplit(settings.endpoint).hostname or "")
     return Bucket(
         endpoint=settings.endpoint,
         name=settings.bucket,
-        # S3 servers without regions expect us-east-1 in request signatures.
-        region=settings.region or (hetzner[1] if hetzner else "us-east-1"),
+        region=settings.region or _region_of(settings.endpoint),
         prefix=settings.prefix.strip("/") or cluster_name,
         access_key=settings.access_key,
         secret_key=settings.secret_key,
         age_public_key=settings.age_public_key or "",
     )
+
+
+def _region_of(endpoint: str) -> str:
+    host = urlsplit(endpoint).hostname or ""
+    for pattern in _REGIONAL_HOSTS:
+        if match := re.fullmatch(pattern, host):
+            return match[1]
+    # S3 servers without regions expect us-east-1 in request signatures.
+    return "us-east-1"
 
 
 def snapshot_source(text: str, bucket: "SnapshotBucket | None") -> str:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final, TypeVar
 
 from oxide_components.clients.hetzner.api import FIREWALL
+from oxide_components.commands.state.pulumi_errors import with_size_advice
 from oxide_components.commands.state.stack import PulumiCli, PulumiError
 from oxide_components.common.facts.firewall_rules import FOR_CURRENT
 from oxide_components.common.facts.naming import PLAN_DATA
@@ -97,7 +98,7 @@ def read(text: str) -> Preview:
         if text.startswith(PLAN_DATA):
             facts[urn] = json.loads(text.removeprefix(PLAN_DATA))
         elif one["severity"] == "error":
-            refusals.append(_FRAME.sub("", text))
+            refusals.append(with_size_advice(_FRAME.sub("", text)))
         else:
             said.append((urn, text))
             if one["severity"] == "warning":

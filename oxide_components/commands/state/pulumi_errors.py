@@ -41,7 +41,18 @@ def explanation(reason: str) -> str:
         return "no stack is selected; run `pulumi stack select`"
     if unknown := re.search(r"no stack named '(.*)' found", reason):
         return f"the stack {unknown[1]} does not exist; `pulumi stack ls` lists the stacks"
-    return f"Pulumi: {reason}"
+    return f"Pulumi: {with_size_advice(reason)}"
+
+
+def with_size_advice(reason: str) -> str:
+    if "fork/exec" not in reason or "argument list too long" not in reason:
+        return reason
+    return (
+        f"{reason}. The stack's settings are probably too large: Pulumi passes all of them in one "
+        "environment variable, which Linux limits to 128 KiB. Remove the largest value from the "
+        "stack file, and read it from a file in your program "
+        "(docs/project.md#passing-settings-in-code)"
+    )
 
 
 def _wrong_passphrase() -> str:

@@ -88,7 +88,8 @@ class CiliumReleaseSettings(TypedDict, total=False):
     gateway_api_manifest: str | None
     """
     Alternative source of the Gateway API CRDs, for when the official download is unreachable: the
-    path of a file, or a URL followed by `#sha256=` and the file's checksum. Default: none.
+    path of a file, or a URL followed by `#sha256=` and the file's checksum. At most 4 MiB. Default:
+    none.
     """
     metadata_access: Sequence[MetadataAccessDict] | None
     """Pods that are allowed to reach Hetzner's metadata service. Default: none."""

@@ -205,7 +205,7 @@ class CiliumDict(ChartDict, total=False):
     gateway_api_manifest: str | None
     """
     Alternative source of the Gateway API CRDs, for when the official download is unreachable: the
-    path of a file, or a URL followed by `#sha256=` and the file's checksum.
+    path of a file, or a URL followed by `#sha256=` and the file's checksum. At most 4 MiB.
     """
 
 
@@ -470,8 +470,8 @@ class SnapshotBucketDict(TypedDict, total=False):
     """Required. Name of an existing bucket."""
     region: Input[str] | None
     """
-    Region of the bucket. Default: the region in the hostname of a Hetzner endpoint, otherwise
-    `us-east-1`.
+    Region of the bucket. Default: the region in the hostname of a Hetzner, AWS, Scaleway or
+    OVHcloud endpoint, otherwise `us-east-1`.
     """
     prefix: Input[str] | None
     """Key prefix (folder) of the snapshots in the bucket. Default: `cluster_name`."""

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, BinaryIO, Final
 
 from oxide_components.clients.kubernetes.api import (
     LOOK_UP_TIMEOUT,
@@ -24,6 +24,7 @@ from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import Properties, Secret, is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, redacted, without_credentials
+from oxide_components.settings.checks.addons import MAX_MANIFEST_SIZE, oversized_manifest
 
 from .definitions import DEFINITIONS, missing_reason
 
@@ -150,7 +151,8 @@ def digest(manifest: str | None) -> str | None:
     """Return the SHA-256 of a local manifest, or None if `manifest` is a URL or not set."""
     if manifest is None or "://" in manifest:
         return None
-    return hashlib.sha256(Path(manifest).read_bytes()).hexdigest()
+    with open(manifest, "rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest()
 
 
 def definitions(version: str, manifest: str | None, urn: str | None) -> list[dict[str, Any]]:
@@ -168,7 +170,8 @@ def definitions(version: str, manifest: str | None, urn: str | None) -> list[dic
         texts = [_download(address, checksum, urn)]
     else:
         try:
-            texts = [Path(manifest).read_bytes()]
+            with open(manifest, "rb") as file:
+                texts = [_limited_content(file, manifest)]
         except OSError as error:
             raise OxideError(f"{manifest} cannot be read: {error.strerror}") from None
     try:
@@ -213,7 +216,7 @@ def _download(address: str, checksum: str, urn: str | None) -> bytes:
     try:
         # The settings only allow http and https URLs.
         with urllib.request.urlopen(address, timeout=60) as answer:  # noqa: S310
-            text: bytes = answer.read()
+            text = _limited_content(answer, address)
     except (OSError, http.client.HTTPException) as error:
         reason = redacted(str(getattr(error, "reason", None) or error), [address])
         raise OxideError(
@@ -222,8 +225,9 @@ def _download(address: str, checksum: str, urn: str | None) -> bytes:
         ) from None
     if hashlib.sha256(text).hexdigest() != checksum:
         raise OxideError(
-            f"{_shown(address)} is not the file that was pinned: its SHA-256 differs; set "
-            "cilium.gatewayApiManifest to a file that you trust"
+            f"{_shown(address)} is not the file that was pinned: its SHA-256 differs. If the "
+            "download was cut off, try again; otherwise set cilium.gatewayApiManifest to a file "
+            "that you trust"
         )
     with suppress(OSError):
         # Create a new file: an existing one could be a symlink that another user has put there.
@@ -231,6 +235,13 @@ def _download(address: str, checksum: str, urn: str | None) -> bytes:
         with kept.open("xb") as file:
             file.write(text)
     return text
+
+
+def _limited_content(stream: BinaryIO, source: str) -> bytes:
+    content = stream.read(MAX_MANIFEST_SIZE + 1)
+    if len(content) > MAX_MANIFEST_SIZE:
+        raise OxideError(oversized_manifest(_shown(source)).text())
+    return content
 
 
 def _shown(source: str | None) -> str:

@@ -168,7 +168,7 @@ class CiliumSettings(CiliumModes, Chart):
     gateway_api_manifest: Path | None = None
     """
     Alternative source of the Gateway API CRDs, for when the official download is unreachable: the
-    path of a file, or a URL followed by `#sha256=` and the file's checksum.
+    path of a file, or a URL followed by `#sha256=` and the file's checksum. At most 4 MiB.
     """
 
 

@@ -59,8 +59,8 @@ class SnapshotBucket(SettingsGroup):
     """Required. Name of an existing bucket."""
     region: Annotated[str, INPUT] = ""
     """
-    Region of the bucket. Default: the region in the hostname of a Hetzner endpoint, otherwise
-    `us-east-1`.
+    Region of the bucket. Default: the region in the hostname of a Hetzner, AWS, Scaleway or
+    OVHcloud endpoint, otherwise `us-east-1`.
     """
     prefix: Annotated[str, INPUT] = ""
     """Key prefix (folder) of the snapshots in the bucket. Default: `clusterName`."""

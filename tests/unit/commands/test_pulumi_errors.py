@@ -1,9 +1,11 @@
 """Why Pulumi cannot open a stack. tests/lab/test_stack_access.py has the real CLI."""
 
+import json
 import sys
 
 import pytest
 
+from oxide_components.commands.plan import preview
 from oxide_components.commands.state.pulumi_errors import explanation, reason_in
 
 
@@ -25,3 +27,14 @@ def test_another_directory_gets_the_way_to_the_project(tmp_path, monkeypatch, is
     monkeypatch.setattr(sys, "prefix", str(project / ".venv"))
 
     assert ("`cd 'my prod'`" in explanation("no Pulumi.yaml project file found")) == is_project
+
+
+def test_settings_that_are_too_large_to_start_a_process_are_explained():
+    error = "problem executing program: fork/exec /prod/.venv/bin/python: argument list too long"
+    output = json.dumps({"diagnostics": [{"severity": "error", "message": f"error: {error}"}]})
+
+    for message in (explanation(error), preview.read(output).refusals[0]):
+        assert error in message
+        assert "128 KiB" in message
+        assert "read it from a file" in message
+    assert "128 KiB" not in explanation("fork/exec python: no such file or directory")

@@ -10,10 +10,11 @@ from pulumi.output import Unknown
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.common.facts.versions import CILIUM_GATEWAY_API, CILIUM_KUBERNETES
-from oxide_components.errors import OxideError
+from oxide_components.errors import ConfigError, OxideError
 from oxide_components.provider.addons import gateway_api
 from oxide_components.provider.addons.gateway_api import GatewayApiLifeCycle, definitions
 from oxide_components.provider.addons.random_secrets import IpsecKeyLifeCycle, key_text
+from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support.by_text import ByText
 from tests.support.certificates import kubeconfig
 
@@ -64,6 +65,23 @@ def test_another_file_than_the_pinned_one_is_rejected(tmp_path: Path) -> None:
     assert definitions("v1.4.1", f"{file.as_uri()}#sha256={checksum}", None)
     with pytest.raises(OxideError, match="is not the file that was pinned"):
         definitions("v1.4.1", f"{file.as_uri()}#sha256={'0' * 64}", None)
+
+
+def test_a_manifest_is_limited_to_four_mib(tmp_path: Path) -> None:
+    file = tmp_path / "crds.yaml"
+    settings = {"cilium": json.dumps({"gatewayApi": True, "gatewayApiManifest": str(file)})}
+    file.write_text(DEFINITION.ljust(4 * 2**20))
+    ClusterConfig.parse(settings)
+    assert definitions("v1.4.1", str(file), None)
+
+    file.write_text(DEFINITION.ljust(4 * 2**20 + 1))
+
+    refusal = "gatewayApiManifest: .* is larger than 4 MiB; use a file"
+    with pytest.raises(ConfigError, match=refusal):
+        ClusterConfig.parse(settings)
+    for source in (str(file), f"{file.as_uri()}#sha256={gateway_api.digest(str(file))}"):
+        with pytest.raises(OxideError, match=refusal):
+            definitions("v1.4.1", source, None)
 
 
 def _refusals(olds: dict[str, Any], news: dict[str, Any]) -> list[str]:
