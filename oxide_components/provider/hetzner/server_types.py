@@ -190,7 +190,7 @@ def try_types(props: ServerTypesProps, *, must_deliver: bool) -> dict[PlannedNod
     """
     Return for each node the first of its types that Hetzner does not refuse.
 
-    With `must_deliver`, raise NoTrialServerError unless each node gets a trial server. Otherwise
+    With `must_deliver`, raise NoTrialServerError if a node is unlikely to get a server. Otherwise
     the last type is not tried, and the order of the real server reports any failure.
     """
     _delete_trial_servers(props)
@@ -247,11 +247,13 @@ class _Trial:
             except APIException as error:
                 if error.code != LIMIT_EXCEEDED:
                     raise
-                if self._must_deliver:
+                # Where no order is possible, the list is the only hint.
+                is_listed = self._catalogue.is_available(server_type, node.location)
+                if self._must_deliver and not is_listed:
                     raise NoTrialServerError(
                         node,
-                        f"Checking the stock of {server_type} takes one more server than the "
-                        f"project's limits allow: {error}",
+                        f"Hetzner lists {server_type} as unavailable, and checking that takes one "
+                        f"more server than the project's limits allow: {error}",
                     ) from None
         return orders
 

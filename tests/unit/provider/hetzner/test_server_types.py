@@ -179,6 +179,7 @@ def test_a_replacement_needs_a_trial_server_of_a_type_that_the_node_may_get(
     hetzner: Hetzner, monkeypatch: pytest.MonkeyPatch, fault: dict[str, Any], reason: str
 ) -> None:
     hetzner.add_node(1, "cx33")
+    hetzner.plan({"kind": "listed_unavailable"})
     hetzner.plan({**fault, "count": 0})
 
     error = _replacing(monkeypatch, "--replace=**")["error"]
@@ -188,3 +189,12 @@ def test_a_replacement_needs_a_trial_server_of_a_type_that_the_node_may_get(
     assert hetzner.names() == ["demo-worker-1"]
     monkeypatch.setenv("OXIDE_IGNORE_STOCK", "true")
     assert "error" not in _replacing(monkeypatch, "--replace=**")
+
+
+def test_a_project_at_its_limit_can_replace_a_server_of_a_type_that_is_listed_as_available(
+    hetzner: Hetzner, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    hetzner.add_node(1, "cx33")
+    hetzner.plan({"kind": "limit", "servers": 1})
+
+    assert _replacing(monkeypatch, "--replace=**") == {"chosen": {"1": "cx33"}}
