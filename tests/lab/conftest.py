@@ -5,15 +5,18 @@ Fixtures for a lab, separate from the user's, with real Pulumi and Kubernetes an
 import os
 import shutil
 from collections.abc import Callable, Iterator
+from pathlib import Path
 
 import pytest
 from hcloud import Client
 
 from lab import api
 from lab.instance import Lab, running
+from tests.support import ROOT
 from tests.support.vault import vault
 
 from .hetzner_project import emptied
+from .packages import copied_package, git_repository, git_server
 from .stacks import Stack, make_stack
 from .talos_support import eventually
 
@@ -53,6 +56,26 @@ def new_stack(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Callable[..
         return make_stack(lab, tmp_path_factory.mktemp(f"project-{name}"), name, **settings)
 
     return make
+
+
+@pytest.fixture(scope="module")
+def uv_on_path(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    tools = tmp_path_factory.mktemp("tools")
+    for name in ("uv", "uvx"):
+        (tools / name).symlink_to(ROOT / ".venv" / "bin" / name)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PATH", str(tools), prepend=":")
+        patch.setenv("UV_CACHE_DIR", str(tmp_path_factory.getbasetemp() / "uv-cache"))
+        yield
+
+
+@pytest.fixture(scope="module")
+def repository(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Path, str]]:
+    """A repository of Oxide, and its URL on this machine."""
+    served = tmp_path_factory.mktemp("served")
+    source = git_repository(copied_package(served / "oxide"))
+    with git_server(source) as url:
+        yield source, url
 
 
 def _claim(name: str, tmp_path_factory: pytest.TempPathFactory) -> None:

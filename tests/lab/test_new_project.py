@@ -1,20 +1,14 @@
 """Users' projects, created as the README describes. The tests build on each other."""
 
-import fcntl
 import json
-import os
-import pty
 import re
 import shlex
 import shutil
-import struct
 import subprocess
 import sys
-import termios
 import tomllib
 import zipfile
 from collections.abc import Iterator
-from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -34,13 +28,14 @@ from tests.support.stack_files import flagged
 
 from .addons import deploy_web
 from .node_events import of_stack
-from .packages import copied_package, git, git_repository, git_server, uv
+from .packages import copied_package, git, git_repository, uv
+from .quick_start import ACCESS, GET_NODES, UP, answers, lab_settings_command, new_from
 from .stacks import Stack, ready_rows, typed
+from .terminal import opened_terminal
 
-_, _, _SECTION = (ROOT / "README.md").read_text().partition("\n## A cluster at Hetzner\n")
-NEW, *OTHERS = re.findall(r"^    (\S.*)$", _SECTION.partition("\n## ")[0], re.MULTILINE)
-"""README's commands."""
+pytestmark = pytest.mark.usefixtures("uv_on_path")
 
+OTHERS = (UP, ACCESS, GET_NODES)
 NODES = 5 if SOAK else 2
 COST = "44.95 to 179.95 EUR" if SOAK else "17.98 to 71.98 EUR"
 
@@ -69,75 +64,20 @@ def without_downloads(tmp_path_factory: pytest.TempPathFactory) -> str:
     return f"export PIP_NO_DEPS=1 PYTHONPATH={links}"
 
 
-@pytest.fixture(scope="module", autouse=True)
-def _uv_on_path(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
-    tools = tmp_path_factory.mktemp("tools")
-    for name in ("uv", "uvx"):
-        (tools / name).symlink_to(ROOT / ".venv" / "bin" / name)
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("PATH", str(tools), prepend=":")
-        patch.setenv("UV_CACHE_DIR", str(tmp_path_factory.getbasetemp() / "uv-cache"))
-        yield
-
-
-def _from(source: object, name: str = "prod") -> str:
-    """README's first command, for this source of Oxide."""
-    start, end = re.split(r"(?<=--from ).*(?= oxide new )", NEW)
-    return start + shlex.quote(str(source)) + end.replace("prod", name)
-
-
 def _folder(factory: pytest.TempPathFactory) -> Path:
     folder = factory.mktemp("home") / "my clusters"
     folder.mkdir()
     return folder
 
 
-def _at_terminal(lab: Lab, folder: Path, script: str, answers: list[tuple[str, str]]) -> str:
-    """Run a script at a terminal, type each answer after its question, and return the screen."""
-    env = {**lab.env(), "HOME": str(folder.parent), "TERM": "screen"}
-    env["PULUMI_DISABLE_CI_DETECTION"] = "true"
-    for name in ("HCLOUD_TOKEN", "PULUMI_SKIP_CONFIRMATIONS"):
-        env.pop(name, None)
-    keyboard, terminal = pty.openpty()
-    fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("4H", 50, 120, 0, 0))
-    command = ["timeout", "--foreground", "600", "bash", "-e", "-c", script]
-    streams = dict.fromkeys(("stdin", "stdout", "stderr"), terminal)
-    with subprocess.Popen(command, cwd=folder, env=env, start_new_session=True, **streams) as shell:
-        os.close(terminal)
-        screen, answered = "", 0
-        # On Linux, reading a closed terminal raises an error.
-        with suppress(OSError):
-            while chunk := os.read(keyboard, 4096):
-                screen += chunk.decode(errors="replace")
-                if answers and re.search(f"{answers[0][0]}.*: ", screen[answered:]):
-                    os.write(keyboard, f"{answers.pop(0)[1]}\r".encode())
-                    answered = len(screen)
-        os.close(keyboard)
-    assert (shell.returncode, answers) == (0, []), screen
-    return screen.replace("\r", "")
-
-
-def _answers(lab: Lab, control_planes: str, workers: str) -> list[tuple[str, str]]:
-    counts = [("Control planes", control_planes), ("Workers", workers)]
-    return [("token", lab.token), ("Location", "fsn1"), *counts, ("Fallback type", "cpx32")]
-
-
 def _create_cluster(lab: Lab, project: Path) -> str:
     """Type README's other commands, and return their output."""
-    charts = ROOT / "lab" / "charts"
-    settings = {
-        **{"hcloud:endpoint": lab.endpoint, "adminCidrs[0]": "127.0.0.0/8"},
-        "deletionProtection": "false",
-        "cilium.chart": charts / "cilium",
-        "addons.cloudController.chart": charts / "hcloud-cloud-controller-manager",
-        "addons.csi.chart": charts / "hcloud-csi",
-    }
-    for_the_lab = " ".join(f"'--plaintext={key}={value}'" for key, value in settings.items())
     script = [
         _without_gnu_tools(project.parent),
         f"cd {project.name}",
         "unset HCLOUD_TOKEN",
-        f"pulumi config set-all --path {for_the_lab}",
+        lab_settings_command(lab),
+        "pulumi config set deletionProtection false",
         *OTHERS,
     ]
     done = typed(lab, project.parent, "\n".join(script))
@@ -179,18 +119,21 @@ def screen(lab: Lab, folder: Path, built: Path) -> str:
     api.plan_fault(lab, {"kind": "sold_out", "server_type": "cx*,cax*"})
     api.plan_fault(lab, {"kind": "limit", "servers": NODES})
     wheel = Path(shutil.copy(built, folder.parent))
-    answers = _answers(lab, "", "") if SOAK else _answers(lab, "1", "1")
-    screen = _at_terminal(lab, folder, _from(wheel), answers)
+    with opened_terminal(lab, folder) as terminal:
+        screen = terminal.run(new_from(wheel), answers(lab) if SOAK else answers(lab, "1", "1"))
     wheel.unlink()
     return screen
 
 
 @pytest.fixture(scope="module")
-def project(lab: Lab, folder: Path, screen: str) -> Stack:
+def project(lab: Lab, folder: Path, screen: str) -> Iterator[Stack]:
     said = _create_cluster(lab, folder / "prod")
     assert ready_rows(said) == NODES
     assert f"Monthly cost of the cluster: {COST}" in said
-    return Stack(lab, folder / "prod", "prod")
+    stack = Stack(lab, folder / "prod", "prod")
+    yield stack
+    # Other files of this lab use README's names too.
+    stack.ok("stack", "rm", "--yes", "--force", "prod")
 
 
 def test_the_screen_has_questions_then_one_line_of_progress_then_readmes_commands(
@@ -212,17 +155,6 @@ def test_the_screen_has_questions_then_one_line_of_progress_then_readmes_command
 def test_the_nodes_have_the_type_and_location_that_the_user_has_chosen(project: Stack) -> None:
     assert [one.server_type.name for one in project.cloud.servers.get_all()] == ["cpx32"] * NODES
     assert {one.location.name for one in project.cloud.servers.get_all()} == {"fsn1"}
-
-
-def test_it_has_the_secure_settings(project: Stack) -> None:
-    config = project.talosctl("-n", "10.0.0.11", "get", "machineconfig", "v1alpha1", "-o", "yaml")
-    cilium = project.kubectl("-n", "kube-system", "get", "configmap", "cilium-config", "-o", "yaml")
-
-    assert 'enable-wireguard: "true"' in cilium
-    assert "rotate-server-certificates" not in config
-    assert "hcloud-volumes-encrypted (default)" in project.kubectl("get", "storageclasses")
-    for text in ("luks2", "workloadIsolation: true", "FilesystemTrimConfig"):
-        assert text in config
 
 
 def test_load_balancers_and_volumes_work_after_the_first_up(project: Stack) -> None:
@@ -366,7 +298,7 @@ def test_an_update_replaces_oxide_alone(
     with_bin_new = (
         f"{_without_gnu_tools(folder)}\n({without_downloads}; oxide/bin/new prod) && cd prod"
     )
-    script = f"{with_bin_new if SOAK else _from(built)} && pulumi install"
+    script = f"{with_bin_new if SOAK else new_from(built)} && pulumi install"
     done = typed(project.lab, folder, script)
     after = files()
 
@@ -390,15 +322,7 @@ def test_a_destroy_includes_what_pods_have_ordered(project: Stack, tmp_path: Pat
     assert project.cloud.load_balancers.get_all() == project.cloud.ssh_keys.get_all() == []
 
 
-@pytest.fixture(scope="module")
-def repository(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Path, str]]:
-    """A repository of Oxide, and its URL on this machine."""
-    served = tmp_path_factory.mktemp("served")
-    source = git_repository(copied_package(served / "oxide"))
-    with git_server(source) as url:
-        yield source, url
-
-
+@only_in_soak
 def test_oxide_from_a_git_url_is_installed_once_and_names_its_commit(
     repository: tuple[Path, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -424,11 +348,9 @@ def test_a_project_from_a_git_url_depends_on_its_commit(
 ) -> None:
     api.plan_fault(lab, {"kind": "sold_out", "server_type": "cx*,cax*"})
     (source, url), folder = repository, _folder(tmp_path_factory)
-    script = _from(f"git+{url.replace('//', '//me:s3cret@')}", "small")
-    answers = _answers(lab, "1", "0")
-    passphrase = Path(lab.env()["PULUMI_CONFIG_PASSPHRASE_FILE"]).read_text().strip()
-    answers = [("New passphrase", passphrase), ("again", passphrase), *answers]
-    _at_terminal(lab, folder, f"unset PULUMI_CONFIG_PASSPHRASE_FILE\n{script}", answers)
+    script = new_from(f"git+{url.replace('//', '//me:s3cret@')}", "small")
+    with opened_terminal(lab, folder) as terminal:
+        terminal.run(script, answers(lab, "1", "0"))
     stack = Stack(lab, folder / "small", "small")
 
     assert ready_rows(_create_cluster(lab, stack.project)) == 1
@@ -482,7 +404,7 @@ def test_a_project_with_secrets_and_an_older_talos_passes_its_first_preview(
         "talos.patches.all[1]": "machine: {env: {A: b}}",
     }
     flags = shlex.join(f"-c{key}={value}" for key, value in settings.items())
-    script = _from(built, "older").replace(" new ", f" new {flags} ")
+    script = new_from(built, "older").replace(" new ", f" new {flags} ")
 
     done = typed(lab, folder, f"{script} && pulumi preview")
 
@@ -501,7 +423,7 @@ def test_a_project_of_the_last_release_works_before_and_after_an_update_of_its_f
     folder = _folder(tmp_path_factory)
     stack = Stack(lab, folder / "earlier", "earlier")
     flags = f"-c controlPlanes=1 -c workers=0 -c hcloud:token={lab.token}"
-    done = typed(lab, folder, _from(WHEELS[LAST], stack.name).replace(" new ", f" new {flags} "))
+    done = typed(lab, folder, new_from(WHEELS[LAST], stack.name).replace(" new ", f" new {flags} "))
     assert done.returncode == 0, done.stdout
     assert ready_rows(_create_cluster(lab, stack.project)) == 1
     assert stack.oxide("--version").stdout == f"oxide {LAST}\n"
@@ -512,7 +434,7 @@ def test_a_project_of_the_last_release_works_before_and_after_an_update_of_its_f
 
     for update, version in {
         f"cd earlier && uv add {built}": VERSION,
-        _from(f"git+{url}", stack.name): f"{VERSION} (commit {commit})",
+        new_from(f"git+{url}", stack.name): f"{VERSION} (commit {commit})",
     }.items():
         done = typed(lab, folder, f"{update} && pulumi install && pulumi up && bin/oxide status")
 

@@ -1,0 +1,46 @@
+"""README's commands for a cluster at Hetzner, and what they need in the lab."""
+
+import re
+import shlex
+
+from lab.instance import Lab
+from tests.support import ROOT
+
+
+def commands_under(heading: str, page: str) -> list[str]:
+    section = (ROOT / page).read_text().partition(f"\n## {heading}\n")[2]
+    return re.findall(r"(?m)^    (\S.*)$", section.partition("\n#")[0])
+
+
+NEW, UP, ACCESS, GET_NODES = commands_under("A cluster at Hetzner", "README.md")
+
+
+def new_from(source: object, name: str = "prod") -> str:
+    """README's first command, for this source of Oxide."""
+    start, end = re.split(r"(?<=--from ).*(?= oxide new )", NEW)
+    return start + shlex.quote(str(source)) + end.replace("prod", name)
+
+
+def answers(lab: Lab, control_planes: str = "", workers: str = "") -> dict[str, str]:
+    """The answers to `oxide new`, by the pattern of each question."""
+    return {
+        "Hetzner API token.*: ": lab.token,
+        r"Location.*\): ": "fsn1",
+        r"Control planes.*\): ": control_planes,
+        r"Workers.*\): ": workers,
+        r"Fallback type.*\): ": "cpx32",
+    }
+
+
+def lab_settings_command(lab: Lab) -> str:
+    """The command that replaces Hetzner, the chart repositories and the lookup of the own IP."""
+    charts = ROOT / "lab" / "charts"
+    settings = {
+        "hcloud:endpoint": lab.endpoint,
+        "adminCidrs[0]": "127.0.0.0/8",
+        "cilium.chart": charts / "cilium",
+        "addons.cloudController.chart": charts / "hcloud-cloud-controller-manager",
+        "addons.csi.chart": charts / "hcloud-csi",
+    }
+    flags = (f"--plaintext={key}={value}" for key, value in settings.items())
+    return shlex.join(["pulumi", "config", "set-all", "--path", *flags])
