@@ -8,6 +8,7 @@ from hcloud.networks import NetworkRoute
 from lab import vpn
 from lab.instance import Lab
 from tests.support.hetzner_steps import finish
+from tests.support.soak import only_in_soak
 
 from .nat_gateway import nat_gateway, own_network, up_with_gateway
 from .node_events import of_stack
@@ -63,6 +64,7 @@ def test_a_private_cluster_lives_behind_a_bastion(
     assert stack.cloud_objects() == {}
 
 
+@only_in_soak
 def test_nodes_without_a_way_to_the_internet_pull_no_images(
     new_stack: Callable[..., Stack],
 ) -> None:

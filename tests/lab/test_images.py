@@ -8,6 +8,8 @@ from collections.abc import Callable
 
 import pytest
 
+from tests.support.soak import only_in_soak
+
 from .ended_runs import UP, killed
 from .stacks import TRACEBACK, Stack
 
@@ -54,6 +56,7 @@ def test_an_image_that_is_unavailable_is_one_error_and_leaves_no_server(stack: S
     assert (_helpers(stack), _snapshots(stack)) == ([], {})
 
 
+@only_in_soak
 def test_destroy_removes_what_a_killed_run_has_left(stack: Stack) -> None:
     killed(stack, UP, lambda stack: bool(_helpers(stack)))
     stack.helpers_left(10)

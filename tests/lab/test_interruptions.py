@@ -15,6 +15,7 @@ import pytest
 
 from lab import orphans
 from tests.support.documented_commands import documented
+from tests.support.soak import only_in_soak
 
 from .cilium_agents import agent_config
 from .ended_runs import UP, killed
@@ -102,6 +103,7 @@ def test_a_refresh_does_not_take_a_pending_release_for_applied(halt: Stack) -> N
     assert _release(halt)["revision"] == release["revision"]
 
 
+@only_in_soak
 def test_the_firewall_can_be_updated_alone_while_the_settings_add_resources(halt: Stack) -> None:
     """The CI recipe does this first, with any commit."""
     settings = halt.project / f"Pulumi.{halt.name}.yaml"

@@ -14,7 +14,7 @@ import pytest
 from hcloud.load_balancers import BoundLoadBalancer
 
 from lab import api
-from tests.support.soak import SOAK
+from tests.support.soak import SOAK, only_in_soak
 
 from .ended_runs import UP, killed
 from .killed_engines import Point, assert_whole, grow_and_shrink
@@ -98,6 +98,7 @@ def test_parts_that_killed_runs_have_made_are_adopted(parts: Stack) -> None:
     assert len(balancer.services or []) == len(balancer.targets or []) == 1
 
 
+@only_in_soak
 def test_growing_and_shrinking_that_were_killed_are_finished(parts: Stack) -> None:
     grow_and_shrink(parts, Point(moment=9, delay=0.2), Point(moment=2, delay=0.6))
 

@@ -165,6 +165,7 @@ def test_oxide_config_masks_the_secrets_of_a_yaml_program(in_yaml: Stack, clone:
     assert PLANTED not in config
 
 
+@only_in_soak
 def test_the_preview_names_the_alias_of_a_renamed_pool(in_yaml: Stack) -> None:
     file = in_yaml.project / "Pulumi.yaml"
     text = file.read_text()

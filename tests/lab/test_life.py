@@ -9,6 +9,7 @@ import gzip
 import json
 import re
 from typing import Any
+from urllib.parse import urlsplit
 
 import pyrage
 import pytest
@@ -16,8 +17,12 @@ import yaml
 
 from lab.instance import Lab
 from lab.program import copy_program
+from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.kubeconfig import credentials
 from oxide_components.clients.kubernetes.objects import CORDONED
+from oxide_components.clients.talos.node_api import TalosNode
+from oxide_components.clients.talos.talosctl import Talosctl
+from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.common.facts.versions import (
     DEFAULT_CILIUM_VERSION,
     DEFAULT_KUBERNETES_VERSION,
@@ -25,6 +30,7 @@ from oxide_components.common.facts.versions import (
 )
 from oxide_components.engine.compression import PACKED
 from oxide_components.engine.shared_credentials import CREDENTIALS
+from oxide_components.provider.nodes.reaching import issued_kubeconfig
 from tests.support import ROOT, recipes, vault
 from tests.support.documented_commands import position, runnable
 
@@ -133,6 +139,21 @@ def test_every_context_of_the_kubeconfig_works(life: Stack) -> None:
     assert contexts == ["admin@prod", "admin@prod-cp-1", "admin@prod-cp-2", "admin@prod-cp-3"]
     for context in contexts:
         assert life.kubectl("--context", context, "get", "--raw", "/readyz") == "ok"
+
+
+def test_the_api_accepts_the_kubeconfig_that_a_repair_issues_from_the_machine_config(
+    life: Stack, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PATH", life.env["PATH"])
+    outputs = life.outputs()
+    address = urlsplit(outputs["endpoint"]).hostname
+    endpoints = [Endpoint(name=NODES[0], private_address="10.0.0.11", public_address=address)]
+    with Talosctl(outputs["talosconfig"]) as talosctl:
+        config = TalosNode(talosctl, NODES[0], "10.0.0.11", endpoints).config()
+
+    kubeconfig = issued_kubeconfig(config, endpoints, life.name)
+
+    assert [node.name for node in KubernetesApi(kubeconfig).list_nodes()] == NODES
 
 
 def test_outputs_name_every_node(life: Stack) -> None:

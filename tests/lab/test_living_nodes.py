@@ -14,6 +14,7 @@ import pytest
 from lab.api import clear_faults, plan_fault
 from oxide_components.common.formats import go_yaml
 from tests.support.planted_patches import PLANTED, STORED_AS_SECRET, WITHOUT_REBOOT
+from tests.support.soak import only_in_soak
 
 from . import node_events
 from .availability import run_application, watched
@@ -178,6 +179,7 @@ def test_a_failing_node_stops_the_roll_out_and_the_next_run_resumes_there(live: 
     assert _applied(live, before) == ["live-worker-2", "live-worker-3", "live-extra-1"]
 
 
+@only_in_soak
 def test_reverting_a_setting_that_broke_a_node_repairs_the_node(live: Stack) -> None:
     live.set("rollout.nodeTimeout", "40")
     live.set(
@@ -200,6 +202,7 @@ def test_reverting_a_setting_that_broke_a_node_repairs_the_node(live: Stack) -> 
     assert _applied(live, before) == ["live-cp-1"]
 
 
+@only_in_soak
 def test_a_dead_node_that_is_skipped_does_not_hold_up_the_others(live: Stack) -> None:
     dead = live.cloud.servers.get_by_name("live-worker-3")
     assert dead is not None
@@ -219,6 +222,7 @@ def test_a_dead_node_that_is_skipped_does_not_hold_up_the_others(live: Stack) ->
     assert _applied(live, before) == ["live-worker-3"]
 
 
+@only_in_soak
 def test_type_and_talos_change_with_one_drain_and_one_restart_of_each_node(live: Stack) -> None:
     ids = {server.name: server.id for server in live.cloud.servers.get_all()}
     live.set("workerPools[0].serverType", "cpx32")

@@ -32,7 +32,7 @@ def test_no_node_is_restarted_powered_off_or_deleted(new_stack: Callable[..., St
     file = stack.project / "Pulumi.locked.yaml"
     settings, servers, before = file.read_text(), _servers(stack), node_events.last_order(stack.lab)
 
-    for change in (TYPE, VERSION, PATCH, COUNT) if SOAK else ({**TYPE, **VERSION, **PATCH}, COUNT):
+    for change in (TYPE, VERSION, PATCH, COUNT) if SOAK else [{**TYPE, **VERSION, **PATCH}]:
         stack.set_all(change)
         run = stack.run("up", "--yes", "--skip-preview")
         file.write_text(settings)

@@ -13,6 +13,7 @@ from collections.abc import Callable
 import pytest
 
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
+from tests.support.soak import only_in_soak
 
 from .availability import SPARE_POOL, disruption_budget, run_application, watched
 from .ended_runs import interrupt
@@ -146,6 +147,7 @@ def _refuse(down: Stack, *texts: str) -> None:
     assert down.agreed() == NODES
 
 
+@only_in_soak
 def test_a_protected_address_is_named_before_its_control_plane_is_touched(down: Stack) -> None:
     address = down.cloud.primary_ips.get_by_name("down-cp-3-ipv4")
     assert address is not None

@@ -25,6 +25,7 @@ from lab.program import copy_program
 from oxide_components.commands.findings.cluster import _restoring
 from oxide_components.commands.survey.workloads import Component
 from tests.support.hetzner_steps import new_server
+from tests.support.soak import only_in_soak
 
 from .availability import NAME, run_application
 from .killed_engines import server_ids
@@ -298,6 +299,7 @@ def test_a_dead_server_is_named_with_the_next_step(hands: Stack) -> None:
 
 
 @pytest.mark.usefixtures("untouched")
+@only_in_soak
 def test_servers_that_a_user_took_out_of_the_state_are_adopted(hands: Stack) -> None:
     for node in ("worker-1", "cp-1"):
         urn = hands.server_urn(f"{hands.name}-{node}")
@@ -394,6 +396,7 @@ def test_what_people_take_away_of_oxides_own_comes_back(hands: Stack) -> None:
     assert hands.agreed() == NODES
 
 
+@only_in_soak
 def test_another_architecture_is_rejected_in_the_preview_and_reverted(hands: Stack) -> None:
     before = last_order(hands.lab)
     for key, fix in (

@@ -9,6 +9,7 @@ import pytest
 
 from lab import paths
 from lab.rehearsal.run import REFUSED
+from tests.support.soak import only_in_soak
 
 from . import node_events
 from .availability import run_application
@@ -59,6 +60,7 @@ def test_the_rehearsal_names_the_pod_at_which_the_upgrade_ends(real: Stack, kind
     assert held, done.stdout
 
 
+@only_in_soak
 def test_the_upgrade_ends_there(real: Stack) -> None:
     before = node_events.last_order(real.lab)
     run = real.run("up", "--yes", "--skip-preview")

@@ -14,7 +14,7 @@ import pytest
 from lab.instance import Lab
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
 from tests.support.released import LAST, VERSIONS
-from tests.support.soak import SOAK
+from tests.support.soak import SOAK, only_in_soak
 
 from .node_events import last_order, of_stack
 from .released_state import WITH_OLD_FLAG, released_stack, untouched_nodes, use_checkout
@@ -40,6 +40,7 @@ def test_a_newer_oxide_touches_no_node_and_destroys_the_cluster(
     assert stack.cloud_objects() == {}
 
 
+@only_in_soak
 def test_a_pause_repairs_the_controller_manager_that_an_upgrade_has_stopped(
     lab: Lab, tmp_path: Path
 ) -> None:

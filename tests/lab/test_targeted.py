@@ -15,6 +15,7 @@ from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.common.facts.firewall_rules import OPEN_FIREWALL
 from oxide_components.common.facts.naming import KUBERNETES_OBJECTS
 from tests.support import ROOT
+from tests.support.soak import SOAK
 
 from .packages import git
 from .stacks import TRACEBACK, Stack
@@ -125,7 +126,7 @@ def test_the_preview_of_recover_finds_the_new_objects(
     assert {"aim-cp-2-ipv4", "aim-api"} <= {one["inputs"].get("name") for one in unmade}
 
 
-@pytest.mark.parametrize("command", DESTROYS)
+@pytest.mark.parametrize("command", DESTROYS if SOAK else DESTROYS[:1])
 def test_a_destroy_keeps_the_excluded_resource(stack: Stack, command: str) -> None:
     if not stack.cloud_objects():
         stack.unset("workerPools")

@@ -28,6 +28,7 @@ from tests.support.object_storage import (
     ObjectStorage,
     object_storage,
 )
+from tests.support.soak import only_in_soak
 
 from . import node_events
 from .availability import SPARE_POOL, run_application, watched
@@ -237,6 +238,7 @@ def test_an_image_that_is_not_found_leaves_the_node_as_it_was(up: Stack) -> None
     assert cordoned(up) == []
 
 
+@only_in_soak
 def test_a_system_that_falls_back_leaves_the_node_in_service(up: Stack) -> None:
     clear_faults(up.lab)
     plan_fault(up.lab, {"kind": "upgrade_falls_back", "server": SECOND, "count": 0})
@@ -371,6 +373,7 @@ def test_talos_goes_back_to_the_minor_before_without_losing_a_member(up: Stack) 
     assert " 3.6." in up.talosctl("-n", "10.0.0.11", "etcd", "status")
 
 
+@only_in_soak
 def test_the_advice_after_upgrades_by_hand_works(new_stack):
     stack = new_stack("byhand", controlPlanes="1", workers="0", kubernetesVersion=OLD_KUBERNETES)
     stack.up()

@@ -29,7 +29,7 @@ NOT_RUN = {
     r"kubectl .* snapshots\.k8up\.io": "the cluster does not have K8up",
     r"git (clone|pull|-C oxide pull)": "the repository's address is not in it",
     r"cd prod ": "test_new_project.py::test_an_update_replaces_oxide_alone",
-    r"uvx |bin/oxide new |pulumi new$": "test_new_project.py::test_a_project_from_a_git_url_depends_on_its_commit",
+    r"uvx |bin/oxide new |pulumi new$": "test_first_hour.py::test_oxide_new_asks_its_questions_and_prints_the_next_steps",
     r'(eval "\$\()?bin/oxide (completion|docs|schema)': "test_new_project.py::test_the_documented_commands_that_need_no_stack",
     r"devcontainer ": "it needs Docker",
     r"git rm": "it is for checkouts by Git for Windows",
@@ -57,7 +57,7 @@ NOT_RUN = {
     r"pulumi config set --path addons\.": "test_addons.py::test_add_ons_work, with charts that can be had",
     r"pulumi config set --path 'workerPools\[0\]": "test_autoscaler.py::test_pods_that_wait_bring_nodes_from_zero",
     r"pulumi up .*cloud-cleanup": "test_addons.py::test_a_dead_cluster_keeps_its_add_ons_and_loses_its_volumes_where_the_stack_says_so",
-    r"pulumi up .*Firewall": "test_interruptions.py::test_the_firewall_can_be_updated_alone_while_the_settings_add_resources",
+    r"pulumi up .*Firewall": "test_targeted.py::test_an_update_changes_only_its_target_and_keeps_the_outputs",
     r"pulumi up .*Kubeconfig": "test_life.py::test_a_kubeconfig_is_recreated_without_anything_else",
     r"bin/oxide replace \S+ --new-address": "soak_blocked_address.py::test_a_blocked_worker_of_a_running_cluster",
     r"bin/oxide verify": "test_real_nodes.py::test_verify_passes",
@@ -73,7 +73,7 @@ NOT_RUN = {
     r"helm .* rollback ": "test_interruptions.py::test_helm_can_roll_back_to_the_previous_revision",
     r"bin/oxide secrets|age |pulumi config set .*secretsFile": "test_restore.py::test_a_new_stack_continues_with_the_objects_of_a_cluster_whose_state_is_lost",
     r"bin/oxide move-in": "test_move_in.py::test_a_cluster_moves_in_with_all_its_objects",
-    r"bin/oxide recover": "test_killed_engine.py::test_growing_and_shrinking_that_were_killed_are_finished",
+    r"bin/oxide recover": "test_killed_engine.py::test_a_replacement_that_was_killed_is_finished",
 }
 """
 Skipped commands, with the reason or a test of a similar command. These patterns take precedence.
