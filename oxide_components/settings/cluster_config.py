@@ -347,14 +347,15 @@ def _misplaced_problems(
     misplaced: Sequence[Misplaced], values: Mapping[str, Any], stack: str, catalog: Catalogue | None
 ) -> list[Problem]:
     """Report ignored settings. If nodes would be deleted, even an existing cluster fails."""
-    ignored = [entry.problem for entry in misplaced]
+    likely = [entry.problem for entry in misplaced if entry.is_likely]
     if not misplaced or not catalog:
-        return ignored
-    intended = {**values, **{entry.key: entry.value for entry in misplaced if entry.key}}
-    undeclared = _server_names(intended, stack) - _server_names(values, stack)
+        return likely
+    intended = {key: value for entry in misplaced for key, value in entry.intended.items()}
+    undeclared = _server_names({**values, **intended}, stack) - _server_names(values, stack)
     if not (deleted := catalog.servers & undeclared):
-        return ignored
+        return likely
     harm = f"and {listed(sorted(deleted))} would be deleted"
+    ignored = [entry.problem for entry in misplaced if entry.intended]
     return [replace(error, reason=f"{error.reason}, {harm}", level="refused") for error in ignored]
 
 

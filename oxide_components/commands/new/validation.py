@@ -123,7 +123,8 @@ def _config(draft: Draft, reader: Reader) -> dict[str, Any]:
 def _prefix_problems(draft: Draft, others: dict[str, Any]) -> Iterator[Problem]:
     flags = StackFile(name="the command line", stacks=["oxide"])
     for misplaced in misplaced_keys(draft.project, draft.stack, others, draft.secrets, flags):
-        yield misplaced.problem
+        if misplaced.is_likely:
+            yield misplaced.problem
     for name in others:
         prefix, _, key = name.partition(":")
         is_token = difflib.get_close_matches(key.lower(), ["token"])

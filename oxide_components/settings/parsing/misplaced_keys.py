@@ -3,11 +3,11 @@
 import difflib
 import json
 from collections.abc import Collection, Iterator, Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Any, Final, NamedTuple
 
 from oxide_components.common.facts.hetzner_limits import ZONES
-from oxide_components.errors import ONLY_NEW, WARNING, Problem, show
+from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem, show
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 
 from .reader import Reader
@@ -20,17 +20,18 @@ _COMMON_KEYS: Final = frozenset(
 )
 """Settings whose names and values other programs and providers are likely to have too."""
 
+_WEAK_SIGNS: Final = frozenset({"apiHostname", "location"})
+"""Settings that a user's other resources at Hetzner may well have too."""
+
 
 class Misplaced(NamedTuple):
-    """
-    A setting that is ignored because it is in the wrong place in the stack file.
+    """A setting that is ignored because it is in the wrong place in the stack file."""
 
-    `key` and `value` are what the user meant to set.
-    """
-
-    key: str
-    value: Any
     problem: Problem
+    intended: Mapping[str, Any]
+    """The key and value that the user meant to set. Empty if the project sets that key itself."""
+    is_likely: bool = True
+    """If false, the problem counts only if the missing value would delete nodes."""
 
 
 def misplaced_keys(
@@ -41,39 +42,89 @@ def misplaced_keys(
 
     `config` has the values of all namespaces by full key. `secrets` are the keys of secret values.
     """
-    names = {stack, str(config.get(f"{project}:clusterName")), "hcloud", *file.stacks}
-    names.add(_PROJECT_OF_THE_MANUAL)
-    suspects = {name.partition(":")[0] for name in config if _is_distinctive(name, config[name])}
+    namespaces: dict[str, dict[str, Any]] = {}
     for name, value in config.items():
         prefix, _, key = name.partition(":")
-        if prefix == project:
-            continue
+        namespaces.setdefault(prefix, {})[key] = value
+    own = namespaces.pop(project, {})
+    names = {stack, str(own.get("clusterName")), "hcloud", _PROJECT_OF_THE_MANUAL, *file.stacks}
+    search = _Search(project, own.keys() - file.inherited, secrets, file)
+    for prefix, values in namespaces.items():
         is_similar = difflib.get_close_matches(prefix.lower(), [project.lower()], cutoff=0.75)
+        if prefix in names or (is_similar and _has_only_settings(values)):
+            yield from search.under_wrong_name(prefix, values)
+        else:
+            yield from search.under_former_name(prefix, values)
+        yield from search.under_setting(prefix, values)
+    yield from search.outside()
+
+
+@dataclass(frozen=True)
+class _Search:
+    project: str
+    own_keys: Collection[str]
+    secrets: Collection[str]
+    file: StackFile
+
+    def under_wrong_name(self, prefix: str, values: Mapping[str, Any]) -> Iterator[Misplaced]:
+        is_foreign = prefix != "hcloud" and not _has_only_settings(values)
+        for key in filter(SETTINGS_BY_KEY.get, values):
+            level: Level = WARNING if is_foreign or key in self.own_keys else ONLY_NEW
+            problem = replace(self._ignored(prefix, key, values[key]), level=level)
+            yield Misplaced(problem, self._intended(key, values[key]))
+
+    def under_former_name(self, prefix: str, values: Mapping[str, Any]) -> Iterator[Misplaced]:
+        """Yield the keys of a project that was renamed, but not those of a user's namespace."""
+        signs = {key for key, value in values.items() if _is_distinctive(key, value)}
+        strong_signs = signs - _WEAK_SIGNS - set(self.own_keys)
+        if not (strong_signs or (signs and _has_only_settings(values))):
+            return
+        for key in filter(SETTINGS_BY_KEY.get, values):
+            if intended := self._intended(key, values[key]):
+                problem = self._ignored(prefix, key, values[key])
+                fix = f"if your program reads it, also set {self.project}:{key}, or else {problem.fix}"
+                is_likely = bool(strong_signs) or not self.own_keys
+                yield Misplaced(replace(problem, fix=fix), intended, is_likely)
+
+    def under_setting(self, prefix: str, values: Mapping[str, Any]) -> Iterator[Misplaced]:
         group = SETTINGS_BY_KEY.get(prefix)
-        is_mistake = prefix in names or is_similar
-        if key in SETTINGS_BY_KEY and (is_mistake or prefix in suspects):
-            reason = f"is ignored, because settings begin with the project's name, {project}"
-            setting = SETTINGS_BY_KEY[key]
-            is_single = setting.kind not in ("array", "object")
-            is_plain = is_single and name not in secrets and Reader.accepts(setting, value)
-            problem = Problem(
-                key,
-                show(value) if is_plain else "a value",
-                reason,
-                f"rename it to {project}:{key} in {file.name}",
-                (key, str(value)) if is_plain else None,
-                # The program may read any other namespace on purpose.
-                ONLY_NEW if is_mistake else WARNING,
-                remove=name,
-                namespace=prefix,
-            )
-            yield Misplaced(key, value, problem)
-        elif group and key in (member.key for member in group.members):
-            reason = f"is ignored, because {prefix} is a setting and not a config namespace"
-            fix = f"move it under {project}:{prefix} in {file.name}"
-            problem = Problem(key, "a value", reason, fix, level=ONLY_NEW, namespace=prefix)
-            yield Misplaced("", None, problem)
-    yield from _outside(project, file)
+        if not (group and values.keys() <= {member.key for member in group.members}):
+            return
+        reason = f"is ignored, because {prefix} is a setting and not a config namespace"
+        fix = f"unless your program reads it, move it under {self.project}:{prefix} in {self.file.name}"
+        for key, value in values.items():
+            problem = Problem(key, "a value", reason, fix, level=WARNING, namespace=prefix)
+            yield Misplaced(replace(problem, evidence=str(value)), {})
+
+    def outside(self) -> Iterator[Misplaced]:
+        reason = f"is ignored, because it is outside the config section of {self.file.name}"
+        for name, value in _entries_outside(self.project, self.file):
+            prefix, _, key = str(name).rpartition(":")
+            if key in SETTINGS_BY_KEY:
+                fix = f"indent it under config: as {self.project}:{key}"
+                problem = Problem(key, "a value", reason, fix, level=ONLY_NEW, namespace=prefix)
+                problem = replace(problem, is_erasable=True, evidence=str(value))
+                yield Misplaced(problem, self._intended(key, value))
+
+    def _intended(self, key: str, value: Any) -> dict[str, Any]:
+        return {} if key in self.own_keys else {key: value}
+
+    def _ignored(self, prefix: str, key: str, value: Any) -> Problem:
+        name = f"{prefix}:{key}"
+        setting = SETTINGS_BY_KEY[key]
+        is_single = setting.kind not in ("array", "object")
+        is_plain = is_single and name not in self.secrets and Reader.accepts(setting, value)
+        return Problem(
+            key,
+            show(value) if is_plain else "a value",
+            f"is ignored, because settings begin with the project's name, {self.project}",
+            f"rename it to {self.project}:{key} in {self.file.name}",
+            (key, str(value)) if is_plain else None,
+            WARNING,
+            remove=name,
+            namespace=prefix,
+            evidence=str(value),
+        )
 
 
 def setting_paths(key: str, value: str | None) -> list[str]:
@@ -87,12 +138,15 @@ def setting_paths(key: str, value: str | None) -> list[str]:
         ]
     if key in _COMMON_KEYS:
         return [key] if Reader.accepts(setting, value) else []
-    return [key] if _is_distinctive(f":{key}", value) else []
+    return [key] if _is_distinctive(key, value) else []
 
 
-def _is_distinctive(name: str, value: Any) -> bool:
+def _has_only_settings(values: Mapping[str, Any]) -> bool:
+    return values.keys() <= SETTINGS_BY_KEY.keys()
+
+
+def _is_distinctive(key: str, value: Any) -> bool:
     """Return whether a config key and its value are unlikely to be meant for anything but Oxide."""
-    key = name.partition(":")[2]
     if key not in SETTINGS_BY_KEY or key in _COMMON_KEYS:
         return False
     if key == "location":
@@ -110,7 +164,7 @@ def _keys_of(value: Any) -> Collection[str]:
     return mapping if isinstance(mapping, Mapping) else ()
 
 
-def _outside(project: str, file: StackFile) -> Iterator[Misplaced]:
+def _entries_outside(project: str, file: StackFile) -> Iterator[tuple[str, Any]]:
     for top, entry in file.outside.items():
         entries = {top: entry}
         if isinstance(entry, dict) and top.rpartition(":")[2] not in SETTINGS_BY_KEY:
@@ -118,10 +172,4 @@ def _outside(project: str, file: StackFile) -> Iterator[Misplaced]:
             # Other mappings may be there on purpose, to define YAML anchors.
             is_config = difflib.get_close_matches(top.lower(), ["config", project], cutoff=0.75)
             entries = entry if is_config else {}
-        for name, value in entries.items():
-            prefix, _, key = str(name).rpartition(":")
-            if key in SETTINGS_BY_KEY:
-                reason = f"is ignored, because it is outside the config section of {file.name}"
-                fix = f"indent it under config: as {project}:{key}"
-                problem = Problem(key, "a value", reason, fix, level=ONLY_NEW, namespace=prefix)
-                yield Misplaced(key, value, replace(problem, is_erasable=True))
+        yield from entries.items()

@@ -42,6 +42,8 @@ class StackFile:
     """The file's top-level entries other than `config:`."""
     stacks: Collection[str] = ()
     """Names of the stacks that have a file in the same directory."""
+    inherited: set[str] = field(default_factory=set)
+    """The keys that Pulumi.yaml declares, and that the stack file does not set."""
 
     @classmethod
     def read(cls, root: Path, stack: str, namespace: str) -> Self:
@@ -50,7 +52,8 @@ class StackFile:
 
         If the file is missing or invalid, return a `StackFile` with the default values.
         """
-        directory = root / str(value_at(_load(root, "Pulumi")[1], "stackConfigDir") or "")
+        _, project = _load(root, "Pulumi")
+        directory = root / str(value_at(project, "stackConfigDir") or "")
         file, content = _load(directory, f"Pulumi.{stack}")
         if not isinstance(content, dict):
             return cls()
@@ -60,11 +63,13 @@ class StackFile:
             texts=texts,
             outside={str(key): value for key, value in content.items() if key != "config"},
             stacks={one.stem.removeprefix("Pulumi.") for one in directory.glob("Pulumi.*.*")},
+            inherited={str(key).partition(".")[0] for key in value_at(project, "config") or ()},
         )
         config = _entries(go_yaml.compose_all(file.read_bytes())[0]).get("config")
         for name, node in _entries(config).items():
             # Pulumi adds the project's name to a key without a prefix.
             if (key := name.removeprefix(f"{namespace}:")) in SETTINGS_BY_KEY:
+                found.inherited.discard(key)
                 found._walk(key, node)
                 if key in found.mappings or isinstance(node, yaml.SequenceNode):
                     texts.discard(key)

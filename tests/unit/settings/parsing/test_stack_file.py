@@ -38,6 +38,10 @@ def said(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Load]:
             key if ":" in key else f"prod:{key}": one if isinstance(one, str) else json.dumps(one)
             for key, one in (go_yaml.load(text).get("config") or {}).items()
         }
+        project = Path("Pulumi.yaml")
+        declared = go_yaml.load(project.read_text()).get("config", {}) if project.exists() else {}
+        for key, declaration in declared.items():
+            config.setdefault(f"prod:{key}", str(declaration["default"]))
         pulumi.runtime.set_all_config(config, list(secrets))
         try:
             return tuple(
@@ -61,7 +65,11 @@ def said(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Load]:
         ("config: {Prod:workers: 5}", "Prod:workers: 5 is ignored", "rename it to prod:workers"),
         ("config: {hcloud:location: fsn1}", "hcloud:location: fsn1 is", "set location fsn1`"),
         ("config: {staging:addons: {csi: true}}", "staging:addons: a value", "to prod:addons"),
-        ("config: {cilium:hubble: ui}", "cilium:hubble: a value", "move it under prod:cilium"),
+        (
+            "config: {cilium:hubble: ui}",
+            "warning: cilium:hubble: a value",
+            "move it under prod:cilium",
+        ),
         ("config: {}\nprod:workers: 5", "prod:workers: a value is ignored", "indent it under"),
         ("\ufeffconfig:\r\nworkers: 5\r\n", "prod:workers: a value is ignored", "indent it under"),
         ("Config: {prod:workers: 5}", "prod:workers: a value is ignored", "indent it under"),
@@ -192,3 +200,46 @@ def test_a_plain_patch_keeps_its_messages_beside_a_secret(said: Load) -> None:
     (line,) = said("config: {prod:talos: {patches: {all: [{machin: {}}]}}}", "prod:talos")
 
     assert line.startswith("prod:talos.patches.all[0] machin: ")
+
+
+@pytest.fixture
+def _three_workers(said: Load, monkeypatch: pytest.MonkeyPatch) -> None:
+    servers = frozenset(f"staging-worker-{number}" for number in (1, 2, 3))
+    monkeypatch.setenv("HCLOUD_TOKEN", "planted")
+    monkeypatch.setattr(Hetzner, "look", lambda *_: replace(OFFERS, servers=servers))
+
+
+@pytest.mark.usefixtures("_three_workers")
+@pytest.mark.parametrize(
+    "keys",
+    [
+        "prod:workers: 2, runners:location: fsn1, runners:workers: 4",
+        "bastion:location: fsn1, bastion:serverType: cx23",
+        "runners:location: fsn1, runners:workers: 4, runners:image: debian",
+        "prod-ci:workers: 4, prod-ci:image: debian",
+        "prod:workers: 2, dns:apiHostname: a.example.com",
+        "backup:schedule: daily, backup:database: shop",
+    ],
+)
+def test_a_users_own_namespace_does_not_disturb_a_scale_down(said: Load, keys: str) -> None:
+    assert said(f"config: {{{keys}}}") == ()
+
+
+@pytest.mark.usefixtures("_three_workers")
+@pytest.mark.parametrize("others", ["", ", prod:deleteVolumes: true"])
+def test_a_renamed_project_keeps_its_nodes_until_it_has_its_own_count(said: Load, others) -> None:
+    Path("Pulumi.yaml").write_text("config: {workers: {default: 2}}")
+    keys = f"old:location: nbg1, old:workers: 3{others}"
+
+    errors = said(f"config: {{{keys}}}")
+
+    assert all("staging-worker-3 would be deleted" in error for error in errors)
+    assert any("if your program reads it, also set prod:workers" in error for error in errors)
+    assert said(f"config: {{{keys}, prod:workers: 2}}") == ()
+
+
+@pytest.mark.usefixtures("_three_workers")
+def test_a_leftover_key_does_not_block_a_scale_down(said: Load) -> None:
+    (line,) = said("config: {prod:workers: 2, staging:workers: 3}")
+
+    assert line.startswith("warning: staging:workers: 3 is ignored")
