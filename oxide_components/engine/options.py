@@ -5,6 +5,7 @@ from typing import Final
 import pulumi
 
 from oxide_components.common.private_names import require
+from oxide_components.settings.policy import never_failing
 
 from .component import title_of
 
@@ -18,6 +19,7 @@ _WITHOUT_EFFECT: Final = {
 """The options that Pulumi accepts for a component and then ignores, each with the fix."""
 
 
+@never_failing()
 def warn_of_ignored_options(
     component: pulumi.ComponentResource, opts: pulumi.ResourceOptions | None
 ) -> None:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from oxide_components.common.facts import hetzner_limits, naming
 from oxide_components.common.facts.naming import CONTROL_PLANE_POOL, in_turn, server_name
 from oxide_components.errors import WARNING, Problem, show
+from oxide_components.settings.policy import only_warns
 
 from .schema.entries import WorkerPoolConfig
 
@@ -160,6 +161,7 @@ def location_problems(settings: "Settings", offered: Mapping[str, str] | None) -
             yield Problem(path, location, reason, fix)
 
 
+@only_warns
 def quorum_warning(settings: "Settings") -> Iterator[Problem]:
     """
     Yield a warning if the control planes are spread over several locations, but one location has

@@ -131,10 +131,14 @@ def rules_for(
         Rule("in", "tcp", str(port), normalise(admin_cidrs), f"{name}{FOR_ADMINISTRATORS}")
         for port, name in _APIS[role].items()
     ]
-    rules += (Rule("in", "tcp", str(one), ANYWHERE, f"{FOR_INGRESS}{one}") for one in set(ports))
+    rules += map(ingress_rule, set(ports))
     # Sort the rules: Pulumi would show a different order as a change.
     rules.sort(key=lambda rule: (rule.source_ips == ANYWHERE, int(rule.port)))
     return [*rules, *sorted(extra)]
+
+
+def ingress_rule(port: int) -> Rule:
+    return Rule("in", "tcp", str(port), ANYWHERE, f"{FOR_INGRESS}{port}")
 
 
 def with_current(role: str, rules: Sequence[Rule], current: str) -> list[Rule]:

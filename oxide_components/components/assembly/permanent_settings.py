@@ -7,6 +7,7 @@ import pulumi
 from oxide_components.common.facts.hetzner_limits import MAX_SERVERS_PER_NETWORK
 from oxide_components.engine.wording import worded
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.policy import never_failing
 
 _PUBLIC_NODES: Final = {"all": "all nodes", "controlPlanes": "control planes only", "none": "none"}
 
@@ -14,6 +15,7 @@ _PUBLIC_NODES: Final = {"all": "all nodes", "controlPlanes": "control planes onl
 def announce_permanent(config: ClusterConfig, parent: pulumi.Resource) -> pulumi.ResourceOptions:
     """Return options for the `ClusterIdentity`, which log the settings before it is created."""
 
+    @never_failing()
     def log(_args: pulumi.ResourceHookArgs) -> None:
         if pulumi.runtime.is_dry_run():
             pulumi.log.info(worded(permanent_settings(config), form=config.form), parent)

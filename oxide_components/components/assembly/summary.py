@@ -15,6 +15,7 @@ from oxide_components.engine.component import none_if_skipped, none_if_unknown
 from oxide_components.errors import listed
 from oxide_components.own_command import command
 from oxide_components.provider.nodes.node_info import NodeInfo
+from oxide_components.settings.policy import never_failing
 
 
 def print_summary(
@@ -79,6 +80,7 @@ def _count(number: int, noun: str) -> str:
     return f"{number} {noun}{'' if number == 1 else 's'}"
 
 
+@never_failing()
 def _warn_of_lost_outputs(
     name: str, kubeconfig: pulumi.Output[str], parent: pulumi.Resource
 ) -> None:

@@ -21,6 +21,7 @@ from oxide_components.engine.wording import worded
 from oxide_components.errors import Form
 from oxide_components.provider.hetzner.manual_changes import Addition, is_generated, overwritten
 from oxide_components.provider.identity import protections
+from oxide_components.settings.policy import only_warns
 
 _OVERWRITTEN: Final = KINDS.keys() - {SERVER}
 """The types whose labels Pulumi replaces. A server keeps the labels that a user has added."""
@@ -91,6 +92,7 @@ async def _warn(parent: pulumi.Resource, form: Form, update: pulumi.ResourceHook
             pulumi.log.info(word(f"{text}; to keep it, {one.fix}"), parent)
 
 
+@only_warns
 def _recorded_losses(
     thing: Any, olds: Mapping[str, Any], news: Mapping[str, Any], unrecorded: list[Addition]
 ) -> list[Addition]:

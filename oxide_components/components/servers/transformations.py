@@ -19,6 +19,7 @@ from oxide_components.engine.component import apply_all, computed
 from oxide_components.engine.properties import cast_input
 from oxide_components.errors import listed
 from oxide_components.provider.hetzner.custom_labels import Labels, without_reserved
+from oxide_components.settings.policy import never_failing
 from oxide_components.settings.schema.declaration import name_of
 
 Warn = Callable[[str], None]
@@ -101,6 +102,7 @@ class TransformedServer:
             )
         return {**labels, **own}
 
+    @never_failing()
     def _warn_of_restored(self, key: str, value: object, declared: object) -> None:
         if value != declared:
             self._warn(
@@ -108,6 +110,7 @@ class TransformedServer:
                 f"and Oxide can revert it on new ones; use {_RESTORED[key]} instead"
             )
 
+    @never_failing()
     def _warn_of_lacking(self, key: str, value: object, recorded: object) -> None:
         if not _contains(recorded, value):
             self._warn(
@@ -136,6 +139,7 @@ class TransformedGroup:
     def _note(self, args: pulumi.ResourceTransformationArgs) -> None:
         self._sent = args.props.get("labels")
 
+    @never_failing()
     def _compare(self, sent: Labels, of_group: Labels | None, of_server: Labels | None) -> None:
         added = without_reserved(of_group).items() - sent.items()
         if keys := sorted(key for key, _ in added - (of_server or {}).items()):

@@ -16,6 +16,7 @@ from oxide_components.settings.checks.firewall import (
     valid_rules,
 )
 from oxide_components.settings.checks.node_traffic import hetzner_firewall_problems
+from oxide_components.settings.policy import only_warns
 from oxide_components.settings.schema.settings import ExtraRule
 
 if TYPE_CHECKING:
@@ -28,6 +29,7 @@ def declare_firewall(firewall: "Firewall", args: FirewallArgs) -> None:
     firewall.declare(args)
 
 
+@only_warns
 def _risks(args: FirewallArgs) -> Iterator[Problem]:
     """
     Yield warnings about risky rules of a standalone `Firewall`.

@@ -5,6 +5,7 @@ from typing import Any, Final
 
 from oxide_components.common.formats.paths import as_text
 from oxide_components.engine.properties import record
+from oxide_components.settings.policy import only_warns
 
 _PROMETHEUS: Final = "the Prometheus Operator"
 _CERTIFICATES: Final = ("certificates.cert-manager.io", "cert-manager")
@@ -37,6 +38,7 @@ class NeededCrd:
         )
 
 
+@only_warns
 def needed_crds(path: str, values: Mapping[str, Any]) -> Iterator[NeededCrd]:
     """`path` is the setting that holds `values`, such as `cilium.values`."""
     if as_text(values.get("enabled")) == "false":

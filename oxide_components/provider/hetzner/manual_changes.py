@@ -11,15 +11,18 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
 from oxide_components.common.facts.firewall_rules import (
-    FOR_ADMINISTRATORS,
-    FOR_CURRENT,
-    FOR_INGRESS,
+    ANYWHERE,
+    Rule,
+    ingress_rule,
     normalise,
+    rules_for,
+    with_current,
 )
 from oxide_components.common.facts.naming import LABEL_ROLE, ROLE_WORKER
 from oxide_components.common.facts.ports import KUBERNETES_API_PORT, TALOS_API_PORT
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import listed
+from oxide_components.settings.policy import only_warns
 
 from .custom_labels import without_reserved
 
@@ -41,6 +44,7 @@ class _Traffic(NamedTuple):
     port: str
 
 
+@only_warns
 def overwritten(thing: Any, olds: Inputs, news: Inputs, *, declared: Inputs) -> Iterator[Addition]:
     """
     Yield the rules and labels that an update removes from an object of the hcloud client, except
@@ -87,16 +91,31 @@ def _added_labels(thing: Any, declared: Iterable[str]) -> Iterator[Addition]:
 
 def is_generated(rule: Mapping[str, Any]) -> bool:
     """Return whether a rule comes from `adminCidrs` or `firewall.workerPorts`."""
-    description = str(rule.get("description"))
-    is_for_apis = description.endswith((FOR_ADMINISTRATORS, FOR_CURRENT))
-    return is_for_apis or description.startswith(FOR_INGRESS)
+    for_current = with_current("controlPlane", [], ANYWHERE[0])
+    return is_admin_rule(rule) or is_ingress_rule(rule) or _is_among(rule, for_current)
+
+
+def is_admin_rule(rule: Mapping[str, Any]) -> bool:
+    return _is_among(rule, rules_for("controlPlane", ()))
+
+
+def is_ingress_rule(rule: Mapping[str, Any]) -> bool:
+    port = str(rule.get("port"))
+    return port.isdecimal() and _is_among(rule, [ingress_rule(int(port))])
+
+
+def _is_among(rule: Mapping[str, Any], generated: Iterable[Rule]) -> bool:
+    """Return whether a rule equals one that Oxide generates, apart from its CIDRs."""
+    fields = ("direction", "protocol", "port", "description")
+    return any(all(rule.get(name) == getattr(own, name) for name in fields) for own in generated)
 
 
 def _cidrs(rules: Rules) -> dict[_Traffic, set[str]]:
     cidrs = defaultdict[_Traffic, set[str]](set)
     for rule in rules:
         traffic = _Traffic(rule["direction"], rule["protocol"], rule.get("port") or "")
-        peers = [*(rule.get("sourceIps") or ()), *(rule.get("destinationIps") or ())]
+        lists = filter(is_known, (rule.get("sourceIps"), rule.get("destinationIps")))
+        peers = [cidr for entries in lists for cidr in entries or ()]
         cidrs[traffic].update(map(_normalized, filter(is_known, peers)))
     return cidrs
 

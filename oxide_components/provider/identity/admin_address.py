@@ -15,6 +15,7 @@ from oxide_components.common.facts.ports import TALOS_API_PORT
 from oxide_components.common.mocked import ADDRESS, is_offline
 from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner.project import Project
+from oxide_components.settings.policy import never_failing
 
 LOOKUP_TIMEOUT = 5.0
 """Timeout of one request to the service that reports the public IP address, in seconds."""
@@ -84,7 +85,7 @@ def closed_firewall_warning(project: Project) -> str | None:
 
     Used during a refresh of a cluster whose `adminCidrs` has the entry `current`.
     """
-    with contextlib.suppress(OxideError):
+    with never_failing():
         name = f"{project.cluster}-{ROLE_CONTROL_PLANE}"
         for firewall in (one for one in project.all("firewall") if one.name == name):
             rules = (one for one in firewall.rules if covers_port(one.port or "", TALOS_API_PORT))
@@ -120,7 +121,7 @@ def warn_of_new_address(recorded: pulumi.Output[list[str]]) -> None:
         if not cidrs or is_offline():
             return
         looked_up = asyncio.to_thread(stranger_address, cidrs)
-        with contextlib.suppress(TimeoutError):
+        with never_failing():
             if address := await asyncio.wait_for(looked_up, ADDRESS_WAIT):
                 pulumi.log.warn(
                     f"the firewall allows {', '.join(cidrs)}, but your address is {address}; "

@@ -7,6 +7,7 @@ from oxide_components.common.facts.versions import parse, parse_contract, parse_
 from oxide_components.errors import Problem
 from oxide_components.settings.checks.upgrade_steps import deadline
 from oxide_components.settings.checks.version_skew import UNTESTED, skew_problems
+from oxide_components.settings.policy import only_warns
 
 from .props import IdentityProps
 
@@ -25,6 +26,7 @@ def skew_refusals(news: IdentityProps) -> list[str]:
     return [problem.text() for problem in _skew_problems(news, untested=news.untested_versions)]
 
 
+@only_warns
 def version_warnings(news: IdentityProps) -> Iterator[str]:
     """Yield the warnings about untested versions and the end of support."""
     talos, cilium, kubernetes = news.versions

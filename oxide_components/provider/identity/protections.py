@@ -13,14 +13,15 @@ from ipaddress import ip_network
 from typing import Any, Final
 
 from oxide_components.clients.hetzner.api import FIREWALL
-from oxide_components.common.facts.firewall_rules import FOR_ADMINISTRATORS, FOR_INGRESS
 from oxide_components.common.facts.naming import CONTROL_PLANE_POOL
 from oxide_components.common.facts.ports import KUBERNETES_API_PORT
 from oxide_components.engine.compression import unpack
 from oxide_components.engine.properties import is_fully_known
 from oxide_components.errors import SECRET_TEXT, Problem, listed
 from oxide_components.provider.addons.metadata_policy import METADATA_ADDRESS
+from oxide_components.provider.hetzner.manual_changes import is_admin_rule, is_ingress_rule
 from oxide_components.provider.machine_config.documents import ETCD_BACKUP_ROLE
+from oxide_components.settings.policy import never_failing
 from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES
 
 Comparison = Callable[[Any, Any], str | None]
@@ -86,31 +87,33 @@ def _unencrypted_uploads(old: Any, new: Any) -> str | None:
 
 
 def _new_admin_cidrs(old: Any, new: Any) -> str | None:
-    def admins(rules: Any) -> list[Any]:
-        return [
-            ip_network(cidr, strict=False)
-            for rule in rules or ()
-            if str(rule.get("description")).endswith(FOR_ADMINISTRATORS)
-            # Only the control planes' firewall has this port, so the warning appears once.
-            and rule.get("port") == str(KUBERNETES_API_PORT)
-            for cidr in rule.get("sourceIps") or ()
-        ]
-
-    allowed = admins(old)
-    added = [
-        str(cidr)
-        for cidr in admins(new)
-        if not any(cidr.version == one.version and cidr.subnet_of(one) for one in allowed)
-    ]
-    return listed(added) or None
+    # Only the control planes' firewall has this port, so the warning appears once.
+    own = list(filter(is_admin_rule, new or ()))
+    return listed(_new_sources(old, own, str(KUBERNETES_API_PORT))) or None
 
 
 def _new_public_ports(old: Any, new: Any) -> str | None:
-    def ports(rules: Any) -> set[str]:
-        own = (one for one in rules or () if str(one.get("description")).startswith(FOR_INGRESS))
-        return {rule["port"] for rule in own}
+    ports = {rule["port"] for rule in filter(is_ingress_rule, new or ())}
+    return listed([port for port in sorted(ports, key=int) if _new_sources(old, new, port)]) or None
 
-    return listed(sorted(ports(new) - ports(old), key=int)) or None
+
+def _new_sources(old: Any, new: Any, port: str) -> list[str]:
+    """Return the CIDRs that only the new rules let reach a TCP port."""
+
+    def sources(rules: Any) -> list[Any]:
+        return [
+            ip_network(cidr, strict=False)
+            for rule in rules or ()
+            if (rule.get("protocol"), rule.get("port")) == ("tcp", port)
+            for cidr in rule.get("sourceIps") or ()
+        ]
+
+    allowed = sources(old)
+    return [
+        str(cidr)
+        for cidr in sources(new)
+        if not any(cidr.version == one.version and cidr.subnet_of(one) for one in allowed)
+    ]
 
 
 def _limits_egress(rules: Any) -> bool:
@@ -261,9 +264,10 @@ PROTECTIONS: Final = (
 
 TYPES: Final = frozenset(kind for one in PROTECTIONS for kind in one.source[0])
 
-_is_first_worker = _config_line("allowSchedulingOnControlPlanes: true", "the first worker")
-
-_FIRST_WORKER: Final = (
+_FIRST_WORKER: Final = Protection(
+    "workers",
+    _PATCHES,
+    _config_line("allowSchedulingOnControlPlanes: true", "the first worker"),
     "takes the control planes out of load balancers and closes firewall.workerPorts on them, but "
     "their pods do not move, so a site that they serve can become unreachable",
     "after the update, move these pods, for example with `kubectl -n default rollout restart "
@@ -276,15 +280,18 @@ def update_warnings(
     kind: str, olds: Mapping[str, Any], news: Mapping[str, Any], secrets: Collection[str] = ()
 ) -> Iterator[str]:
     """Yield the warnings for a resource's change of inputs. `secrets` names the secret inputs."""
-    for protection in PROTECTIONS:
+    for protection in (*PROTECTIONS, _FIRST_WORKER):
         kinds, key = protection.source
         if kind not in kinds or not is_fully_known(news.get(key)):
             continue
-        if shown := protection.compare(olds.get(key), news.get(key)):
-            value = SECRET_TEXT if protection.shows_input and key in secrets else shown
-            fix = f"if that is not intended, {protection.fix}"
-            yield Problem(protection.setting, value, protection.effect, fix).text()
-    kinds, key = _PATCHES
-    is_comparable = kind in kinds and is_fully_known(news[key])
-    if is_comparable and (shown := _is_first_worker(olds[key], news[key])):
-        yield Problem("workers", shown, *_FIRST_WORKER).text()
+        with never_failing():
+            if shown := protection.compare(olds.get(key), news.get(key)):
+                is_hidden = protection.shows_input and key in secrets
+                yield _warning(protection, SECRET_TEXT if is_hidden else shown)
+
+
+def _warning(protection: Protection, value: str) -> str:
+    fix = protection.fix
+    if protection is not _FIRST_WORKER:
+        fix = f"if that is not intended, {fix}"
+    return Problem(protection.setting, value, protection.effect, fix).text()

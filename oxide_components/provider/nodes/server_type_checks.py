@@ -13,6 +13,7 @@ from oxide_components.common.process.progress import log_warning
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner.firmware import firmware_warning
+from oxide_components.settings.policy import never_failing
 
 from .inputs import NodeInputs
 
@@ -70,6 +71,7 @@ def preview(client: Client, node: NodeInputs, wanted: str) -> None:
         log_warning(node.urn, f"{node.node_name}: {passing}")
 
 
+@never_failing()
 def warn_of_firmware(node: NodeInputs, old: str, new: str) -> None:
     """Warn if the new type may switch between BIOS and UEFI, so that the server cannot boot."""
     generation = None if node.is_control_plane else _generation(node)

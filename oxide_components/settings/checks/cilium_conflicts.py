@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from oxide_components.common.formats.paths import as_text, value_at
 from oxide_components.errors import Problem, show
+from oxide_components.settings.policy import only_warns
 
 _OPTIONS: Final = {
     "routing-mode": ("routingMode", "tunnel"),
@@ -159,6 +160,7 @@ def _masquerading_conflicts(agent: Agent) -> Iterator[Problem]:
             yield agent.problem(option, f"{_STOPS}, because {feature} requires BPF masquerading")
 
 
+@only_warns
 def doubtful_values(values: Mapping[str, Any], own: Mapping[str, Any]) -> Iterator[Problem]:
     """
     Yield problems for Cilium Helm values that do not fit this cluster's network, and were probably
@@ -184,6 +186,7 @@ def doubtful_values(values: Mapping[str, Any], own: Mapping[str, Any]) -> Iterat
         yield agent.problem("devices", reason, "remove it, and Cilium detects them")
 
 
+@only_warns
 def encryption_gaps(values: Mapping[str, Any]) -> Iterator[Problem]:
     """Yield problems for values with which forwarded requests bypass Cilium's encryption."""
     if as_text(value_at(values, "encryption.enabled")) != "true":

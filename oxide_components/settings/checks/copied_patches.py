@@ -7,6 +7,7 @@ from ipaddress import IPv4Network
 from typing import Any, Final
 
 from oxide_components.errors import WARNING, Problem
+from oxide_components.settings.policy import only_warns
 
 from .combined_patches import Document, last_value
 from .machine_config_patches import documents
@@ -41,6 +42,7 @@ _SERVICES: Final = {1: "the Kubernetes API", 10: "the cluster DNS"}
 """The Services that have a fixed offset in the service CIDR."""
 
 
+@only_warns
 def placeholder_warnings(config: Sequence[Document]) -> Iterator[Problem]:
     """Yield a warning for each variable that a tool such as talhelper was meant to fill in."""
     reason = "looks like a placeholder, but Oxide passes patches to Talos unchanged"

@@ -18,6 +18,7 @@ from oxide_components.common.facts.firewall_rules import (
 )
 from oxide_components.common.facts.ports import KUBERNETES_API_PORT, TALOS_API_PORT
 from oxide_components.errors import WARNING, Problem, show
+from oxide_components.settings.policy import only_warns
 from oxide_components.settings.schema.invalid_values import InvalidSettingError, check
 
 if TYPE_CHECKING:
@@ -43,6 +44,7 @@ def admin_problems(settings: "Settings") -> Iterator[Problem]:
         )
 
 
+@only_warns
 def example_address_problems(settings: "Settings") -> Iterator[Problem]:
     """Warn if only addresses from examples may reach the APIs, which are served over IPv4."""
     cidrs = settings.fixed_admin_cidrs

@@ -8,6 +8,7 @@ from typing import Final
 from oxide_components.common.facts.document_kinds import SYSTEM_VOLUMES
 from oxide_components.common.formats.paths import as_text
 from oxide_components.errors import ONLY_NEW, WARNING, Problem
+from oxide_components.settings.policy import only_warns
 
 from .combined_patches import Document, by_object, last_value
 from .conflicting_kinds import is_conflicting, translations
@@ -76,6 +77,7 @@ _MANIFESTS: Final = (
 _MANIFEST_KINDS: Final = ("KubeExternalManifestConfig", "KubeInlineManifestConfig")
 
 
+@only_warns
 def feature_warnings(
     config: Sequence[Document], control_plane: Sequence[Document]
 ) -> Iterator[Problem]:

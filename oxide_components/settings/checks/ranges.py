@@ -11,6 +11,7 @@ from oxide_components.common.facts.addressing import (
     AddressPlan,
 )
 from oxide_components.errors import WARNING, Problem
+from oxide_components.settings.policy import only_warns
 from oxide_components.settings.schema.invalid_values import known
 from oxide_components.settings.schema.settings import Settings
 
@@ -47,6 +48,7 @@ def range_problems(plan: AddressPlan, *, control_planes: int, workers: int) -> l
     ]
 
 
+@only_warns
 def range_warnings(plan: AddressPlan, *, nodes: int) -> Iterator[Problem]:
     """
     Yield warnings for CIDRs that work now, but may cause trouble after it is too late to change

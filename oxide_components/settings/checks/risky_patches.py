@@ -7,6 +7,7 @@ from typing import Any, Final
 from oxide_components.common.facts.document_kinds import ADDED_VOLUME_KINDS
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION, Version
 from oxide_components.errors import WARNING, Problem
+from oxide_components.settings.policy import only_warns
 
 from .combined_patches import (
     ADMISSION,
@@ -48,6 +49,7 @@ def patch_warnings(
         yield from _dns_warnings(main, objects.get(("KubeCoreDNSConfig", ""), []))
 
 
+@only_warns
 def _volume_warnings(
     volume: Sequence[Document], ephemeral: Sequence[Document]
 ) -> Iterator[Problem]:
@@ -87,6 +89,7 @@ def _fills_system_disk(ephemeral: Sequence[Document]) -> bool:
     return not (is_elsewhere or last_value(ephemeral, "provisioning.maxSize")[1])
 
 
+@only_warns
 def _isolation_warning(profile: Sequence[Document], talos: Version | None) -> Iterator[Problem]:
     fixed = _ISOLATION_FIXED
     is_affected = talos and talos.series == fixed.series and talos.numbers < fixed.numbers
@@ -101,6 +104,7 @@ def _isolation_warning(profile: Sequence[Document], talos: Version | None) -> It
         )
 
 
+@only_warns
 def _pod_security_warnings(main: Sequence[Document]) -> Iterator[Problem]:
     reason = (
         "disables Pod Security, so anyone who can create a pod can take over its node and read "
@@ -131,6 +135,7 @@ def _enforced_levels(main: Sequence[Document]) -> Iterator[tuple[Document, Any]]
                 yield document, level
 
 
+@only_warns
 def _dns_warnings(main: Sequence[Document], own: Sequence[Document]) -> Iterator[Problem]:
     reason = "disables CoreDNS, and Oxide installs no other DNS server, so pods resolve no names"
     fix = "remove it, unless you install a cluster DNS server yourself"

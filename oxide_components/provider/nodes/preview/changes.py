@@ -24,6 +24,7 @@ from oxide_components.provider.nodes.steps import (
     steps,
 )
 from oxide_components.provider.nodes.view import NodeView
+from oxide_components.settings.policy import never_failing
 
 from .announcement import MAY_RESTART, Effect
 
@@ -97,6 +98,7 @@ def _warn_of_encryption(node: NodeInputs, applied: str, wanted: str) -> bool:
     return True
 
 
+@never_failing()
 def warn_of_type_change(node: NodeInputs, config: str) -> None:
     """Warn if the disk's key depends on the server's UUID, which may change with the type."""
     if "nodeID" in config and encrypted_volumes(config):

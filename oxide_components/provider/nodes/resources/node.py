@@ -33,6 +33,7 @@ from oxide_components.provider.nodes.servers import Servers, may_replace_servers
 from oxide_components.provider.nodes.steps import config_changes, needs_type
 from oxide_components.provider.nodes.view import NodeView
 from oxide_components.settings.checks.upgrade_steps import talos_step_problem
+from oxide_components.settings.policy import never_failing
 
 from .node_labels import label_changes
 from .node_props import NodeProps
@@ -205,6 +206,7 @@ def _announce_first_update(props: NodeProps) -> None:
         log_info(props.urn, f"finishes the creation of {props.node_name}, so {MAY_RESTART}")
 
 
+@never_failing()
 def _warn_if_gone(props: NodeProps) -> None:
     """Warn if the run's list of servers lacks the node's server. This sends no request."""
     existing = is_known(props.cluster_name) and props.run.cluster(props.cluster_name).server_ids
@@ -215,6 +217,7 @@ def _warn_if_gone(props: NodeProps) -> None:
         )
 
 
+@never_failing()
 def _warn_if_unrecorded(props: NodeProps) -> None:
     """Warn if Pulumi plans to create a server that already exists. This sends no request."""
     if is_known(props.server_id) or not all(map(is_known, (props.cluster_name, props.node_name))):

@@ -18,6 +18,7 @@ from oxide_components.provider.nodes.observer import Turn
 from oxide_components.provider.nodes.servers import Servers
 from oxide_components.provider.nodes.steps import needs_type, steps
 from oxide_components.provider.nodes.view import Goal, NodeView
+from oxide_components.settings.policy import never_failing
 
 from .node_labels import apply_labels, journal_locked
 from .node_props import NodeProps
@@ -103,6 +104,7 @@ def _recorded(news: NodeProps, had: NodeProps | None, seen: NodeView | None) -> 
     )
 
 
+@never_failing()
 def _warn_of_changes_by_hand(news: NodeProps, seen: NodeView) -> None:
     differences = []
     if needs_type(seen, news.wanted):

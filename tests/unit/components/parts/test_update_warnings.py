@@ -286,3 +286,31 @@ def test_the_first_preview_states_what_is_permanent(
         "  public IP addresses: all nodes (network.publicNodes)",
         "  talos.diskEncryption: off, until you replace every node",
     ]
+
+
+@pytest.mark.parametrize("description", ["Ingress on port range", "VPN for administrators"])
+def test_a_users_rule_is_not_taken_for_oxides_by_its_description(
+    preview: Preview, description: str
+) -> None:
+    common = {"description": description, "sourceCidrs": ["198.51.100.0/24"]}
+    kinds = [{"protocol": "icmp"}, {"port": "8000-8100"}, {"port": "6443"}]
+    rules = [{"protocol": "tcp", **common, **kind} for kind in kinds]
+
+    assert preview.of_change({}, {"firewall.rules": rules}) == []
+
+
+@pytest.mark.parametrize("odd", ["text", 7, [None], [{"sourceIps": pulumi.UNKNOWN}], {"a": None}])
+def test_an_unusual_input_neither_fails_the_update_nor_hides_another_warning(
+    preview: Preview, odd: Any
+) -> None:
+    state = Program({}).inputs
+    program = Program({"deletionProtection": False})
+    preview.at_hetzner["firewall"] = [_firewall(state)]
+    for key, inputs in program.inputs.items():
+        if key[0] == FIREWALL or not key[0].startswith("hcloud:"):
+            names = inputs.keys() & {"rules", "values", "spec", "node_profiles"}
+            inputs.update(dict.fromkeys(names, odd))
+
+    (warning,) = preview.of_update(state, program)
+
+    assert "deletionProtection" in warning
