@@ -96,6 +96,8 @@ class Run:
     """Whether this run has processed a `Roster`, which removes nodes. `--target` can skip it."""
     departing: set[str] = field(default_factory=set)
     """Removed nodes that are still cluster members. Their servers must not be deleted yet."""
+    histories: dict[str | None, str] = field(default_factory=dict, repr=False)
+    """The old input `history` of each checked resource, by URN. See `engine.history`."""
     _clusters: dict[str, ClusterRun] = field(default_factory=dict)
 
     def cluster(self, name: str) -> ClusterRun:

@@ -27,6 +27,7 @@ from oxide_components.common.process.progress import (
 )
 from oxide_components.errors import OxideError
 
+from .history import HistoryProps
 from .life_cycle import INTERRUPTED, LifeCycle, LifeCycles, P, UnfinishedError
 from .oxide_version import RECORDED, downgrade_problem, installed_version
 from .properties import Properties, dump, load
@@ -173,6 +174,8 @@ class Servicer(ProviderServicer):
                 "an input has no value. If another resource has failed, fix that error and run "
                 "`pulumi up` again"
             ) from None
+        if isinstance(olds, HistoryProps):
+            self._run.histories[request.urn] = olds.history
         news = life_cycle.filled(olds, given)
         if life_cycle.shares_credentials:
             self._credentials.keep(news)

@@ -2,6 +2,7 @@
 
 from typing import Any, Final
 
+from oxide_components.engine.history import PREVIOUS_HISTORY, PreviousHistory
 from oxide_components.engine.life_cycle import LifeCycles
 from oxide_components.engine.resource import Resource
 
@@ -57,7 +58,8 @@ RESOURCES: Final[tuple[type[Resource[Any]], ...]] = (
 """All resource types that the plugin implements."""
 
 LIFE_CYCLES: Final[LifeCycles] = {
-    resource.type_token: resource.life_cycle() for resource in RESOURCES
+    **{resource.type_token: resource.life_cycle() for resource in RESOURCES},
+    PREVIOUS_HISTORY: PreviousHistory(),
 }
 """
 The handler that implements create, update, delete and the other provider operations of each

@@ -20,8 +20,8 @@ from oxide_components.common.facts.hetzner_limits import ZONES
 from oxide_components.common.mocked import is_offline
 from oxide_components.common.private_names import require
 from oxide_components.errors import (
+    ATTENTION,
     SECRET_TEXT,
-    WARNING,
     ConfigError,
     Form,
     Problem,
@@ -76,7 +76,9 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
     secret_keys: frozenset[str] = frozenset()
     """The top-level settings that are secrets. Values derived from them must be secret too."""
     warnings: tuple[str, ...] = ()
-    """The validation warnings, one line each."""
+    """The validation warnings, one line each. A run omits those that an update has applied."""
+    warned_of: Mapping[Problem, str] = field(default_factory=dict, repr=False, compare=False)
+    """The problem behind each warning."""
     cost: str = ""
     """
     The message that a preview shows about new servers and the monthly cost. Empty if the update
@@ -273,19 +275,22 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         reader.add_all([*_misplaced_problems(misplaced, values, stack, catalogue), *others])
         is_named = settings.given("cluster_name") is not INVALID
         is_new = hetzner is None or (is_named and catalogue and not catalogue.servers)
-        errors, warnings = reader.problems(may_exist=not is_new)
+        is_restore = known(lambda: bool(settings.backup.restore_from), False)
+        errors, warnings = reader.problems(may_exist=not is_new, is_restore=is_restore)
         if talos_check:
             errors += _talos_problems(settings, errors, talos_check)
         if messages := _messages(errors, namespace, told):
-            raise ConfigError(messages)
+            raise ConfigError(dict.fromkeys(messages.values()))
 
+        warned_of = _messages(warnings, namespace, told)
         cost = monthly_cost(settings, catalogue) if catalogue else None
         admin_cidrs = known(lambda: _admin_cidrs(settings), settings.given("admin_cidrs"))
         return cls(
             **{**vars(settings), "admin_cidrs": admin_cidrs},
             network_zone=(catalogue.locations if catalogue else ZONES)[settings.location],
             secret_keys=frozenset(secret_keys),
-            warnings=_messages(warnings, namespace, told),
+            warnings=tuple(dict.fromkeys(warned_of.values())),
+            warned_of=warned_of,
             catalogue=catalogue,
             memory=catalogue.memory if catalogue else {},
             unused_addresses=catalogue.unused_addresses if catalogue else {},
@@ -304,13 +309,15 @@ def _query_hetzner(
     except ERRORS as error:
         location = str(settings.given("location"))
         reason = f"and the server types could not be checked at Hetzner: {error}"
-        reader.add(Problem("location", location, reason, suggested_fix(error), level=WARNING))
+        reader.add(Problem("location", location, reason, suggested_fix(error), level=ATTENTION))
         return None
 
 
-def _messages(entries: Iterable[Problem], namespace: str, reword: Reword | None) -> tuple[str, ...]:
-    reworded = map(reword, entries) if reword else entries
-    return tuple(problem.text(namespace) for problem in reworded if problem)
+def _messages(
+    entries: Iterable[Problem], namespace: str, reword: Reword | None
+) -> dict[Problem, str]:
+    reworded = {problem: reword(problem) if reword else problem for problem in entries}
+    return {problem: shown.text(namespace) for problem, shown in reworded.items() if shown}
 
 
 def _keys_with_secrets(outputs: Mapping[str, Resolved]) -> frozenset[str]:
@@ -370,7 +377,7 @@ def _plain_token_warnings() -> Iterator[Problem]:
         command = set_command(_TOKEN, secret=True)
         fix = f"{command}, and create a new token if the stack file has been shared"
         reason = "is stored in plain text"
-        yield Problem("token", SECRET_TEXT, reason, fix, level=WARNING, namespace="hcloud")
+        yield Problem("token", SECRET_TEXT, reason, fix, level=ATTENTION, namespace="hcloud")
 
 
 def _runtime_config() -> tuple[dict[str, Any], set[str]]:

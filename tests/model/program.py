@@ -254,7 +254,7 @@ class _Tokens(recording._ProviderMocks):
             return {**given, "talosConfig": f"endpoints: {endpoints}"}
         if args.token == "hcloud:index/getImages:getImages":
             return {**given, "id": "x", "images": recording.IMAGES}
-        if args.token in (f"{OWN}RunningVersions", f"{OWN}ServerTypes"):
+        if args.token in (f"{OWN}RunningVersions", f"{OWN}ServerTypes", f"{OWN}previousHistory"):
             return {}
         if args.token == RUNNING_KUBERNETES:
             return {"version": f"<<{given['urn'].rpartition('::')[2]}.kubernetes>>"}

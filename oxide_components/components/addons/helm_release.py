@@ -14,8 +14,9 @@ from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesA
 from oxide_components.clients.kubernetes.helm_history import NAMESPACE, HelmHistory, KnowsReleases
 from oxide_components.common.process.orphans import end_orphans
 from oxide_components.engine.component import with_run_error
-from oxide_components.errors import WARNING, OxideError, Problem, without_credentials
+from oxide_components.errors import OxideError, Problem, without_credentials
 from oxide_components.settings.checks.helm_values import weaknesses
+from oxide_components.settings.policy import fingerprints, judge
 
 RELEASE_TIMEOUT = 900
 """Seconds that Helm waits for an add-on's pods, including their image pulls."""
@@ -65,7 +66,7 @@ def helm_release(
         Return the Helm values, or fail if they disable a security feature that the installed
         release has enabled.
         """
-        if kubeconfig is None or not _errors(name, found, check):
+        if kubeconfig is None or not judge(_problems(name, found, check), ()).errors:
             return found
         # Depend on the kubeconfig only if the check needs it. The kubeconfig is unknown in a new
         # cluster's preview, and would make the values unknown too.
@@ -139,9 +140,8 @@ def _stored(address: pulumi.Input[str]) -> pulumi.Input[str]:
     return address
 
 
-def _errors(release: str, values: Mapping[str, Any], check: ValuesCheck) -> set[Problem]:
-    problems = (*weaknesses(release, values), *check(values))
-    return {problem for problem in problems if problem.level != WARNING}
+def _problems(release: str, values: Mapping[str, Any], check: ValuesCheck) -> list[Problem]:
+    return [*weaknesses(release, values), *check(values)]
 
 
 def _refuse_new_weaknesses(
@@ -158,7 +158,8 @@ def _refuse_new_weaknesses(
         # Accept the values: the settings validation has already warned about them, and an
         # unreachable cluster cannot be upgraded anyway.
         return values
-    if new := _errors(release, values, check) - _errors(release, recorded, check):
+    history = fingerprints(_problems(release, recorded, check))
+    if new := judge(_problems(release, values, check), history).errors:
         reasons = [f"{one.setting} {one.reason}; {one.fix}" for one in new]
         raise OxideError(f"values of {release}: {'. '.join(sorted(reasons))}")
     return values

@@ -19,6 +19,7 @@ from oxide_components.provider.teardown.cloud_cleanup import (
 from oxide_components.provider.teardown.destroy_guard import DestroyGuard, DestroyGuardProps
 
 from .context import Assembly
+from .warnings import last_history
 
 
 def declare_cloud_cleanup(cluster: Assembly) -> pulumi.Resource:
@@ -47,7 +48,7 @@ def declare_cloud_cleanup(cluster: Assembly) -> pulumi.Resource:
     )
 
 
-def declare_destroy_guard(cluster: Assembly, after: Sequence[pulumi.Resource]) -> None:
+def declare_destroy_guard(cluster: Assembly, after: Sequence[pulumi.Resource]) -> DestroyGuard:
     """
     Declare `DestroyGuard`, which is deleted first and fails if the rest of a destroy would.
 
@@ -59,12 +60,13 @@ def declare_destroy_guard(cluster: Assembly, after: Sequence[pulumi.Resource]) -
     for_new_servers = [*cluster.snapshots.values(), cluster.ssh_key]
     last = [*after, *cluster.control_plane.targets, *for_new_servers, *dns_names]
     other_pools = ends_of_pools(config.cluster_name)
-    DestroyGuard(
+    return DestroyGuard(
         cluster.scope.name("destroy-guard"),
         DestroyGuardProps(
             **vars(_network(cluster)),
             pools=[naming.CONTROL_PLANE_POOL, *{pool.name: None for pool in config.pools}],
             stack=stack_label(),
+            history=cast_input(last_history(cluster)),
             own_network=config.network.given("id") is None,
             delete_volumes=config.delete_volumes,
         ),

@@ -19,6 +19,7 @@ from . import arguments
 from .context import Assembly
 from .permanent_settings import announce_permanent
 from .unread_settings import warn_of_unread_settings
+from .warnings import first_history
 
 
 def declare_identity(cluster: Assembly) -> ClusterIdentity:
@@ -26,7 +27,7 @@ def declare_identity(cluster: Assembly) -> ClusterIdentity:
     scope = cluster.scope
     exit_on_interrupt()
     word_warnings_for(config.form)
-    _log_warnings_and_cost(config, scope.parent)
+    _log_cost(config, scope.parent)
     if config.form != "stack":
         warn_of_unread_settings()
     profiles: pulumi.Input[str]
@@ -40,7 +41,12 @@ def declare_identity(cluster: Assembly) -> ClusterIdentity:
     if outputs:
         options = options.merge(pulumi.ResourceOptions(depends_on=outputs))
     options = options.merge(announce_permanent(config, scope.parent))
-    args: Any = {**arguments.identity(config, profiles), "pools_so_far": cluster.pools_so_far}
+    args: Any = {
+        **arguments.identity(config, profiles),
+        "pools_so_far": cluster.pools_so_far,
+        "history": "" if _has_own_check(cluster) else first_history(config),
+        "is_restore": _is_restore(config),
+    }
     return ClusterIdentity(scope.name("identity"), args, options)
 
 
@@ -55,6 +61,8 @@ def declare_settings_check(cluster: Assembly) -> pulumi.Resource:
         node_profiles=cast_input(arguments.profiles(config)),
         talos_version=cast_input(cluster.identity.talos_version),
         contract=cast_input(cluster.identity.contract),
+        history=cast_input(first_history(config)),
+        is_restore=_is_restore(config),
     )
     options = cluster.scope.options(depends_on=[cluster.identity, *after_outputs(config)])
     check = ConfigCheck(cluster.scope.name("config-check"), props, options)
@@ -82,12 +90,11 @@ def _has_own_check(cluster: Assembly) -> bool:
     return cluster.is_composed and bool(cluster.config.late)
 
 
-def _log_warnings_and_cost(config: ClusterConfig, parent: pulumi.Resource) -> None:
-    def warn(validated: ClusterConfig) -> None:
-        for warning in validated.warnings:
-            pulumi.log.warn(warning, parent)
+def _is_restore(config: ClusterConfig) -> bool | None:
+    return bool(config.backup.restore_from) or None
 
-    config.once_validated(warn)
+
+def _log_cost(config: ClusterConfig, parent: pulumi.Resource) -> None:
     cost = config.monthly_cost and config.monthly_cost.summary
     for text in filter(None, (config.cost, fact_text(prices=config.prices, cost=cost))):
         pulumi.log.info(text, parent)

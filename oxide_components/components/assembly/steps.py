@@ -15,6 +15,7 @@ from . import arguments, foundation, identity, in_cluster, nodes
 from .context import Assembly
 from .destroy_steps import declare_destroy_guard
 from .outputs import set_outputs
+from .warnings import log_warnings
 
 
 def declare_cluster(
@@ -55,5 +56,6 @@ def declare_cluster(
 
     last = [*updated, *addons, versions, cilium]
     rotation_pass = nodes.declare_rotation_pass(cluster, after=last)
-    declare_destroy_guard(cluster, after=[*last, *rotation_pass])
+    guard = declare_destroy_guard(cluster, after=[*last, *rotation_pass])
+    log_warnings(cluster, last=guard)
     set_outputs(cluster, versions, after=updated)

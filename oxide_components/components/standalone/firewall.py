@@ -7,7 +7,7 @@ import pulumi
 
 from oxide_components.common.formats.spellings import MAX_PORT
 from oxide_components.components.parts.firewall_args import FirewallArgs, ingress_ports
-from oxide_components.errors import WARNING, Problem, show
+from oxide_components.errors import Problem, show
 from oxide_components.settings.checks.cilium_conflicts import VXLAN_PORT
 from oxide_components.settings.checks.firewall import (
     admin_cidr_problems,
@@ -41,7 +41,7 @@ def _risks(args: FirewallArgs) -> Iterator[Problem]:
     if isinstance(admins := args["admin_cidrs"], list | tuple):
         plain = [cidr for cidr in admins if isinstance(cidr, str)]
         problems = admin_cidr_problems(plain, allow_public=allow_public)
-        yield from (problem for problem in problems if problem.level == WARNING)
+        yield from (problem for problem in problems if problem.is_warning)
     for role in ("controlPlane", "worker"):
         yield from firewall_problems(
             role, (), ingress_ports(role, args), extra, allow_public=allow_public

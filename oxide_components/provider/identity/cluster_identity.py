@@ -240,8 +240,8 @@ class ClusterIdentity(Resource[IdentityProps], life_cycle=ClusterIdentityLifeCyc
     def __init__(
         self, name: str, args: ClusterIdentityArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
-        # `pools_so_far` is for Oxide's internal use, so `ClusterIdentityArgs` does not list it.
-        public = {key: one for key, one in args.items() if key != "pools_so_far"}
+        internal = ("pools_so_far", "history", "is_restore")
+        public = {key: one for key, one in args.items() if key not in internal}
         with_run_error(refuse)(f"ClusterIdentity {name}", key_problems(public, ClusterIdentityArgs))
         super().__init__(name, load(IdentityProps, args), opts)
         unknown_if_skipped(self, *ClusterIdentity.__annotations__)

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from oxide_components.common.facts import versions
 from oxide_components.common.facts.versions import parse, parse_contract, parse_talos
-from oxide_components.errors import Problem
+from oxide_components.errors import WARNING, Problem
 from oxide_components.settings.checks.upgrade_steps import deadline
 from oxide_components.settings.checks.version_skew import UNTESTED, skew_problems
 from oxide_components.settings.policy import only_warns
@@ -23,24 +23,27 @@ def too_old_refusal(news: IdentityProps) -> str | None:
 
 
 def skew_refusals(news: IdentityProps) -> list[str]:
-    return [problem.text() for problem in _skew_problems(news, untested=news.untested_versions)]
+    problems = _skew_problems(*news.versions, untested=news.untested_versions)
+    return [problem.text() for problem in problems]
+
+
+@only_warns
+def untested_warnings(talos: str, cilium: str, kubernetes: str) -> Iterator[Problem]:
+    # Omit the fixes: most are downgrades, which a running cluster cannot make.
+    fix = f"try it in a test cluster first ({UNTESTED} allows it)"
+    for problem in _skew_problems(talos, cilium, kubernetes, untested=False):
+        yield Problem(problem.setting, problem.value, problem.reason, fix, level=WARNING)
 
 
 @only_warns
 def version_warnings(news: IdentityProps) -> Iterator[str]:
-    """Yield the warnings about untested versions and the end of support."""
+    """Yield the warnings about the end of support."""
     talos, cilium, kubernetes = news.versions
-    if news.untested_versions:
-        # Omit the fixes: most are downgrades, which a running cluster cannot make.
-        for problem in _skew_problems(news, untested=False):
-            text = f"oxide:{problem.setting}: {problem.value} {problem.reason}"
-            yield f"{text} ({UNTESTED} allows it)"
     if end := deadline(
         kubernetes, cilium, talos, versions.today(), untested=news.untested_versions
     ):
         yield end
 
 
-def _skew_problems(news: IdentityProps, *, untested: bool) -> list[Problem]:
-    talos, kubernetes = parse_talos(news.talos_version), parse(news.kubernetes_version)
-    return skew_problems(talos, kubernetes, parse(news.cilium_version), untested=untested)
+def _skew_problems(talos: str, cilium: str, kubernetes: str, *, untested: bool) -> list[Problem]:
+    return skew_problems(parse_talos(talos), parse(kubernetes), parse(cilium), untested=untested)

@@ -23,6 +23,7 @@ from oxide_components.provider.hetzner.manual_changes import is_admin_rule, is_i
 from oxide_components.provider.machine_config.documents import ETCD_BACKUP_ROLE
 from oxide_components.settings.policy import never_failing
 from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES
+from oxide_components.settings.schema.settings import Settings
 
 Comparison = Callable[[Any, Any], str | None]
 """Takes an input's old and new value. Returns the value to show if the protection is lost."""
@@ -38,6 +39,8 @@ class Protection:
     fix: str = "set it to true"
     shows_input: bool = False
     """Whether `compare` returns a part of the input, which may be a secret."""
+    is_on: Callable[[Settings], object] = lambda _: False
+    """Set if the source is recorded at the start of an update, so that a failure needs a reminder."""
 
 
 def _switch(is_on: Callable[[Any], object], shown: str = "false") -> Comparison:
@@ -143,18 +146,21 @@ PROTECTIONS: Final = (
         _PATCHES,
         _config_line("provider: luks2"),
         "turns off the encryption of the system disks of new and replaced nodes",
+        is_on=lambda settings: settings.talos.disk_encryption,
     ),
     Protection(
         "talos.workloadIsolation",
         _PATCHES,
         _config_line("workloadIsolation: true"),
         "turns off the isolation of pods from Talos' own services",
+        is_on=lambda settings: settings.talos.workload_isolation,
     ),
     Protection(
         "talos.signedKubeletCertificates",
         _PATCHES,
         _config_line("rotate-server-certificates"),
         "turns off the signing of kubelet certificates, so clients cannot verify the kubelets",
+        is_on=lambda settings: settings.signs_kubelet_certificates,
     ),
     Protection(
         "cilium.encryption",
@@ -168,6 +174,7 @@ PROTECTIONS: Final = (
         (_CLEANUP, "encrypted_volumes"),
         _switch(bool),
         "turns off the encryption of volumes, and deletes its StorageClass and passphrase",
+        is_on=lambda settings: settings.addons.csi and settings.addons.csi.encrypted_storage_class,
     ),
     Protection(
         "addons.csi.defaultStorageClass",
@@ -181,6 +188,7 @@ PROTECTIONS: Final = (
         (_CLEANUP, "is_protected"),
         _switch(bool),
         "turns off the protection against `pulumi destroy`",
+        is_on=lambda settings: settings.deletion_protection,
     ),
     Protection(
         "deleteVolumes",
@@ -188,6 +196,7 @@ PROTECTIONS: Final = (
         _switch(lambda deletes: not deletes, "true"),
         "lets `pulumi destroy` delete the volumes of all PVCs",
         "set it to false",
+        is_on=lambda settings: not settings.delete_volumes,
     ),
     Protection(
         "backup.schedule",
@@ -195,6 +204,7 @@ PROTECTIONS: Final = (
         _config_line(ETCD_BACKUP_ROLE, "no value"),
         "turns off the scheduled etcd backups",
         _RESTORE,
+        is_on=lambda settings: settings.backup.given("schedule"),
     ),
     Protection(
         "backup.bucket",
@@ -273,6 +283,7 @@ _FIRST_WORKER: Final = Protection(
     "after the update, move these pods, for example with `kubectl -n default rollout restart "
     "deployment`, and point DNS records of control planes to the workers. To keep a port open, "
     "add it to firewall.rules with the role controlPlane",
+    is_on=lambda settings: not settings.worker_count,
 )
 
 
@@ -288,6 +299,18 @@ def update_warnings(
             if shown := protection.compare(olds.get(key), news.get(key)):
                 is_hidden = protection.shows_input and key in secrets
                 yield _warning(protection, SECRET_TEXT if is_hidden else shown)
+
+
+def enabled(settings: Settings) -> list[str]:
+    """Return the settings of the enabled protections that `reminders` covers."""
+    return [entry.setting for entry in (*PROTECTIONS, _FIRST_WORKER) if entry.is_on(settings)]
+
+
+def reminders(lost: Collection[str]) -> Iterator[str]:
+    """Repeat the warnings for the protections that a failed update has begun to turn off."""
+    for protection in (*PROTECTIONS, _FIRST_WORKER):
+        if protection.setting in lost:
+            yield _warning(protection, "the new value")
 
 
 def _warning(protection: Protection, value: str) -> str:

@@ -37,9 +37,9 @@ from oxide_components.common.formats.patch_parts import parts_of
 from oxide_components.common.formats.secret_patches import fixed_reason, lines_of
 from oxide_components.common.process.progress import log_warning
 from oxide_components.engine.compression import pack, unpack
-from oxide_components.engine.properties import Properties, Secret, is_known, load, record
+from oxide_components.engine.history import HistoryProps
+from oxide_components.engine.properties import Secret, is_known, load, record
 from oxide_components.errors import (
-    ONLY_NEW,
     SECRET_TEXT,
     WARNING,
     Level,
@@ -52,6 +52,7 @@ from oxide_components.settings.checks.combined_patches import documents_of
 from oxide_components.settings.checks.machine_config_patches import documents
 from oxide_components.settings.checks.node_profiles import NodeProfile, Patch
 from oxide_components.settings.checks.profile_checks import profile_problems
+from oxide_components.settings.policy import Verdict, assumed_history, fingerprints, judge
 
 from .secret_drift import as_secrets_file
 from .throwaway_secrets import throwaway_secrets
@@ -93,7 +94,7 @@ _MAX_ATTEMPTS: Final = 30
 
 
 @record
-class ValidatedProps(Properties):
+class ValidatedProps(HistoryProps):
     """Properties of a resource that validates machine configs in its `check` method."""
 
     node_profiles: Secret = ""
@@ -104,6 +105,7 @@ class ValidatedProps(Properties):
     """
     talos_version: str = ""
     contract: str = ""
+    is_restore: bool | None = None
     awaits_talosctl: bool | None = None
     """
     Whether validation was skipped because no suitable talosctl was found. If so, a later run
@@ -150,7 +152,7 @@ def config_refusals(
     Validate the machine configs in a resource's new inputs (`news`), and return an error message
     for each new problem.
 
-    Problems that the previous inputs (`olds`) already had are only logged as warnings.
+    Problems that the previous inputs (`olds`) already had are not errors.
 
     Besides talosctl's validation, Oxide runs its own checks of the patches. Pass `warn=True` to log
     the warnings of these checks. Leave it False if the validation of the stack's settings has
@@ -166,7 +168,7 @@ def config_refusals(
         refused += _unvalidated_secrets(olds, news)
     else:
         for problem in _talos_problems(olds, news):
-            (warnings if problem.level == WARNING else refused).append(problem)
+            (warnings if problem.is_warning else refused).append(problem)
     for text in dict.fromkeys(problem.text(namespace) for problem in warnings):
         log_warning(news.urn, text)
     return list(dict.fromkeys(problem.text(namespace) for problem in refused))
@@ -244,35 +246,19 @@ def _profiles(props: ValidatedProps | None) -> list[NodeProfile]:
     return [load(NodeProfile, one) for one in json.loads(unpack(props.node_profiles))]
 
 
-def _own_problems(
-    olds: ValidatedProps | None, news: ValidatedProps
-) -> tuple[list[Problem], list[Problem]]:
-    """
-    Run Oxide's own checks of the patches, without talosctl. Return the errors and the warnings.
-    """
+def _own_problems(olds: ValidatedProps | None, news: ValidatedProps) -> Verdict:
+    """Run Oxide's own checks of the patches, without talosctl."""
 
-    def problems(props: ValidatedProps) -> Iterator[tuple[tuple[str, ...], Problem]]:
+    def problems(props: ValidatedProps) -> Iterator[Problem]:
         for profile in _profiles(props):
-            # To compare old and new problems, check the patches as if none were secret: a problem
-            # about a secret patch omits the value that identifies it.
-            plain = replace(
-                profile, patches=[replace(one, is_secret=False) for one in profile.patches]
-            )
-            keys = map(identity, profile_problems(plain, props.talos_version))
-            yield from zip(keys, profile_problems(profile, props.talos_version), strict=True)
+            yield from profile_problems(profile, props.talos_version)
 
-    def identity(problem: Problem) -> tuple[str, ...]:
-        # Ignore list indexes: an entry moves when another one is inserted before it.
-        return re.sub(r"\[\d+\]", "", problem.setting), problem.value, problem.reason
-
-    found = list(problems(news))
-    # If the state has no patches, not even Oxide's own, the running cluster may already have any of
-    # these problems. An earlier release or a different resource has validated it.
-    has_patches = any(profile.patches for profile in _profiles(olds))
-    before = [] if olds is None else problems(olds) if has_patches else found
-    known = {key for key, one in before if one.level == ONLY_NEW}
-    refused = [one for key, one in found if one.level != WARNING and key not in known]
-    return refused, [one for _, one in found if one not in refused]
+    # If the state has no patches, not even Oxide's own, an earlier release or a different resource
+    # has validated the cluster.
+    history = assumed_history(may_exist=olds is not None, is_restore=bool(news.is_restore))
+    if olds and any(profile.patches for profile in _profiles(olds)):
+        history = fingerprints(problems(olds))
+    return judge(problems(news), history)
 
 
 def _talos_problems(

@@ -2,13 +2,14 @@
 
 import re
 from collections.abc import Iterator
+from dataclasses import replace
 
 from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.common.formats.newer_documents import unreadable_parts
 from oxide_components.engine.properties import is_known
-from oxide_components.errors import OxideError
+from oxide_components.errors import ONLY_NEW, OxideError, Problem
 from oxide_components.provider.machine_config.config_diff import documents_by_name, summary
 from oxide_components.provider.machine_config.secret_drift import drift, drift_fix, outdated_reason
 from oxide_components.provider.machine_config.volume_changes import (
@@ -18,6 +19,7 @@ from oxide_components.provider.machine_config.volume_changes import (
 )
 from oxide_components.settings.checks.machine_config_patches import ineffective
 from oxide_components.settings.checks.profile_checks import finished_config_problems
+from oxide_components.settings.policy import fingerprints, judge
 
 from .inputs import NodeInputs
 
@@ -87,10 +89,9 @@ def ineffective_settings(
 ) -> Iterator[str]:
     """Yield an error for each field not in `accepted` that the node would ignore or fail on."""
     if wrong := _ineffective(config, is_worker=is_worker):
-        had = _ineffective(accepted, is_worker=is_worker)
-        for path, (reason, fix) in wrong.items():
-            if path not in had:
-                yield f"{name}: {path} {reason}; {fix}"
+        history = fingerprints(_ineffective(accepted, is_worker=is_worker))
+        for problem in judge(wrong, history).errors:
+            yield f"{name}: {problem.setting} {problem.reason}; {problem.fix}"
 
 
 def ineffective_on_new_node(node: NodeInputs, config: str) -> Iterator[str]:
@@ -100,12 +101,16 @@ def ineffective_on_new_node(node: NodeInputs, config: str) -> Iterator[str]:
         yield from ineffective_settings(node.node_name, config, known, is_worker=is_worker)
 
 
-def _ineffective(config: str, *, is_worker: bool) -> dict[str, tuple[str, str]]:
-    """Return the reason and the fix by field. They quote no values, which can be secrets."""
+def _ineffective(config: str, *, is_worker: bool) -> list[Problem]:
+    """Return the problems without their values, which can be secrets."""
     documents = documents_by_name(config).values()
     problems = [problem for one in documents for problem in ineffective(one, worker=is_worker)]
     problems += finished_config_problems(config, is_worker=is_worker)
-    return {problem.setting: (problem.reason, problem.fix) for problem in problems}
+    return [
+        replace(problem, value="", evidence="", level=ONLY_NEW)
+        for problem in problems
+        if not problem.is_warning
+    ]
 
 
 def _config_of_pool(node: NodeInputs) -> str | None:

@@ -16,6 +16,7 @@ from hcloud.servers import BoundServer
 from oxide_components.clients.hetzner.api import HetznerObject, Kind
 from oxide_components.common.facts import naming
 from oxide_components.common.process.progress import log_info
+from oxide_components.engine.history import HistoryProps
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import record
 from oxide_components.engine.resource import Resource
@@ -39,7 +40,7 @@ identified by their labels.
 
 
 @record
-class DestroyGuardProps(ClusterNetwork):
+class DestroyGuardProps(ClusterNetwork, HistoryProps):
     """The cluster's network, and the labels that identify the stack's own objects."""
 
     pools: Sequence[str]

@@ -56,7 +56,7 @@ def _value_problems(path: str, chart: Chart, settings: Settings) -> Iterator[Pro
     for found in split_keys(path, chart.values):
         yield replace(found, level=ONLY_NEW)
     for found in user_weaknesses(type(chart).chart, chart.values, settings):
-        yield replace(found, setting=f"{path}.{found.setting}", level=ONLY_NEW)
+        yield replace(found, setting=f"{path}.{found.setting}")
     for found in dropped_entries(chart, chart.values):
         yield replace(found, setting=f"{path}.{found.setting}")
 

@@ -13,7 +13,7 @@ from ipaddress import IPv4Network
 from typing import Any, Final
 
 from oxide_components.common.formats.paths import as_text, value_at
-from oxide_components.errors import Problem, show
+from oxide_components.errors import ONLY_NEW, Problem, show
 from oxide_components.settings.policy import only_warns
 
 _OPTIONS: Final = {
@@ -85,7 +85,7 @@ class Agent:
     def problem(self, option: str, reason: str, fix: str = "remove it") -> Problem:
         """Build a `Problem` for the Helm value that sets an agent option."""
         path, value = self._given[option]
-        return Problem(path, show(value), reason, fix)
+        return Problem(path, show(value), reason, fix, level=ONLY_NEW)
 
     @property
     def tunnel_port(self) -> int:

@@ -51,7 +51,8 @@ class Document:
         shown, so do not put content from the patch into them.
         """
         shown = SECRET_TEXT if self.patch.is_secret else show(value)
-        return Problem(f"{self.patch.setting} {path}".strip(), shown, reason, fix, level=level)
+        setting = f"{self.patch.setting} {path}".strip()
+        return Problem(setting, shown, reason, fix, level=level, evidence=str(value))
 
 
 _DELETE: Final = {"$patch": "delete"}

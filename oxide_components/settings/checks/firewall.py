@@ -17,7 +17,7 @@ from oxide_components.common.facts.firewall_rules import (
     normalise,
 )
 from oxide_components.common.facts.ports import KUBERNETES_API_PORT, TALOS_API_PORT
-from oxide_components.errors import WARNING, Problem, show
+from oxide_components.errors import ATTENTION, WARNING, Problem, show
 from oxide_components.settings.policy import only_warns
 from oxide_components.settings.schema.invalid_values import InvalidSettingError, check
 
@@ -102,7 +102,7 @@ def admin_cidr_problems(
     elif is_wide(texts) and not allow_public:
         reason = "opens the Talos and Kubernetes APIs to a large part of the internet"
         fix = "list your own CIDRs, or set api.allowPublic to true"
-        yield Problem("adminCidrs", listed, reason, fix, level=WARNING)
+        yield Problem("adminCidrs", listed, reason, fix, level=ATTENTION)
     for network in map(ip_network, texts):
         if isinstance(network, IPv4Network) and any(map(network.subnet_of, _PRIVATE)):
             reason = "is a private CIDR, which never matches traffic from the internet"
@@ -251,7 +251,9 @@ def _exposed_services(
             yield Problem(first, opened[first].port, reason, fix)
     for key in (key for key in wide if key not in told):
         fix = "leave the port out, or list only the CIDRs that need it"
-        yield Problem(key, opened[key].port, wide[key], fix, level=WARNING)
+        yield Problem(
+            key, opened[key].port, wide[key], fix, level=WARNING, evidence=str(opened[key].traffic)
+        )
 
 
 def _duplicates(own: Sequence[Rule], opened: Mapping[str, Rule]) -> Iterator[Problem]:

@@ -15,7 +15,7 @@ from oxide_components.common.facts.hetzner_limits import PRIVATE_NETWORK_MTU
 from oxide_components.common.facts.naming import LABEL_CLUSTER
 from oxide_components.common.facts.ports import KUBEPRISM_HOST
 from oxide_components.common.formats.paths import as_text, find, value_at
-from oxide_components.errors import ONLY_NEW, WARNING, Problem, show
+from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem, show
 from oxide_components.settings.cilium_values import cilium_values, merge
 from oxide_components.settings.schema.charts import CiliumModes
 from oxide_components.settings.schema.invalid_values import known
@@ -33,6 +33,7 @@ class _Harm(NamedTuple):
     is_done_by: Callable[[Any], bool]
     reason: str
     fix: str = "remove it"
+    level: Level = ONLY_NEW
 
 
 def _is(*texts: object) -> Callable[[Any], bool]:
@@ -234,7 +235,7 @@ def cilium_agent_problems(settings: "Settings") -> Iterator[Problem]:
     own = own_cilium_values(settings)
     values = merge(own, cilium.values)
     for problem in startup_conflicts(values):
-        yield replace(problem, setting=f"cilium.values.{problem.setting}", level=ONLY_NEW)
+        yield replace(problem, setting=f"cilium.values.{problem.setting}")
     dropped = dropped_cilium_entries(cilium, own)
     for problem in (*doubtful_values(values, own), *encryption_gaps(values), *dropped):
         yield replace(problem, setting=f"cilium.values.{problem.setting}", level=WARNING)
@@ -275,7 +276,7 @@ def user_weaknesses(
         path, reason, own = _OWNED[release]
         at, value = find(values, path) or ("", None)
         if at == path and value != known(lambda: own(settings)):
-            yield Problem(path, show(value), reason)
+            yield Problem(path, show(value), reason, level=ONLY_NEW)
     yield from _undone_protections(release, values)
 
 
@@ -295,7 +296,8 @@ def _undone_protections(release: str, values: Mapping[str, Any]) -> Iterator[Pro
     for path, harm in _PROTECTIONS.get(release, {}).items():
         found = find(values, path)
         if found and found[0] == path and harm.is_done_by(found[1]):
-            yield Problem(path, show(found[1]), harm.reason)
+            yield Problem(path, show(found[1]), harm.reason, level=harm.level)
     for path, option, value in agent_options(values) if release == "cilium" else ():
         if option in _AGENT_OPTIONS and _AGENT_OPTIONS[option].is_done_by(value):
-            yield Problem(path, f"{option} {show(value)}", _AGENT_OPTIONS[option].reason)
+            harm = _AGENT_OPTIONS[option]
+            yield Problem(path, f"{option} {show(value)}", harm.reason, level=harm.level)

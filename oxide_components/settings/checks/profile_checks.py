@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from oxide_components.common.facts.naming import CONTROL_PLANE_POOL, DEFAULT_WORKER_POOL
 from oxide_components.common.facts.versions import parse_talos
-from oxide_components.errors import WARNING, Problem
+from oxide_components.errors import Problem
 from oxide_components.settings.schema.invalid_values import known
 
 from .combined_patches import documents_of, startup_problems
@@ -88,7 +88,7 @@ def finished_config_problems(config: str, *, is_worker: bool) -> Iterator[Proble
             pool = DEFAULT_WORKER_POOL if is_worker else CONTROL_PLANE_POOL
             profile = NodeProfile(pool=pool, control_subnet=subnets[0], worker_subnet=subnets[1])
             problems += ingress_firewall_problems(profile, documents)
-    yield from (problem for problem in problems if problem.level != WARNING)
+    yield from (problem for problem in problems if not problem.is_warning)
 
 
 def node_problems(settings: "Settings") -> Iterator[Problem]:

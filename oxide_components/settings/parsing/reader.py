@@ -11,6 +11,7 @@ from oxide_components.common.formats.spellings import SWITCHES, tidy, visible
 from oxide_components.common.formats.split_keys import split_key
 from oxide_components.common.formats.user_files import with_variables
 from oxide_components.errors import (
+    ATTENTION,
     ONLY_NEW,
     SECRET_TEXT,
     WARNING,
@@ -217,7 +218,9 @@ class Reader(Report):
             )
             if self.obstacle(path) != "":
                 fix = "store it as a secret"
-            self.add(Problem(path, show(text), "has a password in plain text", fix, level=WARNING))
+            self.add(
+                Problem(path, show(text), "has a password in plain text", fix, level=ATTENTION)
+            )
 
     def _list(self, path: str, value: Any, entry: Setting) -> Any:
         if isinstance(value, list):

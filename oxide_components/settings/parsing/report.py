@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from oxide_components.common.formats.secret_patches import SecretPatch
 from oxide_components.errors import SECRET_TEXT, Problem, show
-from oxide_components.settings.policy import Verdict, assumed_history, judge
+from oxide_components.settings.policy import Verdict, assumed_history, fingerprint, judge
 
 from .stack_file import StackFile
 
@@ -61,9 +61,10 @@ class Report:
         The problem's value is hidden if the setting is a secret. Its suggested `pulumi config set`
         command is dropped if the command would not work or would overwrite other values.
         """
+        evidence = fingerprint(problem) if self.is_secret(problem.setting) else problem.evidence
         for patch in self.secret_patches:
             if problem.setting.startswith(patch.entry):
-                self._found[patch.without_text(problem)] = None
+                self._found[replace(patch.without_text(problem), evidence=evidence)] = None
                 return
         if typed := self.unexpanded.get(problem.setting):
             problem = replace(problem, value=show(typed), correction=None)
@@ -73,6 +74,7 @@ class Report:
             problem,
             value=SECRET_TEXT if is_hidden else problem.value,
             correction=None if remove is None else problem.correction,
+            evidence=evidence,
             remove=remove or problem.remove,
             replacement="" if self.is_secret(problem.setting) else problem.replacement,
         )
@@ -84,6 +86,8 @@ class Report:
 
     def problems(self, *, may_exist: bool, is_restore: bool = False) -> Verdict:
         """Return the errors, and all warnings: only the state shows which of them are new."""
+        # The source of a restore is no value that the old cluster ran with.
+        is_restore &= all(problem.setting != "backup.restoreFrom" for problem in self._found)
         history = assumed_history(may_exist=may_exist, is_restore=is_restore)
         errors, warnings = judge(self._found, history)
         if errors:

@@ -177,13 +177,9 @@ def test_each_preview_warns_of_an_end_and_of_what_was_never_tested(
         "Kubernetes 1.35 reaches its end of life on 28 Feb 2027"
     ]
 
-    said.clear()
     daring = {**BORN, "kubernetes_version": "1.36.8", "untested_versions": True}
     checked = provider.check(recorded, daring)
     assert checked.failures == []
-    provider.diff("demo", recorded, checked.inputs)
-    assert "is tested with Kubernetes 1.32 to 1.35" in said[0]
-    assert said[0].endswith("(rollout.untestedVersions allows it)")
 
 
 def test_a_missing_talosctl_is_told_before_there_are_servers(

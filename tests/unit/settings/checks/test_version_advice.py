@@ -75,10 +75,7 @@ def _cached_checks(monkeypatch):
 def _preview(stack, day):
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(versions, "today", lambda: day)
-        warnings = [*version_warnings(stack)]
-    for allowed in (text for text in warnings if text.endswith("allows it)")):
-        assert "use " not in allowed, "a running cluster cannot go back"
-    return [text for text in warnings if not text.endswith("allows it)")]
+        return [*version_warnings(stack)]
 
 
 def _status(stack, day):

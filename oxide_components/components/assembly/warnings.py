@@ -1,0 +1,81 @@
+"""
+Logs the warnings about a cluster's settings until an update has applied them.
+
+The cluster's first and last resource each store a history. The first has that of the last update
+that began, and the last that of the last update that succeeded.
+"""
+
+from collections.abc import Mapping
+from typing import Any
+
+import pulumi
+
+from oxide_components.engine.component import apply_all
+from oxide_components.engine.history import previous_history
+from oxide_components.engine.wording import worded
+from oxide_components.errors import Problem
+from oxide_components.provider.identity import protections
+from oxide_components.provider.identity.desired_versions import untested_warnings
+from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.outputs import pending_paths
+from oxide_components.settings.policy import fingerprints, judge
+
+from .context import Assembly
+
+
+def first_history(config: ClusterConfig) -> pulumi.Input[str]:
+    def history(validated: ClusterConfig) -> Any:
+        if pending_paths(validated):
+            return pulumi.UNKNOWN
+        return " ".join([*protections.enabled(validated), *fingerprints(validated.warned_of)])
+
+    return config.once_validated(history)
+
+
+def last_history(cluster: Assembly) -> pulumi.Input[str]:
+    return apply_all(
+        lambda first, untested: " ".join([first, *fingerprints(untested)]),
+        first_history(cluster.config),
+        _untested_versions(cluster),
+    )
+
+
+def log_warnings(cluster: Assembly, last: pulumi.Resource) -> None:
+    parent = cluster.scope.parent
+    untested = _untested_versions(cluster)
+    logged: set[str] = set()
+
+    def log(text: str) -> None:
+        if text not in logged:
+            logged.add(text)
+            pulumi.log.warn(text, parent)
+
+    def log_new(texts: Mapping[Problem, str], history: list[str]) -> None:
+        for problem in judge(texts, history).warnings:
+            log(texts[problem])
+
+    async def run(config: ClusterConfig) -> None:
+        # Log at once what is new, because this run may fail before its last resource.
+        begun = await previous_history(cluster.check)
+        log_new(config.warned_of, begun)
+
+        applied = await previous_history(last)
+        log_new(config.warned_of, applied)
+        versions = judge(await untested.future() or (), applied).warnings
+        lost = set(applied) - set(begun) - set(protections.enabled(config))
+        for text in (*(problem.text() for problem in versions), *protections.reminders(lost)):
+            log(worded(text, await parent.urn.future(), form=config.form))
+
+    cluster.config.once_validated(lambda config: pulumi.Output.from_input(run(config)))
+
+
+def _untested_versions(cluster: Assembly) -> pulumi.Output[frozenset[Problem]]:
+    """Only the identity knows the versions that the settings leave open."""
+    if not cluster.config.rollout.untested_versions:
+        return pulumi.Output.from_input(frozenset[Problem]())
+    return apply_all(
+        lambda *versions: frozenset(untested_warnings(*versions)),
+        cluster.identity.talos_version,
+        cluster.identity.cilium_version,
+        cluster.identity.kubernetes_version,
+    )
