@@ -138,6 +138,8 @@ class Problem:
     """
     evidence: str = field(default="", repr=False)
     """The value whose change makes the problem new, if `value` hides it. It is never shown."""
+    blocks: tuple[str, ...] = field(default=(), repr=False)
+    """The `settings.needs` that cannot be met. If one of them is new, a warning is an error."""
 
     @property
     def is_warning(self) -> bool:

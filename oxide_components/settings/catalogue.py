@@ -1,11 +1,12 @@
 """Queries Hetzner for the locations, server types and resources that validation needs."""
 
 import os
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Iterable, Mapping, Sequence, Set
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from ipaddress import IPv4Address, IPv4Network
+from math import inf
 from typing import TYPE_CHECKING, Any
 
 from hcloud import Client
@@ -17,6 +18,7 @@ from oxide_components.common.facts.hetzner_limits import (
     MIN_CONTROL_PLANE,
     MIN_WORKER,
     SERVICE_LABEL,
+    ZONES,
     alternatives,
 )
 from oxide_components.common.facts.naming import LABEL_CLUSTER, LABEL_POOL, PLAN_DATA, node_name
@@ -106,6 +108,34 @@ class Catalogue:
     """The network of `network.id`, or None if it does not exist or the setting is not set."""
     image: ExistingImage | None = None
     """The image of `talos.image`, or None if it does not exist or the setting is not an ID."""
+
+    def end_reason(self, server_type: str, location: str) -> str | None:
+        """Return why a server type cannot be ordered, now or from an announced date."""
+        if not (ends := self.server_types.get(server_type)):
+            return "does not exist at Hetzner"
+        if location not in ends:
+            return f"is not available in {location}"
+        if not (end := ends[location]):
+            return None
+        if self.is_offered(server_type, location):
+            return f"can be ordered in {location} until {end:%Y-%m-%d} only"
+        return f"can no longer be ordered in {location} since {end:%Y-%m-%d}"
+
+    def successors(self, server_type: str, location: str) -> list[str]:
+        """Return the types that can stand in for one and have no end, the cheapest first."""
+        lasting = [
+            other
+            for other in alternatives(server_type, self.server_types)
+            if self.can_stand_in(other, server_type)
+            and self.is_large_enough(other, is_control_plane=True)
+            and not self.end_reason(other, location)
+        ]
+        return sorted(lasting, key=lambda other: self.prices.get((other, location), inf))
+
+    def can_autoscale(self, types: Sequence[str], location: str) -> bool:
+        """The autoscaler fails in every loop if Hetzner does not know one of its types."""
+        are_known = self.server_types.keys() >= set(types)
+        return are_known and bool(self.orderable(types[0], types[1:], location))
 
     def is_offered(self, server_type: str, location: str) -> bool:
         """Return whether Hetzner offers a server type in a location, even if it is sold out."""
@@ -198,8 +228,9 @@ def _look(client: Client, settings: "Settings") -> Catalogue:
     addresses = client.primary_ips.get_all(label_selector=selector) if has_new else ()
     balancers = client.load_balancer_types.get_all() if has_balancer else ()
     return replace(
-        catalogue_of(server_types),
-        locations={one.name: one.network_zone for one in locations},
+        catalogue_of(server_types, servers),
+        # A location that Hetzner no longer lists keeps its zone, and offers no server type.
+        locations={**ZONES, **{one.name: one.network_zone for one in locations}},
         has_orders=has_orders,
         billing=billing,
         load_balancer_types={one.name for one in balancers},
@@ -230,13 +261,14 @@ def _with_network_and_image(client: Client, settings: "Settings", found: Catalog
     return found
 
 
-def catalogue_of(server_types: Sequence[Any]) -> Catalogue:
+def catalogue_of(server_types: Sequence[Any], servers: Iterable[Any] = ()) -> Catalogue:
     """
     Build a `Catalogue` from the server type objects of the hcloud client.
 
     The result has their availability, sizes and prices, but no network zones and none of the
-    cluster's resources.
+    cluster's resources. `servers` tell the sizes and prices of types that Hetzner no longer lists.
     """
+    sized = [*(server.server_type for server in servers), *server_types]
     offers = [(one.name, offer) for one in server_types for offer in one.locations or ()]
     return Catalogue(
         locations={},
@@ -248,11 +280,11 @@ def catalogue_of(server_types: Sequence[Any]) -> Catalogue:
             for one in server_types
         },
         sold_out={(name, one.location.name) for name, one in offers if one.available is False},
-        cores={one.name: one.cores for one in server_types},
-        memory={one.name: one.memory for one in server_types},
+        cores={one.name: one.cores for one in sized},
+        memory={one.name: one.memory for one in sized},
         prices={
             (one.name, price["location"]): float(price["price_monthly"]["net"])
-            for one in server_types
+            for one in sized
             for price in one.prices or ()
         },
     )

@@ -150,7 +150,7 @@ def _needs(settings: Settings, catalogue: Catalogue) -> str:
 def _types(group: Group, catalogue: Catalogue) -> list[str]:
     """Return the server types that a new server of a group can get, including fallbacks."""
     own, pool = group.pool.server_type, group.pool
-    return [*dict.fromkeys((own, *catalogue.orderable(own, pool.fallback_types, pool.location)))]
+    return catalogue.orderable(own, pool.fallback_types, pool.location) or [own]
 
 
 def _servers(group: Group, catalogue: Catalogue) -> Iterator[Span]:

@@ -3,12 +3,13 @@
 import difflib
 from collections import Counter
 from collections.abc import Iterator, Mapping, Set
+from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
 from oxide_components.common.facts import hetzner_limits, naming
 from oxide_components.common.facts.naming import CONTROL_PLANE_POOL, in_turn, server_name
 from oxide_components.errors import WARNING, Problem, show
-from oxide_components.settings.policy import only_warns
+from oxide_components.settings.policy import need, only_warns
 
 from .schema.entries import WorkerPoolConfig
 
@@ -117,7 +118,7 @@ def long_name_problems(settings: "Settings") -> Iterator[Problem]:
 
 
 def node_name_problems(settings: "Settings") -> Iterator[Problem]:
-    """Yield errors for unknown names in `rollout.skipNodes` and `rollout.canary`."""
+    """Yield problems for unknown names in `rollout.skipNodes` and `rollout.canary`."""
     nodes = sorted(server_names(settings))
     pools = [CONTROL_PLANE_POOL, *(pool.name for pool in settings.pools)]
     for key, names, there, noun in (
@@ -128,9 +129,9 @@ def node_name_problems(settings: "Settings") -> Iterator[Problem]:
             if name not in there:
                 near = difflib.get_close_matches(name, there, n=1)
                 fix = f"did you mean {near[0]}? If not, remove it" if near else "remove it"
-                yield Problem(
-                    f"{key}[{index}]", show(name), f"is not a {noun} of this cluster", fix
-                )
+                reason = f"is not a {noun} of this cluster"
+                problem = Problem(f"{key}[{index}]", show(name), reason, fix, level=WARNING)
+                yield replace(problem, blocks=(need("node", name),))
 
 
 def location_problems(settings: "Settings", offered: Mapping[str, str] | None) -> Iterator[Problem]:

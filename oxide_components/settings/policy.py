@@ -23,6 +23,8 @@ _T = TypeVar("_T")
 History = Sequence[str] | None
 """The `fingerprints` of the problems that a cluster already has. None if it may have any."""
 
+SERVER_NEED = "server"
+
 
 class Verdict(NamedTuple):
     errors: list[Problem]
@@ -43,7 +45,19 @@ def judge(problems: Iterable[Problem], history: History) -> Verdict:
             verdict.warnings.append(problem)
         elif key in added:
             verdict.warnings.append(replace(problem, level=WARNING))
+        if history is not None and not before.keys() >= set(problem.blocks):
+            verdict.errors.append(problem)
     return verdict
+
+
+def need(*parts: object) -> str:
+    """Return the history's entry for one of `settings.needs`."""
+    return ":".join(map(str, parts))
+
+
+def is_new_need(entry: str, recorded: Sequence[str]) -> bool:
+    """Without a record, as in a restore into a new stack, only a missing server is surely new."""
+    return entry not in recorded if recorded else entry.startswith(need(SERVER_NEED, ""))
 
 
 def assumed_history(*, may_exist: bool, is_restore: bool = False) -> History:

@@ -16,7 +16,6 @@ from oxide_components.commands.state.stack import of_type, resources_of
 from oxide_components.commands.survey.cluster import Survey, Topic
 from oxide_components.commands.survey.hetzner import image_ids
 from oxide_components.commands.survey.nodes import NodeReport
-from oxide_components.common.facts.hetzner_limits import alternatives
 from oxide_components.common.facts.naming import LABEL_IMAGE, LABEL_POOL, NODE_GROUP_LABEL
 from oxide_components.errors import listed
 from oxide_components.provider.hetzner.manual_changes import added_rules
@@ -178,7 +177,7 @@ def _recorded_addresses(survey: Survey) -> set[str]:
 
 def stock_findings(survey: Survey) -> Iterator[Finding]:
     """
-    Yield a warning for each configured server type that Hetzner no longer sells, and for each node
+    Yield a finding for each configured server type that Hetzner retires, and for each node
     that runs on a fallback type which costs more than a preferred type.
     """
     if (catalogue := survey.catalogue) is None:
@@ -194,26 +193,56 @@ def stock_findings(survey: Survey) -> Iterator[Finding]:
         # min:max:type:location:name.
         options = filter(None, (pool.get("option"), *(pool.get("fallback_options") or ())))
         if groups := [one.lower().split(":") for one in options]:
-            pools[tuple(one[2] for one in groups), groups[0][3]].append(pool["pool"])
+            types = tuple(one[2] for one in groups)
+            yield from _autoscaler_ends(catalogue, types, groups[0][3], pool["pool"])
     for (types, location), names in pools.items():
-        if not catalogue.is_offered(types[0], location):
+        if catalogue.end_reason(types[0], location):
             yield _not_sold(catalogue, types, location, listed([*dict.fromkeys(names)]))
+
+
+def _autoscaler_ends(
+    catalogue: Catalogue, types: Sequence[str], location: str, pool: str
+) -> Iterator[Finding]:
+    first, *fallbacks = types
+    subject = f"pool {pool}"
+    stops_all = ", which stops the autoscaler for all pools"
+    for removed in (name for name in fallbacks if name not in catalogue.server_types):
+        problem = f"its fallback type {removed} does not exist at Hetzner{stops_all}"
+        step = f"remove {removed} from fallbackServerTypes, and run `pulumi up`"
+        yield Finding(subject, problem, step)
+    if not (reason := catalogue.end_reason(first, location)):
+        return
+    harm = ""
+    if first not in catalogue.server_types:
+        harm = stops_all
+    elif not catalogue.orderable(first, fallbacks, location):
+        harm = ", so the pool cannot grow, and its nodes are not updated"
+    change = "give the pool another serverType or location"
+    if successors := catalogue.successors(first, location):
+        successor = _priced(catalogue, successors[0], first, location)
+        change = f"set the pool's serverType to {successor}"
+    step = f"{change}, and run `pulumi up`, which replaces the pool's nodes"
+    severity = Severity.PROBLEM if harm else Severity.WARNING
+    yield Finding(subject, f"its server type {first} {reason}{harm}", step, severity)
 
 
 def _not_sold(catalogue: Catalogue, types: Sequence[str], location: str, pools: str) -> Finding:
     first = types[0]
-    problem = f"is not sold in {location} (pool {pools})"
-    usable = catalogue.orderable(first, alternatives(first, catalogue.server_types), location)
+    problem = f"{catalogue.end_reason(first, location)} (pool {pools})"
+    usable = catalogue.successors(first, location)
     if stand_in := next((one for one in types if one in usable), None):
         problem += f"; new servers get {_priced(catalogue, stand_in, first, location)}"
         step = "no action is needed: existing servers keep their type"
     elif usable:
-        best = min(usable, key=lambda one: catalogue.prices.get((one, location), inf))
+        best = usable[0]
         problem += (
             ", and no fallback type is available; the cheapest alternative is "
             f"{_priced(catalogue, best, first, location)}"
         )
-        step = f"before you need a new server, add {best} to fallbackServerTypes"
+        step = (
+            f"add {best} to fallbackServerTypes, or to a pool's own list if it has one, and run "
+            "`pulumi up`. Existing servers keep their type"
+        )
     else:
         problem += ", and no type that could replace it is available"
         step = (

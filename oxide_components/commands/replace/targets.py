@@ -124,7 +124,7 @@ class _TargetFinder:
         if not (rosters and inputs.get("image_id")):
             raise OxideError(
                 f"The state lacks the settings that are needed to reinstall {name}. Run `pulumi "
-                "up` first"
+                "up` first, with an existing snapshot if talos.image is set"
             )
         # Each separately declared pool has its own.
         own = max(

@@ -87,4 +87,5 @@ def prices_of(
         types = threads.submit(client.server_types.get_all)
         billing = look_up_billing(client, cluster.name, subnet, [*servers.by_node.values()])
     disks = {one.name: one.disk for one in types.result()}
-    return replace(catalogue_of(types.result()), billing=billing), disks
+    catalogue = catalogue_of(types.result(), servers.by_node.values())
+    return replace(catalogue, billing=billing), disks

@@ -10,13 +10,14 @@ from oxide_components.common.facts import naming
 from oxide_components.components.addons.autoscaler import NodeGroup, autoscaler
 from oxide_components.components.addons.credentials import fingerprint
 from oxide_components.components.addons.objects import options_after
-from oxide_components.components.servers.image_selection import image_for
+from oxide_components.components.servers.image_selection import NO_IMAGE, image_for
 from oxide_components.components.servers.join import JoinArgs
 from oxide_components.components.servers.nodes import machine_configuration
 from oxide_components.components.servers.workers import worker_facts, worker_patches
-from oxide_components.engine.component import with_run_error
+from oxide_components.engine.component import apply_all, none_if_unknown, with_run_error
 from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import cast_input
+from oxide_components.errors import listed
 from oxide_components.provider.autoscaling.autoscaled_pool import (
     AutoscaledPool,
     AutoscaledPoolProps,
@@ -25,6 +26,7 @@ from oxide_components.provider.autoscaling.expected_node import ExpectedNode, ex
 from oxide_components.provider.hetzner.custom_labels import with_custom
 from oxide_components.provider.hetzner.image_builder import owned_by
 from oxide_components.provider.hetzner.user_data import user_data
+from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.outputs import hetzner_labels, input_of
 from oxide_components.settings.schema.settings import WorkerPoolConfig
 
@@ -68,7 +70,7 @@ def declare_autoscaled_pools(
                 **vars(cluster.control_plane.rollout),
                 pool=group.pool.name,
                 config=cast_input(group.config),
-                held=held(config, group.pool.name),
+                held=held(config, group.pool.name) or cast_input(_obstacle(config, group)),
                 hetzner_labels=cast_input(group.hetzner_labels) or None,
                 option=group.option,
                 fallback_options=group.fallback_options,
@@ -81,6 +83,27 @@ def declare_autoscaled_pools(
         for group in groups
     ]
     return [*pools, *after]
+
+
+def _obstacle(config: ClusterConfig, group: NodeGroup) -> pulumi.Input[str]:
+    """Return why the autoscaler cannot create nodes, so that the old ones must stay, or ""."""
+    types = list(group.types.values())
+    location = group.pool.location
+    if (catalogue := config.catalogue) and not catalogue.can_autoscale(types, location):
+        ended = [name for name in types if not catalogue.is_offered(name, location)]
+        return f"{listed(ended)} cannot be ordered"
+    if not (catalogue and config.talos.given("image")):
+        return ""
+
+    def is_deleted(late: ClusterConfig) -> bool:
+        return bool(late.talos.image_id and late.catalogue and not late.catalogue.image)
+
+    def reason(image: str, deleted: object) -> str:
+        return "talos.image is missing" if deleted or image == NO_IMAGE else ""
+
+    # A preview that does not know the image must announce the replacements.
+    found = none_if_unknown(apply_all(reason, group.image, config.once_validated(is_deleted)))
+    return pulumi.Output.unsecret(found.apply(lambda text: text or ""))
 
 
 def _node_group(cluster: Assembly, pool: WorkerPoolConfig, join: JoinArgs) -> NodeGroup:

@@ -1,6 +1,7 @@
 """Declares what must exist before the servers: network, firewalls, secrets and Talos images."""
 
 from collections.abc import Sequence
+from functools import partial
 from typing import cast
 
 import pulumi
@@ -10,7 +11,7 @@ from oxide_components.components.api_load_balancer import ApiLoadBalancer, ApiLo
 from oxide_components.components.network import NetworkArgs
 from oxide_components.components.parts.firewall_args import FirewallArgs
 from oxide_components.components.parts.new_secrets import unless_running
-from oxide_components.components.servers.image_selection import Images, given_images
+from oxide_components.components.servers.image_selection import NO_IMAGE, Images, given_images
 from oxide_components.components.talos_secrets import TalosSecretsArgs
 from oxide_components.engine.component import (
     child_options,
@@ -20,10 +21,13 @@ from oxide_components.engine.component import (
 )
 from oxide_components.engine.options import is_protected
 from oxide_components.engine.properties import cast_input
+from oxide_components.engine.wording import worded
 from oxide_components.provider.hetzner.image_resource import TalosImage, TalosImageProps
 from oxide_components.provider.hetzner.ssh_key import SshKey, SshKeyProps
 from oxide_components.provider.identity.admin_address import current_cidr
 from oxide_components.settings.checks.exposure import NO_LOAD_BALANCER, PUBLIC
+from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.groups import groups
 from oxide_components.settings.outputs import hetzner_labels, input_of
 
 from . import arguments
@@ -167,7 +171,24 @@ def select_images(cluster: Assembly) -> pulumi.Input[Images]:
         name: image.image_id for name, image in cluster.snapshots.items()
     }
     if user_image := arguments.user_image(cluster.config):
-        images = cast(Images, computed(given_images, user_image, cluster.scope.parent))
+        found = computed(given_images, user_image, cluster.scope.parent)
+        images = cast(Images, computed(partial(_with_lost_images, cluster.config), found))
     if cluster.image:
         cluster.image.finish(images)
     return images
+
+
+def _with_lost_images(config: ClusterConfig, found: Images) -> Images:
+    """Do without the image of an architecture if all of its servers exist."""
+    if not (config.catalogue and (servers := config.catalogue.servers)):
+        return found
+    used = {group.pool.architecture for group in groups(config) if group.pool.most}
+    needed = {group.pool.architecture for group in groups(config) if group.names - servers}
+    lost = sorted(used - needed - found.keys())
+    if lost:
+        text = (
+            f"talos.image matches no snapshot for {' or '.join(lost)}, so no such server can be "
+            "created; label one to match, or remove talos.image to let Oxide create the images"
+        )
+        pulumi.log.warn(worded(text, form=config.form))
+    return {**found, **dict.fromkeys(lost, NO_IMAGE)}

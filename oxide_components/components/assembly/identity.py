@@ -19,7 +19,7 @@ from . import arguments
 from .context import Assembly
 from .permanent_settings import announce_permanent
 from .unread_settings import warn_of_unread_settings
-from .warnings import first_history
+from .warnings import first_history, unmet_needs
 
 
 def declare_identity(cluster: Assembly) -> ClusterIdentity:
@@ -45,6 +45,7 @@ def declare_identity(cluster: Assembly) -> ClusterIdentity:
         **arguments.identity(config, profiles),
         "pools_so_far": cluster.pools_so_far,
         "history": "" if _has_own_check(cluster) else first_history(config),
+        "unmet_needs": "" if _has_own_check(cluster) else unmet_needs(config),
         "is_restore": _is_restore(config),
     }
     return ClusterIdentity(scope.name("identity"), args, options)
@@ -62,6 +63,7 @@ def declare_settings_check(cluster: Assembly) -> pulumi.Resource:
         talos_version=cast_input(cluster.identity.talos_version),
         contract=cast_input(cluster.identity.contract),
         history=cast_input(first_history(config)),
+        unmet_needs=cast_input(unmet_needs(config)),
         is_restore=_is_restore(config),
     )
     options = cluster.scope.options(depends_on=[cluster.identity, *after_outputs(config)])

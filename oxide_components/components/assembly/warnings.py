@@ -5,6 +5,7 @@ The cluster's first and last resource each store a history. The first has that o
 that began, and the last that of the last update that succeeded.
 """
 
+import json
 from collections.abc import Mapping
 from typing import Any
 
@@ -17,6 +18,7 @@ from oxide_components.errors import Problem
 from oxide_components.provider.identity import protections
 from oxide_components.provider.identity.desired_versions import untested_warnings
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.needs import needs
 from oxide_components.settings.outputs import pending_paths
 from oxide_components.settings.policy import fingerprints, judge
 
@@ -27,9 +29,18 @@ def first_history(config: ClusterConfig) -> pulumi.Input[str]:
     def history(validated: ClusterConfig) -> Any:
         if pending_paths(validated):
             return pulumi.UNKNOWN
-        return " ".join([*protections.enabled(validated), *fingerprints(validated.warned_of)])
+        problems = fingerprints(validated.warned_of)
+        return " ".join([*protections.enabled(validated), *problems, *needs(validated)])
 
     return config.once_validated(history)
+
+
+def unmet_needs(config: ClusterConfig) -> pulumi.Input[str]:
+    def unmet(validated: ClusterConfig) -> str:
+        warnings = validated.warned_of.items()
+        return json.dumps({text: problem.blocks for problem, text in warnings if problem.blocks})
+
+    return config.once_validated(unmet)
 
 
 def last_history(cluster: Assembly) -> pulumi.Input[str]:

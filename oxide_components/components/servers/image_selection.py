@@ -1,7 +1,7 @@
 """Selects the Talos snapshot that a new server boots from."""
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Final
 
 import pulumi
 import pulumi_hcloud as hcloud
@@ -12,6 +12,9 @@ from oxide_components.errors import OxideError
 
 Images = Mapping[str, pulumi.Input[str]]
 """The IDs of Talos snapshots at Hetzner, by CPU architecture (x86, arm)."""
+
+NO_IMAGE: Final = ""
+"""Stands in for a deleted snapshot. Existing servers ignore their image."""
 
 
 def given_images(image: str, parent: pulumi.Resource) -> pulumi.Input[Images]:

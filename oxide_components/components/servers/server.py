@@ -130,6 +130,7 @@ class ServerPool:
             resource = ServerTypes(f"{self.parent.pulumi_resource_name}-types", props, options)
             new_types = without_dependencies(resource.chosen)
         after = [new_types, self._image_built()]
+        props = replace(props, image_id=cast_input(self.image))
         replacements = replacement_types(self.parent, self._prefix, props, after)
         return replace(self, _new_types=new_types, _replacement_types=replacements)
 

@@ -89,7 +89,7 @@ class AutoscaledPoolProps(ChangeInputs):
     config: str
     """Hash of machine config, server type, location and generation: the server label `config`."""
     held: str = ""
-    """Name of the setting that pauses the replacement of outdated nodes. Empty if not paused."""
+    """The setting or obstacle that pauses the replacement of outdated nodes, if any."""
     option: str = ""
     """The pool's value of the autoscaler's `--nodes` flag: `min:max:type:location:group`."""
     fallback_options: Sequence[str] = ()

@@ -15,6 +15,7 @@ import os
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from string import digits
 from typing import Any, Final
 
 import pulumi
@@ -29,7 +30,7 @@ from oxide_components.clients.hetzner.api import (
     cleanup_client,
     explained,
 )
-from oxide_components.clients.hetzner.client import ACTION_TIMEOUT
+from oxide_components.clients.hetzner.client import ACTION_TIMEOUT, by_id
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.nodes import PlannedNode
 from oxide_components.common.process.progress import log_progress, log_warning, stop_if_interrupted
@@ -77,6 +78,8 @@ class ServerTypesProps(Properties):
     ssh_key_id: str | None = None
     server_urn_prefix: str | None = None
     """Only for `call`: the URN of each node's server, without the node's index at its end."""
+    image_id: str | None = None
+    """Only for `call`: the image of the new servers."""
     chosen: Mapping[str, str] | None = None
     """The server type to create each node's server with, keyed by the node's index in the pool."""
 
@@ -155,6 +158,7 @@ class ServerTypesLifeCycle(LifeCycle[ServerTypesProps]):
         try:
             servers = props.servers(REQUEST_TIMEOUT)
             replaced = [node for node in named if node.name in servers]
+            _require_image(props)
             types = try_types(replace(props, nodes=replaced), must_deliver=not is_stock_ignored())
         except NoTrialServerError as error:
             name = error.node.name
@@ -199,6 +203,19 @@ def try_types(props: ServerTypesProps, *, must_deliver: bool) -> dict[PlannedNod
             return _Trial(props, must_deliver=must_deliver).choose()
     finally:
         _delete_trial_servers(props)
+
+
+def _require_image(props: ServerTypesProps) -> None:
+    if props.image_id is None or props.image_id.strip(digits):
+        # A standalone component may give the image's name.
+        return
+    images = Project.of(props.run, props.cluster_name).client.images
+    with explained(f"image of pool {props.pool}"):
+        if by_id(images, props.image_id or None) is None:
+            raise OxideError(
+                f"The Talos image of pool {props.pool} does not exist, so no server is replaced. "
+                "Check talos.image if it is set, and run `pulumi up` first"
+            )
 
 
 def _warn_of_fallbacks(props: ServerTypesProps, types: Mapping[PlannedNode, str]) -> None:

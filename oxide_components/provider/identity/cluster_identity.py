@@ -28,6 +28,7 @@ from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.hetzner.ssh_key import remove_ssh_key
 from oxide_components.provider.machine_config.config_validation import (
     config_refusals,
+    need_refusals,
     with_validation_state,
 )
 from oxide_components.settings.checks.upgrade_steps import (
@@ -156,6 +157,7 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
                 reasons.append(client_problem(news.talos_version))
         if not any(reasons):
             reasons += config_refusals(olds, news)
+        reasons += need_refusals(olds, news)
         if olds is None:
             reasons.append(taken_refusal(news.run, news.cluster_name))
         reasons += [*address_conflicts(olds, news), missing_download(olds, news)]
@@ -240,7 +242,7 @@ class ClusterIdentity(Resource[IdentityProps], life_cycle=ClusterIdentityLifeCyc
     def __init__(
         self, name: str, args: ClusterIdentityArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
-        internal = ("pools_so_far", "history", "is_restore")
+        internal = ("pools_so_far", "history", "unmet_needs", "is_restore")
         public = {key: one for key, one in args.items() if key not in internal}
         with_run_error(refuse)(f"ClusterIdentity {name}", key_problems(public, ClusterIdentityArgs))
         super().__init__(name, load(IdentityProps, args), opts)

@@ -12,6 +12,7 @@ from oxide_components.provider.hetzner.project import Project
 from .config_validation import (
     ValidatedProps,
     config_refusals,
+    need_refusals,
     packed_profiles,
     with_validation_state,
 )
@@ -40,7 +41,8 @@ class ConfigCheckLifeCycle(LifeCycle[ConfigCheckProps]):
             # The servers are older than this resource, so apply the rules for existing nodes. If
             # the identity has validated them until now, new secret patches still need talosctl.
             olds = ConfigCheckProps(node_profiles=packed_profiles([]) if is_whole else "")
-        return config_refusals(olds, news, news.component or "oxide", warn=not is_whole)
+        refusals = config_refusals(olds, news, news.component or "oxide", warn=not is_whole)
+        return [*refusals, *need_refusals(olds, news)]
 
 
 def _may_have_server(props: ConfigCheckProps) -> bool:

@@ -52,7 +52,13 @@ from oxide_components.settings.checks.combined_patches import documents_of
 from oxide_components.settings.checks.machine_config_patches import documents
 from oxide_components.settings.checks.node_profiles import NodeProfile, Patch
 from oxide_components.settings.checks.profile_checks import profile_problems
-from oxide_components.settings.policy import Verdict, assumed_history, fingerprints, judge
+from oxide_components.settings.policy import (
+    Verdict,
+    assumed_history,
+    fingerprints,
+    is_new_need,
+    judge,
+)
 
 from .secret_drift import as_secrets_file
 from .throwaway_secrets import throwaway_secrets
@@ -106,6 +112,8 @@ class ValidatedProps(HistoryProps):
     talos_version: str = ""
     contract: str = ""
     is_restore: bool | None = None
+    unmet_needs: Secret = ""
+    """As JSON, the `Problem.blocks` of each warning, by its text."""
     awaits_talosctl: bool | None = None
     """
     Whether validation was skipped because no suitable talosctl was found. If so, a later run
@@ -139,6 +147,18 @@ def with_validation_state(olds: ValidatedProps | None, news: _P) -> _P:
     if _is_due(olds, news) and client_problem(news.talos_version):
         return replace(news, awaits_talosctl=True)
     return news
+
+
+def need_refusals(olds: ValidatedProps | None, news: ValidatedProps) -> list[str]:
+    """Return the warnings that are errors, because this update adds a need that cannot be met."""
+    if not (news.unmet_needs and is_known(news.unmet_needs)):
+        return []
+    recorded = olds.history.split() if olds else []
+    return [
+        text
+        for text, needs in json.loads(news.unmet_needs).items()
+        if any(is_new_need(need, recorded) for need in needs)
+    ]
 
 
 def config_refusals(

@@ -3,7 +3,7 @@ Validates the settings against the server types and locations that Hetzner offer
 existing resources of the Hetzner project.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -15,9 +15,11 @@ from string import digits
 from oxide_components.common.facts.document_kinds import NEWER_TALOS
 from oxide_components.common.facts.hetzner_limits import MIN_CONTROL_PLANE, MIN_WORKER, alternatives
 from oxide_components.common.facts.naming import CONTROL_PLANE_POOL
-from oxide_components.errors import WARNING, Level, Problem, listed, show
+from oxide_components.errors import ATTENTION, WARNING, Correction, Level, Problem, listed, show
 from oxide_components.settings.catalogue import Catalogue, ExistingNetwork
 from oxide_components.settings.groups import Group, groups
+from oxide_components.settings.needs import order_needs, type_need
+from oxide_components.settings.policy import need
 from oxide_components.settings.schema.invalid_values import InvalidSettingError, check
 from oxide_components.settings.schema.settings import Settings
 
@@ -32,11 +34,6 @@ A message about an unavailable server type first suggests up to this many types 
 
 
 def catalogue_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Problem]:
-    """
-    Yield problems for server types, images and networks that are unavailable at Hetzner.
-
-    Server types and images are checked only for new servers.
-    """
     yield from _offer_problems(settings, catalogue)
     yield from _load_balancer_problems(settings, catalogue)
     yield from _network_problems(settings, catalogue)
@@ -48,34 +45,30 @@ def _new_groups(settings: Settings, catalogue: Catalogue) -> Iterator[Group]:
     return (one for one in groups(settings) if one.pool.autoscale or one.names - catalogue.servers)
 
 
+def _new_orders(settings: Settings, catalogue: Catalogue, of: Iterable[Group]) -> list[str]:
+    return [entry for group in of for entry in order_needs(settings, group, catalogue.servers)]
+
+
 @check
 def _offer_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Problem]:
-    """
-    Yield problems if the server types of new servers are too small or not available at Hetzner.
-
-    If several settings name the same unavailable type in the same location, they share one message.
-    """
-    alike: dict[object, dict[str, Group]] = {}
-    for group in _new_groups(settings, catalogue):
+    """Settings that have the same type, location and fix share one message."""
+    alike: dict[object, list[Group]] = {}
+    for group in groups(settings):
         with suppress(InvalidSettingError):
-            pool, path = group.pool, _type_path(group, settings)
-            offer = pool.server_type, pool.location, group.fallback_path
-            alike.setdefault(offer, {}).setdefault(path, group)
-            yield from _size_problems(path, group, catalogue)
+            pool = group.pool
+            if pool.most:
+                has_own_fix = bool(pool.autoscale and catalogue.servers)
+                offer = pool.server_type, pool.location, group.fallback_path, has_own_fix
+                alike.setdefault(offer, []).append(group)
+            if pool.autoscale or group.names - catalogue.servers:
+                yield from _size_problems(_type_path(group, settings), group, catalogue)
     for sharing in alike.values():
-        (path, first), *others = sharing.items()
         with suppress(InvalidSettingError):
-            for problem in _problems_of_offer(first, catalogue):
-                also = f" (also in {listed([name for name, _ in others])})" if others else ""
-                yield replace(problem, setting=path, value=problem.value + also)
+            yield from _problems_of_offer(sharing, settings, catalogue)
 
 
 def _type_path(group: Group, settings: Settings) -> str:
-    """
-    Return the path of the setting that defines a group's server type.
-
-    For a pool without its own `serverType`, that is `workerServerType`.
-    """
+    """A pool without its own `serverType` has that of `workerServerType`."""
     entries = (one for one in settings.worker_pools if one.name == group.pool.name)
     is_inherited = any(not one.server_type for one in entries)
     return "workerServerType" if is_inherited else group.type_path
@@ -90,9 +83,10 @@ def _size_problems(path: str, group: Group, catalogue: Catalogue) -> Iterator[Pr
     )
     size = _size(catalogue.cores[server_type], catalogue.memory[server_type])
     is_usable = catalogue.is_large_enough(server_type, is_control_plane=False)
-    level: Level = WARNING if is_usable else "refused"
+    blocks = () if is_usable else (type_need(group),)
     reason = f"has {size}, and a {role} needs {_size(*least)}"
-    yield Problem(path, server_type, reason, _instead(group, catalogue)[0], level=level)
+    fix, _ = _instead(group, catalogue)
+    yield Problem(path, server_type, reason, fix, level=WARNING, blocks=blocks)
 
 
 def _size(cores: int, memory: float) -> str:
@@ -104,7 +98,10 @@ def _load_balancer_problems(settings: Settings, catalogue: Catalogue) -> Iterato
     kind = settings.api.load_balancer_type
     if catalogue.load_balancer_types and kind not in catalogue.load_balancer_types:
         fix = f"use one of {', '.join(sorted(catalogue.load_balancer_types))}"
-        yield Problem("api.loadBalancerType", kind, "does not exist at Hetzner", fix)
+        level: Level = ATTENTION if catalogue.servers else "refused"
+        reason = "does not exist at Hetzner"
+        blocks = (need("balancer", kind),)
+        yield Problem("api.loadBalancerType", kind, reason, fix, level=level, blocks=blocks)
 
 
 @check
@@ -116,7 +113,8 @@ def _ipv6_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Problem
             "network.rdns needs their IPv6 addresses"
         )
         fix = "set it to false while these servers exist, or remove network.rdns"
-        yield Problem("network.ipv6", "true", reason, fix)
+        blocks = (need("ipv6-rdns", True),)
+        yield Problem("network.ipv6", "true", reason, fix, level=ATTENTION, blocks=blocks)
 
 
 def _instead(group: Group, catalogue: Catalogue) -> tuple[str, str]:
@@ -151,7 +149,7 @@ def _instead(group: Group, catalogue: Catalogue) -> tuple[str, str]:
         return f"use {places}" if places and not group.names & catalogue.servers else "", ""
     # The group has existing nodes, which a change of its type would restart. Say so for control
     # planes, and suggest a new pool for workers.
-    if group.names & catalogue.servers or (group.pool.autoscale and catalogue.servers):
+    if _runs_its_type(group, catalogue):
         use = "put new nodes into a pool with another type"
         if is_control_plane:
             use = "use another type, which restarts the control planes one at a time"
@@ -160,53 +158,90 @@ def _instead(group: Group, catalogue: Catalogue) -> tuple[str, str]:
     return f"use {f'one that {location} has:' if zone else 'another, such as'} {named}", elsewhere
 
 
-def _problems_of_offer(group: Group, catalogue: Catalogue) -> Iterator[Problem]:
-    server_type, location = group.pool.server_type, group.pool.location
-    offers = catalogue.server_types.get(server_type, {})
-    end = offers.get(location)
-    use, elsewhere = _instead(group, catalogue)
-    use, other_fix = use or "use a different type or location", f"{use}{elsewhere}"
-    problem = partial(Problem, group.type_path, server_type)
-    if not offers:
-        yield problem("does not exist at Hetzner", use)
-    elif location not in catalogue.locations:
+def _runs_its_type(group: Group, catalogue: Catalogue) -> bool:
+    return group.pool.server_type in map(catalogue.types_in_use.get, group.names)
+
+
+def _problems_of_offer(
+    sharing: Sequence[Group], settings: Settings, catalogue: Catalogue
+) -> Iterator[Problem]:
+    pool = sharing[0].pool
+    if pool.location not in catalogue.locations and pool.server_type in catalogue.server_types:
         return
-    elif location not in offers:
-        yield problem(f"is not available in {location}", use)
-    elif end and end <= datetime.now(UTC):
-        yield problem(f"can no longer be ordered in {location} since {end:%Y-%m-%d}", use)
-    elif end:
-        reason = f"can be ordered in {location} until {end:%Y-%m-%d} only"
-        yield problem(reason, f"for later nodes, {use}", level=WARNING)
-    elif _may_find_no_stock(group, catalogue):
-        yield _stock_warning(group, catalogue, other_fix)
+    if reason := catalogue.end_reason(pool.server_type, pool.location):
+        blocks = tuple(_blocked_needs(sharing, settings, catalogue))
+        problem = replace(_end_problem(sharing, reason, catalogue), blocks=blocks)
+    elif sharing := [group for group in sharing if _may_find_no_stock(group, catalogue)]:
+        problem = _stock_warning(sharing[0], catalogue)
+    else:
+        return
+    path, *others = dict.fromkeys(_type_path(group, settings) for group in sharing)
+    also = f" (also in {listed(others)})" if others else ""
+    yield replace(problem, setting=path, value=problem.value + also)
+
+
+def _end_problem(sharing: Sequence[Group], reason: str, catalogue: Catalogue) -> Problem:
+    group = sharing[0]
+    pool = group.pool
+    problem = partial(Problem, group.type_path, pool.server_type, reason, level=ATTENTION)
+    successors = catalogue.successors(pool.server_type, pool.location)
+    if successors and pool.autoscale and catalogue.servers:
+        fix = f"replace the nodes of pool {pool.name} with another type, such as {successors[0]}"
+        return problem(fix, (group.type_path, successors[0]))
+    if successors and any(_runs_its_type(user, catalogue) for user in sharing):
+        if fallbacks := [name for name in pool.fallback_types if name in successors]:
+            return problem(f"new servers fall back to {fallbacks[0]}", level=WARNING)
+        return problem(*_fallback_fix(group, successors[0], catalogue))
+    return problem(_instead(group, catalogue)[0] or "use a different type or location")
+
+
+def _blocked_needs(
+    sharing: Sequence[Group], settings: Settings, catalogue: Catalogue
+) -> Iterator[str]:
+    for group in sharing:
+        pool = group.pool
+        if catalogue.is_offered(pool.server_type, pool.location):
+            continue
+        if not _runs_its_type(group, catalogue):
+            yield type_need(group)
+        has_fallback = catalogue.orderable(pool.server_type, pool.fallback_types, pool.location)
+        if pool.autoscale or not has_fallback:
+            yield from order_needs(settings, group, catalogue.servers)
 
 
 def _may_find_no_stock(group: Group, catalogue: Catalogue) -> bool:
     """Return whether this update may order servers whose types are all listed as unavailable."""
     pool = group.pool
-    if pool.autoscale and not catalogue.has_orders:
+    if not (catalogue.has_orders if pool.autoscale else group.names - catalogue.servers):
         return False
     types = catalogue.orderable(pool.server_type, pool.fallback_types, pool.location)
     return not any(catalogue.is_available(one, pool.location) for one in types)
 
 
-def _stock_warning(group: Group, catalogue: Catalogue, other_fix: str) -> Problem:
+def _stock_warning(group: Group, catalogue: Catalogue) -> Problem:
     server_type, location = group.pool.server_type, group.pool.location
     reason = f"is listed as unavailable in {location}, but orders often succeed anyway"
     fix = "if Hetzner refuses one, try again later"
     offered = catalogue.available_fallbacks(server_type, location)
     if not offered:
-        if other_fix:
+        if other_fix := "".join(_instead(group, catalogue)):
             fix += f", or {other_fix}"
         return Problem(group.type_path, server_type, reason, fix, level=WARNING)
     best = min(offered, key=lambda one: (catalogue.prices.get((one, location), inf), one))
-    fix += f", or let new servers fall back to {best}"
-    price, usual = (catalogue.prices.get((one, location)) for one in (best, server_type))
+    fallback, correction = _fallback_fix(group, best, catalogue)
+    fix += f", or {fallback}"
+    return Problem(group.type_path, server_type, reason, fix, correction, level=WARNING)
+
+
+def _fallback_fix(group: Group, fallback: str, catalogue: Catalogue) -> tuple[str, Correction]:
+    pool = group.pool
+    fix = f"let new servers fall back to {fallback}"
+    price = catalogue.prices.get((fallback, pool.location))
+    usual = catalogue.prices.get((pool.server_type, pool.location))
     if price and usual:
         fix += f" ({price:.2f} a month instead of {usual:.2f})"
-    entry = f"{group.fallback_path}[{len(group.pool.fallback_server_types or ())}]"
-    return Problem(group.type_path, server_type, reason, fix, (entry, best), level=WARNING)
+    entry = f"{group.fallback_path}[{len(pool.fallback_server_types or ())}]"
+    return f"{fix} with {group.fallback_path}", (entry, fallback)
 
 
 def _likely(names: Iterable[str], wanted: str, location: str, catalogue: Catalogue) -> list[str]:
@@ -246,7 +281,8 @@ def _image_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Proble
         fix = "use an image of that architecture, or remove the key to let Oxide create one"
     else:
         return
-    yield Problem("talos.image", str(image_id), reason, fix)
+    blocks = need("image", image_id), *_new_orders(settings, catalogue, groups(settings))
+    yield Problem("talos.image", str(image_id), reason, fix, level=ATTENTION, blocks=blocks)
 
 
 @check
@@ -259,7 +295,8 @@ def _network_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Prob
         fix = "use an ID from `hcloud network list`"
         yield Problem("network.id", str(number), "is not a network in this Hetzner project", fix)
         return
-    if network.range != own.cidr:
+    is_extended = network.begun and own.cidr.subnet_of(network.range)
+    if network.range != own.cidr and not is_extended:
         reason, right = f"is not the CIDR of network {number}, {network.range}", str(network.range)
         correction = ("network.cidr", right)
         yield Problem("network.cidr", str(own.cidr), reason, f"set it to {right}", correction)
@@ -274,7 +311,10 @@ def _network_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Prob
             f"leaves nodes without internet access: network {number} has no route for 0.0.0.0/0"
         )
         fix = "add the route, or set network.natGateway"
-        yield Problem("network.publicNodes", own.public_nodes, reason, fix)
+        private = (group for group in groups(settings) if not group.is_public)
+        blocks = tuple(_new_orders(settings, catalogue, private))
+        problem = Problem("network.publicNodes", own.public_nodes, reason, fix)
+        yield replace(problem, level=ATTENTION, blocks=blocks)
     if settings.cilium.routing_mode == "native":
         yield from _route_problems(settings, network)
 
@@ -328,7 +368,7 @@ def _route_problems(settings: Settings, network: ExistingNetwork) -> Iterator[Pr
         for reason in taken:
             # Only warn for an existing cluster. Its CIDRs are immutable, so an error would block
             # every update.
-            level: Level = WARNING if network.begun else "refused"
+            level: Level = ATTENTION if network.begun else "refused"
             fix = "move that subnet to another CIDR" if network.begun else _ELSEWHERE
             yield Problem(key, str(cidr), reason, fix, level=level)
 

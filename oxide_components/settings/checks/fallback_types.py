@@ -3,9 +3,10 @@
 from collections.abc import Iterator, Sequence
 
 from oxide_components.common.facts.hetzner_limits import server_type_architecture
-from oxide_components.errors import WARNING, Level, Problem, listed
+from oxide_components.errors import ATTENTION, WARNING, Problem, listed
 from oxide_components.settings.catalogue import Catalogue
 from oxide_components.settings.groups import Group, groups
+from oxide_components.settings.policy import need
 from oxide_components.settings.schema.settings import Settings
 
 
@@ -48,10 +49,12 @@ def _offer_problems(
     names = sorted(name for group in small for name in group.names)
     kept = [name for name in names if catalogue.types_in_use.get(name) == fallback]
     is_in_use = fallback in catalogue.types_in_use.values()
+    blocks = () if is_in_use else (need("fallback", fallback),)
     locations = sorted({group.pool.location for group in users})
     if fallback not in catalogue.server_types:
-        level: Level = WARNING if is_in_use else "refused"
-        yield Problem(setting, fallback, "does not exist at Hetzner", level=level)
+        fix = "remove it, which changes the type of its nodes" if is_in_use else "remove it"
+        reason = "does not exist at Hetzner"
+        yield Problem(setting, fallback, reason, fix, level=ATTENTION, blocks=blocks)
     elif kept:
         wanted = next(group.pool.server_type for group in small if kept[0] in group.names)
         reason = (
@@ -62,7 +65,8 @@ def _offer_problems(
     elif small == users and not is_in_use:
         least = min((group.pool.server_type for group in small), key=catalogue.memory.__getitem__)
         fix = f"use a type with at least {catalogue.memory[least]:g} GB"
-        yield Problem(setting, fallback, f"has less memory than {least}", fix)
+        reason = f"has less memory than {least}"
+        yield Problem(setting, fallback, reason, fix, level=WARNING, blocks=blocks)
     elif not any(catalogue.is_offered(fallback, location) for location in locations):
         reason = f"cannot be ordered in {', '.join(locations)}"
         yield Problem(setting, fallback, reason, "list another type as well", level=WARNING)

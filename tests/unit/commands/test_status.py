@@ -1,6 +1,7 @@
 """`oxide status`, and how `diagnose` and `plan --refresh` use the same survey."""
 
 import json
+import re
 import time
 from datetime import date
 from typing import Any
@@ -347,7 +348,25 @@ def test_a_retired_type_is_reported_with_its_successor(demo: SurveyedCluster) ->
 
     finding = demo.findings()["server type cx32"]
 
-    assert "is not sold in nbg1 (pool web); new servers get cpx32 (35.49 EUR" in finding
+    assert "in nbg1 since 2025-12-31 (pool web); new servers get cpx32 (35.49 EUR" in finding
+
+
+@pytest.mark.parametrize(
+    ("types", "expected"),
+    [
+        (["cx42"], "problem: .*cannot grow.* -> set the pool's serverType to cx43 "),
+        (["cx42", "cpx42"], "warning: .*2025-12-31 -> set the pool's serverType to cx43 "),
+        (["cx41", "cpx42"], "problem: .*for all pools -> set the pool's serverType"),
+        (["cx43", "cx41"], "problem: .*for all pools -> remove cx41 from"),
+    ],
+)
+def test_an_autoscaled_pool_that_cannot_grow_is_a_problem(
+    demo: SurveyedCluster, types: list[str], expected: str
+) -> None:
+    option, *others = (f"0:2:{name}:nbg1:demo-burst" for name in types)
+    demo.record("AutoscaledPool", "burst", pool="burst", option=option, fallback_options=others)
+
+    assert re.match(expected, demo.findings()["pool burst"])
 
 
 def test_a_trial_server_of_a_killed_run_is_reported(demo: SurveyedCluster) -> None:

@@ -138,9 +138,9 @@ def test_trial_servers_of_a_killed_run_are_deleted_and_no_others(
 PREFIX = "urn:pulumi:prod::demo::oxide:index:WorkerPool$hcloud:index/server:Server::worker-"
 
 
-def _replacing(monkeypatch: pytest.MonkeyPatch, *options: str) -> dict[str, Any]:
+def _replacing(monkeypatch: pytest.MonkeyPatch, *options: str, **props: str) -> dict[str, Any]:
     monkeypatch.setattr(replace_option, "engine_command", lambda: ["pulumi", "up", *options])
-    values = {**WANTED, "server_urn_prefix": PREFIX, "run": this_run()}
+    values = {**WANTED, **props, "server_urn_prefix": PREFIX, "run": this_run()}
     return server_types.ServerTypesLifeCycle().call(load(server_types.ServerTypesProps, values))
 
 
@@ -198,3 +198,13 @@ def test_a_project_at_its_limit_can_replace_a_server_of_a_type_that_is_listed_as
     hetzner.plan({"kind": "limit", "servers": 1})
 
     assert _replacing(monkeypatch, "--replace=**") == {"chosen": {"1": "cx33"}}
+
+
+@pytest.mark.parametrize("image_id", ["", "999"])
+def test_no_server_is_replaced_without_an_image(
+    hetzner: Hetzner, monkeypatch: pytest.MonkeyPatch, image_id: str
+) -> None:
+    hetzner.add_node(1, "cx33")
+
+    assert "does not exist" in _replacing(monkeypatch, "--replace=**", image_id=image_id)["error"]
+    assert _replacing(monkeypatch, image_id=image_id) == {}

@@ -11,7 +11,9 @@ import pytest
 from hcloud import APIException
 
 from oxide_components.common.facts import naming
+from oxide_components.components.assembly.warnings import first_history, unmet_needs
 from oxide_components.errors import ConfigError
+from oxide_components.provider.machine_config.config_validation import ValidatedProps, need_refusals
 from oxide_components.settings import catalogue
 from oxide_components.settings.catalogue import (
     Catalogue,
@@ -151,7 +153,7 @@ def test_a_type_that_is_listed_as_unavailable_gets_a_warning_with_a_fix_that_wor
     assert warning.endswith(
         "cx33 (also in workerServerType) is listed as unavailable in nbg1, but orders often "
         "succeed anyway; if Hetzner refuses one, try again later, or let new servers "
-        "fall back to cpx32 (35.49 a month instead of 8.49): "
+        "fall back to cpx32 (35.49 a month instead of 8.49) with fallbackServerTypes: "
         "`pulumi config set --path 'fallbackServerTypes[0]' cpx32`"
     )
     assert not _config({"fallbackServerTypes": ["cpx32"]}, STOCK).warnings
@@ -286,6 +288,7 @@ def test_no_fix_restarts_the_nodes_that_there_are(values: dict[str, Any], fix: s
     living = replace(OFFERS, servers=frozenset(names), sold_out=frozenset({("cx33", "nbg1")}))
     # No fallback type is suitable.
     living = replace(living, memory={"cx33": 8, "cpx41": 4})
+    living = replace(living, types_in_use=dict.fromkeys(names, "cx33"))
     (warning,) = [one for one in _config(values, living).warnings if "listed as unavailable" in one]
     assert "try again later, or " in warning
     assert fix in warning
@@ -355,14 +358,6 @@ def test_eleven_servers_of_a_pool_are_split_into_two_placement_groups() -> None:
     """
     assert _config({"workers": 11}).workers == 11
     assert naming.group_count(11) == 2
-
-
-def test_running_nodes_keep_a_type_that_is_no_longer_sold() -> None:
-    living = replace(OFFERS, servers=frozenset({"oxide-worker-1", "oxide-worker-2"}))
-    assert _config({"workerServerType": "cpx31"}, living).workers == 2
-
-    (problem,) = _problems({"workerServerType": "cpx31", "workers": 3}, living)
-    assert "can no longer be ordered" in problem
 
 
 def test_the_end_of_a_type_is_announced() -> None:
@@ -564,7 +559,7 @@ class _Project:
 
     @staticmethod
     def _attached(name: str, link: SimpleNamespace, **labels: str) -> SimpleNamespace:
-        kind = SimpleNamespace(name="cx33")
+        kind = SimpleNamespace(name="cx33", cores=4, memory=8, prices=[])
         return SimpleNamespace(
             name=name, labels=labels, private_net=[link], public_net=None, server_type=kind
         )
@@ -688,7 +683,10 @@ BARE = replace(
 
 
 def test_an_ipv6_network_that_running_servers_do_not_have_is_not_named() -> None:
-    (problem,) = _problems({"network.rdns": "{name}.example.com"}, BARE)
+    config = _config({"network.rdns": "{name}.example.com"}, BARE)
+    recorded = ValidatedProps(history=first_history(_config({}, BARE)))
+
+    (problem,) = need_refusals(recorded, ValidatedProps(unmet_needs=unmet_needs(config)))
 
     assert (
         "oxide:network.ipv6: true does not add IPv6 to the existing servers oxide-cp-1, oxide-worker-1,"
