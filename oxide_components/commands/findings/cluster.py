@@ -41,7 +41,7 @@ from .nodes import (
     secret_findings,
     silent_findings,
 )
-from .support import support_findings
+from .support import csi_findings, support_findings
 from .volumes import volume_findings
 
 _OPERATOR_LABELS: Final = {("cnpg.io/cluster", None), ("application", "spilo")}
@@ -86,6 +86,7 @@ def findings(survey: Survey, selected: str | None = None) -> list[Finding]:
         *stock_findings(survey),
         *leftover_findings(survey.verify_leftovers),
         *support_findings(cluster, versions.today()),
+        *csi_findings(cluster, versions.today()),
     ]
     found = with_last_update(survey, found)
     if all(one.severity == Severity.WARNING for one in found):

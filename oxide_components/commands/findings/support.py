@@ -1,11 +1,17 @@
-"""Warns about the end of support of a cluster's Kubernetes and Talos versions."""
+"""Warns about the end of support of a cluster's Kubernetes, Talos and CSI driver."""
 
 from collections.abc import Iterator
 from datetime import date
 
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.common.facts import versions
-from oxide_components.settings.checks.upgrade_steps import DEADLINE_NOTICE, deadline, upgrade_advice
+from oxide_components.settings.checks.upgrade_steps import (
+    DEADLINE_NOTICE,
+    deadline,
+    upgrade_advice,
+    volumes_deadline,
+)
+from oxide_components.settings.schema.charts import CsiAddon
 
 from .finding import Finding, Severity
 
@@ -16,13 +22,25 @@ def support_findings(cluster: RecordedCluster, today: date) -> Iterator[Finding]
     )
     if not kubernetes:
         return
-    # Do not rely on the recorded `untested_versions`, which is updated only with a version.
-    if text := deadline(kubernetes, cilium, talos, today):
-        problem, _, step = text.partition(". ")
+    if problem := deadline(kubernetes, today):
+        step = upgrade_advice((talos, cilium, kubernetes), "kubernetesVersion")
         yield Finding("support", problem, step, Severity.WARNING)
     if ended := _talos_problem(versions.version_of(talos, "v").series, today):
-        step = upgrade_advice((talos, cilium, kubernetes), "talosVersion", untested=False)
+        step = upgrade_advice((talos, cilium, kubernetes), "talosVersion")
         yield Finding("support", ended, step, Severity.WARNING)
+
+
+def csi_findings(cluster: RecordedCluster, today: date) -> Iterator[Finding]:
+    step = (
+        "if it does, pods with volumes cannot start on another node after that date. Set "
+        "addons.csi.version to the newest release "
+        "(https://github.com/hetznercloud/csi-driver/releases), and run `pulumi up`. This warning "
+        "remains until you update Oxide"
+    )
+    for release in cluster.inputs("kubernetes:helm.sh/v3:Release"):
+        problem = volumes_deadline(release.get("version", ""), today)
+        if problem and release["name"] == CsiAddon.chart:
+            yield Finding("support", problem, step, Severity.WARNING)
 
 
 def _talos_problem(minor: versions.Minor, today: date) -> str | None:

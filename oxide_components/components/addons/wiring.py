@@ -13,6 +13,7 @@ from oxide_components.engine.component import computed
 from oxide_components.engine.dependencies import waits_for
 from oxide_components.engine.properties import cast_input, dump
 from oxide_components.engine.scope import Scope
+from oxide_components.own_command import spelled
 from oxide_components.provider.addons.addon_guard import CLOUD_CONTROLLER, CSI, ENCRYPTION
 from oxide_components.provider.addons.chart_objects import chart_objects
 from oxide_components.provider.addons.cloud_nodes import CloudNodes, CloudNodesProps
@@ -157,7 +158,7 @@ class Addons:
         self, driver: CsiAddon, credentials: Credentials, after: list[pulumi.Input[pulumi.Resource]]
     ) -> pulumi.Resource:
         if end := volumes_deadline(driver.version, versions.today()):
-            pulumi.log.warn(end)
+            pulumi.log.warn(spelled(f"{end}; `oxide diagnose` shows what to do"))
         scope, opts = self._scope, self._in_cluster
         if driver.encrypted_storage_class:
             # Wait for the nodes, because this looks for an existing passphrase in the cluster.

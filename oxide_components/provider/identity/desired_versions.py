@@ -38,11 +38,8 @@ def untested_warnings(talos: str, cilium: str, kubernetes: str) -> Iterator[Prob
 @only_warns
 def version_warnings(news: IdentityProps) -> Iterator[str]:
     """Yield the warnings about the end of support."""
-    talos, cilium, kubernetes = news.versions
-    if end := deadline(
-        kubernetes, cilium, talos, versions.today(), untested=news.untested_versions
-    ):
-        yield end
+    if end := deadline(news.kubernetes_version, versions.today()):
+        yield f"{end}; `oxide diagnose` shows the next upgrade"
 
 
 def _skew_problems(talos: str, cilium: str, kubernetes: str, *, untested: bool) -> list[Problem]:

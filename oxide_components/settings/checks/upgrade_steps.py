@@ -235,15 +235,15 @@ def _steps_to_next_minor(here: _Versions, setting: str, *, untested: bool) -> li
     return []
 
 
-def upgrade_advice(here: _Versions, setting: str, *, untested: bool) -> str:
+def upgrade_advice(here: _Versions, setting: str) -> str:
     """Say how this release of Oxide reaches the next minor version of Talos or Kubernetes."""
     if steps := _steps_to_next_minor(here, setting, untested=False):
         return f"Run {_commands(steps)}"
     if steps := _steps_to_next_minor(here, setting, untested=True):
-        allow = "" if untested else f"{set_command(UNTESTED, 'true')}, then "
+        allow = set_command(UNTESTED, "true")
         text = (
             "This release of Oxide is not tested with the next version. Update Oxide "
-            f"(docs/upgrades.md), or run {allow}{_commands(steps)}"
+            f"(docs/upgrades.md), or run {allow}, then {_commands(steps)}"
         )
         if any(release.endswith(".0") for _, release in steps):
             text += ". Instead of a version that ends in .0, prefer its newest patch release"
@@ -266,15 +266,8 @@ def _commands(steps: Sequence[tuple[str, str]]) -> str:
     return text
 
 
-def deadline(
-    kubernetes: str, cilium: str, talos: str, today: date, *, untested: bool = False
-) -> str | None:
-    """
-    Return a warning with upgrade commands if the Kubernetes version is near or past its end of
-    life.
-
-    Return None if the end of life is far away or unknown.
-    """
+def deadline(kubernetes: str, today: date) -> str | None:
+    """Return a warning if the Kubernetes version is near or past its end of life."""
     here = version_of(kubernetes).series
     end = versions.KUBERNETES_ENDS.get(here)
     if end is None:
@@ -288,8 +281,7 @@ def deadline(
         said = (
             f"{verb} its end of life on {end.day} {end:%b %Y} and gets no security fixes after that"
         )
-    fix = upgrade_advice((talos, cilium, kubernetes), "kubernetesVersion", untested=untested)
-    return f"Kubernetes {here} {said}. {fix}"
+    return f"Kubernetes {here} {said}"
 
 
 def volumes_deadline(csi_chart: str, today: date) -> str | None:
@@ -300,10 +292,7 @@ def volumes_deadline(csi_chart: str, today: date) -> str | None:
     return (
         f"Hetzner's support for the field `server` of volumes {verb} on {_VOLUMES_CHANGE.day} "
         f"{_VOLUMES_CHANGE:%b %Y}, and this release of Oxide does not know whether the chart "
-        f"hcloud-csi {csi_chart} needs it. If it does, pods with volumes cannot start on another "
-        "node after that date. Set addons.csi.version to the newest release "
-        "(https://github.com/hetznercloud/csi-driver/releases), and run `pulumi up`. This warning "
-        "remains until you update Oxide"
+        f"hcloud-csi {csi_chart} needs it"
     )
 
 

@@ -369,6 +369,17 @@ def test_an_autoscaled_pool_that_cannot_grow_is_a_problem(
     assert re.match(expected, demo.findings()["pool burst"])
 
 
+def test_the_end_of_a_csi_driver_has_its_details(
+    demo: SurveyedCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    set_date(monkeypatch, date(2027, 11, 1))
+    assert "addons.csi.version" not in demo.findings()["support"]
+
+    demo.record("kubernetes:helm.sh/v3:Release", "csi", version="2.24.3")["name"] = "hcloud-csi"
+
+    assert "Set addons.csi.version to the newest" in demo.findings()["support"]
+
+
 def test_a_trial_server_of_a_killed_run_is_reported(demo: SurveyedCluster) -> None:
     props = ServerTypesProps(cluster_name="demo", pool="worker", server_type="cx33")
     server = new_server(demo.cloud, "trial-demo-worker-1", labels=props.trial_labels)

@@ -38,6 +38,7 @@ from oxide_components.settings.checks.upgrade_steps import (
     order_problem,
     talos_step_problem,
     talos_with_etcd,
+    upgrade_advice,
     volumes_deadline,
 )
 from oxide_components.settings.checks.version_skew import skew_problems
@@ -455,7 +456,8 @@ def test_one_minor_beyond_the_tables_needs_a_setting_and_what_talos_rejects_stay
 def test_the_end_of_a_kubernetes_is_announced_with_the_commands_of_the_next_step(
     day: date, versions: tuple[str, str, str], said: str | None
 ) -> None:
-    text = deadline(*versions, day)
+    end = deadline(versions[0], day)
+    text = end and f"{end}. {upgrade_advice(versions[::-1], 'kubernetesVersion')}"
 
     assert (said or "") in (text or "")
     assert (text is None) == (said is None)
@@ -498,7 +500,7 @@ def test_advice_moves_cilium_one_minor_version_at_a_time() -> None:
     assert not is_accepted(here, (here[0], "1.20.5", here[2]))
     assert not is_accepted((here[0], "1.20.5", here[2]), here)
     assert f"cilium.version {next_minor}" in (newer_versions(*here) or "")
-    assert f"cilium.version {next_minor}" in (
-        deadline(here[2], here[1], here[0], date(2027, 1, 1)) or ""
-    ).replace("'", "")
+    assert f"cilium.version {next_minor}" in (upgrade_advice(here, "kubernetesVersion")).replace(
+        "'", ""
+    )
     assert f"set cilium.version to {next_minor}" in problem.fix

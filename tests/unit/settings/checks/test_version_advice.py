@@ -13,7 +13,6 @@ from oxide_components.commands.findings.support import support_findings
 from oxide_components.common.facts import versions
 from oxide_components.common.facts.talosctl_versions import talosctl_problem
 from oxide_components.common.facts.versions import parse, parse_talos
-from oxide_components.provider.identity.desired_versions import version_warnings
 from oxide_components.settings.checks import upgrade_steps
 from oxide_components.settings.checks.upgrade_steps import is_accepted, newer_versions
 from oxide_components.settings.checks.version_skew import skew_problems
@@ -72,12 +71,6 @@ def _cached_checks(monkeypatch):
     monkeypatch.setattr(upgrade_steps, "is_accepted", cache(is_accepted))
 
 
-def _preview(stack, day):
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(versions, "today", lambda: day)
-        return [*version_warnings(stack)]
-
-
 def _status(stack, day):
     """`oxide status` and `oxide diagnose` print the same findings."""
     cluster = SimpleNamespace(identity=vars(stack))
@@ -100,9 +93,8 @@ def _follow(stack, advice):
     return stack
 
 
-@pytest.mark.parametrize("source", [_preview, _status])
-def test_each_warning_names_an_upgrade_that_is_accepted(source):
-    cases = {(stack, advice) for stack in RUNNING for day in DAYS for advice in source(stack, day)}
+def test_each_warning_names_an_upgrade_that_is_accepted():
+    cases = {(stack, advice) for stack in RUNNING for day in DAYS for advice in _status(stack, day)}
 
     assert len(cases) >= len(RUNNING)
     for stack, advice in cases:
