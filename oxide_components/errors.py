@@ -138,6 +138,8 @@ class Problem:
     """
     evidence: str = field(default="", repr=False)
     """The value whose change makes the problem new, if `value` hides it. It is never shown."""
+    running_fix: str = ""
+    """The fix for a running cluster, if `setting` is permanent or `fix` changes one that is."""
     blocks: tuple[str, ...] = field(default=(), repr=False)
     """The `settings.needs` that cannot be met. If one of them is new, a warning is an error."""
 

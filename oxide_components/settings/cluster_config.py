@@ -38,6 +38,7 @@ from .groups import server_names
 from .parsing.misplaced_keys import Misplaced, misplaced_keys
 from .parsing.reader import Reader
 from .parsing.stack_file import StackFile, project_in_working_directory
+from .permanent import for_running_cluster
 from .schema.charts import OFFICIAL
 from .schema.declaration import SECRET, from_program, outputs_in
 from .schema.invalid_values import INVALID, Resolved, known
@@ -277,6 +278,9 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         is_new = hetzner is None or (is_named and catalogue and not catalogue.servers)
         is_restore = known(lambda: bool(settings.backup.restore_from), False)
         errors, warnings = reader.problems(may_exist=not is_new, is_restore=is_restore)
+        if catalogue and catalogue.servers:
+            errors = list(map(for_running_cluster, errors))
+            warnings = list(map(for_running_cluster, warnings))
         if talos_check:
             errors += _talos_problems(settings, errors, talos_check)
         if messages := _messages(errors, namespace, told):

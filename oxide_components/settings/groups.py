@@ -113,7 +113,8 @@ def long_name_problems(settings: "Settings") -> Iterator[Problem]:
                 f"makes server names such as {longest} longer than {naming.MAX_HOSTNAME_LENGTH} "
                 "characters"
             )
-            yield Problem(key, name, reason, "use a shorter clusterName or pool name")
+            fix = "use a shorter clusterName or pool name"
+            yield Problem(key, name, reason, fix, running_fix="use a pool with a shorter name")
             return
 
 

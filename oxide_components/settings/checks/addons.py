@@ -156,7 +156,8 @@ def cloud_controller_problems(settings: Settings) -> Iterator[Problem]:
     elif wanted:
         reason = "needs a route per node in the Hetzner network, which the cloud controller creates"
         fix = "set addons.cloudController to true, or use tunnel"
-        yield Problem("cilium.routingMode", mode, reason, fix, _CONTROLLER)
+        running_fix = "keep the mode of the last update. If that is native, enable the controller"
+        yield Problem("cilium.routingMode", mode, reason, fix, _CONTROLLER, running_fix=running_fix)
 
 
 def _are_open(settings: Settings, *, default: bool) -> bool:

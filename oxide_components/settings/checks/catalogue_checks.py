@@ -144,9 +144,12 @@ def _instead(group: Group, catalogue: Catalogue) -> tuple[str, str]:
     named = ", ".join(_likely(others, server_type, location, catalogue))
     near = [one for one in free.get(server_type, ()) if catalogue.locations.get(one, one) == zone]
     near = [one for one in near if catalogue.is_available(server_type, one)]
+    if group.names & catalogue.servers:
+        # Existing nodes cannot move.
+        near = []
     places = f"{' or '.join(sorted(near))}, where it is listed as available" if near else ""
     if not named:
-        return f"use {places}" if places and not group.names & catalogue.servers else "", ""
+        return f"use {places}" if places else "", ""
     # The group has existing nodes, which a change of its type would restart. Say so for control
     # planes, and suggest a new pool for workers.
     if _runs_its_type(group, catalogue):
@@ -313,7 +316,7 @@ def _network_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Prob
         fix = "add the route, or set network.natGateway"
         private = (group for group in groups(settings) if not group.is_public)
         blocks = tuple(_new_orders(settings, catalogue, private))
-        problem = Problem("network.publicNodes", own.public_nodes, reason, fix)
+        problem = Problem("network.publicNodes", own.public_nodes, reason, fix, running_fix=fix)
         yield replace(problem, level=ATTENTION, blocks=blocks)
     if settings.cilium.routing_mode == "native":
         yield from _route_problems(settings, network)
@@ -370,7 +373,7 @@ def _route_problems(settings: Settings, network: ExistingNetwork) -> Iterator[Pr
             # every update.
             level: Level = ATTENTION if network.begun else "refused"
             fix = "move that subnet to another CIDR" if network.begun else _ELSEWHERE
-            yield Problem(key, str(cidr), reason, fix, level=level)
+            yield Problem(key, str(cidr), reason, fix, level=level, running_fix=fix)
 
 
 def _public_servers(settings: Settings) -> frozenset[str]:

@@ -61,7 +61,8 @@ def needless_setting_problems(settings: Settings) -> Iterator[Problem]:
         "public IP address"
     )
     for key, value in needless.items():
-        yield Problem(key, value, reason, "remove it, or set network.publicNodes to all")
+        fix = "remove it, or set network.publicNodes to all"
+        yield Problem(key, value, reason, fix, running_fix="remove it")
 
 
 def nat_problems(settings: Settings) -> Iterator[Problem]:
@@ -71,11 +72,11 @@ def nat_problems(settings: Settings) -> Iterator[Problem]:
     # An existing network may have its own default route. catalogue_checks.py checks for that route.
     elif settings.private_nodes and network.id is None:
         reason = "leaves nodes without internet access, which they need to pull images"
-        fix = (
-            "set network.natGateway to the private IP address of a NAT gateway, or network.id to "
-            "a network that has a default route"
-        )
-        yield Problem("network.publicNodes", network.public_nodes, reason, fix)
+        gateway = "set network.natGateway to the private IP address of a NAT gateway"
+        fix = f"{gateway}, or network.id to a network that has a default route"
+        running_fix = f"{gateway}, unless you changed this setting, which only a new cluster can"
+        key = "network.publicNodes"
+        yield Problem(key, network.public_nodes, reason, fix, running_fix=running_fix)
 
 
 def _gateway_problems(address: IPv4Address, settings: Settings) -> Iterator[Problem]:

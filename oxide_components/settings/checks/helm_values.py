@@ -17,6 +17,7 @@ from oxide_components.common.facts.ports import KUBEPRISM_HOST
 from oxide_components.common.formats.paths import as_text, find, value_at
 from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem, show
 from oxide_components.settings.cilium_values import cilium_values, merge
+from oxide_components.settings.permanent import PERMANENT_PATHS
 from oxide_components.settings.schema.charts import CiliumModes
 from oxide_components.settings.schema.invalid_values import known
 
@@ -262,6 +263,8 @@ def _locked(modes: CiliumModes) -> Iterator[tuple[str, _Harm]]:
     for key, paths in _DECIDED.items():
         reason = f"contradicts cilium.{key}, which also configures the feature's prerequisites"
         fix = f"remove it and set cilium.{key}"
+        if f"cilium.{key}" in PERMANENT_PATHS:
+            fix = f"remove it; a new cluster can set cilium.{key}"
         yield from ((path, _Harm(_is_not(value_at(own, path)), reason, fix)) for path in paths)
 
 

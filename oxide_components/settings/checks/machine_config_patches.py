@@ -35,6 +35,8 @@ _DELETE: Final = {"$patch": "delete"}
 
 _FROM_VERSION: Final = ("is set from the Kubernetes version", "use kubernetesVersion")
 
+_NODE_NAMES: Final = "remove it; node names come from clusterName and pool names"
+
 _SET_FROM: Final = {
     "cluster.network.podSubnets": "podCidr",
     "cluster.network.serviceSubnets": "serviceCidr",
@@ -45,7 +47,10 @@ _SET_FROM: Final = {
 }
 
 OWNED_PATHS: Final = {
-    **{path: (f"is set from {key}", f"use {key}") for path, key in _SET_FROM.items()},
+    **{
+        path: (f"is set from {key}", f"remove it; a new cluster can use {key}")
+        for path, key in _SET_FROM.items()
+    },
     "cluster.network.cni": ("must stay none, because Cilium is the CNI", "use cilium.values"),
     "cluster.proxy": ("is disabled, because Cilium replaces kube-proxy", "remove it"),
     "cluster.controlPlane": (
@@ -55,13 +60,13 @@ OWNED_PATHS: Final = {
     "machine.kubelet.nodeIP": (
         "is set by Oxide to the private subnets, because the firewall drops node traffic on "
         "other IP addresses",
-        "use network.controlPlaneSubnet and network.workerSubnet",
+        "remove it; a new cluster can use network.controlPlaneSubnet and network.workerSubnet",
     ),
     "machine.features.kubePrism": (
         "cannot be changed, because Cilium connects to KubePrism",
         "remove it",
     ),
-    "machine.network.hostname": ("is set from the server's name", "use clusterName and pool names"),
+    "machine.network.hostname": ("is set from the server's name", _NODE_NAMES),
     "machine.network.interfaces": (
         "conflicts with the LinkConfig documents of eth0 and eth1",
         "write a LinkConfig document",
@@ -250,7 +255,7 @@ def _kind_problems(document: Mapping[str, Any], cluster_name: str) -> Iterator[P
     if kind == "HostnameConfig":
         value = document.get("hostname") or document.get("$patch") or document.get("auto", "off")
         if value != "off" or document.get("hostname"):
-            yield Problem(kind, show(value), _RENAMES, "remove it; use clusterName and pool names")
+            yield Problem(kind, show(value), _RENAMES, _NODE_NAMES)
     elif kind == "StaticHostConfig" and isinstance(hosts, list) and own_host in hosts:
         reason = "already names the control planes"
         yield Problem(f"{kind} {name}", own_host, reason, "use another host name")

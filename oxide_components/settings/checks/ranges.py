@@ -28,6 +28,8 @@ PUBLIC_GATEWAY: Final = IPv4Address("172.31.1.1")
 
 _CLUSTER_RANGES: Final = (*RFC1918, IPv4Network("100.64.0.0/10"), IPv4Network("198.18.0.0/15"))
 
+_FEWER: Final = "use fewer, larger nodes: only a new cluster can have another CIDR"
+
 
 def address_problems(settings: Settings) -> Iterator[Problem]:
     plan = settings.address_plan
@@ -120,11 +122,14 @@ def _subnet_problems(plan: AddressPlan, control_planes: int, workers: int) -> It
             f"has room for {plan.control_plane_capacity} control planes, starting at address "
             f".{FIRST_CONTROL_PLANE_OFFSET}, but {control_planes} are requested"
         )
-        yield Problem("network.controlPlaneSubnet", str(plan.control_subnet), reason, "use a /24")
+        key = "network.controlPlaneSubnet"
+        yield Problem(key, str(plan.control_subnet), reason, "use a /24", running_fix=_FEWER)
     if workers > plan.worker_capacity:
         reason = f"has {plan.worker_capacity} IP addresses, but {workers} workers are requested"
         fix = "use a larger subnet or fewer workers"
-        yield Problem("network.workerSubnet", str(plan.worker_subnet), reason, fix)
+        yield Problem(
+            "network.workerSubnet", str(plan.worker_subnet), reason, fix, running_fix=_FEWER
+        )
 
 
 def _overlap_problems(plan: AddressPlan) -> Iterator[Problem]:
@@ -162,4 +167,4 @@ def _node_mask_problems(plan: AddressPlan, nodes: int) -> Iterator[Problem]:
     elif nodes > (room := plan.pod_node_capacity):
         reason = f"has room for {room} nodes at /{mask} each, but {nodes} are requested"
         fix = "choose a larger podCidr before the cluster is created, or fewer nodes"
-        yield Problem("podCidr", str(plan.pods), reason, fix)
+        yield Problem("podCidr", str(plan.pods), reason, fix, running_fix=_FEWER)

@@ -164,8 +164,11 @@ def pod_problems(settings: Settings) -> Iterator[Problem]:
             f"gives a node {addresses} pod addresses, fewer than the {KUBELET_MAX_PODS} pods that "
             "its kubelet may start"
         )
-        fix = "use a mask size of 25 or less, or lower the kubelet's maxPods in talos.patches.all"
-        yield Problem("network.nodeCidrMaskSize", str(mask), reason, fix, level=WARNING)
+        lower = "lower the kubelet's maxPods in talos.patches.all"
+        fix = f"use a mask size of 25 or less, or {lower}"
+        yield Problem(
+            "network.nodeCidrMaskSize", str(mask), reason, fix, level=WARNING, running_fix=lower
+        )
 
 
 def user_data_problems(settings: Settings) -> Iterator[Problem]:

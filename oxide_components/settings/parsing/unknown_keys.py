@@ -14,6 +14,7 @@ from oxide_components.errors import (
     show,
     without_credentials,
 )
+from oxide_components.settings.permanent import PERMANENT_PATHS, if_created_with
 from oxide_components.settings.schema.declaration import NEVER_SHOWN, SECRET, Setting, settings_of
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 
@@ -116,7 +117,9 @@ def report_unknown(
         is_secret = NEVER_SHOWN in setting.notes or (key in report.secret_keys and may_be_secret)
         command = set_command(where, str(value) if is_valid else None, secret=is_secret)
         fix += f" {remove_command(path, whole=not above)}, then {command}"
-    report.add(Problem(path, show(value) if is_valid else hidden, reason, fix.strip()))
+    running_fix = if_created_with(fix.strip()) if where in PERMANENT_PATHS else ""
+    shown = show(value) if is_valid else hidden
+    report.add(Problem(path, shown, reason, fix.strip(), running_fix=running_fix))
     return None if "." in right else right
 
 

@@ -7,7 +7,7 @@ from typing import Annotated, Any, ClassVar, Final, Literal
 from oxide_components.common.facts import versions
 from oxide_components.common.formats.spellings import chosen
 
-from .declaration import BOOL_OR_MAPPING, INPUT, Between, Format, settings_of
+from .declaration import BOOL_OR_MAPPING, INPUT, PERMANENT, Between, Format, settings_of
 from .invalid_values import SettingsGroup
 from .kinds import ChartVersion, CiliumVersion, Path, Seconds
 
@@ -44,7 +44,7 @@ MAX_IPSEC_KEY_ID: Final = 15
 class CiliumModes(SettingsGroup):
     """The routing mode and the optional features of Cilium."""
 
-    routing_mode: Literal["tunnel", "native"] = "tunnel"
+    routing_mode: Annotated[Literal["tunnel", "native"], PERMANENT] = "tunnel"
     """
     How pod traffic is routed between nodes: `tunnel` (VXLAN) or `native` (routes in the Hetzner
     network). Cannot be changed later.

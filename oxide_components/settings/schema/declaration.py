@@ -79,6 +79,9 @@ Marks a setting whose argument may be a Pulumi Output, or contain one. Its value
 which resources exist. Read it with `settings.outputs.input_of`.
 """
 
+PERMANENT: Final = "permanent"
+"""Marks a setting that only a new cluster can change. See `settings.permanent`."""
+
 BOOL_OR_MAPPING: Final = "bool or mapping"
 """Marks a mapping that may also be given as `true` or `false`."""
 

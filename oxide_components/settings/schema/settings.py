@@ -23,7 +23,7 @@ from oxide_components.common.facts.naming import DEFAULT_WORKER_POOL
 from . import kinds
 from .charts import Addons as Addons
 from .charts import CiliumSettings as CiliumSettings
-from .declaration import INPUT, MAY_BE_EMPTY, NEVER_SHOWN, SECRET, Between, settings_of
+from .declaration import INPUT, MAY_BE_EMPTY, NEVER_SHOWN, PERMANENT, SECRET, Between, settings_of
 from .entries import ExtraRule as ExtraRule
 from .entries import MetadataAccess as MetadataAccess
 from .entries import Taint as Taint
@@ -82,34 +82,34 @@ class SnapshotBucket(SettingsGroup):
 class NetworkSettings(SettingsGroup):
     """The private network, and the public IP addresses of the nodes."""
 
-    id: Annotated[kinds.Id | None, INPUT] = None
+    id: Annotated[kinds.Id | None, INPUT, PERMANENT] = None
     """
     ID of an existing Hetzner network in which to create the control plane and worker subnets. Its
     CIDR must equal `network.cidr`. `pulumi destroy` does not delete this network. Default: a new
     network. Cannot be changed later.
     """
-    cidr: IPv4Network = IPv4Network("10.0.0.0/21")
+    cidr: Annotated[IPv4Network, PERMANENT] = IPv4Network("10.0.0.0/21")
     """
     CIDR of the Hetzner network: a private (RFC 1918) /8 to /24. Hetzner uses its first IP address
     as the gateway. Cannot be changed later.
     """
-    control_plane_subnet: IPv4Network = IPv4Network("10.0.0.0/24")
+    control_plane_subnet: Annotated[IPv4Network, PERMANENT] = IPv4Network("10.0.0.0/24")
     """
     Subnet CIDR of the control planes, which get the static IP addresses .11, .12 and so on. Cannot
     be changed later.
     """
-    worker_subnet: IPv4Network = IPv4Network("10.0.1.0/24")
+    worker_subnet: Annotated[IPv4Network, PERMANENT] = IPv4Network("10.0.1.0/24")
     """
     Subnet CIDR of the workers, whose IP addresses Hetzner assigns. It should come after the control
     plane subnet, because other servers that you attach to the network get IP addresses from the
     last subnet. Cannot be changed later.
     """
-    node_cidr_mask_size: Annotated[int, Between(1, 32)] = 25
+    node_cidr_mask_size: Annotated[int, Between(1, 32), PERMANENT] = 25
     """
     Prefix length of the CIDR that each node gets from `podCidr` for its pods. A /25 gives a node
     126 IP addresses, enough for the kubelet's default of 110 pods. Cannot be changed later.
     """
-    public_nodes: Literal["all", "controlPlanes", "none"] = "all"
+    public_nodes: Annotated[Literal["all", "controlPlanes", "none"], PERMANENT] = "all"
     """
     Which nodes get public IP addresses: `all`, `controlPlanes` or `none`. Cannot be changed later.
     """
@@ -344,7 +344,7 @@ class Settings(SettingsGroup):
     are grouped by subject.
     """
 
-    cluster_name: kinds.Name = ""
+    cluster_name: Annotated[kinds.Name, PERMANENT] = ""
     """
     Name of the cluster, and prefix of its resources' names at Hetzner: lowercase letters, digits
     and inner hyphens. Must be unique in the Hetzner project. Default: the stack's name. Cannot be
@@ -414,9 +414,9 @@ class Settings(SettingsGroup):
     Kubernetes version. Default: new clusters get the version that this release of Oxide recommends,
     and existing clusters keep their version.
     """
-    pod_cidr: IPv4Network = IPv4Network("10.0.16.0/20")
+    pod_cidr: Annotated[IPv4Network, PERMANENT] = IPv4Network("10.0.16.0/20")
     """CIDR of the pods' IP addresses. Cannot be changed later."""
-    service_cidr: IPv4Network = IPv4Network("10.0.8.0/21")
+    service_cidr: Annotated[IPv4Network, PERMANENT] = IPv4Network("10.0.8.0/21")
     """CIDR of the cluster IPs of Kubernetes Services, /12 to /28. Cannot be changed later."""
     admin_cidrs: Annotated[tuple[kinds.AdminRange, ...] | None, INPUT] = None
     """
