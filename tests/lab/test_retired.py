@@ -11,6 +11,7 @@ from collections.abc import Callable
 import pytest
 
 from lab import api
+from tests.support.soak import only_in_soak
 
 from .addons import ALL
 from .stacks import Stack
@@ -95,6 +96,34 @@ def test_the_advice_of_diagnose_lets_the_cluster_grow_and_upgrade(aged: AgedStac
     servers = aged.cloud.servers.get_all(label_selector="cluster=retired")
     assert sorted(server.server_type.name for server in servers) == [fallback, "cx33", "cx33"]
     assert "Kubernetes 1.35" not in aged.assert_healthy()
+
+
+@only_in_soak
+def test_a_restore_orders_the_fallback_of_a_removed_type(aged: AgedStack) -> None:
+    aged.talosctl("-n", "10.0.0.11", "etcd", "snapshot", str(aged.project / "etcd.db"))
+    api.plan_fault(aged.lab, {"kind": "removed_type", "server_type": "cx*"})
+    aged.cloud.servers.get_by_name("retired-cp-1").delete().wait_until_finished()
+    aged.set("backup.restoreFrom", "./etcd.db")
+    aged.ok("refresh", "--yes", "--skip-preview", "--target", aged.server_urn("retired-cp-1"))
+
+    aged.up()
+    aged.unset("backup.restoreFrom")
+
+    assert aged.cloud.servers.get_by_name("retired-cp-1").server_type.name == "cpx32"
+    assert aged.members() == ["retired-cp-1"]
+
+
+@only_in_soak
+def test_without_an_image_a_node_is_removed_but_none_is_replaced(aged: AgedStack) -> None:
+    aged.set_all({"talos.image": "os=deleted", "workers": 1})
+    worker = aged.server_urn("retired-worker-1")
+
+    assert "matches no snapshot" in aged.ok("up", "--yes").text
+    refused = aged.run("up", "--yes", "--skip-preview", "--replace", worker)
+
+    assert "so no server is replaced" in refused.text
+    assert aged.cloud_objects()["servers"] == ["retired-cp-1", "retired-worker-1"]
+    assert "its snapshot is gone" in aged.advice()
 
 
 def test_a_destroy_needs_none_of_the_types(aged: AgedStack) -> None:
