@@ -142,6 +142,8 @@ class Problem:
     """The fix for a running cluster, if `setting` is permanent or `fix` changes one that is."""
     blocks: tuple[str, ...] = field(default=(), repr=False)
     """The `settings.needs` that cannot be met. If one of them is new, a warning is an error."""
+    fix_without_keys: str = ""
+    """Set this if `setting` or `fix` has keys that the user chose, which may be secret."""
 
     @property
     def is_warning(self) -> bool:

@@ -20,17 +20,25 @@ TOLERATE_NOT_READY: Final = {
 }
 TOLERATE_ALL: Final = {"operator": "Exists"}
 
+ENCRYPTION_PARAMETERS: Final = {
+    "csi.storage.k8s.io/node-publish-secret-name": ENCRYPTION_SECRET,
+    "csi.storage.k8s.io/node-publish-secret-namespace": "kube-system",
+}
+"""The driver decrypts a volume in its node-publish step."""
+
 
 def storage_classes(driver: CsiAddon) -> list[dict[str, Any]]:
     classes = [_storage_class(VOLUMES, driver)]
     if driver.encrypted_storage_class:
-        # The driver decrypts the volume in its node-publish step.
-        secret = {
-            "csi.storage.k8s.io/node-publish-secret-name": ENCRYPTION_SECRET,
-            "csi.storage.k8s.io/node-publish-secret-namespace": "kube-system",
-        }
-        classes.append({**_storage_class(ENCRYPTED_VOLUMES, driver), "extraParameters": secret})
+        parameters = dict(ENCRYPTION_PARAMETERS)
+        classes.append({**_storage_class(ENCRYPTED_VOLUMES, driver), "extraParameters": parameters})
     return classes
+
+
+def is_encrypted(storage_class: Mapping[str, Any]) -> bool:
+    """A user's own Secret encrypts too."""
+    parameters = storage_class.get("extraParameters")
+    return isinstance(parameters, Mapping) and all(map(parameters.get, ENCRYPTION_PARAMETERS))
 
 
 def _storage_class(name: str, driver: CsiAddon) -> dict[str, Any]:

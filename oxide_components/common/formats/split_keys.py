@@ -65,8 +65,16 @@ def split_key(path: str, key: str, value: object, known: Collection[str] = ()) -
     correction = None
     if len(entries) == 1 and isinstance(entry, str | int | float):
         correction = inside(path, whole), entry if isinstance(entry, str) else show(entry)
-    fix = f"a key with dots needs quotes: {meant}"
-    return Problem(setting, show(value), reason, fix, correction, remove=setting)
+    fix = "a key with dots needs quotes"
+    return Problem(
+        setting,
+        show(value),
+        reason,
+        f"{fix}: {meant}",
+        correction,
+        remove=setting,
+        fix_without_keys=fix,
+    )
 
 
 def _is_entry(value: Any, known: Collection[str]) -> bool:

@@ -23,7 +23,7 @@ from oxide_components.provider.addons.release_drift import ReleaseDrift, Release
 from oxide_components.provider.cluster_access import ClusterAccess
 from oxide_components.provider.nodes.node_info import NodeInfo
 from oxide_components.settings.chart_lists import storage_classes
-from oxide_components.settings.checks.helm_lists import dropped_entries
+from oxide_components.settings.checks.helm_lists import storage_class_list_problems
 from oxide_components.settings.checks.upgrade_steps import volumes_deadline
 from oxide_components.settings.cilium_values import merge
 from oxide_components.settings.cluster_config import ClusterConfig
@@ -98,7 +98,9 @@ class Addons:
         """
         enabled = [self._config.cilium, *self._config.addons.enabled]
         values = [input_of(chart, lambda own: own.values) for chart in enabled]
-        objects = computed(partial(_objects, enabled), *values)
+        # A Python program's values are always stored as secrets, but its messages show them.
+        is_secret = "addons" in self._config.secret_keys and self._config.form == "stack"
+        objects = computed(partial(_objects, enabled, is_secret=is_secret), *values)
         props = ReleaseDriftProps(
             cluster_name=self._config.cluster_name,
             releases=[type(chart).chart for chart in enabled],
@@ -195,16 +197,19 @@ class Addons:
             # Do not wait for the cloud controller: no node is Ready until the CNI is installed.
             skip_await=isinstance(addon, CloudController),
             take_ownership=bool(self._config.backup.restore_from),
-            check=partial(dropped_entries, addon),
+            check=partial(storage_class_list_problems, addon),
         )
         return found
 
 
-def _objects(charts: Sequence[Chart], *user_values: Mapping[str, Any]) -> Any:
+def _objects(charts: Sequence[Chart], *user_values: Mapping[str, Any], is_secret: bool) -> Any:
     objects = []
     for chart, values in zip(charts, user_values, strict=True):
         own = {"storageClasses": storage_classes(chart)} if isinstance(chart, CsiAddon) else {}
-        objects += [*chart_objects(type(chart).chart, merge(own, values))]
+        has_secret_names = is_secret and "storageClasses" in values
+        objects += [
+            *chart_objects(type(chart).chart, merge(own, values), is_secret=has_secret_names)
+        ]
     return dump(objects)
 
 

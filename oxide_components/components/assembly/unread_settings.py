@@ -13,15 +13,14 @@ from oxide_components.engine.program_end import at_program_end
 from oxide_components.engine.program_source import calling_files, may_read
 from oxide_components.errors import OxideError
 from oxide_components.settings.parsing.misplaced_keys import setting_paths
-from oxide_components.settings.policy import never_failing
+from oxide_components.settings.policy import never_failing, only_warns
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 
 
-@never_failing()
 def warn_of_unread_settings() -> None:
     files = calling_files()
     run = program_data("unread_settings")
-    if not files or run or not (paths := _chosen_settings()):
+    if not files or run or not (paths := list(_chosen_settings())):
         return
 
     @never_failing()
@@ -38,6 +37,7 @@ def warn_of_unread_settings() -> None:
     run["check"] = at_program_end(warn)
 
 
+@only_warns
 def _chosen_settings() -> list[str]:
     """Return the paths of the stack's settings, without the defaults that Pulumi.yaml declares."""
     project = {}

@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import field
 from typing import Any, Final
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
@@ -69,19 +70,30 @@ class ChartObject:
     name: str
     immutable: str = ""
     """The fields of a StorageClass that Kubernetes cannot update, as JSON."""
+    placeholder: str = field(default="", compare=False)
+    """Takes the place of a secret name in messages."""
 
     def __str__(self) -> str:
-        return f"{self.kind.lower()}/{self.name}"
+        return f"{self.kind.lower()}/{self.placeholder or self.name}"
 
 
-def chart_objects(release: str, values: Mapping[str, Any]) -> Iterator[ChartObject]:
+def chart_objects(
+    release: str, values: Mapping[str, Any], *, is_secret: bool = False
+) -> Iterator[ChartObject]:
     for kind, name, switch in _OBJECTS.get(release, ()):
         if not switch or value_at(values, switch) is not False:
             yield ChartObject(release=release, kind=kind, name=name)
-    for entry in mappings_in(values.get("storageClasses")):
+    for index, entry in enumerate(mappings_in(values.get("storageClasses"))):
         fields = _immutable(entry.get("reclaimPolicy"), entry.get("extraParameters"))
         name = str(entry.get("name"))
-        yield ChartObject(release=release, kind="StorageClass", name=name, immutable=fields)
+        placeholder = f"<name of storageClasses[{index}]>" if is_secret else ""
+        yield ChartObject(
+            release=release,
+            kind="StorageClass",
+            name=name,
+            immutable=fields,
+            placeholder=placeholder,
+        )
 
 
 def conflicts(api: KubernetesApi, release: str, objects: Iterable[ChartObject]) -> Iterator[str]:
@@ -99,8 +111,9 @@ def conflicts(api: KubernetesApi, release: str, objects: Iterable[ChartObject]) 
         elif wanted.immutable not in ("", _immutable_fields_of(live)):
             yield (
                 f"oxide:{setting}.values.storageClasses: changes the reclaimPolicy or parameters "
-                f"of the StorageClass {wanted.name}, which Kubernetes cannot update. Revert the "
-                f"change, or run `kubectl delete {wanted}`, and then `pulumi up` without --refresh. "
+                f"of the StorageClass {wanted.placeholder or wanted.name}, which Kubernetes cannot "
+                f"update. Revert the change, or run `kubectl delete {wanted}`, and then "
+                "`pulumi up` without --refresh. "
                 "Existing volumes keep their data and their old settings"
             )
     if not foreign:

@@ -21,6 +21,7 @@ from oxide_components.errors import SECRET_TEXT, Problem, listed
 from oxide_components.provider.addons.metadata_policy import METADATA_ADDRESS
 from oxide_components.provider.hetzner.manual_changes import is_admin_rule, is_ingress_rule
 from oxide_components.provider.machine_config.documents import ETCD_BACKUP_ROLE
+from oxide_components.settings.chart_lists import is_encrypted, mappings_in
 from oxide_components.settings.policy import never_failing
 from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES
 from oxide_components.settings.schema.settings import Settings
@@ -40,7 +41,7 @@ class Protection:
     shows_input: bool = False
     """Whether `compare` returns a part of the input, which may be a secret."""
     is_on: Callable[[Settings], object] = lambda _: False
-    """Set if the source is recorded at the start of an update, so that a failure needs a reminder."""
+    """For `reminders`. Set it if an update records the source before it changes the cluster."""
 
 
 def _switch(is_on: Callable[[Any], object], shown: str = "false") -> Comparison:
@@ -76,12 +77,8 @@ def _encrypts_traffic(values: Any) -> bool:
 
 
 def _encrypts_by_default(values: Any) -> bool:
-    classes = (values or {}).get("storageClasses") or ()
-    return any(
-        one.get("name") == ENCRYPTED_VOLUMES and one.get("defaultStorageClass")
-        for one in classes
-        if isinstance(one, Mapping)
-    )
+    classes = mappings_in((values or {}).get("storageClasses"))
+    return any(is_encrypted(entry) and entry.get("defaultStorageClass") for entry in classes)
 
 
 def _unencrypted_uploads(old: Any, new: Any) -> str | None:

@@ -4,6 +4,7 @@ import os
 import re
 from collections.abc import Iterator
 from dataclasses import replace
+from itertools import chain
 from typing import Final
 
 from oxide_components.common.formats.paths import as_text, find, value_at
@@ -11,10 +12,10 @@ from oxide_components.common.formats.split_keys import split_keys
 from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem, show
 from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES, Chart
 from oxide_components.settings.schema.declaration import settings_of
-from oxide_components.settings.schema.invalid_values import check
+from oxide_components.settings.schema.invalid_values import check, known
 from oxide_components.settings.schema.settings import Addons, Settings
 
-from .helm_lists import dropped_entries
+from .helm_lists import storage_class_list_problems, toleration_warnings
 from .helm_values import contradictions, user_weaknesses
 from .machine_config_patches import documents
 
@@ -55,9 +56,12 @@ def _cilium_problems(settings: Settings) -> Iterator[Problem]:
 def _value_problems(path: str, chart: Chart, settings: Settings) -> Iterator[Problem]:
     for found in split_keys(path, chart.values):
         yield replace(found, level=ONLY_NEW)
-    for found in user_weaknesses(type(chart).chart, chart.values, settings):
-        yield replace(found, setting=f"{path}.{found.setting}")
-    for found in dropped_entries(chart, chart.values):
+    are_open = known(lambda: _are_open(settings, default=not settings.worker_count), True)
+    for found in chain(
+        user_weaknesses(type(chart).chart, chart.values, settings),
+        storage_class_list_problems(chart, chart.values),
+        toleration_warnings(chart, settings, are_control_planes_tainted=not are_open),
+    ):
         yield replace(found, setting=f"{path}.{found.setting}")
 
 

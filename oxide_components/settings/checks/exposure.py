@@ -9,7 +9,7 @@ from typing import Final
 from oxide_components.common.facts.firewall_rules import DEFAULT_WORKER_INGRESS_PORTS
 from oxide_components.common.facts.kubernetes_labels import qualified_name_problem
 from oxide_components.common.facts.naming import CONTROL_PLANE_POOL, is_dns_name, server_name
-from oxide_components.errors import WARNING, Problem, inside, show
+from oxide_components.errors import ATTENTION, WARNING, Problem, inside, show
 from oxide_components.settings.schema.invalid_values import known
 from oxide_components.settings.schema.settings import Settings
 
@@ -31,6 +31,11 @@ def load_balancer_problems(settings: Settings) -> Iterator[Problem]:
         )
         fix = "set api.allowPublic to true, or use private"
         yield Problem("api.loadBalancer", PUBLIC, reason, fix, ("api.loadBalancer", "private"))
+    elif settings.api.load_balancer == PUBLIC:
+        reason = "keeps the Kubernetes API open to everybody"
+        yield Problem(
+            "api.loadBalancer", PUBLIC, reason, "to close it, use private", level=ATTENTION
+        )
 
 
 def needless_setting_problems(settings: Settings) -> Iterator[Problem]:

@@ -99,6 +99,10 @@ def admin_cidr_problems(
             "blocks all access to the APIs, including Pulumi's, because nodes are reached over IPv4"
         )
         yield Problem("adminCidrs", listed, reason, "add your public IPv4 address")
+    elif is_public(texts):
+        reason = "keeps the Talos and Kubernetes APIs open to everybody"
+        fix = "to close them, list your own CIDRs"
+        yield Problem("adminCidrs", listed, reason, fix, level=ATTENTION)
     elif is_wide(texts) and not allow_public:
         reason = "opens the Talos and Kubernetes APIs to a large part of the internet"
         fix = "list your own CIDRs, or set api.allowPublic to true"

@@ -22,7 +22,7 @@ from oxide_components.settings.schema.charts import CiliumModes
 from oxide_components.settings.schema.invalid_values import known
 
 from .cilium_conflicts import agent_options, doubtful_values, encryption_gaps, startup_conflicts
-from .helm_lists import dropped_cilium_entries
+from .helm_lists import capability_warnings
 
 if TYPE_CHECKING:
     from oxide_components.settings.schema.settings import Settings
@@ -126,6 +126,7 @@ _PROTECTIONS: Final = {
         "hubble.tls.auto.method": _Harm(
             _is("helm"),
             "would break Hubble Relay after a year, because Helm does not renew its certificates",
+            level=WARNING,
         ),
         "operator.setNodeTaints": _Harm(_is("false"), _BLIND),
         "operator.removeNodeTaints": _Harm(_is("false"), _BLIND),
@@ -143,6 +144,7 @@ _PROTECTIONS: Final = {
             _is_not("true"),
             "would make load balancers use the nodes' public IP addresses, where the firewall "
             "drops their requests",
+            level=WARNING,
         ),
     },
     "hcloud-csi": {
@@ -158,6 +160,7 @@ _PROTECTIONS: Final = {
             lambda value: "--kubelet-insecure-tls" in str(value),
             "would disable the verification of kubelet certificates, which are valid in this "
             "cluster",
+            level=WARNING,
         ),
     ),
 }
@@ -193,7 +196,13 @@ def contradictions(values: Mapping[str, Any], modes: CiliumModes) -> Iterator[Pr
             told.add(key)
             first, rest = key.split(".", 1)
             reason = "is set for a key with a dot in its name, which Helm does not read as a path"
-            yield Problem(key, show(values[key]), reason, f"nest {rest} under {first}:")
+            yield Problem(
+                key,
+                show(values[key]),
+                reason,
+                f"nest {rest} under {first}:",
+                fix_without_keys="nest its parts",
+            )
     for path, harm in (*_locked(modes), *_UNFIT.items()):
         found = find(values, path)
         # Report each value once, even if it replaces a mapping that contains several of these
@@ -237,7 +246,7 @@ def cilium_agent_problems(settings: "Settings") -> Iterator[Problem]:
     values = merge(own, cilium.values)
     for problem in startup_conflicts(values):
         yield replace(problem, setting=f"cilium.values.{problem.setting}")
-    dropped = dropped_cilium_entries(cilium, own)
+    dropped = capability_warnings(cilium, own)
     for problem in (*doubtful_values(values, own), *encryption_gaps(values), *dropped):
         yield replace(problem, setting=f"cilium.values.{problem.setting}", level=WARNING)
 

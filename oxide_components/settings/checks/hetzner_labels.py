@@ -35,7 +35,7 @@ def hetzner_label_problems(path: str, labels: Mapping[str, str]) -> Iterator[Pro
         elif is_reserved_label(key):
             reason = "is reserved, because Oxide sets this label or finds resources by it"
             fix = f"use a different key, such as example.com/{key.rpartition('/')[2]}"
-            yield Problem(setting, show(key), reason, fix)
+            yield Problem(setting, show(key), reason, fix, fix_without_keys="use a different key")
         elif not is_label_value(value):
             reason = f"is not a Hetzner label value: {_NAME}"
             yield Problem(setting, show(value), reason, "change the value")

@@ -26,7 +26,15 @@ from oxide_components.common.formats.patch_text import doubts, flaw
 from oxide_components.common.formats.paths import as_text
 from oxide_components.common.formats.secret_patches import SecretPatch
 from oxide_components.common.formats.split_keys import split_keys
-from oxide_components.errors import ONLY_NEW, SECRET_TEXT, Problem, set_command, show
+from oxide_components.errors import (
+    ONLY_NEW,
+    SECRET_TEXT,
+    WARNING,
+    Level,
+    Problem,
+    set_command,
+    show,
+)
 
 from .conflicting_kinds import combined, is_conflicting, main_path, translations
 from .credential_lifetime import lifetime_problems
@@ -193,7 +201,8 @@ def user_patch_problems(
         problems = patch_problems(patch, cluster_name, worker=worker, own=own)
         if parsed := documents(patch):
             problems += [
-                replace(one, level=ONLY_NEW) for one in ineffective_patch(patch, worker=worker)
+                one if one.is_warning else replace(one, level=ONLY_NEW)
+                for one in ineffective_patch(patch, worker=worker)
             ]
         for problem in problems:
             yield replace(problem, setting=f"{entry} {problem.setting}".rstrip())
@@ -368,7 +377,8 @@ def ineffective(document: Mapping[str, Any], *, worker: bool) -> Iterator[Proble
         allowed, reason, fix = _INEFFECTIVE[path]
         # Kubelet arguments are strings, so "true" equals true.
         if value not in (None, _DELETE) and as_text(value) != as_text(allowed):
-            yield Problem(path, show(value), reason, fix)
+            level: Level = WARNING if path.startswith("machine.install.") else "refused"
+            yield Problem(path, show(value), reason, fix, level=level)
     if worker:
         # Talos updates a worker's labels, annotations and taints in one request, with the kubelet's
         # credentials. If the request has one entry that kubelets may not set, the NodeRestriction

@@ -2,16 +2,15 @@
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 from oxide_components.common.facts.document_kinds import SYSTEM_VOLUMES
 from oxide_components.common.formats.paths import as_text
-from oxide_components.errors import ONLY_NEW, WARNING, Problem
+from oxide_components.errors import WARNING, Problem
 from oxide_components.settings.policy import only_warns
 
 from .combined_patches import Document, by_object, last_value
-from .conflicting_kinds import is_conflicting, translations
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -26,7 +25,7 @@ class _Feature:
     without_value: str
     """The result of a patch that disables the feature while the setting is enabled."""
     workload: str = ""
-    """A regex that recognizes the workload in the user's manifests."""
+    """A regex that recognizes the workload in the user's manifests, or in their paths."""
 
 
 _FEATURES: Final = (
@@ -37,7 +36,7 @@ _FEATURES: Final = (
             "machine.kubelet.extraConfig.serverTLSBootstrap",
         ),
         without_workload=(
-            "makes kubelets request certificates that nothing approves, so `kubectl logs`, "
+            "makes kubelets request certificates: without an approver, `kubectl logs`, "
             "`kubectl exec` and metrics fail"
         ),
         without_value="leaves kubelets with self-signed certificates, which metrics-server rejects",
@@ -51,14 +50,14 @@ _FEATURES: Final = (
             "cluster.controllerManager.extraArgs.cloud-provider",
         ),
         without_workload=(
-            "relies on a cloud controller, but none is installed: new nodes that wait for it "
+            "relies on a cloud controller: without one, new nodes "
             "keep the taint node.cloudprovider.kubernetes.io/uninitialized and run no ordinary pods"
         ),
         without_value=(
             "keeps the cloud controller from initializing new nodes, so load balancers do not "
             "target them"
         ),
-        workload="cloud-controller-manager",
+        workload="cloud-controller-manager|externalCloudProvider",
     ),
     _Feature(
         setting="backup.schedule",
@@ -94,33 +93,20 @@ def feature_warnings(
             yield from _disabled(feature, main)
         elif feature.without_workload and not re.search(feature.workload, manifests):
             yield from _enabled(feature, main)
-            # These documents are rejected anyway. An error appears in the same preview as theirs.
-            yield from (replace(one, level=ONLY_NEW) for one in _enabled(feature, _older(config)))
     yield from _disk_warnings(main, by_object(config))
 
 
 def _manifests(document: Document) -> str:
     if document.kind in _MANIFEST_KINDS:
         return str(document.content)
-    return str([document.entries(path) for path in _MANIFESTS])
-
-
-def _older(config: Sequence[Document]) -> list[Document]:
-    """Translate the documents of Talos 1.14 that conflict with the main document."""
-    return [
-        Document(document.patch, part)
-        for document in config
-        if is_conflicting(document.content)
-        for _, part in translations(document.content)
-        if part
-    ]
+    return str({path: entries for path in _MANIFESTS if (entries := document.entries(path))})
 
 
 def _enabled(feature: _Feature, main: Sequence[Document]) -> Iterator[Problem]:
     for path in feature.paths:
         document, value = last_value(main, path)
         if document and as_text(value) in _ENABLED:
-            fix = f"remove it and set {feature.setting} to true, which also installs the controller"
+            fix = f"unless you install one yourself, remove it and set {feature.setting} to true"
             yield document.problem(path, value, feature.without_workload, fix, WARNING)
 
 

@@ -10,7 +10,7 @@ from oxide_components.errors import Problem
 from oxide_components.settings.schema.invalid_values import known
 
 from .combined_patches import documents_of, startup_problems
-from .copied_patches import address_warnings, placeholder_warnings
+from .copied_patches import cluster_dns_warnings, placeholder_warnings
 from .node_profiles import NodeProfile, Patch, node_profiles
 from .node_traffic import hetzner_firewall_problems, ingress_firewall_problems
 from .patch_features import feature_warnings
@@ -70,7 +70,7 @@ def profile_problems(
     yield from patch_warnings(whole, version, is_worker=profile.is_worker)
     yield from feature_warnings(whole, [*documents_of(control_plane), *config])
     yield from placeholder_warnings(config)
-    yield from address_warnings(whole)
+    yield from cluster_dns_warnings(whole)
     yield from ingress_firewall_problems(profile, config)
     yield from hetzner_firewall_problems(profile.rules, profile.tunnel_port, config, talos)
 
@@ -99,16 +99,11 @@ def node_problems(settings: "Settings") -> Iterator[Problem]:
     texts = [
         text for text, is_set in _OF_SETTINGS.items() if known(partial(is_set, settings), None)
     ]
-    own = [Patch(text=text) for text in (*texts, known(lambda: _cidrs_patch(settings), ""))]
+    own = [Patch(text=text) for text in (*texts, known(lambda: _services_patch(settings), ""))]
     profiles = node_profiles(settings)
     for profile in profiles:
         yield from profile_problems(profile, settings.talos_version, own, profiles[0].patches)
 
 
-def _cidrs_patch(settings: "Settings") -> str:
-    """Return a stand-in for Oxide's own patch that has the CIDRs which the nodes can reach."""
-    return (
-        f"cluster: {{network: {{podSubnets: [{settings.pod_cidr}], "
-        f"serviceSubnets: [{settings.service_cidr}]}}}}\n---\n"
-        f"{{kind: LinkConfig, routes: [{{destination: {settings.network.cidr}}}]}}"
-    )
+def _services_patch(settings: "Settings") -> str:
+    return f"cluster: {{network: {{serviceSubnets: [{settings.service_cidr}]}}}}"

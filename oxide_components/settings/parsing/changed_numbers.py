@@ -56,7 +56,15 @@ def changed_numbers(path: str, value: Any, file: StackFile) -> Iterator[Problem]
     elif (typed := _typed(path, value, file)) and not _FILE_MODE.search(f"{path} {typed}"):
         yield _problem(path, typed, WARNING)
     elif date := date_error(value):
-        yield Problem(path, show(value), date.reason, date.fix, (path, str(date.right)), WARNING)
+        yield Problem(
+            path,
+            show(value),
+            date.reason,
+            date.fix,
+            (path, str(date.right)),
+            WARNING,
+            fix_without_keys=date.fix,
+        )
 
 
 def _typed(path: str, value: Any, file: StackFile) -> str | None:

@@ -13,6 +13,9 @@ from .stack_file import StackFile
 
 _PART: Final = re.compile(r'\["(?P<quoted>.*?)"\]|\[(?P<index>[0-9]{1,9})\]|\.?(?P<name>[^.\[]+)')
 
+_USER_KEYS: Final = re.compile(r"\S*?\b(values|labels|annotations|hetznerLabels)(?=[.\[])")
+"""Matches the path of a mapping whose keys the user chooses."""
+
 _NOTHING: Final = frozenset({"", '""', "null", "an Output"})
 """
 The strings that messages show for a missing or empty value. They are not redacted, even if the
@@ -66,6 +69,7 @@ class Report:
             if problem.setting.startswith(patch.entry):
                 self._found[replace(patch.without_text(problem), evidence=evidence)] = None
                 return
+        problem = self._without_secret_keys(problem)
         if typed := self.unexpanded.get(problem.setting):
             problem = replace(problem, value=show(typed), correction=None)
         is_hidden = self.is_secret(problem.setting) and problem.value not in _NOTHING
@@ -79,6 +83,17 @@ class Report:
             replacement="" if self.is_secret(problem.setting) else problem.replacement,
         )
         self._found[shown] = None
+
+    def _without_secret_keys(self, problem: Problem) -> Problem:
+        """Cut the user's own keys off a path, unless the stack file has them in plain text."""
+        mapping = _USER_KEYS.match(problem.setting)
+        if not (mapping and self.is_secret(problem.setting)) or mapping[0] in self.file.mappings:
+            return problem
+        if mapping[1] == "values" and not problem.fix_without_keys:
+            # The check has taken this path from its own table.
+            return problem
+        fix = problem.fix_without_keys or problem.fix
+        return replace(problem, setting=f"{mapping[0]}.{SECRET_TEXT}", fix=fix, correction=None)
 
     def add_all(self, problems: Iterable[Problem]) -> None:
         for problem in problems:

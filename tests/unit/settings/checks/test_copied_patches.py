@@ -79,14 +79,6 @@ SCRIPT = '#!/bin/sh\necho "${HOME}" $PATH {{ .Name }}\n'
             "use 172.21.0.10",
         ),
         (patches(kubelet(extraArgs={"cluster-dns": "10.96.0.10"})), "use 10.0.8.10"),
-        (patches({"cluster": {"apiServer": {"certSANs": ["10.96.0.1"]}}}), "use 10.0.8.1,"),
-        (patches(env("localhost,10.244.0.0/16")), "use 10.0.16.0/20"),
-        (patches(env("http://10.104.3.7:5000")), "use an address in serviceCidr"),
-        (patches(manifest("kind: Service\nspec: {clusterIP: 10.96.0.53}")), "10.96.0.53 belongs"),
-        (
-            patches(document("LinkConfig", name="eth1", routes=[{"destination": "10.96.0.0/12"}])),
-            "use 10.0.8.0/21",
-        ),
     ],
 )
 def test_a_copied_patch_gets_one_warning(settings, text):
@@ -105,6 +97,15 @@ def test_a_copied_patch_gets_one_warning(settings, text):
         | patches(manifest("name: kubelet-serving-cert-approver"), place="controlPlanes"),
         patches(external(True)) | {CONTROLLER: True},
         patches(external(False)),
+        patches(
+            {
+                "cluster": {
+                    "externalCloudProvider": {"enabled": True, "manifests": ["https://a.example/b"]}
+                }
+            }
+        ),
+        patches({"machine": {"network": {"nameservers": ["10.100.0.2", "10.96.0.10"]}}}),
+        patches(env("http://10.104.3.7:5000"), env("localhost,10.244.0.0/16")),
         patches(encrypted("STATE"), encrypted("EPHEMERAL")),
         patches(TRIM),
         patches(TRIM) | {"talos.diskEncryption": True, "talos.filesystemTrim": True},
@@ -129,25 +130,29 @@ def test_a_correct_patch_gets_no_warning(settings):
 
 
 def test_a_warning_shows_nothing_of_a_secret_patch():
-    settings = patches({"machine": {"env": {"hush": "${hush} 10.96.7.7"}}})
+    settings = patches({"machine": {"env": {"hush": "${hush}"}}}, DNS)
 
     warnings = ClusterConfig.parse(raw(settings), secret_keys=["talos"]).warnings
 
     assert len(warnings) == 2
     assert "hush" not in str(warnings)
-    assert "7.7" not in str(warnings)
+    assert "10.96" not in str(warnings)
 
 
 @pytest.mark.parametrize(
     ("patch", "texts"),
     [
-        (document("KubeletConfig", config={"serverTLSBootstrap": True}), ["Talos 1.14", SIGNED]),
-        (document("KubeletConfig", extraArgs={"cloud-provider": "external"}), [CONTROLLER]),
         ("machine:\n  env:\n    a: {{ .A }}", ["line 3 has a placeholder"]),
         ("machine: {certSANs: [${HOST}]}", ["line 1 has a placeholder"]),
         (
-            {"machine": {"type": "a", "install": {"wipe": True}, "sysctls": {"vm": {"a": "1"}}}},
-            ["machine.type", "machine.install.wipe", "a key with dots needs quotes"],
+            {
+                "machine": {
+                    "type": "a",
+                    "kubelet": {"registerWithFQDN": True},
+                    "sysctls": {"vm": {"a": "1"}},
+                }
+            },
+            ["machine.type", "registerWithFQDN", "a key with dots needs quotes"],
         ),
     ],
 )

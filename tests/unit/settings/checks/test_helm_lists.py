@@ -2,22 +2,25 @@
 
 import json
 import re
-from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
+from types import SimpleNamespace
 
+import pulumi
 import pytest
 
-from oxide_components.components.addons.chart_values import metrics_server_values, with_endpoint
-from oxide_components.components.addons.helm_release import _refuse_new_weaknesses
-from oxide_components.errors import ConfigError, OxideError
-from oxide_components.settings.checks.helm_lists import dropped_entries
-from oxide_components.settings.checks.helm_values import own_cilium_values
+from oxide_components import Cluster, testing
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.components.addons import helm_release
+from oxide_components.components.addons.chart_values import with_endpoint
+from oxide_components.errors import ConfigError
+from oxide_components.settings.chart_lists import ENCRYPTION_PARAMETERS
 from oxide_components.settings.cluster_config import ClusterConfig
-from oxide_components.settings.schema.charts import CsiAddon
+from tests.support.catalogue import OFFERS
 from tests.support.certificates import kubeconfig
-from tests.support.chart_values import CREDENTIALS, controller, csi
-from tests.support.stack_values import raw
+from tests.support.chart_values import CREDENTIALS, csi
+from tests.support.patch_settings import patches
+from tests.support.stack_values import pool, raw
 from tests.support.stored_objects import StoredObjects
 
 pytestmark = pytest.mark.usefixtures("no_hetzner")
@@ -27,6 +30,8 @@ ENCRYPTED = {
     "addons.csi.defaultStorageClass": "hcloud-volumes-encrypted",
 }
 KEPT = {"name": "kept", "reclaimPolicy": "Retain"}
+DEFAULT = {**KEPT, "defaultStorageClass": True}
+TAINTED = {"workerPools": [pool(taints=["db=a:NoSchedule"])]}
 GPU = {"key": "gpu", "operator": "Exists"}
 
 
@@ -44,19 +49,18 @@ def own_classes():
 
 
 @pytest.mark.parametrize(
-    ("key", "entry", "others", "level"),
+    ("key", "entry", "others"),
     [
-        ("addons.csi.values.storageClasses", KEPT, {}, "error"),
-        ("addons.csi.values.storageClasses", KEPT, ENCRYPTED, "error"),
-        ("addons.csi.values.controller.tolerations", GPU, {}, "error"),
-        ("addons.csi.values.node.tolerations", GPU, {}, "warning"),
-        ("addons.cloudController.values.additionalTolerations", GPU, {}, "error"),
-        ("cilium.values.certgen.tolerations", GPU, {"cilium.hubble": "relay"}, "warning"),
+        ("addons.csi.values.storageClasses", KEPT, {}),
+        ("addons.csi.values.storageClasses", KEPT, ENCRYPTED),
+        ("addons.csi.values.controller.tolerations", GPU, {}),
+        ("addons.csi.values.node.tolerations", GPU, TAINTED),
+        ("addons.cloudController.values.additionalTolerations", GPU, {}),
     ],
 )
-def test_a_dropped_entry_is_reported_and_the_printed_entry_fixes_it(key, entry, others, level):
+def test_a_dropped_entry_is_a_warning_and_the_printed_entry_fixes_it(key, entry, others):
     entries = [entry]
-    assert messages({**others, key: entries})[0].startswith(f"{level} oxide:{key}: ")
+    assert messages({**others, key: entries})[0].startswith(f"warning oxide:{key}: ")
 
     for _ in range(2):
         for message in messages({**others, key: entries}):
@@ -72,7 +76,24 @@ def test_a_dropped_entry_is_reported_and_the_printed_entry_fixes_it(key, entry, 
         {"addons.csi.values.controller": {"tolerations": [], "nodeSelector": None}},
         {"addons.csi.values.controller.replicaCount": 1},
         {"cilium.values.hubble.metrics.enabled": ["dns"]},
-        {"cilium.values.certgen.tolerations": [GPU]},
+        {"addons.csi.values.controller.tolerations": [GPU], "workers": 0},
+        {"addons.csi.values.controller.tolerations": [GPU]}
+        | patches({"cluster": {"allowSchedulingOnControlPlanes": True}}),
+        {"addons.csi.values.node.tolerations": [GPU]},
+        {"addons.csi.values.node.tolerations": [{"key": "db", "value": "a"}], **TAINTED},
+        {
+            "addons.csi.values.node.tolerations": [{"effect": "NoSchedule", "operator": "Exists"}],
+            **TAINTED,
+        },
+        {"addons.csi.values.storageClasses": []},
+        {"addons.csi.values.storageClasses": [DEFAULT]},
+        {"addons.csi.values.storageClasses": [KEPT], "addons.csi.defaultStorageClass": "none"},
+        {
+            "addons.csi.values.storageClasses": [
+                {**DEFAULT, "extraParameters": ENCRYPTION_PARAMETERS}
+            ],
+            **ENCRYPTED,
+        },
     ],
 )
 def test_a_harmless_list_is_accepted(settings):
@@ -98,35 +119,35 @@ def test_a_different_default_class_needs_the_setting():
     (message,) = messages(settings)
 
     assert message.startswith("error")
-    assert "makes kept the default" in message
+    assert "storageClasses[2]: kept is an unencrypted default" in message
     assert messages({**settings, "addons.csi.defaultStorageClass": "none"}) == []
 
 
-def test_dropped_cilium_capabilities_and_metrics_are_warnings():
+def test_dropped_cilium_capabilities_are_warnings():
     key = "cilium.values.securityContext.capabilities.cleanCiliumState"
     (message,) = messages({key: ["NET_ADMIN"]})
     assert message.startswith("warning")
     assert message.endswith("add SYS_ADMIN, SYS_RESOURCE to the list")
     assert messages({key: ["NET_ADMIN", "SYS_ADMIN", "SYS_RESOURCE"]}) == []
 
-    (message,) = messages({"cilium.values.hubble.metrics.enabled": []})
-    assert message.startswith("warning")
-    assert "disables all Hubble metrics" in message
-
 
 def test_an_existing_cluster_rejects_only_a_list_that_its_release_lacks(monkeypatch):
     cluster = StoredObjects(monkeypatch)
-    driver = CsiAddon(encrypted_storage_class=True)
-    values = {"storageClasses": [KEPT]}
-    check = partial(dropped_entries, driver)
-    update = partial(_refuse_new_weaknesses, "hcloud-csi", values, kubeconfig(300), check)
+    monkeypatch.setenv("HCLOUD_TOKEN", "planted")
+    monkeypatch.setattr(
+        helm_release, "KubernetesApi", lambda *_, **__: KubernetesApi(kubeconfig(300))
+    )
+    values = {"storageClasses": [DEFAULT]}
+    hetzner = SimpleNamespace(look=lambda *_: replace(OFFERS, servers=frozenset({"oxide-cp-1"})))
+    config = ClusterConfig.parse(raw({**ENCRYPTED, "addons.csi.values": values}), hetzner=hetzner)
+    update = partial(testing.run, lambda: Cluster("cluster", config))
 
-    cluster.add_revision("hcloud-csi", 1, "deployed", config=csi(encrypted_storage_class=True))
-    with pytest.raises(OxideError, match="has no StorageClass hcloud-volumes-encrypted"):
+    cluster.add_revision("hcloud-csi", 1, "deployed", config={"storageClasses": own_classes()})
+    with pytest.raises(pulumi.RunError, match="is an unencrypted default"):
         update()
 
     cluster.add_revision("hcloud-csi", 2, "deployed", config=values)
-    assert update() == values
+    assert update().named("cluster-csi").inputs["values"]["storageClasses"] == [DEFAULT]
 
 
 def test_a_users_variables_keep_the_custom_api_endpoint():
@@ -140,27 +161,3 @@ def test_a_users_variables_keep_the_custom_api_endpoint():
     assert merged["controller"]["extraEnvVars"] == [debug, endpoint]
     assert with_endpoint(merged, credentials) == merged
     assert with_endpoint(values, CREDENTIALS) == values
-
-
-def _lists(values, path):
-    for key, value in values.items():
-        if isinstance(value, Mapping):
-            yield from _lists(value, f"{path}.{key}")
-        elif isinstance(value, list) and value:
-            yield f"{path}.{key}"
-
-
-@pytest.mark.parametrize("hubble", ["metrics", "relay"])
-def test_every_list_that_oxide_sets_is_checked(hubble):
-    others = {"cilium.hubble": hubble}
-    charts = {
-        "addons.cloudController": controller(),
-        "addons.csi": csi(),
-        "addons.metricsServer": metrics_server_values(schedulable_workers=2),
-        "cilium": own_cilium_values(ClusterConfig.parse(raw(others))),
-    }
-    keys = {key for name, values in charts.items() for key in _lists(values, f"{name}.values")}
-    if hubble == "relay":
-        keys.remove("cilium.values.hubble.metrics.enabled")
-
-    assert [key for key in keys if key not in "".join(messages({**others, key: []}))] == []
