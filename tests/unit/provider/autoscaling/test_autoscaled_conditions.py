@@ -9,7 +9,7 @@ from oxide_components.provider.autoscaling.autoscaled_pool import AutoscaledPool
 from oxide_components.provider.nodes.wait_conditions import ConditionCheck
 from tests.support.by_text import ByText
 from tests.support.fake_autoscaled_pool import GROUP, Pool
-from tests.support.living import Living
+from tests.support.living import Living, set_not_ready
 
 CONDITION = {"resource": "volumes", "json_path": "{.status.health}", "value": "ok", "timeout": 60}
 
@@ -33,6 +33,19 @@ def test_the_next_outdated_node_is_not_cordoned_while_a_condition_fails(pool: Po
         ByText(AutoscaledPoolLifeCycle()).update("demo", _props(pool), _props(pool))
 
     assert [one for one in pool.cluster.done if "worker-2" in one] == []
+
+
+def test_a_node_that_is_briefly_not_ready_waits_for_the_conditions(pool: Pool) -> None:
+    del pool.servers[0]
+    set_not_ready(pool.living, "demo-worker-2")
+    status = pool.cluster.nodes["demo-worker-2"]["status"]
+    ready = [{"type": "Ready", "status": "True"}]
+    pool.cluster.clock.after(10, lambda: status.update(conditions=ready))
+
+    with pytest.raises(OxideError, match=r"demo-worker-2 is not drained: .* 60 s: degraded"):
+        ByText(AutoscaledPoolLifeCycle()).update("demo", _props(pool), _props(pool))
+
+    assert [action for action in pool.cluster.done if "worker-2" in action] == []
 
 
 def test_the_removal_of_a_pool_stops_and_returns_its_other_nodes_to_service(pool: Pool) -> None:
