@@ -19,7 +19,7 @@ body:
     id: error
     attributes:
       label: Error message
-      description: "`pulumi up` prints its outputs last, so you may have to scroll up."
+      description: "`pulumi up` prints its outputs last, so you may have to scroll up. Its errors can quote secret values: remove them."
       render: text
   - type: textarea
     id: versions
@@ -43,7 +43,7 @@ body:
     id: diagnose
     attributes:
       label: Output of `bin/oxide diagnose`
-      description: It can contain IP addresses and the names of your workloads.
+      description: It masks the stack's secrets, but can contain IP addresses and the names of your workloads.
       render: text
   - type: textarea
     id: verify

@@ -15,19 +15,17 @@ from pathlib import Path
 from oxide_components.errors import OxideError
 
 from .command_line import parse
+from .output.streams import filtered_output, unfiltered_stdout
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command, and return its exit code."""
     given = list(sys.argv[1:] if arguments is None else arguments)
-    code = 1
     try:
-        code = _run(parse(given))
+        code = _run_filtered(parse(given))
     except SystemExit as end:
         # argparse has printed the help, or a usage error.
         code = int(end.code or 0)
-    except (OxideError, OSError) as error:
-        print(f"oxide: {error}", file=sys.stderr)
     except KeyboardInterrupt:
         code = 130
     if code and given[:1] == ["access"] and not sys.stdout.isatty():
@@ -35,6 +33,15 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
         print(NO_ACCESS)
     return code
+
+
+def _run_filtered(given: argparse.Namespace) -> int:
+    with filtered_output():
+        try:
+            return _run(given)
+        except (OxideError, OSError) as error:
+            print(f"oxide: {error}", file=sys.stderr)
+            return 1
 
 
 def _run(given: argparse.Namespace) -> int:
@@ -60,6 +67,7 @@ def _run(given: argparse.Namespace) -> int:
     return 0
 
 
+@unfiltered_stdout()
 def _docs(citation: str) -> None:
     from . import manual
 
@@ -71,6 +79,7 @@ def _docs(citation: str) -> None:
         _write(manual.look_up(citation))
 
 
+@unfiltered_stdout()
 def _write(text: str) -> None:
     """Print UTF-8 in any locale. A reader such as `head` may stop early."""
     try:

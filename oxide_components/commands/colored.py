@@ -41,15 +41,9 @@ def _text(*parts: str) -> Text:
     text = Text()
     for part in parts:
         style = Style(color=part.tone, bold=part.bold) if isinstance(part, Styled) else None
-        text.append(_printable(part), style)
+        text.append(part, style)
     text.highlight_regex(_COMMAND, "cyan")
     return text
-
-
-def _printable(text: str) -> str:
-    """Escape control characters, with which text from the cluster could command the terminal."""
-    text = re.sub(r"[\t\n]", " ", text)
-    return "".join(c if c.isprintable() else c.encode("unicode_escape").decode() for c in text)
 
 
 def _wrapped(text: Text, width: int, indent: int = 0) -> Iterator[Text]:

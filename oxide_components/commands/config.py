@@ -1,10 +1,8 @@
 """`oxide config`: the machine configs that the next `pulumi up` would apply."""
 
-import json
 import sys
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -13,16 +11,17 @@ from oxide_components.clients.talos.talosctl import write_private
 from oxide_components.common.facts.naming import DEFAULT_WORKER_POOL
 from oxide_components.common.process.private_files import scratch_directory
 from oxide_components.components.servers.dry_run import DesiredConfig, receiving
-from oxide_components.engine.compression import unpack
 from oxide_components.errors import SECRET_TEXT, OxideError, listed
 from oxide_components.own_command import spelled
 from oxide_components.provider.machine_config.config_masks import Masks, plain_diff
 from oxide_components.provider.machine_config.volume_changes import for_running_node
 from oxide_components.provider.nodes.resources.kubernetes_version import KubernetesVersion
 
+from .output.streams import unfiltered_stdout
 from .plan.preview import next_run
-from .state.recorded_cluster import RecordedCluster, recorded_clusters
-from .state.stack import PulumiCli
+from .state.recorded_cluster import recorded_clusters
+from .state.recorded_secrets import secret_patches
+from .state.stack import PulumiCli, initial_state
 from .state.stack_secrets import stack_secrets
 from .survey.cluster import THOROUGH_TIMEOUT, Survey
 from .survey.nodes import NodeReport
@@ -76,7 +75,7 @@ def config(
     if out:
         write(out, texts)
     else:
-        print(*texts.values(), end="")
+        _print_yaml(*texts.values(), end="")
     if out and show_secrets:
         _tell(f"warning: the files in {out} contain secrets; do not commit them")
     unknown = [one for one in chosen.values() if not one.text]
@@ -87,8 +86,7 @@ def config(
 
 def dry_run(pulumi: PulumiCli) -> DryRun:
     """Run a preview, and collect the machine configs that the Pulumi program generates."""
-    with receiving() as received, ThreadPoolExecutor() as threads:
-        lookup = threads.submit(stack_secrets, pulumi)
+    with receiving() as received:
         preview = next_run(pulumi)
     if preview.refusals:
         raise OxideError("\n".join(["the next `pulumi up` would be rejected:", *preview.refusals]))
@@ -97,8 +95,6 @@ def dry_run(pulumi: PulumiCli) -> DryRun:
             "the program declares no Oxide nodes; run this command in the Pulumi project of a "
             "cluster"
         )
-    # The other thread cannot ask for the passphrase.
-    stored = stack_secrets(pulumi) if lookup.exception() else lookup.result()
     upgrades = {
         step.wanted["cluster_name"]: step.wanted["version"]
         for step in preview.of(KubernetesVersion.type_token)
@@ -106,7 +102,7 @@ def dry_run(pulumi: PulumiCli) -> DryRun:
         and not step.wanted.get("held")
         and step.wanted.get("version") != step.recorded.get("version")
     }
-    secrets = stored.with_marked(received.secrets)
+    secrets = stack_secrets(pulumi).with_marked(received.secrets)
     return DryRun(sorted(received.configs, key=_order), secrets, upgrades)
 
 
@@ -193,7 +189,7 @@ def _compare(
     clusters = [one for one in recorded_clusters(pulumi) if one.name in names]
     reports = {node.name: node for one in clusters for node in Survey(one, THOROUGH_TIMEOUT).nodes}
     masks = Masks(run.secrets)
-    earlier = Masks(patch for one in clusters for patch in _recorded_secret_patches(one))
+    earlier = Masks(secret_patches(initial_state(pulumi)))
     # Nodes with the same result share one section.
     sections, failed = defaultdict[tuple[str, ...], list[str]](list), False
     for one in configs:
@@ -213,7 +209,7 @@ def _compare(
         sections[tuple(lines)].append(one.name)
     for section, nodes in sections.items():
         title = ", ".join(spans(nodes))
-        print(f"--- {title} (running)", f"+++ {title} (next `pulumi up`)", *section, sep="\n")
+        _print_yaml(f"--- {title} (running)", f"+++ {title} (next `pulumi up`)", *section)
     return 1 if failed else 0
 
 
@@ -233,19 +229,15 @@ def _obstacle(one: DesiredConfig, report: NodeReport | None) -> str | None:
     return None
 
 
-def _recorded_secret_patches(cluster: RecordedCluster) -> Iterator[str]:
-    """
-    Yield the secret machine config patches of the last update, from the state. A diff must mask
-    their values too, because the running nodes may still have them.
-    """
-    for identity in cluster.inputs("ClusterIdentity"):
-        for profile in json.loads(unpack(identity.get("node_profiles") or "[]")):
-            yield from (one["text"] for one in profile["patches"] if one["is_secret"])
-
-
 def _order(one: DesiredConfig) -> tuple[object, ...]:
     pool = one.machine_type, one.pool != DEFAULT_WORKER_POOL, one.pool
     return not one.cluster, one.cluster, pool, len(one.node), one.node
+
+
+def _print_yaml(*lines: str, end: str = "\n") -> None:
+    """`Masks` hides whole values by their place in the config, which keeps the YAML valid."""
+    with unfiltered_stdout():
+        print(*lines, sep="\n", end=end)
 
 
 def _tell(message: str) -> None:

@@ -6,6 +6,7 @@ import sys
 from oxide_components.clients.hetzner.client import ERRORS, suggested_fix
 from oxide_components.errors import OxideError
 
+from .output.streams import unfiltered_stdout
 from .state.pulumi_errors import explanation
 from .state.stack import PulumiCli, PulumiError, for_stack
 
@@ -31,7 +32,7 @@ def _run(given: argparse.Namespace) -> int:
     if given.command == "move-in":
         from .move_in import move_in
 
-        print(move_in(given.file, given.node))
+        _print_unfiltered(move_in(given.file, given.node))
         return 0
     commands = {
         "access": _access,
@@ -47,6 +48,12 @@ def _run(given: argparse.Namespace) -> int:
     cluster = getattr(given, "cluster", None)
     pulumi = PulumiCli(given.stack, cluster)
     try:
+        # These two quote nothing from the cluster, and must work even if the config is unreadable.
+        if given.command not in ("access", "secrets"):
+            from .state.stack_secrets import hide_stack_secrets
+
+            # A broken stack file must not keep a firewall open.
+            hide_stack_secrets(pulumi, needs_config=given.command != "firewall")
         return commands[given.command](pulumi, given)
     except PulumiError as error:
         raise OxideError(explanation(str(error))) from None
@@ -54,10 +61,15 @@ def _run(given: argparse.Namespace) -> int:
         raise OxideError(for_stack(str(error), given.stack, cluster)) from None
 
 
+def _print_unfiltered(text: str) -> None:
+    with unfiltered_stdout():
+        print(text)
+
+
 def _access(pulumi: PulumiCli, given: argparse.Namespace) -> int:
     from .access import access
 
-    print(access(pulumi))
+    _print_unfiltered(access(pulumi))
     if sys.stdout.isatty():
         hint = '# To run these lines in this shell: eval "$(oxide access)"'
         print(for_stack(hint, given.stack, given.cluster), file=sys.stderr)
@@ -87,7 +99,7 @@ def _config(pulumi: PulumiCli, given: argparse.Namespace) -> int:
 def _secrets(pulumi: PulumiCli, given: argparse.Namespace) -> int:
     from .access import secrets
 
-    print(secrets(pulumi, given.patch))
+    _print_unfiltered(secrets(pulumi, given.patch))
     return 0
 
 

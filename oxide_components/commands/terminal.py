@@ -15,6 +15,8 @@ from shutil import get_terminal_size
 from textwrap import fill, wrap
 from typing import Final, Self
 
+from .output.streams import publishable, unfiltered_stdout
+
 _WIDTH: Final = 120
 """The width to use if the output is not a terminal."""
 _NARROWEST: Final = 60
@@ -64,13 +66,28 @@ Block = Line | Table
 
 
 def print_report(blocks: Iterable[Block]) -> None:
+    blocks = [*map(_publishable_block, blocks)]
     if sys.stdout.isatty() and not os.getenv("NO_COLOR") and os.getenv("TERM") != "dumb":
         # `rich` is slow to import.
         from .colored import print_colored
 
-        print_colored(blocks, _terminal_width())
+        with unfiltered_stdout():
+            print_colored(blocks, _terminal_width())
     else:
         print(plain_text(blocks), flush=True)
+
+
+def _publishable_block(block: Block) -> Block:
+    if isinstance(block, Table):
+        return Table([[*map(_publishable_part, row)] for row in block.rows])
+    parts = map(_publishable_part, block.parts)
+    return Line(*parts, indent=block.indent, always_wrap=block.always_wrap)
+
+
+def _publishable_part(part: str) -> str:
+    """Also remove newlines, with which text from the cluster could forge a line of a CI log."""
+    text = publishable(part.replace("\n", " ").replace("\t", " "))
+    return Styled(text, part.tone, bold=part.bold) if isinstance(part, Styled) else text
 
 
 def plain_text(blocks: Iterable[Block]) -> str:

@@ -3,6 +3,7 @@
 import json
 import os
 import pty
+import re
 import subprocess
 import sys
 from contextlib import suppress
@@ -85,6 +86,27 @@ def test_a_terminal_is_asked_once(project: Path, command: str, answer: str, mess
     assert message in screen
     assert len(screen.splitlines()) <= 2
     assert "planted" not in screen
+
+
+@pytest.mark.parametrize(("answer", "code"), [("yes", 0), ("no", 1)])
+def test_recover_asks_after_each_preview(project: Path, answer: str, code: int) -> None:
+    terminal, device = pty.openpty()
+    os.write(terminal, f"yes\nyes\n{answer}\n".encode())
+    done = subprocess.run(
+        [*OXIDE, "recover"],
+        cwd=project,
+        env=_environment(project) | {"PULUMI_CONFIG_PASSPHRASE": PASSPHRASE},
+        stdin=device,
+        capture_output=True,
+        text=True,
+    )
+    os.close(device)
+    os.close(terminal)
+
+    assert done.returncode == code, done.stderr
+    steps = re.findall("Previewing|Type yes to run|Refreshing|Updating", done.stdout)
+    asked = ["Previewing", "Type yes to run"]
+    assert steps == [*asked, "Refreshing", *asked, *([] if code else ["Updating"])]
 
 
 @pytest.mark.parametrize(

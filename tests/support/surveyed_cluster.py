@@ -39,9 +39,9 @@ _PULUMI = """#!/bin/sh
 cd "$(dirname "$0")"
 case "$*" in
     *export*) cat state.json ;;
-    *preview*--refresh*) echo '{}' ;;
+    *preview*) cat preview.json ;;
     *whoami*) cat whoami.json ;;
-    *config*) echo '{}' ;;
+    *config*) cat config.json ;;
     *) exit 1 ;;
 esac
 """
@@ -92,6 +92,8 @@ class SurveyedCluster:
         self.own_address: str | None = None
         """The IP address of this machine, if the firewall does not allow it."""
         self.backend = "s3://state"
+        self.config: dict[str, Any] = {}
+        self.preview: dict[str, Any] = {}
         self.resources: list[dict[str, Any]] = []
         self.pending: list[dict[str, Any]] = []
         self.talos: dict[str, dict[str, Any]] = {}
@@ -185,6 +187,8 @@ class SurveyedCluster:
         (self._folder / "state.json").write_text(json.dumps({"deployment": state}))
         (self._folder / "talos.json").write_text(json.dumps(self.talos))
         (self._folder / "whoami.json").write_text(json.dumps({"url": self.backend}))
+        (self._folder / "config.json").write_text(json.dumps(self.config))
+        (self._folder / "preview.json").write_text(json.dumps(self.preview))
         code = main(arguments)
         printed = self._capsys.readouterr()
         assert printed.err == ""

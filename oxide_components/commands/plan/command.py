@@ -11,10 +11,9 @@ from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT
 from oxide_components.commands.state.recorded_cluster import recorded_clusters
 from oxide_components.commands.state.stack import (
     PulumiCli,
-    PulumiError,
     apis_of,
-    exported,
     for_stack,
+    initial_state,
 )
 from oxide_components.commands.survey.cluster import THOROUGH_TIMEOUT, Survey, Topic
 from oxide_components.commands.terminal import (
@@ -361,11 +360,7 @@ def _obstacles(pulumi: PulumiCli, steps: Sequence[NodeStep]) -> Iterator[str]:
     Yield a message for each problem that a Pulumi preview does not detect: another update in
     progress, PDBs that block a drain, and pods that cannot move to another node.
     """
-    try:
-        state = exported(pulumi, "--show-secrets")
-    except PulumiError as error:
-        yield f"Could not check for other runs, PDBs and pods: {error}"
-        return
+    state = initial_state(pulumi)
     begun = state.get("deployment", {}).get("pending_operations") or ()
     if names := [one["resource"]["urn"].rpartition("::")[2] for one in begun]:
         fix = for_stack("wait for it, or finish it with `oxide recover`", pulumi.stack)

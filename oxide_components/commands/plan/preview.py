@@ -6,11 +6,13 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final, TypeVar
 
-from oxide_components.clients.hetzner.api import FIREWALL
+from oxide_components.clients.hetzner.api import FIREWALL, SERVER
 from oxide_components.commands.state.pulumi_errors import with_size_advice
 from oxide_components.commands.state.stack import PulumiCli, PulumiError
+from oxide_components.commands.state.stack_secrets import allow_plain_values
 from oxide_components.common.facts.firewall_rules import FOR_CURRENT
 from oxide_components.common.facts.naming import PLAN_DATA
+from oxide_components.components.servers.dry_run import strings_in
 from oxide_components.engine.properties import is_known, load
 
 _P = TypeVar("_P")
@@ -70,13 +72,15 @@ def next_run(pulumi: PulumiCli, *, refresh: bool = False) -> Preview:
     """Run a preview and return it, even if it has errors. Raise PulumiError if it cannot run."""
     options = ["--refresh"] if refresh else []
     try:
-        return read(
+        preview = read(
             pulumi.read("preview", "--json", "--show-sames", *options, **{PLAN_DATA: "true"})
         )
     except PulumiError as error:
-        if error.output.startswith("{") and (found := read(error.output)).refusals:
-            return found
-        raise
+        if not (error.output.startswith("{") and (preview := read(error.output)).refusals):
+            raise
+    # The state does not have the names and types of new servers yet.
+    allow_plain_values(strings_in([step.wanted for step in preview.of(SERVER)]))
+    return preview
 
 
 def read(text: str) -> Preview:

@@ -14,7 +14,7 @@ from oxide_components.commands.recovery.lost_objects import View
 from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
 from oxide_components.engine.resource import HCLOUD_PROVIDER, PACKAGE, TOKEN
 
-from .stack import PulumiCli, Resource, of_type, resources_of, secret_value
+from .stack import PulumiCli, Resource, of_type, resources_of, secret_value, stack_config
 
 _HCLOUD: Final = "pulumi:providers:hcloud"
 _OXIDE: Final = f"pulumi:providers:{PACKAGE}"
@@ -32,10 +32,7 @@ class Accounts:
     def __init__(
         self, pulumi: PulumiCli, deployment: Mapping[str, Any], of_stack: Account | None = None
     ) -> None:
-        """
-        `deployment` is the exported state. A caller that has already called `stack_account` can
-        pass its result as `of_stack`, so that the stack's config is not read again.
-        """
+        """`of_stack` takes the place of the account in the stack's config."""
         self._pulumi, self._resources, self._of_stack = pulumi, resources_of(deployment), of_stack
         providers = of_type(self._resources, _HCLOUD, _OXIDE)
         self._providers = {provider["urn"]: provider for provider in providers}
@@ -113,7 +110,7 @@ class Accounts:
 
 def stack_account(pulumi: PulumiCli) -> Account:
     """Return the Hetzner account from the stack's config or the environment."""
-    settings = json.loads(pulumi.read("config", "--show-secrets", "--json"))
+    settings = stack_config(pulumi)
     token, endpoint = (
         settings.get(f"hcloud:{key}", {}).get("value") or "" for key in ("token", "endpoint")
     )

@@ -1,7 +1,6 @@
 """Read a cluster from the stack's state: its desired nodes and any unfinished operations."""
 
 from collections.abc import Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Any, Final, cast
 
@@ -19,16 +18,16 @@ from oxide_components.settings.argument_messages import with_arguments
 from oxide_components.settings.schema.charts import CloudController
 from oxide_components.settings.schema.wait_conditions import WaitCondition
 
-from .accounts import Accounts, stack_account
+from .accounts import Accounts
 from .last_update import LastUpdate
 from .rotated import current_outputs, keyring_of
 from .stack import (
     TYPE_PREFIX,
     PulumiCli,
     Resource,
-    exported,
     for_stack,
     identities_of,
+    initial_state,
     of_type,
     outputs_of,
     require_cluster,
@@ -277,14 +276,8 @@ class _State:
 
 
 def _read_state(pulumi: PulumiCli) -> _State:
-    # Read the stack's config and export its state in parallel, because each `pulumi` command can
-    # take a second.
-    with ThreadPoolExecutor() as threads:
-        lookup = threads.submit(stack_account, pulumi)
-        deployment = exported(pulumi, "--show-secrets")
-    # The other thread cannot ask for the passphrase. `Accounts` repeats a lookup that has failed.
-    account = None if lookup.exception() else lookup.result()
-    return _State(pulumi.stack, deployment, Accounts(pulumi, deployment, account))
+    deployment = initial_state(pulumi)
+    return _State(pulumi.stack, deployment, Accounts(pulumi, deployment))
 
 
 def recorded_cluster(pulumi: PulumiCli, *, partial: bool = False) -> RecordedCluster:

@@ -11,10 +11,12 @@ import sys
 import threading
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from functools import lru_cache
 from getpass import getpass
 from typing import Any, Final
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.commands.output.relay import run_relayed
 from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
 from oxide_components.errors import OxideError
 from oxide_components.own_command import spelled
@@ -61,15 +63,30 @@ class PulumiCli:
         self._variables: dict[str, str] = {}
 
     def show(self, *args: str) -> int:
-        """Run `up`, `preview` or `refresh` in the user's terminal and return its exit code."""
-        # Ignore Ctrl-C in this process. Pulumi receives the signal too and exits cleanly. On a
-        # KeyboardInterrupt, `subprocess.run` would kill Pulumi and leave the stack locked.
+        """
+        Run `up`, `preview` or `refresh`, print its output, and return its exit code.
+
+        Pulumi cannot ask for a confirmation while its output is filtered, so this method does.
+        """
+        verb, *options = args
+        if verb == "preview" or "--yes" in options or not _may_ask():
+            return self._relay(*args)
+        preview = ["preview"] if verb == "up" else [verb, "--preview-only"]
+        if code := self._relay(*preview, *options):
+            return code
+        if not _is_confirmed(verb):
+            print(f"`pulumi {verb}` was not run.", file=sys.stderr)
+            return 1
+        return self._relay(*args, "--yes", "--skip-preview")
+
+    def _relay(self, *args: str) -> int:
+        # Ignore Ctrl-C in this process. Pulumi receives the signal too and exits cleanly.
         before = signal.signal(signal.SIGINT, lambda *_: None)
         # Suppress the stack outputs. Pulumi prints them after the errors, and the `nodes` output
         # can push the errors off the screen.
-        command = [self._executable, *args, "--suppress-outputs", *self._stack]
+        command = [self._executable, *args, "--suppress-outputs", "--color=never", *self._stack]
         try:
-            return subprocess.run(command, check=False, env=os.environ | self._variables).returncode
+            return run_relayed(command, os.environ | self._variables)
         finally:
             signal.signal(signal.SIGINT, before)
 
@@ -134,6 +151,14 @@ class PulumiCli:
 def _may_ask() -> bool:
     """Only the main thread asks, because Ctrl-C would not end a question in another one."""
     return sys.stdin.isatty() and threading.current_thread() is threading.main_thread()
+
+
+def _is_confirmed(verb: str) -> bool:
+    try:
+        return input(f"Type yes to run `pulumi {verb}` with these changes: ").strip() == "yes"
+    except (EOFError, KeyboardInterrupt):
+        print()
+        return False
 
 
 def for_stack(advice: str, stack: str | None, cluster: str | None = None) -> str:
@@ -205,6 +230,18 @@ def exported(pulumi: PulumiCli, *options: str) -> dict[str, Any]:
     return deployment
 
 
+@lru_cache(maxsize=1)
+def initial_state(pulumi: PulumiCli) -> dict[str, Any]:
+    """Return the decrypted state from the start of the command. Never change or import it."""
+    return exported(pulumi, "--show-secrets")
+
+
+@lru_cache(maxsize=1)
+def stack_config(pulumi: PulumiCli) -> dict[str, Any]:
+    """Return the decrypted config from the start of the command."""
+    return dict(json.loads(pulumi.read("config", "--show-secrets", "--json")))
+
+
 def resources_of(deployment: Mapping[str, Any]) -> list[dict[str, Any]]:
     """Return the resources of an exported state. Empty if the stack was never updated."""
     return deployment.get("deployment", {}).get("resources") or []
@@ -221,6 +258,10 @@ def identities_of(deployment: Mapping[str, Any]) -> list[Resource]:
     return of_type(resources_of(deployment), "ClusterIdentity")
 
 
+def is_secret(value: Any) -> bool:
+    return isinstance(value, dict) and value.keys() >= {*SECRET_SIGNATURE, "plaintext"}
+
+
 def secret_value(secret: Mapping[str, str]) -> Any:
     """Decode a secret in a state from `--show-secrets`."""
     return json.loads(secret["plaintext"])
@@ -232,7 +273,7 @@ def unwrapped(value: Any) -> Any:
         return [unwrapped(entry) for entry in value]
     if not isinstance(value, dict):
         return value
-    if value.keys() >= {*SECRET_SIGNATURE, "plaintext"}:
+    if is_secret(value):
         return unwrapped(secret_value(value))
     return {key: unwrapped(entry) for key, entry in value.items()}
 

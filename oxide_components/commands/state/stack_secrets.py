@@ -1,16 +1,30 @@
-"""Reads the secret values in a stack's configuration, so that `oxide config` can mask them."""
+"""Reads the secrets of a stack, so that the command can mask them."""
 
 import json
+import os
 import re
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any
+from functools import lru_cache
+from typing import Any, Final
 
+from oxide_components.commands.output.streams import allow, hide
 from oxide_components.common.formats.patch_text import patch_text
 from oxide_components.components.servers.dry_run import strings_in
 
-from .stack import PulumiCli
+from .pulumi_errors import PASSPHRASE
+from .recorded_secrets import recorded_plain_values, recorded_secrets
+from .secret_strings import parts_of, random_words
+from .stack import PulumiCli, PulumiError, initial_state, stack_config
+
+_VARIABLES: Final = (
+    "HCLOUD_TOKEN",
+    "AWS_SECRET_ACCESS_KEY",
+    "AWS_SESSION_TOKEN",
+    "PULUMI_ACCESS_TOKEN",
+    PASSPHRASE,
+)
 
 
 @dataclass(frozen=True, repr=False)
@@ -39,9 +53,46 @@ class StackSecrets:
         return self.encrypted.union(one for one in marked if one not in plain)
 
 
+def hide_stack_secrets(pulumi: PulumiCli, *, needs_config: bool) -> None:
+    """Mask the secrets of the config, the state and the environment in all further output."""
+    _hide_with_parts(os.getenv(name, "") for name in _VARIABLES)
+    state = initial_state(pulumi)
+    allow_plain_values(recorded_plain_values(state))
+    try:
+        _hide_configured(pulumi)
+    except PulumiError:
+        if needs_config:
+            raise
+    finally:
+        _hide_with_parts(recorded_secrets(state))
+
+
+def _hide_configured(pulumi: PulumiCli) -> None:
+    configured = stack_secrets(pulumi)
+    secrets = {*configured.encrypted}
+    plain = {*configured.plain}
+    for key, entry in stack_config(pulumi).items():
+        if key == "hcloud:token":
+            secrets.update(strings_in(entry))
+        elif not entry.get("secret"):
+            plain.update(strings_in(entry))
+    allow_plain_values(part for text in plain for part in parts_of(text))
+    _hide_with_parts(secrets)
+
+
+def _hide_with_parts(secrets: Iterable[str]) -> None:
+    hide({part for secret in secrets for part in parts_of(secret)})
+
+
+def allow_plain_values(values: Iterable[str]) -> None:
+    """A key stays secret even if the stack also has it in plain text."""
+    allow(value for value in set(values) if not random_words(value))
+
+
+@lru_cache(maxsize=1)
 def stack_secrets(pulumi: PulumiCli) -> StackSecrets:
     """Read and decrypt the stack's configuration."""
-    entries = json.loads(pulumi.read("config", "--show-secrets", "--json"))
+    entries = stack_config(pulumi)
     secret = {key: entry for key, entry in entries.items() if entry.get("secret")}
     objects = {key: entry["objectValue"] for key, entry in secret.items() if "objectValue" in entry}
     encrypted = {entry["value"] for key, entry in secret.items() if key not in objects}

@@ -13,6 +13,7 @@ from lab.hetzner.testing import TOKEN, running
 from oxide_components.commands.__main__ import main
 from oxide_components.commands.plan import command as plan
 from oxide_components.commands.plan.preview import read
+from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.commands.terminal import Line, Table, print_report
 from tests.support import ROOT
 from tests.support.previews import FOLDER
@@ -56,6 +57,7 @@ def broken(demo):
 def run_plan(monkeypatch, capsys):
     def run(preview, *options):
         monkeypatch.setattr("shutil.which", lambda name: name)
+        monkeypatch.setattr(PulumiCli, "read", lambda *_: "{}")
         monkeypatch.setattr(plan, "next_run", lambda _: read(json.dumps(preview)))
         monkeypatch.setattr(plan, "_obstacles", lambda *_: ["A drain will wait"])
         main(["plan", *options])

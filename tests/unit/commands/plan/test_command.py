@@ -153,7 +153,9 @@ class _Pulumi(PulumiCli):
     def __init__(self, output: str, code: int) -> None:
         self._output, self._code = output, code
 
-    def read(self, *_: str, **_variables: str) -> str:
+    def read(self, *args: str, **_variables: str) -> str:
+        if args[0] != "preview":
+            return "{}"
         if self._code:
             raise PulumiError("no such stack", self._output)
         return self._output

@@ -1,0 +1,86 @@
+"""Finds the secret and the plain strings in a state from `pulumi stack export --show-secrets`."""
+
+import json
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any, Final, NamedTuple
+
+from oxide_components.common.formats import go_yaml
+from oxide_components.engine.compression import unpack
+
+from .secret_strings import credentials_in
+from .stack import (
+    TYPE_PREFIX,
+    Resource,
+    is_secret,
+    of_type,
+    resources_of,
+    secret_value,
+    unwrapped,
+)
+
+_GENERATED: Final = re.compile(
+    r"kubeconfig|talosconfig|machine_?configuration|userData"
+    r"|^(?:join|node_profiles|expected|cluster\.json)$",
+    re.IGNORECASE,
+)
+"""Properties that are secret as a whole, but consist mostly of addresses, names and defaults."""
+
+
+class _Leaf(NamedTuple):
+    path: tuple[str, ...]
+    text: str
+    is_secret: bool
+
+
+def recorded_secrets(deployment: Mapping[str, Any]) -> set[str]:
+    secrets = set(secret_patches(deployment))
+    generated_lines = set()
+    for leaf in {leaf for leaf in _leaves(deployment) if leaf.is_secret}:
+        if any(map(_GENERATED.search, leaf.path)):
+            text = f"{leaf.path[-1]}: {unpack(leaf.text)}"
+            generated_lines.update(text.replace(r"\n", "\n").splitlines())
+        else:
+            secrets.add(leaf.text)
+    return secrets.union(*map(credentials_in, generated_lines))
+
+
+def secret_patches(deployment: Mapping[str, Any]) -> Iterator[str]:
+    """Yield the last update's secret patches, and the values of its partly secret patches."""
+    for resource in of_type(resources_of(deployment), "ClusterIdentity", "ConfigCheck"):
+        profiles = unwrapped(resource["inputs"].get("node_profiles")) or "[]"
+        for profile in json.loads(unpack(profiles)):
+            for patch in profile["patches"]:
+                if patch["is_secret"]:
+                    yield patch["text"]
+                elif patch.get("has_secret_values"):
+                    yield from go_yaml.values(patch["text"])
+
+
+def recorded_plain_values(deployment: Mapping[str, Any]) -> set[str]:
+    """Return names, IDs, addresses and versions."""
+    leaves = _leaves([*map(_public_properties, resources_of(deployment))])
+    return {leaf.text for leaf in leaves if not leaf.is_secret and "\n" not in leaf.text}
+
+
+def _public_properties(resource: Resource) -> list[Any]:
+    """Errors can quote a secret, and a Helm value may have been plain in the last update."""
+    inputs = resource.get("inputs") or {}
+    if resource["type"].startswith("hcloud:"):
+        return [resource["urn"], inputs, resource.get("id"), resource.get("outputs")]
+    if resource["type"].startswith(TYPE_PREFIX):
+        return [resource["urn"], inputs]
+    return [resource["urn"], *map(inputs.get, ("name", "namespace", "metadata"))]
+
+
+def _leaves(value: Any, path: tuple[str, ...] = (), *, in_secret: bool = False) -> Iterator[_Leaf]:
+    if is_secret(value):
+        yield from _leaves(secret_value(value), path, in_secret=True)
+    elif isinstance(value, dict):
+        for key, entry in value.items():
+            yield from _leaves(entry, (*path, key), in_secret=in_secret)
+    elif isinstance(value, list):
+        for entry in value:
+            yield from _leaves(entry, path, in_secret=in_secret)
+    elif isinstance(value, str | int):
+        yield _Leaf(path, str(value), in_secret)

@@ -1,0 +1,51 @@
+"""Splits the values of a stack into the strings that a message could quote."""
+
+import base64
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Final
+
+from oxide_components.common.formats import go_yaml
+
+_DEEPEST: Final = 5
+"""For example, Base64 in a manifest in a patch in a setting that is one string."""
+
+_ASSIGNED: Final = re.compile(r"""(?<=\w=)["']?([^\s"'&;,]++)|://[^\s:/@]*+:([^\s/@]++)@""")
+"""The value of a variable or flag, or the password in a URL."""
+_CREDENTIAL: Final = re.compile(
+    r"""(?:pass(?:word|wd|phrase)|token|secret|auth|(?:access|api|auth|client|secret)[_-]?key)"""
+    r"""["']?(?:: |=)["']?([^\s"',]++)""",
+    re.IGNORECASE,
+)
+_LONG_WORD: Final = re.compile(r"[A-Za-z0-9+/]{24,}={0,2}")
+
+
+def parts_of(text: str, depth: int = _DEEPEST) -> Iterator[str]:
+    """Yield a string, and the keys, values, lines and decoded Base64 in it."""
+    yield text
+    if not depth:
+        return
+    for part in set(_direct_parts(text)) - {text}:
+        yield from parts_of(part, depth - 1)
+
+
+def credentials_in(line: str) -> list[str]:
+    """Return the values that have the name of a credential, or look like a key."""
+    return [*_CREDENTIAL.findall(line), *random_words(line)]
+
+
+def random_words(text: str) -> list[str]:
+    """Digests and schematic IDs do not count, because they have no capital letters."""
+    words = _LONG_WORD.findall(text)
+    return [word for word in words if re.search("[A-Z]", word) and re.search("[0-9]", word)]
+
+
+def _direct_parts(text: str) -> list[str]:
+    if ":" in text and len(scalars := list(go_yaml.scalars(text))) > 1:
+        return [node.value for _, node, _ in scalars]
+    if len(lines := text.splitlines()) > 1:
+        return [line.strip() for line in lines]
+    with suppress(ValueError):
+        return [base64.b64decode(text, validate=True).decode()]
+    return [value or password for value, password in _ASSIGNED.findall(text)]

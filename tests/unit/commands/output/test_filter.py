@@ -1,0 +1,136 @@
+"""The forms in which errors quote secrets and objects, and text that only looks like them."""
+
+import base64
+import json
+import random
+import shlex
+import string
+import textwrap
+import time
+from urllib.parse import quote_plus
+
+import pytest
+
+from oxide_components.commands.output.streams import filtered_output, hide, publishable
+from oxide_components.commands.state.secret_strings import credentials_in, parts_of
+from oxide_components.errors import show
+from tests.support import ROOT
+
+KEY = "Zq81hTr0pLw5Xc7Vb2Nm4Kd9Gs3Fj6Ya"
+OBJECT = json.dumps({"spec": {"a": ['}"]', "\\"], "b": "zq"}}, separators=(",", ":"))
+
+
+def _published(text, *secrets):
+    with filtered_output():
+        hide(part for secret in secrets for part in parts_of(secret))
+        return publishable(text)
+
+
+def _base64(text):
+    return base64.b64encode(text.encode()).decode()
+
+
+FORMS = {
+    "plain": str,
+    "one line": lambda text: " ".join(text.split()),
+    "indented": lambda text: textwrap.indent(text, "    "),
+    "JSON": json.dumps,
+    "JSON three times": lambda text: json.dumps(json.dumps(json.dumps(text))),
+    "Go": lambda text: json.dumps(text, ensure_ascii=False).translate(
+        {ord("<"): r"\u003c", ord(">"): r"\u003e", ord("&"): r"\u0026"}
+    ),
+    "Python": repr,
+    "shell": shlex.quote,
+    "URL": quote_plus,
+    "Base64": _base64,
+    "Base64 at offset 1": lambda text: _base64(f"abc:{text}\n"),
+    "Base64 at offset 2": lambda text: _base64(f"user:{text}"),
+    "Base64 of JSON": lambda text: _base64(json.dumps({"auth": text})),
+    "Base64 twice": lambda text: _base64(json.dumps({"auth": _base64(f"user:{text}")})),
+    "wrapped Base64": lambda text: base64.encodebytes(f"{'.' * 54}{text} end".encode()).decode(),
+}
+
+
+@pytest.mark.parametrize("form", FORMS)
+def test_random_secrets_are_masked_in_each_form(form):
+    generator = random.Random(1)  # noqa: S311
+    alphabet = string.ascii_letters + string.digits + string.punctuation + " \n\täß密"
+    for _ in range(100):
+        middle = generator.choices(alphabet, k=generator.choice([2, 5, 20, 100]))
+        secret = f"Zq{''.join(middle)}7x"
+
+        text = _published(f"before {FORMS[form](secret)} after", secret)
+
+        assert [word.strip("\\\"'") for word in text.split()] == ["before", "[secret]", "after"]
+
+
+@pytest.mark.parametrize(
+    ("secret", "text", "expected"),
+    [
+        (KEY, f"got {KEY[:14]}...", "got [secret]..."),
+        (KEY, f"...{KEY[-12:]} is wrong", "...[secret] is wrong"),
+        (KEY, textwrap.fill(KEY, 5), "[secret]"),
+        (KEY, f"got {_base64(KEY)[3:25]}...", "got [secret]..."),
+        (_base64("zqpassword"), "got zqpassword", "got [secret]"),
+        ("the secret of the cluster", "got the secret of\n  the cluster", "got [secret]"),
+        ("zqone\nzqtwo", r'"a\nzqtwo"', r'"a\n[secret]"'),
+        ("ubern", "Kubernetes, ubern", "Kubernetes, [secret]"),
+    ],
+)
+def test_parts_of_secrets_are_masked(secret, text, expected):
+    assert _published(text, secret) == expected
+
+
+@pytest.mark.parametrize(
+    "quoted",
+    [
+        OBJECT,
+        json.dumps(OBJECT),
+        json.dumps(json.dumps(OBJECT))[1:-1],
+        '{ "apiVersion": "v1", "data": { "a": "zq" } }',
+        '"map[data:map[a:zq] kind:Secret]"',
+        "map[name:A value:[zq]]",
+        'map[string]interface {}{"a":[]interface {}{"zq}"}}',
+        'map[string]string{"a":"zq"}',
+        '[]core.EnvVar{core.EnvVar{Name:"A", Value:"zq"}}',
+        "&Secret{Data:map[string][]byte{a: [122 113],},}",
+    ],
+)
+def test_an_object_is_dropped_and_the_reason_stays(quoted):
+    assert publishable(f'a: {quoted}: env[2] "b"') == 'a: [object omitted]: env[2] "b"'
+    assert publishable(f"a: {quoted[:-2]}\nnext") == "a: [object omitted]\nnext"
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        """run `kubectl patch cronjob etcd-backup -p '{"spec":{"suspend":false}}'`""",
+        'add {"name": "hcloud-volumes", "defaultStorageClass": true} to the list',
+        'use {"apiVersion": "v1alpha1", "kind": "LinkConfig"}',
+        f"oxide:talos: {show(OBJECT * 5)} is not a patch; remove it",
+        'Invalid value: "a b": cannot unmarshal number into map[string]interface {}',
+        "{.status.phase} of pod cilium-operator-c9xzq is not ready on 节点",
+        "the last update did not finish",
+    ],
+)
+def test_advice_and_coincidences_stay(text):
+    assert _published(text, "cilium-operator-config", "lastupdate", "zq: did not finish it") == text
+
+
+def test_the_troubleshooting_page_passes_unchanged():
+    page = (ROOT / "docs/troubleshooting.md").read_text()
+
+    assert _published(page, KEY, "enabled: true\nnamespace: kube-system\nport: 6443") == page
+
+
+@pytest.mark.parametrize(
+    "unit", ["a", "A1", "\\", " ", '{"spec":', "map[", "`kubectl ", "a.", "://a:", "token=", "YWFh"]
+)
+def test_time_is_linear(unit):
+    def seconds(length):
+        text = unit * (length // len(unit))
+        start = time.process_time()
+        _published(text, text, *credentials_in(text), "aaaaa")
+        return time.process_time() - start
+
+    assert seconds(40_000) < 24 * seconds(5_000) + 0.5
