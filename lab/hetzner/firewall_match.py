@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+from ipaddress import ip_address, ip_network
+
 from lab.hetzner.labels import parse_selector
 from lab.hetzner.store import Record, Store
+
+MOST_ON_A_SERVER = 5
 
 
 def has_public_net(store: Store, server: Record) -> bool:
@@ -16,22 +20,34 @@ def is_selected(store: Store, selector: str, server: Record) -> bool:
     return has_public_net(store, server) and parse_selector(selector)(server["labels"])
 
 
-def is_applied(store: Store, firewall: Record, server: Record) -> bool:
-    """Whether the firewall applies to the server, directly or by a label selector."""
-    for resource in firewall["applied_to"]:
-        if resource["type"] == "server":
-            if resource["server"]["id"] == server["id"]:
-                return True
-        elif is_selected(store, resource["label_selector"]["selector"], server):
-            return True
-    return False
-
-
 def firewalls_of(store: Store, server: Record) -> list[Record]:
-    """The firewalls that apply to the server."""
-    return [f for f in store.all("firewall") if is_applied(store, f, server)]
+    """The firewalls that apply to the server. A selector skips a full server without an error."""
+    direct, selecting = [], []
+    for firewall in store.all("firewall"):
+        targets = firewall["applied_to"]
+        selectors = (t["label_selector"]["selector"] for t in targets if t["type"] != "server")
+        if {"type": "server", "server": {"id": server["id"]}} in targets:
+            direct.append(firewall)
+        elif any(is_selected(store, selector, server) for selector in selectors):
+            selecting.append(firewall)
+    return [*direct, *selecting][:MOST_ON_A_SERVER]
 
 
 def servers_of(store: Store, firewall: Record) -> list[int]:
     """The IDs of the servers that the firewall applies to."""
-    return [s["id"] for s in store.all("server") if is_applied(store, firewall, s)]
+    return [s["id"] for s in store.all("server") if firewall in firewalls_of(store, s)]
+
+
+def admits(store: Store, server: Record, port: int, source: str) -> bool:
+    """Whether the server's firewalls let a TCP connection in."""
+    firewalls = firewalls_of(store, server)
+    rules = (rule for firewall in firewalls for rule in firewall["rules"])
+    cidrs = (cidr for rule in rules if _has_tcp_port(rule, port) for cidr in rule["source_ips"])
+    return not firewalls or any(ip_address(source) in ip_network(cidr) for cidr in cidrs)
+
+
+def _has_tcp_port(rule: Record, port: int) -> bool:
+    if rule["protocol"] != "tcp":
+        return False
+    first, _, last = rule["port"].partition("-")
+    return first == "any" or int(first) <= port <= int(last or first)

@@ -9,12 +9,16 @@ from lab.hetzner.actions import now
 from lab.hetzner.api import Call, Reply, Route
 from lab.hetzner.bodies import NAME, Body
 from lab.hetzner.errors import limit_exceeded, refused
-from lab.hetzner.firewall_match import firewalls_of, has_public_net, is_selected, servers_of
+from lab.hetzner.firewall_match import (
+    MOST_ON_A_SERVER,
+    firewalls_of,
+    has_public_net,
+    is_selected,
+    servers_of,
+)
 from lab.hetzner.firewall_rules import read_rules
 from lab.hetzner.labels import parse_selector
 from lab.hetzner.store import Record, Store
-
-MOST_ON_A_SERVER = 5
 
 MOST_FIREWALLS = 50
 """Maximum firewalls across all projects of an account."""
@@ -29,7 +33,8 @@ def view(store: Store, firewall: Record) -> dict[str, Any]:
     for resource in firewall["applied_to"]:
         if resource["type"] == "label_selector":
             selector = resource["label_selector"]["selector"]
-            matching = [s["id"] for s in store.all("server") if is_selected(store, selector, s)]
+            covered = (store.find("server", key) for key in servers_of(store, firewall))
+            matching = [s["id"] for s in covered if is_selected(store, selector, s)]
             servers = [{"type": "server", "server": {"id": key}} for key in matching]
             resource = {**resource, "applied_to_resources": servers}
         applied.append(resource)
@@ -146,7 +151,9 @@ def _update(call: Call) -> Reply:
 
 def _delete(call: Call) -> Reply:
     firewall = call.target("firewall")
-    if firewall["applied_to"]:
+    removals = call.store.where("action", command="remove_firewall", status="running")
+    subject = {"id": firewall["id"], "type": "firewall"}
+    if firewall["applied_to"] or any(subject in action["resources"] for action in removals):
         raise refused("resource_in_use", f"firewall with ID {firewall['id']} is still in use")
     call.store.remove("firewall", firewall["id"])
     return Reply(204)
@@ -175,11 +182,12 @@ def _remove_from_resources(call: Call) -> Reply:
     body.check()
     before = servers_of(call.store, firewall)
     for resource in resources:
-        if resource["type"] != "server" or resource in firewall["applied_to"]:
+        if resource in firewall["applied_to"]:
             continue
-        if _server_of(call, resource)["id"] in before:
+        if resource["type"] == "server" and _server_of(call, resource)["id"] in before:
             message = "firewall is applied by a label selector and cannot be removed manually"
             raise refused("firewall_managed_by_label_selector", message)
+        raise refused("firewall_resource_not_found", "firewall is not applied to resource", 404)
     firewall["applied_to"] = [r for r in firewall["applied_to"] if r not in resources]
     return call.started(*_enforce(call, firewall, ["remove_firewall"], before), several=True)
 

@@ -10,18 +10,21 @@ import socketserver
 import threading
 from collections.abc import Callable, Collection
 from functools import partial
+from typing import Any
 
 import paramiko
 import yaml
 from paramiko.common import AUTH_FAILED, AUTH_SUCCESSFUL, OPEN_SUCCEEDED
 
 from lab.hetzner.faults import Faults
+from lab.hetzner.firewall_match import admits
 from lab.hetzner.store import Record, Store
 
 MISSING = ".99"
 """Version suffix that makes the emulated Image Factory report an unknown image."""
 
 _HOSTNAME = "rescue"
+_SSH_PORT = 22
 
 _HOST_CHECK = re.compile(r'\[ "\$\(hostname\)" = (\S+) \] \|\| exit (\d+)\n')
 _SCHEMATIC = re.compile(r"--data-binary '([^']*)' https://factory\.talos\.dev/schematics")
@@ -59,7 +62,8 @@ class Rescue:
         found = [self._store.get("ssh_key", key) for key in key_ids]
         keys = {key["public_key"].split()[1] for key in found if key}
         shell = partial(run, machine=server, hostname=hostname)
-        self._running[server["id"]] = _SshServer((address["ip"], self._port), keys, shell)
+        allows = partial(admits, self._store, server, _SSH_PORT)
+        self._running[server["id"]] = _SshServer((address["ip"], self._port), keys, shell, allows)
 
     def end(self, key: int) -> None:
         """Stop the rescue system of a server that is powered off or deleted."""
@@ -76,11 +80,21 @@ class _SshServer(socketserver.ThreadingTCPServer):
     allow_reuse_address = True
     daemon_threads = True
 
-    def __init__(self, address: tuple[str, int], keys: Collection[str], shell: _Shell) -> None:
+    def __init__(
+        self,
+        address: tuple[str, int],
+        keys: Collection[str],
+        shell: _Shell,
+        allows: Callable[[str], bool],
+    ) -> None:
         super().__init__(address, _Connection)
+        self._allows = allows
         self.keys, self.shell = keys, shell
         self.host_key = paramiko.ECDSAKey.generate()
         threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
+
+    def verify_request(self, request: Any, client_address: Any) -> bool:
+        return self._allows(client_address[0])
 
     def end(self) -> None:
         self.shutdown()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 from typing import Any
 
-from lab.hetzner import catalog, firewalls, placement_groups, primary_ips, stock
+from lab.hetzner import catalog, firewall_match, placement_groups, primary_ips, stock
 from lab.hetzner.actions import now
 from lab.hetzner.api import Call, Reply, Route
 from lab.hetzner.bodies import HOSTNAME, Body
@@ -134,8 +134,8 @@ def _create(call: Call) -> Reply:
         placement_groups.require_room(store, group)
     networks = [store.find("network", key) for key in network_ids]
     walls = [store.find("firewall", key or 0) for key in firewall_ids]
-    if len(walls) > firewalls.MOST_ON_A_SERVER:
-        message = f"a server has at most {firewalls.MOST_ON_A_SERVER} firewalls"
+    if len(walls) > firewall_match.MOST_ON_A_SERVER:
+        message = f"a server has at most {firewall_match.MOST_ON_A_SERVER} firewalls"
         raise limit_exceeded(["firewalls_per_server"], message)
     if walls and not versions:
         message = "firewalls need a server with a public network interface"
