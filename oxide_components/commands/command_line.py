@@ -3,6 +3,7 @@
 import argparse
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from ipaddress import IPv4Address
 from pathlib import Path
 
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
@@ -82,7 +83,7 @@ def command_line() -> Parser:
 
     inspecting = (_access, _checks, _verify, _plan, _config, _secrets)
     helping = (_docs, _schema, _completion)
-    for declare in (_new, _init, *inspecting, _recover, _replace, _move_in, *helping):
+    for declare in (_new, _init, *inspecting, _firewall, _recover, _replace, _move_in, *helping):
         declare(add)
     return parser
 
@@ -242,6 +243,27 @@ def _secrets(add: _Add) -> None:
     )
 
 
+def _firewall(add: _Add) -> None:
+    firewall = add(
+        "firewall",
+        "give an IP address temporary access to the APIs, or end it",
+        "Uses a separate Hetzner firewall, and runs no Pulumi update. Also removes access that "
+        "has expired.",
+    )
+    firewall.add_argument(
+        "action", metavar="ACTION", choices=("open", "close"), help="open or close"
+    )
+    firewall.add_argument(
+        "--address", type=_address, help="IPv4 address (default: this machine's public address)"
+    )
+    firewall.add_argument(
+        "--hours",
+        type=_hours,
+        default=6,
+        help="with open: hours after which a later call removes the access (default: 6)",
+    )
+
+
 def _recover(add: _Add) -> None:
     recover = add(
         "recover",
@@ -326,6 +348,19 @@ def _check_names(text: str) -> list[Check]:
     if unknown := [name for name in text.split(",") if name not in list(Check)]:
         raise argparse.ArgumentTypeError(f"no check is named {unknown[0]}; use {', '.join(Check)}")
     return list(map(Check, text.split(",")))
+
+
+def _address(text: str) -> str:
+    with suppress(ValueError):
+        return str(IPv4Address(text.removesuffix("/32")))
+    raise argparse.ArgumentTypeError(f"{text} is not one IPv4 address, such as 203.0.113.7")
+
+
+def _hours(text: str) -> float:
+    with suppress(ValueError):
+        if 0 < float(text) <= 168:
+            return float(text)
+    raise argparse.ArgumentTypeError(f"{text} is not a number of hours above 0 and up to 168")
 
 
 def _seconds(text: str) -> float:

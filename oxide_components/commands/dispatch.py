@@ -42,6 +42,7 @@ def _run(given: argparse.Namespace) -> int:
         "plan": _plan,
         "config": _config,
         "secrets": _secrets,
+        "firewall": _firewall,
         "recover": _recover,
         "replace": _replace,
     }
@@ -100,6 +101,16 @@ def _secrets(pulumi: PulumiCli, given: argparse.Namespace) -> int:
     from .access import secrets
 
     _print_unfiltered(secrets(pulumi, given.patch))
+    return 0
+
+
+def _firewall(pulumi: PulumiCli, given: argparse.Namespace) -> int:
+    from .firewall.command import close_firewall, open_firewall
+
+    if given.action == "open":
+        open_firewall(pulumi, given.address, given.hours)
+    else:
+        close_firewall(pulumi, given.address)
     return 0
 
 

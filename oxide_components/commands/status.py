@@ -92,6 +92,7 @@ def _data(survey: Survey, found: list[Finding]) -> dict[str, Any]:
         "credentials_expire": {name: end and f"{end:%Y-%m-%d}" for name, end in ends.items()},
         **support,
         "monthly_cost": _cost(survey.catalogue),
+        "temporary_access": _temporary_access(survey),
         "findings": [asdict(one) for one in found],
         "not_checked": {topic: survey.unknown[topic] for topic in Topic if topic in survey.unknown},
     }
@@ -121,6 +122,15 @@ def _node(survey: Survey, report: NodeReport) -> dict[str, Any]:
         "drift": report.drift if report.drift or is_compared else None,
         "is_fully_compared": is_compared,
     }
+
+
+def _temporary_access(survey: Survey) -> list[dict[str, str]] | None:
+    if survey.servers is None or survey.servers.is_elsewhere:
+        return None
+    return [
+        {"address": access.address, "expires": access.expiry.isoformat()}
+        for access in survey.servers.temporary_access
+    ]
 
 
 def _cost(catalogue: Catalogue | None) -> dict[str, Any] | None:
@@ -196,6 +206,9 @@ def _facts(data: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     yield "Last backup", _backup(data["backups"])
     ends = (f"{name} until {end or _UNKNOWN}" for name, end in data["credentials_expire"].items())
     yield "Credentials", ", ".join(ends)
+    for access in data["temporary_access"] or ():
+        expiry = f"{datetime.fromisoformat(access['expires']):%Y-%m-%d %H:%M} UTC"
+        yield "Firewall", f"temporary access for {access['address']} (expiry: {expiry})"
     support = [
         f"{name} {one['version']} until {one['ends'] or otherwise}"
         for name, otherwise in (("Kubernetes", _UNKNOWN), ("Talos", "its next minor release"))

@@ -1,11 +1,12 @@
-"""The firewall and drift steps of a new project's nightly job. The IP address lookup is faked."""
+"""The firewall and drift steps of the nightly job of 0.6.0. The IP address lookup is faked."""
 
 import shutil
+import zipfile
 from collections.abc import Callable
 
 import yaml
 
-from oxide_components.commands.new.ci_files import add_ci_files
+from tests.support import ROOT
 
 from .stacks import Stack, typed
 
@@ -38,7 +39,10 @@ def test_the_runner_is_allowed_only_during_the_job(new_stack: Callable[..., Stac
     (project / "address").write_text(LAPTOP)
     stack.ok("up", "--yes", "--skip-preview", "--target", "**Firewall**")
     (project / "address").write_text(RUNNER)
-    add_ci_files(project, stack.name)
+    (project / "ci").mkdir()
+    with zipfile.ZipFile(ROOT / "tests/releases/oxide_components-0.6.0-py3-none-any.whl") as wheel:
+        for name in ("ci/firewall", "ci/nightly.yml"):
+            (project / name).write_bytes(wheel.read(f"oxide_components/commands/new/{name}"))
     steps = yaml.safe_load((project / "ci" / "nightly.yml").read_text())["jobs"]["check"]["steps"]
     shutil.copy(project / "Pulumi.nightly.yaml", project / "committed")
 

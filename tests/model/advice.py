@@ -22,6 +22,8 @@ _NOT_FOLLOWED = (
     r"talosctl (apply-config|upgrade|upgrade-k8s|reboot|reset|etcd|image)",
     r"kubectl( -n \S+)? (get|logs|describe) .*",
     r"oxide (status|diagnose)",
+    # The model has no firewall, so tests/lab/test_ci_jobs.py covers it instead.
+    r"oxide firewall open",
     # It deletes the cluster, so tests/lab/test_destroy.py covers it instead.
     r"pulumi destroy|pulumi state unprotect --all",
 )

@@ -60,6 +60,7 @@ NOT_RUN = {
     r"pulumi up .*Firewall": "test_targeted.py::test_an_update_changes_only_its_target_and_keeps_the_outputs",
     r"pulumi up .*Kubeconfig": "test_life.py::test_a_kubeconfig_is_recreated_without_anything_else",
     r"bin/oxide replace \S+ --new-address": "soak_blocked_address.py::test_a_blocked_worker_of_a_running_cluster",
+    r"bin/oxide firewall": "test_ci_jobs.py::test_a_person_with_a_new_address_follows_the_advice",
     r"bin/oxide verify": "test_real_nodes.py::test_verify_passes",
     r"bin/oxide replace": "soak_replace.py::test_a_worker_is_rebuilt_within_its_budget",
     r"pulumi up --replace$": "test_nodes_that_go.py::test_a_broken_control_plane_is_replaced_and_joins_the_same_cluster",

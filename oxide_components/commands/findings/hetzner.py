@@ -62,7 +62,11 @@ def server_findings(survey: Survey) -> Iterator[Finding]:
 
 
 def firewall_findings(survey: Survey) -> Iterator[Finding]:
-    """Yield a warning for each firewall rule that was added at Hetzner."""
+    """Yield a warning for expired temporary access, and each rule that was added at Hetzner."""
+    for access in survey.servers.temporary_access if survey.servers else ():
+        if access.has_expired:
+            problem = f"the temporary access of {access.address} has expired, but was not removed"
+            yield Finding("firewall", problem, f"run `{access.close_command}`", Severity.WARNING)
     declared = {one.get("name"): one.get("rules") or () for one in survey.cluster.inputs(FIREWALL)}
     firewalls = survey.servers.firewalls if survey.servers else ()
     for firewall in (one for one in firewalls if one.name in declared):

@@ -42,7 +42,7 @@ def access_findings(survey: Survey) -> Iterator[Finding]:
         yield Finding(
             "firewall",
             f"does not allow your IP address {address}, only {', '.join(admitted)}",
-            step,
+            f"for temporary access, run `oxide firewall open`. To allow it permanently instead, {step}",
             Severity.UNKNOWN,
         )
     else:
@@ -50,7 +50,7 @@ def access_findings(survey: Survey) -> Iterator[Finding]:
             "control planes",
             "neither the Talos API nor the Kubernetes API answers from this machine",
             f"check your connection. If adminCidrs (now: {', '.join(admitted) or 'none'}) does not "
-            f"include your IP address, add the address and run {open_it}",
+            "include your IP address, run `oxide firewall open`",
             Severity.UNKNOWN,
         ).as_consequence(when=survey.is_control_plane_changing)
 

@@ -101,8 +101,7 @@ class Accounts:
     def _of_provider(self, provider: Resource | None) -> Account:
         if provider and provider["type"] == _OXIDE:
             provider = self._providers.get(_plain(provider, HCLOUD_PROVIDER))
-        # Pulumi reserves names that start with "default" for default providers.
-        if provider is None or provider["urn"].rpartition("::")[2].startswith("default"):
+        if provider is None or _is_default(provider):
             return self.of_stack
         token, endpoint = _plain(provider, "token"), _plain(provider, "endpoint")
         return Account(token=token, endpoint=endpoint, provider=provider["urn"]).with_environment()
@@ -115,6 +114,14 @@ def stack_account(pulumi: PulumiCli) -> Account:
         settings.get(f"hcloud:{key}", {}).get("value") or "" for key in ("token", "endpoint")
     )
     return Account(token=token, endpoint=endpoint).with_environment()
+
+
+def recorded_account(deployment: Mapping[str, Any]) -> Account | None:
+    """Return the account of the default hcloud provider in the last update."""
+    for provider in filter(_is_default, of_type(resources_of(deployment), _HCLOUD)):
+        account = Account(token=_plain(provider, "token"), endpoint=_plain(provider, "endpoint"))
+        return account.with_environment()
+    return None
 
 
 def token_source(account: Account) -> str:
@@ -139,6 +146,11 @@ def _at_hetzner(resources: Iterable[Resource]) -> list[Resource]:
     """Return the custom resources of the hcloud and Oxide providers. Components are left out."""
     types = ("hcloud:", f"{PACKAGE}:index:")
     return [one for one in resources if one["type"].startswith(types) and one.get("custom", True)]
+
+
+def _is_default(provider: Resource) -> bool:
+    # Pulumi reserves names that start with "default" for default providers.
+    return str(provider["urn"]).rpartition("::")[2].startswith("default")
 
 
 def _plain(provider: Resource, key: str) -> str:

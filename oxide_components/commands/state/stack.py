@@ -30,7 +30,7 @@ TYPE_PREFIX: Final = "oxide:index:"
 
 _ADVISED: Final = re.compile(
     r"(?:`pulumi (?:config (?:set|rm)|up|refresh|destroy|state unprotect)"
-    r"|(?:`|&& )oxide (?:recover|replace|plan)"
+    r"|(?:`|&& )oxide (?:recover|replace|plan|firewall (?:open|close))"
     r"|(`oxide (?:diagnose|status|verify)|\$\((?:bin/)?oxide access))\b(?! --stack)"
 )
 """

@@ -99,7 +99,7 @@ class Survey:
         self.topics = [one for one in Topic if one != Topic.CONDITIONS or self._conditions]
         self.may_have_etcd_data = True
         self.refused_address: str | None = None
-        """This machine's IP address, if the cluster is unreachable and `adminCidrs` lacks it."""
+        """This machine's IP address, if the cluster is unreachable and no firewall allows it."""
         self.nodes: list[NodeReport] = []
         self._probes: list[Future[str]] = []
         self._calls: list[Future[Any]] = []
@@ -307,7 +307,9 @@ class Survey:
 
     def _look_up_address(self) -> None:
         def look_up() -> None:
-            self.refused_address = stranger_address(admitted)
+            accesses = self.servers.temporary_access if self.servers else ()
+            temporary = [access.address for access in accesses]
+            self.refused_address = stranger_address([*admitted, *temporary])
 
         if admitted := self.cluster.admin_cidrs:
             # Use a daemon thread, so that a slow IP lookup service cannot delay the command.

@@ -13,6 +13,8 @@ from oxide_components.clients.hetzner.client import by_id
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.commands.state.stack import of_type, resources_of, unwrapped
 from oxide_components.common.facts.naming import LABEL_CLUSTER
+from oxide_components.provider.hetzner.ownership import stack_label_in
+from oxide_components.provider.hetzner.temporary_access import Access, TemporaryFirewalls
 from oxide_components.settings.catalogue import Catalogue, catalogue_of
 
 
@@ -28,6 +30,7 @@ class Servers:
     load_balancers: Sequence[Any]
     """All load balancers in the project."""
     firewalls: Sequence[Any]
+    temporary_access: Sequence[Access] = ()
 
 
 def image_ids(cluster: RecordedCluster) -> dict[str, str | None]:
@@ -51,12 +54,14 @@ def servers_of(cluster: RecordedCluster, client: Client) -> Servers:
     """Fetch the cluster's servers and related objects. Raises the hcloud client's errors."""
     view = cluster.accounts.view(cluster.account, cluster.deployment, client)
     ids = image_ids(cluster)
+    stack = stack_label_in(resources_of(cluster.deployment)[-1]["urn"])
     with ThreadPoolExecutor() as threads:
         servers = threads.submit(lambda: view.servers_of_nodes)
         images = threads.map(lambda id_: id_ and by_id(client.images, id_), ids.values())
         balancers = threads.submit(client.load_balancers.get_all)
         selector = f"{LABEL_CLUSTER}={cluster.name}"
         firewalls = threads.submit(client.firewalls.get_all, label_selector=selector)
+        accesses = threads.submit(TemporaryFirewalls(client, stack, [cluster.name]).accesses)
         if view.is_elsewhere:
             return Servers(
                 is_elsewhere=True, by_node={}, images={}, load_balancers=(), firewalls=()
@@ -72,6 +77,7 @@ def servers_of(cluster: RecordedCluster, client: Client) -> Servers:
         images={key: one.status if one else "gone" for key, one in zip(ids, images, strict=True)},
         load_balancers=balancers.result(),
         firewalls=firewalls.result(),
+        temporary_access=accesses.result(),
     )
 
 

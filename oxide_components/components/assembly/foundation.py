@@ -25,6 +25,7 @@ from oxide_components.engine.wording import worded
 from oxide_components.provider.hetzner.image_resource import TalosImage, TalosImageProps
 from oxide_components.provider.hetzner.ssh_key import SshKey, SshKeyProps
 from oxide_components.provider.identity.admin_address import current_cidr
+from oxide_components.provider.identity.temporary_address import lasting_cidr
 from oxide_components.settings.checks.exposure import NO_LOAD_BALANCER, PUBLIC
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.groups import groups
@@ -58,8 +59,15 @@ def declare_firewalls(cluster: Assembly) -> pulumi.Input[Sequence[str]]:
     fixed: pulumi.Input[Sequence[str]] = cluster.identity.admin_cidrs
     if config.given("admin_cidrs"):
         fixed = input_of(config, lambda resolved: resolved.fixed_admin_cidrs)
-    look_up = with_run_error(current_cidr)
-    current = input_of(config, lambda resolved: look_up() if resolved.allows_current else "")
+
+    @with_run_error
+    def look_up(resolved: ClusterConfig) -> str:
+        if not resolved.allows_current:
+            return ""
+        others = resolved.fixed_admin_cidrs
+        return lasting_cidr(cluster.account, config.cluster_name, current_cidr(), others)
+
+    current = input_of(config, look_up)
     args = FirewallArgs(
         cluster_name=config.cluster_name,
         admin_cidrs=fixed,

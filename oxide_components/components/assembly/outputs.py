@@ -1,13 +1,16 @@
 """Sets the outputs that a program exports for a cluster."""
 
 from collections.abc import Sequence
+from functools import partial
 
 import pulumi
 
 from oxide_components.components.servers.join import for_export
 from oxide_components.engine.component import none_if_skipped
+from oxide_components.provider.hetzner.ownership import stack_label
 from oxide_components.provider.identity.admin_address import warn_of_new_address
 from oxide_components.provider.identity.running_versions import RunningVersions
+from oxide_components.provider.identity.temporary_address import temporary_cidrs
 from oxide_components.provider.nodes.node_info import node_table
 from oxide_components.settings.outputs import pending_paths
 
@@ -40,5 +43,7 @@ def set_outputs(
         "whatNext": with_removals(what_next(plane.kubeconfig), plane.roster.to_remove),
     }
     if config.given("admin_cidrs") is None:
-        warn_of_new_address(cluster.identity.admin_cidrs)
+        account = cluster.account.with_environment()
+        temporary = partial(temporary_cidrs, account, stack_label(), config.cluster_name)
+        warn_of_new_address(cluster.identity.admin_cidrs, temporary)
     print_summary(config.cluster_name, cluster.nodes, plane.outputs, after, cluster.scope.parent)

@@ -55,7 +55,7 @@ RESTORE_TIMEOUT = 600.0
 
 _MAYBE_LOCKED_OUT = (
     ". If they are running, the firewall may be blocking this machine: add its public IPv4 "
-    "address to adminCidrs (docs/troubleshooting.md, 'Locked out')"
+    "address to adminCidrs, or run `oxide firewall open` (docs/troubleshooting.md, 'Locked out')"
 )
 """A firewall that drops all traffic cannot be distinguished from servers that are down."""
 

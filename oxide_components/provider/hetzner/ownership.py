@@ -66,12 +66,18 @@ def with_uid_label(labels: Mapping[str, str], uid: str | None) -> dict[str, str]
 
 
 def stack_label() -> str:
-    """
-    Return the value of the Hetzner label that identifies the current Pulumi stack.
+    """Return the value of the Hetzner label that identifies the running program's stack."""
+    return stack_label_for(pulumi.get_project(), pulumi.get_stack())
 
-    The value is `<project>.<stack>`, or a hash of that string if it is not a valid label value.
-    """
-    name = f"{pulumi.get_project()}.{pulumi.get_stack()}"
+
+def stack_label_in(urn: str | None) -> str:
+    stack, _, rest = (urn or "").removeprefix("urn:pulumi:").partition("::")
+    return stack_label_for(rest.partition("::")[0], stack)
+
+
+def stack_label_for(project: str, stack: str) -> str:
+    """Return `<project>.<stack>`, or its hash if it is not a valid label value."""
+    name = f"{project}.{stack}"
     return name if _LABEL_VALUE.fullmatch(name) else hashlib.sha256(name.encode()).hexdigest()[:32]
 
 

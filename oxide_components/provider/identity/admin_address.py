@@ -5,7 +5,7 @@ import contextlib
 import http.client
 import ipaddress
 import urllib.request
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 
 import pulumi
 
@@ -14,6 +14,7 @@ from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.common.facts.ports import TALOS_API_PORT
 from oxide_components.common.mocked import ADDRESS, is_offline
 from oxide_components.errors import OxideError
+from oxide_components.own_command import spelled
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.settings.policy import never_failing
 
@@ -62,6 +63,15 @@ def detect_admin_cidrs(fetch: Callable[[str], str] = _fetch) -> list[str]:
     return found
 
 
+def own_address() -> str:
+    """Return this machine's public IPv4 address. A failed lookup is repeated once."""
+    try:
+        cidr = _public_cidr(_IPV4_SERVICE, 32, _fetch)
+    except OxideError:
+        cidr = _public_cidr(_IPV4_SERVICE, 32, _fetch)
+    return cidr.removesuffix("/32")
+
+
 def current_cidr() -> str:
     """
     Return this machine's public IPv4 address as a /32. It is the value of the entry `current` in
@@ -78,7 +88,7 @@ def current_cidr() -> str:
         ) from None
 
 
-def closed_firewall_warning(project: Project) -> str | None:
+def closed_firewall_warning(project: Project, temporary: Sequence[str]) -> str | None:
     """
     Return a warning if the control planes' firewall blocks this machine from the Talos API. None if
     it does not, or if the check fails.
@@ -90,7 +100,7 @@ def closed_firewall_warning(project: Project) -> str | None:
         for firewall in (one for one in project.all("firewall") if one.name == name):
             rules = (one for one in firewall.rules if covers_port(one.port or "", TALOS_API_PORT))
             allowed = [cidr for rule in rules for cidr in rule.source_ips or ()]
-            if address := stranger_address(allowed, _fetch):
+            if address := stranger_address([*allowed, *temporary], _fetch):
                 return (
                     f"the firewall does not allow your address {address} yet, and a refresh cannot "
                     f"change firewall rules. Run `{OPEN_FIREWALL}`, then refresh again"
@@ -111,10 +121,12 @@ def stranger_address(cidrs: Iterable[str], fetch: Callable[[str], str] = _fetch)
     return None if any(address in network for network in networks) else str(address)
 
 
-def warn_of_new_address(recorded: pulumi.Output[list[str]]) -> None:
+def warn_of_new_address(
+    recorded: pulumi.Output[list[str]], temporary: Callable[[], list[str]] = list
+) -> None:
     """
     Warn if this machine's public IPv4 address is not in `recorded`, the admin CIDRs that were
-    detected when the cluster was created.
+    detected when the cluster was created, and has no `temporary` access.
     """
 
     async def compare(cidrs: list[str]) -> None:
@@ -122,10 +134,12 @@ def warn_of_new_address(recorded: pulumi.Output[list[str]]) -> None:
             return
         looked_up = asyncio.to_thread(stranger_address, cidrs)
         with never_failing():
-            if address := await asyncio.wait_for(looked_up, ADDRESS_WAIT):
+            address = await asyncio.wait_for(looked_up, ADDRESS_WAIT)
+            if address and f"{address}/32" not in await asyncio.to_thread(temporary):
                 pulumi.log.warn(
                     f"the firewall allows {', '.join(cidrs)}, but your address is {address}; "
-                    "if the cluster is unreachable, set adminCidrs"
+                    "if the cluster is unreachable, set adminCidrs, or run "
+                    + spelled("`oxide firewall open`")
                 )
 
     # `apply` also accepts an async function, although the Pulumi SDK's type hints do not say so.

@@ -7,6 +7,7 @@ from typing import NotRequired
 
 import pulumi
 
+from oxide_components.clients.hetzner.api import client
 from oxide_components.clients.talos.talosctl import client_problem
 from oxide_components.common.facts.addressing import Ranges
 from oxide_components.common.facts.versions import (
@@ -24,8 +25,10 @@ from oxide_components.engine.properties import load
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import refuse
 from oxide_components.provider.hetzner.image_builder import remove_snapshots
+from oxide_components.provider.hetzner.ownership import stack_label_in
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.hetzner.ssh_key import remove_ssh_key
+from oxide_components.provider.hetzner.temporary_access import TemporaryFirewalls
 from oxide_components.provider.machine_config.config_validation import (
     config_refusals,
     need_refusals,
@@ -48,6 +51,7 @@ from .refusals import (
     undeclared_pools,
 )
 from .taken_names import other_stack_warning, taken_refusal
+from .temporary_address import detection_refusal, temporary_cidrs
 
 
 class ClusterIdentityArgs(Ranges):
@@ -160,6 +164,7 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
         reasons += need_refusals(olds, news)
         if olds is None:
             reasons.append(taken_refusal(news.run, news.cluster_name))
+        reasons.append(detection_refusal(olds, news))
         reasons += [*address_conflicts(olds, news), missing_download(olds, news)]
         return list(filter(None, reasons))
 
@@ -193,14 +198,18 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
         """Warn if the firewall blocks this machine, because a refresh cannot apply `current`."""
         if props.allows_current:
             project = Project.for_preview(props.run, props.cluster_name)
-            if warning := closed_firewall_warning(project):
+            stack = stack_label_in(props.urn)
+            temporary = temporary_cidrs(props.run.account, stack, props.cluster_name)
+            if warning := closed_firewall_warning(project, temporary):
                 log_warning(props.urn, warning)
         return props
 
     def delete(self, props: IdentityProps) -> None:
-        """Delete the snapshots and SSH key that a killed run may have left out of the state."""
+        """Delete what the state lacks: temporary access, and a killed run's snapshots and key."""
         remove_snapshots(props.run.account, props.cluster_name, uid=props.uid, urn=props.urn)
         remove_ssh_key(props.run.account, props.cluster_name, props.uid)
+        stack = stack_label_in(props.urn)
+        TemporaryFirewalls(client(props.run.account), stack, [props.cluster_name]).remove_unneeded()
 
     def update(self, olds: IdentityProps, news: IdentityProps) -> IdentityProps:
         """Store the new versions, and values such as the uid that an earlier release lacked."""

@@ -29,7 +29,8 @@ _REVERT: Final = (
 )
 _MAYBE_LOCKED_OUT: Final = (
     "No control plane answers this machine, so Oxide cannot tell which nodes are down. Check that "
-    "your IP address is in adminCidrs (docs/troubleshooting.md, 'Locked out')"
+    "your IP address is in adminCidrs, or run `oxide firewall open` (docs/troubleshooting.md, "
+    "'Locked out')"
 )
 _NO_WAY: Final = (
     "Oxide reaches workers through the control planes, and no control plane is healthy. Repair "

@@ -245,7 +245,9 @@ def test_the_fix_for_a_closed_firewall_depends_on_its_rules(demo: SurveyedCluste
     rule = {"port": "50000", "sourceIps": ["203.0.113.7/32"], "description": f"Talos{FOR_CURRENT}"}
     rule |= {"direction": "in", "protocol": "tcp"}
     demo.record(FIREWALL, "firewall", rules=[rule])["name"] = "demo-control-plane"
-    assert demo.findings()["firewall"].endswith("-> run `pulumi up --target '**Firewall**'`\n")
+    assert demo.findings()["firewall"].endswith(
+        "instead, run `pulumi up --target '**Firewall**'`\n"
+    )
 
     demo.cloud.firewalls.create("demo-control-plane", labels={"cluster": "demo"})
     said = demo.findings()["firewall"]

@@ -1,20 +1,28 @@
 """`current` in adminCidrs. The look-up of the address is faked."""
 
 import json
+from collections.abc import Iterator
+from dataclasses import replace
 from typing import Any
 
+import pulumi
 import pytest
 from hcloud.firewalls import FirewallRule
 
 from lab.hetzner.settings import Settings
-from lab.hetzner.testing import TOKEN, running
+from lab.hetzner.testing import TOKEN, ask, running
 from oxide_components import Cluster
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.hetzner.api import FIREWALL
 from oxide_components.commands.plan.preview import read
+from oxide_components.common.facts.firewall_rules import FOR_CURRENT
+from oxide_components.engine.properties import load
 from oxide_components.errors import ConfigError
+from oxide_components.provider.hetzner.temporary_access import TemporaryFirewalls
 from oxide_components.provider.identity import admin_address
 from oxide_components.provider.identity import cluster_identity as identity
+from oxide_components.provider.identity.props import IdentityProps
+from oxide_components.provider.identity.temporary_address import detection_refusal
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support.by_text import ByText, this_run
 from tests.support.hetzner_steps import client
@@ -121,3 +129,82 @@ def test_a_refresh_from_a_new_address_names_the_command_that_opens_the_firewall(
         ByText(identity.ClusterIdentityLifeCycle()).read("demo", inputs)
 
     assert ["pulumi up --target '**Firewall**'" in one for one in said] == [True] * warns
+
+
+@pytest.fixture
+def opened(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
+    """The URL of an emulator in which this machine has temporary access."""
+    with running(Settings(token=TOKEN, action_seconds=0)) as root:
+        monkeypatch.setenv("HCLOUD_TOKEN", TOKEN)
+        monkeypatch.setenv("HCLOUD_ENDPOINT", f"{root}/v1")
+        this_run().account = Account().with_environment()
+        TemporaryFirewalls(client(root), "oxide.test", ["demo"]).allow(HOME, expiry=1)
+        yield root
+
+
+def _sources(*admin_cidrs: str) -> set[str]:
+    rules = (rule for rule in _firewall(*admin_cidrs)["rules"] if rule["port"] == "50000")
+    return {cidr for rule in rules for cidr in rule["sourceIps"]}
+
+
+def test_a_temporary_address_does_not_become_current(opened: str) -> None:
+    assert _sources(OFFICE, "current") == {OFFICE}
+
+    rule = FirewallRule("in", "tcp", [f"{HOTEL}/32"], "50000", description=f"Talos{FOR_CURRENT}")
+    client(opened).firewalls.create("demo-control-plane", [rule], {"cluster": "demo"})
+    assert _sources("current") == {f"{HOTEL}/32"}
+
+
+@pytest.mark.usefixtures("opened")
+def test_the_access_of_another_machine_changes_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(admin_address, "_fetch", lambda _url: HOTEL)
+
+    assert _sources("current") == {f"{HOTEL}/32"}
+
+
+def test_only_a_temporary_address_is_refused_as_the_default(
+    opened: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    inputs = _program(OFFICE).named("demo-identity").inputs
+    news = replace(load(IdentityProps, inputs), detect_admin_cidrs=True, run=this_run())
+    assert "`oxide firewall close`" in str(detection_refusal(None, news))
+    assert detection_refusal(replace(news, admin_cidrs=[OFFICE]), news) is None
+    with monkeypatch.context() as elsewhere:
+        elsewhere.setattr(admin_address, "_fetch", lambda _url: HOTEL)
+        assert detection_refusal(None, news) is None
+
+    TemporaryFirewalls(client(opened), "oxide.test", []).accesses()[0].remove()
+    assert detection_refusal(None, news) is None
+
+
+@pytest.mark.usefixtures("opened")
+def test_a_cluster_needs_a_lasting_address() -> None:
+    with pytest.raises(Exception, match="has no IPv4 address besides current"):
+        _program("current")
+
+
+def test_an_update_does_not_guess_whether_the_address_is_temporary(opened: str) -> None:
+    fault = {"kind": "error", "path": "firewalls", "status": 403, "code": "forbidden"}
+    ask("POST", f"{opened}/_lab/faults", fault)
+
+    with pytest.raises(Exception, match="temporary firewalls: Hetzner"):
+        _program(OFFICE, "current")
+
+
+def test_temporary_access_ends_the_warnings(opened: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    said: list[str] = []
+    monkeypatch.setattr(identity, "log_warning", lambda _urn, text: said.append(text))
+    inputs = _program(OFFICE, "current").named("demo-identity").inputs
+    client(opened).firewalls.create("demo-control-plane")
+    ByText(identity.ClusterIdentityLifeCycle()).read("demo", inputs)
+    assert said == []
+
+    def warn_twice() -> None:
+        recorded = pulumi.Output.from_input([OFFICE])
+        admin_address.warn_of_new_address(recorded, lambda: [f"{HOME}/32"])
+        admin_address.warn_of_new_address(recorded, lambda: [f"{HOTEL}/32"])
+
+    monkeypatch.setattr(admin_address, "stranger_address", lambda _cidrs: HOME)
+    monkeypatch.setattr(pulumi.log, "warn", said.append)
+    record(warn_twice)
+    assert ["`oxide firewall open`" in text for text in said] == [True]

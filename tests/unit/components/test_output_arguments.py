@@ -156,6 +156,7 @@ def test_a_warning_about_an_output_is_logged_once(monkeypatch: pytest.MonkeyPatc
 
 
 def test_current_is_recorded_beside_an_output(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("HCLOUD_TOKEN")
     monkeypatch.setattr(
         "oxide_components.components.assembly.foundation.current_cidr", lambda: "192.0.2.9/32"
     )

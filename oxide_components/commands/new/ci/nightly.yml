@@ -27,12 +27,12 @@ jobs:
           persist-credentials: false
       - run: sh ci/install-tools
       - run: pulumi install
-      - run: sh ci/firewall open
+      - run: bin/oxide firewall open --stack "$STACK" --hours 1
         id: open
       - run: bin/oxide plan --stack "$STACK" --refresh --detailed-exitcode
       - run: bin/oxide diagnose --stack "$STACK"
         if: ${{ !cancelled() && steps.open.outcome == 'success' }}
       - run: bin/oxide verify --stack "$STACK"
         if: ${{ !cancelled() && steps.open.outcome == 'success' }}
-      - run: sh ci/firewall close
+      - run: bin/oxide firewall close --stack "$STACK"
         if: ${{ always() && steps.open.outcome != 'skipped' }}

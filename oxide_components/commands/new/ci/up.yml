@@ -25,7 +25,8 @@ jobs:
           persist-credentials: false
       - run: sh ci/install-tools
       - run: pulumi install
+      - run: bin/oxide firewall open --stack "$STACK"
+        id: open
       - run: pulumi up --stack "$STACK" --yes --suppress-outputs
-        id: up
-      - run: sh ci/firewall close
-        if: ${{ always() && steps.up.outcome != 'skipped' }}
+      - run: bin/oxide firewall close --stack "$STACK"
+        if: ${{ always() && steps.open.outcome != 'skipped' }}

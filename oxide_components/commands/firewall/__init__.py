@@ -1,0 +1,1 @@
+"""`oxide firewall`: temporary access to the APIs, without a Pulumi update."""

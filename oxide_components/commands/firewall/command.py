@@ -1,0 +1,136 @@
+"""`oxide firewall open` and `oxide firewall close`."""
+
+import sys
+import time
+from collections.abc import Iterable
+
+from hcloud.servers import BoundServer
+
+from oxide_components.clients.hetzner.api import HetznerError, explained
+from oxide_components.commands.state.stack import PulumiCli, for_stack
+from oxide_components.common.facts.hetzner_limits import MAX_FIREWALLS_PER_SERVER
+from oxide_components.common.process.progress import comes_true
+from oxide_components.errors import OxideError, listed
+from oxide_components.provider.hetzner import temporary_access
+from oxide_components.provider.hetzner.temporary_access import Access, TemporaryFirewalls
+from oxide_components.provider.identity.admin_address import own_address
+
+from .projects import StackProject, projects_of
+
+
+def open_firewall(pulumi: PulumiCli, address: str | None, hours: float) -> None:
+    projects = projects_of(pulumi)
+    address = address or _looked_up("pass it with --address")
+    for project in projects:
+        project.require_own_token()
+        _require_firewalls(project.firewalls)
+    for firewalls in (project.firewalls for project in projects):
+        _remove_expired(access for access in firewalls.accesses() if access.address != address)
+        print(f"Opening the firewall for {address}.", flush=True)
+        with explained("the temporary firewall"):
+            access = firewalls.allow(address, time.time() + 3600 * hours)
+        _await_applied(firewalls, access)
+        names = listed([server.name for server in firewalls.control_planes()])
+        servers = names or "the public control planes that this stack creates"
+        print(f"{address} can reach the APIs of {servers}.")
+    print(for_stack(f"To end the access, run `{access.close_command}`.", pulumi.stack))
+    print(f"After {access.expiry:%Y-%m-%d %H:%M} UTC, any open or close of this stack removes it.")
+
+
+def close_firewall(pulumi: PulumiCli, address: str | None) -> None:
+    """Go on after a failure in one Hetzner project, so that the others do not stay open."""
+    failures = []
+    for project in projects_of(pulumi):
+        try:
+            _close(project, address, pulumi.stack)
+        except HetznerError as error:
+            fix = "check the token and the connection, and run the same command again"
+            failures.append(f"{error}. The access may still be open: {fix}")
+        except OxideError as error:
+            failures.append(str(error))
+    if failures:
+        raise OxideError("\n".join(failures))
+
+
+def _close(project: StackProject, address: str | None, stack: str | None) -> None:
+    accesses = project.firewalls.accesses()
+    if not accesses:
+        with explained("the cluster's objects"):
+            project.require_own_token()
+        print("No IP address has temporary access.")
+        return
+    active = [access for access in accesses if not access.has_expired]
+    if active and not address:
+        address = _looked_up(f"run {_close_commands(active)}")
+    for access in accesses:
+        if access.address == address:
+            print(f"Closing the firewall for {address}.", flush=True)
+            access.remove()
+    if address:
+        print(f"{address} has no temporary access now.")
+    others = [access for access in accesses if access.address != address]
+    _remove_expired(others)
+    for access in (access for access in others if not access.has_expired):
+        text = f"{access.address} still has access. To end it, run `{access.close_command}`."
+        print(for_stack(text, stack))
+
+
+def _looked_up(fix: str) -> str:
+    try:
+        return own_address()
+    except OxideError as error:
+        raise OxideError(f"your public IPv4 address could not be found ({error}); {fix}") from None
+
+
+def _remove_expired(accesses: Iterable[Access]) -> None:
+    """Only warn of a failure, so that what a dead runner has left blocks no later job."""
+    for access in (access for access in accesses if access.has_expired):
+        print(f"Removing the expired access of {access.address}.", flush=True)
+        try:
+            access.remove()
+        except OxideError as error:
+            print(f"warning: {error}", file=sys.stderr)
+
+
+def _require_firewalls(firewalls: TemporaryFirewalls) -> None:
+    servers = firewalls.control_planes()
+    if names := [server.name for server in servers if not server.public_net.firewalls]:
+        raise OxideError(
+            f"no firewall protects {listed(names)}, so a temporary one would block all other "
+            "traffic. To restore the cluster's firewall, run `pulumi up --refresh`"
+        )
+
+
+def _await_applied(firewalls: TemporaryFirewalls, access: Access) -> None:
+    """Look at the servers: Hetzner skips one that has no room for a firewall, without an error."""
+    id_ = access.firewall.id
+
+    def is_applied() -> bool:
+        statuses = {server.name: _statuses(server) for server in firewalls.control_planes()}
+        for name, status in statuses.items():
+            if id_ not in status and len(status) >= MAX_FIREWALLS_PER_SERVER:
+                access.remove()
+                raise _no_room(name, firewalls.accesses())
+        return all(status.get(id_) == "applied" for status in statuses.values())
+
+    if not comes_true(is_applied, temporary_access.CHANGE_TIMEOUT):
+        raise OxideError(
+            f"Hetzner has not applied firewall {access.firewall.name} to all control planes yet. "
+            f"Run the same command again, or `{access.close_command}`"
+        )
+
+
+def _statuses(server: BoundServer) -> dict[int, str]:
+    return {link.firewall.id: link.status for link in server.public_net.firewalls}
+
+
+def _no_room(server: str, others: list[Access]) -> OxideError:
+    fix = f"run {_close_commands(others)}" if others else "remove one of your own firewalls from it"
+    return OxideError(
+        f"{server} already has {MAX_FIREWALLS_PER_SERVER} firewalls, which is Hetzner's limit. "
+        f"To make room, {fix}"
+    )
+
+
+def _close_commands(accesses: Iterable[Access]) -> str:
+    return " or ".join(f"`{access.close_command}`" for access in accesses)

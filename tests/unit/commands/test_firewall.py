@@ -1,0 +1,257 @@
+"""`oxide firewall` against Hetzner's emulator. The lookup of this machine's address is faked."""
+
+import json
+import shlex
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import pytest
+from hcloud.firewalls import FirewallResource
+
+from oxide_components.commands.__main__ import main
+from oxide_components.common.facts import naming
+from oxide_components.provider.hetzner import temporary_access
+from oxide_components.provider.hetzner.temporary_access import TemporaryFirewalls
+from oxide_components.provider.identity import admin_address
+from tests.support.hetzner_steps import new_server
+from tests.support.surveyed_cluster import NAMES, SurveyedCluster
+
+RUNNER, OTHER = "93.184.216.34", "198.51.100.9"
+STACK = "p.s"
+CONTROL_PLANES = set(NAMES[:3])
+
+Failure = Callable[..., str]
+
+
+@pytest.fixture(autouse=True)
+def _behind_a_firewall(demo: SurveyedCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(admin_address, "_fetch", lambda _url: RUNNER)
+    servers = demo.cloud.servers.get_all()
+    for server in servers:
+        role = "control-plane" if server.name in CONTROL_PLANES else "worker"
+        server.update(labels=server.labels | {"role": role, "stack": STACK})
+    demo.cloud.firewalls.create("own", resources=[FirewallResource("server", x) for x in servers])
+    assert demo.run("firewall", "close") == (0, "No IP address has temporary access.\n")
+
+
+@pytest.fixture
+def failure(capsys: pytest.CaptureFixture[str]) -> Failure:
+    def run(*arguments: str) -> str:
+        assert main(["firewall", *arguments]) != 0
+        return capsys.readouterr().err
+
+    return run
+
+
+def _ok(demo: SurveyedCluster, *arguments: str) -> str:
+    code, text = demo.run("firewall", *arguments)
+    assert code == 0
+    return text
+
+
+def _follow(demo: SurveyedCluster, advice: str) -> None:
+    assert demo.run(*shlex.split(advice.split("`")[1])[1:])[0] == 0
+
+
+def _reached(demo: SurveyedCluster, address: str = RUNNER) -> set[str]:
+    expected = [("6443", [f"{address}/32"]), ("50000", [f"{address}/32"])]
+    return {
+        server.name
+        for server in demo.cloud.servers.get_all()
+        for link in server.public_net.firewalls
+        if [(rule.port, rule.source_ips) for rule in link.firewall.rules] == expected
+    }
+
+
+def _everything(demo: SurveyedCluster) -> list[Any]:
+    return [demo.cloud.request("GET", path) for path in ("/firewalls", "/servers")]
+
+
+def _control_plane(demo: SurveyedCluster, cluster: str, stack: str) -> Any:
+    labels = naming.labels(cluster, role="control-plane") | {"stack": stack}
+    return new_server(demo.cloud, f"{cluster}-cp-9", labels=labels)
+
+
+def test_open_and_close_can_be_repeated_and_leave_no_trace(demo: SurveyedCluster) -> None:
+    before = _everything(demo)
+    _ok(demo, "open")
+    advice = _ok(demo, "open", "--stack", "s")
+    assert _reached(demo) == CONTROL_PLANES
+    assert len(demo.cloud.firewalls.get_all()) == 2
+    assert "`oxide firewall close --stack s " in advice
+
+    _follow(demo, advice)
+    assert _everything(demo) == before
+
+
+def test_only_the_stacks_control_planes_are_reached(demo: SurveyedCluster) -> None:
+    _control_plane(demo, "neighbor", "p.other")
+    _control_plane(demo, "other-backend", STACK)
+    _control_plane(demo, "demo", "p.former-name")
+    own = demo.cloud.firewalls.get_by_name("own")
+    own.apply_to_resources([FirewallResource("server", demo.cloud.servers.get_all()[-1])])
+    _ok(demo, "open")
+    _control_plane(demo, "new", STACK)
+
+    assert _reached(demo) == {*CONTROL_PLANES, "demo-cp-9", "new-cp-9"}
+
+
+def test_the_access_to_another_stack_is_left_alone(demo: SurveyedCluster) -> None:
+    _control_plane(demo, "neighbor", "p.other")
+    TemporaryFirewalls(demo.cloud, "p.other", ["neighbor"]).allow(RUNNER, expiry=1)
+    _ok(demo, "open")
+    _ok(demo, "close")
+
+    assert _reached(demo) == {"neighbor-cp-9"}
+    assert demo.status()["temporary_access"] == []
+
+
+def test_jobs_that_run_at_once_keep_their_own_access(demo: SurveyedCluster) -> None:
+    def at_once(action: str, *addresses: str) -> None:
+        commands = [["firewall", action, "--address", address] for address in addresses]
+        with ThreadPoolExecutor() as threads:
+            assert set(threads.map(main, commands)) == {0}
+
+    at_once("open", RUNNER, RUNNER, OTHER)
+    assert _reached(demo) == _reached(demo, OTHER) == CONTROL_PLANES
+    at_once("close", RUNNER, RUNNER)
+    assert (_reached(demo), _reached(demo, OTHER)) == (set(), CONTROL_PLANES)
+
+
+def test_status_shows_access_and_warns_once_it_has_expired(demo: SurveyedCluster) -> None:
+    _ok(demo, "open")
+    assert f"temporary access for {RUNNER}" in demo.run("status", "--timeout=20")[1]
+    assert demo.findings() == {}
+
+    TemporaryFirewalls(demo.cloud, "pool.stack", ["demo"]).allow(OTHER, expiry=1)
+    (finding,) = demo.status()["findings"]
+    assert finding["severity"] == "warning"
+    _follow(demo, finding["next_step"])
+    assert [access["address"] for access in demo.status()["temporary_access"]] == [RUNNER]
+
+
+@pytest.mark.parametrize("action", ["open", "close"])
+def test_a_later_call_removes_only_expired_access(demo: SurveyedCluster, action: str) -> None:
+    _ok(demo, "open", "--address", OTHER)
+    _ok(demo, action)
+    assert _reached(demo, OTHER) == CONTROL_PLANES
+
+    _ok(demo, "open", "--address", f"{OTHER}/32", "--hours", "1e-9")
+    assert f"Removing the expired access of {OTHER}" in _ok(demo, action)
+    assert OTHER not in json.dumps(_everything(demo))
+
+
+def test_a_fifth_address_is_told_how_to_make_room(demo: SurveyedCluster, failure: Failure) -> None:
+    for number in range(4):
+        _ok(demo, "open", "--address", f"192.0.2.{number}")
+    before = _everything(demo)
+    advice = failure("open")
+    assert "already has 5 firewalls" in advice
+    assert _everything(demo) == before
+
+    _follow(demo, advice)
+    _ok(demo, "open")
+    assert _reached(demo) == CONTROL_PLANES
+
+
+def test_a_server_without_a_firewall_is_not_cut_off(
+    demo: SurveyedCluster, failure: Failure
+) -> None:
+    _control_plane(demo, "demo", STACK)
+    before = _everything(demo)
+
+    assert "no firewall protects demo-cp-9" in failure("open")
+    assert _everything(demo) == before
+
+
+def test_a_firewall_of_the_same_name_is_not_taken(demo: SurveyedCluster, failure: Failure) -> None:
+    demo.cloud.firewalls.create(f"{STACK}-access-{RUNNER}")
+    before = _everything(demo)
+
+    assert "rename it" in failure("open")
+    _ok(demo, "close")
+    assert _everything(demo) == before
+
+
+@pytest.mark.parametrize("after", [0, 2, 5], ids=["create", "apply", "remove"])
+def test_lost_responses_do_no_harm(demo: SurveyedCluster, after: int) -> None:
+    before = _everything(demo)
+    demo.fault(kind="lost_response", method="POST", after=after)
+    _ok(demo, "open")
+    assert _reached(demo) == CONTROL_PLANES
+    _ok(demo, "close")
+    assert _everything(demo) == before
+
+
+@pytest.mark.parametrize(("then", "firewalls"), [("open", 2), ("close", 1)])
+def test_an_undeletable_firewall_allows_nothing(
+    demo: SurveyedCluster,
+    failure: Failure,
+    monkeypatch: pytest.MonkeyPatch,
+    then: str,
+    firewalls: int,
+) -> None:
+    _ok(demo, "open")
+    demo.fault(kind="error", path="remove_from", status=404, code="firewall_resource_not_found")
+    monkeypatch.setattr(temporary_access, "CHANGE_TIMEOUT", 0)
+    assert "no longer allows" in failure("close")
+    assert _reached(demo) == set()
+
+    _ok(demo, then)
+    assert len(demo.cloud.firewalls.get_all()) == firewalls
+    assert bool(_reached(demo)) == (then == "open")
+
+
+def test_close_waits_until_hetzner_has_released_the_firewall(demo: SurveyedCluster) -> None:
+    _ok(demo, "open")
+    demo.fault(kind="error", method="DELETE", status=422, code="resource_in_use")
+    _ok(demo, "close")
+
+    assert len(demo.cloud.firewalls.get_all()) == 1
+
+
+def test_a_close_that_hetzner_rejects_fails(demo: SurveyedCluster, failure: Failure) -> None:
+    _ok(demo, "open")
+    demo.fault(kind="error", method="POST", status=403, code="token_readonly")
+
+    assert "may still be open" in failure("close")
+
+
+def test_a_failed_lookup_names_the_command_without_one(
+    demo: SurveyedCluster, failure: Failure, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    _ok(demo, "open")
+    monkeypatch.setattr(admin_address, "_fetch", lambda _url: "<html>")
+    assert "pass it with --address" in failure("open")
+
+    _follow(demo, failure("close"))
+    assert _reached(demo) == set()
+
+
+def test_a_project_without_the_cluster_is_an_error(demo: SurveyedCluster, failure: Failure) -> None:
+    for server in demo.cloud.servers.get_all():
+        server.delete().wait_until_finished()
+
+    for action in ("open", "close"):
+        assert "has none of the cluster's objects" in failure(action)
+    assert len(demo.cloud.firewalls.get_all()) == 1
+
+
+def test_the_access_goes_with_the_stacks_last_cluster(demo: SurveyedCluster) -> None:
+    _ok(demo, "open")
+    second = _control_plane(demo, "second", STACK)
+    TemporaryFirewalls(demo.cloud, STACK, ["demo"]).remove_unneeded()
+    assert second.name in _reached(demo)
+
+    second.delete().wait_until_finished()
+    TemporaryFirewalls(demo.cloud, STACK, ["demo"]).remove_unneeded()
+    assert len(demo.cloud.firewalls.get_all()) == 1
+
+
+def test_invalid_arguments_are_explained(failure: Failure) -> None:
+    assert "open or close" in failure()
+    for address in ("0.0.0.0/0", "2001:db8::1", "office", ""):
+        assert "is not one IPv4 address" in failure("open", "--address", address)
+    for hours in ("0", "nan", "169", "1h"):
+        assert "is not a number of hours" in failure("open", "--hours", hours)
