@@ -117,7 +117,7 @@ def _add_subnet(call: Call) -> Reply:
 
 def _delete_subnet(call: Call) -> Reply:
     network, body = _calm(call), call.body()
-    ip_range = body.text("ip_range", required=True)
+    ip_range = str(read_range(body, "ip_range", longest_prefix=32))
     body.check()
     subnet = next((s for s in network["subnets"] if s["ip_range"] == ip_range), None)
     if subnet is None:

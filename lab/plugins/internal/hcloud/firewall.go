@@ -2,7 +2,6 @@ package hcloud
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/hetznercloud/hcloud-go/v2/hcloud"
@@ -165,6 +164,7 @@ func firewallOutputs(firewall *hcloud.Firewall) resource.PropertyMap {
 
 func (c *cloud) updateFirewall(ctx context.Context, id string, op *provider.Operation) (resource.PropertyMap, error) {
 	firewall, err := c.findFirewall(ctx, id)
+	crashIfGone(err)
 	if err != nil {
 		return nil, err
 	}
@@ -244,9 +244,7 @@ func targetsWithout(all, others []hcloud.FirewallResource) []hcloud.FirewallReso
 
 func (c *cloud) deleteFirewall(ctx context.Context, id string, _ *provider.Operation) error {
 	firewall, err := c.findFirewall(ctx, id)
-	if errors.Is(err, provider.ErrGone) {
-		return errCrash
-	}
+	crashIfGone(err)
 	if err != nil {
 		return err
 	}

@@ -247,6 +247,10 @@ func reporting(res *provider.Resource, report func(error) error) *provider.Resou
 	if update != nil {
 		res.Update = func(ctx context.Context, id string, op *provider.Operation) (resource.PropertyMap, error) {
 			outputs, err := update(ctx, id, op)
+			if res.Framework && errors.Is(err, provider.ErrGone) {
+				// Only resources of the older framework get the advice to refresh.
+				err = hcloud.Error{Code: hcloud.ErrorCodeNotFound, Message: "resource not found"}
+			}
 			return outputs, through(err)
 		}
 	}

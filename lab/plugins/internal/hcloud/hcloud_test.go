@@ -65,6 +65,8 @@ func (a *api) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "POST /servers/1001/actions/change_protection", "POST /servers/1001/actions/disable_backup",
 		"POST /servers/1001/actions/detach_from_network":
 		fmt.Fprintf(w, `{"action":%s}`, done)
+	case "GET /networks/2":
+		fmt.Fprint(w, `{"network":{"id":2,"ip_range":"10.0.0.0/16","subnets":[]}}`)
 	case "GET /actions":
 		fmt.Fprintf(w, `{"actions":[%s]}`, done)
 	case "GET /servers/1001", "PUT /servers/1001":
@@ -222,6 +224,41 @@ func TestDeletingAGoneServerFailsAsWithTheOfficialProvider(t *testing.T) {
 	resp, err := s.Read(t.Context(), &pulumirpc.ReadRequest{Urn: serverURN, Id: "77", Properties: pack(t, wanted(nil))})
 	if err != nil || resp.GetId() != "" {
 		t.Errorf("%v, %v", resp, err)
+	}
+}
+
+func TestAGoneFirewallOrPlacementGroupCrashesThePlugin(t *testing.T) {
+	s, _ := start(t)
+	const prefix = "urn:pulumi:s::p::hcloud:index/"
+	olds, news := pack(t, map[string]any{"name": "a"}), pack(t, map[string]any{"name": "b"})
+	crashes := func(name string, call func()) {
+		defer func() {
+			if recover() == nil {
+				t.Errorf("%s did not crash", name)
+			}
+		}()
+		call()
+	}
+	for _, kind := range []string{"firewall:Firewall", "placementGroup:PlacementGroup"} {
+		crashes(kind, func() {
+			_, _ = s.Update(t.Context(), &pulumirpc.UpdateRequest{Urn: prefix + kind + "::a", Id: "7", Olds: olds, News: news})
+		})
+	}
+	crashes("the deletion", func() {
+		_, _ = s.Delete(t.Context(), &pulumirpc.DeleteRequest{Urn: prefix + "firewall:Firewall::a", Id: "7", Properties: olds})
+	})
+}
+
+func TestOnlyTheSecondRefreshDropsAGoneSubnet(t *testing.T) {
+	s, _ := start(t)
+	id := "2-10.0.1.0/24"
+	for _, want := range []string{"2-<nil>", ""} {
+		resp, err := s.Read(t.Context(), &pulumirpc.ReadRequest{
+			Urn: "urn:pulumi:s::p::hcloud:index/networkSubnet:NetworkSubnet::a", Id: id,
+		})
+		if id = resp.GetId(); err != nil || id != want {
+			t.Fatalf("%q, %v", id, err)
+		}
 	}
 }
 

@@ -41,6 +41,7 @@ func (c *cloud) placementGroup() *provider.Resource {
 		Read: c.readPlacementGroup,
 		Update: func(ctx context.Context, id string, op *provider.Operation) (resource.PropertyMap, error) {
 			group, err := c.findPlacementGroup(ctx, id)
+			crashIfGone(err)
 			if err != nil {
 				return nil, err
 			}

@@ -2,7 +2,6 @@ package hcloud
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"strings"
@@ -85,7 +84,9 @@ func (c *cloud) findSubnet(ctx context.Context, id string) (*hcloud.Network, hcl
 			return network, subnet, nil
 		}
 	}
-	return network, hcloud.NetworkSubnet{}, provider.ErrGone
+	// The official provider goes on with an empty subnet. A refresh records its range as "<nil>",
+	// and a deletion sends that range.
+	return network, hcloud.NetworkSubnet{}, nil
 }
 
 func (c *cloud) readSubnet(ctx context.Context, id string, state resource.PropertyMap) (string, resource.PropertyMap, error) {
@@ -118,9 +119,6 @@ func (c *cloud) deleteSubnet(ctx context.Context, id string, _ *provider.Operati
 	busy := coded(hcloud.ErrorCodeConflict, hcloud.ErrorCodeLocked)
 	err := retry(ctx, retries*10, func(err error) bool { return busy(err) || inUse(err) }, func() error {
 		network, subnet, err := c.findSubnet(ctx, id)
-		if errors.Is(err, provider.ErrGone) && network != nil {
-			return errCrash
-		}
 		if err != nil {
 			return err
 		}

@@ -12,9 +12,12 @@ import (
 	"oxide.lab/plugins/internal/provider"
 )
 
-// errCrash stands for the places where the official provider crashes: what is to be deleted is gone
-// already.
-var errCrash = errors.New("it is gone already, and there the official provider crashes; run pulumi refresh first")
+// crashIfGone ends the plugin where the official provider uses the nil that a lookup has returned.
+func crashIfGone(err error) {
+	if errors.Is(err, provider.ErrGone) {
+		panic("runtime error: invalid memory address or nil pointer dereference")
+	}
+}
 
 // number reads a resource id; an id that is no number names nothing that exists.
 func number(id string) (int64, error) {
