@@ -90,6 +90,13 @@ def update_warnings(kind: str, olds: Properties, news: Properties) -> Iterable[s
     return protections.update_warnings(kind, vars(olds), vars(news))
 
 
+def check_deletion(props: Properties) -> None:
+    """Raise if a destroy would fail halfway. The import is deferred like the handlers'."""
+    from .provider.teardown import unguarded_destroy
+
+    unguarded_destroy.check_deletion(props)
+
+
 def main(life_cycles: Callable[[], LifeCycles] = load_life_cycles) -> None:
     """Run the plugin's gRPC server until the Pulumi engine exits."""
     parser = argparse.ArgumentParser(prog="pulumi-resource-oxide")
@@ -105,7 +112,7 @@ def main(life_cycles: Callable[[], LifeCycles] = load_life_cycles) -> None:
 
 async def _serve(engine: str, life_cycles: Callable[[], LifeCycles]) -> None:
     server = grpc.aio.server(options=_GRPC_OPTIONS)
-    servicer = Servicer(life_cycles, Components(), engine, update_warnings)
+    servicer = Servicer(life_cycles, Components(), engine, update_warnings, check_deletion)
     provider_pb2_grpc.add_ResourceProviderServicer_to_server(servicer, server)
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()

@@ -51,13 +51,17 @@ def engine_command() -> list[str]:
 
 def destroys_all(command: Sequence[str]) -> bool:
     """Return whether a command line is a `pulumi destroy` of the whole stack."""
+    return is_destroy(command) and not any(word.startswith(_IN_PARTS) for word in command)
+
+
+def is_destroy(command: Sequence[str]) -> bool:
     words = list(command[1:])
     while words and words[0].startswith("-"):
         option = words.pop(0)
         is_alone = "=" in option or option in _SWITCHES
         if not is_alone and (option.startswith("--") or len(option) == 2):
             del words[:1]
-    return bool(words) and words[0] in _NAMES and not any(w.startswith(_IN_PARTS) for w in words)
+    return bool(words) and words[0] in _NAMES
 
 
 def _words(process: int) -> list[str]:

@@ -110,15 +110,17 @@ class Servicer(ProviderServicer):
         components: Provider,
         engine: str,
         update_warnings: Callable[[str, Properties, Properties], Iterable[str]] = lambda *_: (),
+        check_deletion: Callable[[Properties], None] = lambda _: None,
     ) -> None:
         """
         Set up the service. `life_cycles` returns the handlers, and may be slow on its first call.
         `engine` is the engine's host and port. `update_warnings` returns the warnings for a
-        resource's type, old inputs and new inputs.
+        resource's type, old inputs and new inputs. `check_deletion` raises to stop a deletion.
         """
         super().__init__(components, [engine], engine)
         self._life_cycles = life_cycles
         self._update_warnings = update_warnings
+        self._check_deletion = check_deletion
         self._version = installed_version(components.version or "")
         self._run = Run()
         self._worded = partial(worded, form="stack")
@@ -212,7 +214,9 @@ class Servicer(ProviderServicer):
     def Delete(self, life_cycle: LifeCycle[P], request: Any) -> Any:
         # Let the recorded inputs override the outputs. Every run saves the inputs, so only the
         # inputs contain renewed credentials.
-        life_cycle.delete(self._loaded(life_cycle, request, request.properties, request.old_inputs))
+        props = self._loaded(life_cycle, request, request.properties, request.old_inputs)
+        self._check_deletion(props)
+        life_cycle.delete(props)
         return empty_pb2.Empty()
 
     @_in_thread

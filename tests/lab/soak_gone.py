@@ -8,6 +8,7 @@ from oxide_components.clients.kubernetes.objects import TAINTS
 from oxide_components.common.facts.naming import LABEL_KUBERNETES
 from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION
 
+from .manual_deletions import delete_firewall, refresh_as_advised
 from .released_state import released_stack, use_checkout
 from .stacks import Stack
 
@@ -55,10 +56,9 @@ def test_a_released_stack_is_told_which_refresh_lets_it_be_destroyed(
     stack = released_stack(lab, tmp_path, "0.3.0", "unaware")
     use_checkout(stack.project)
     _delete(stack, "unaware-cp-1")
+    delete_firewall(stack, "worker")
 
-    failed = stack.run("destroy", "--yes", "--skip-preview")
-    assert "`pulumi refresh --target '**hcloud:index/**'`" in failed.text
-    stack.ok("refresh", "--target", "**hcloud:index/**", "--yes")
+    refresh_as_advised(stack, "the server unaware-cp-1", "the firewall unaware-worker")
     stack.destroy()
     assert stack.cloud_objects() == {}
 

@@ -13,7 +13,9 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from lab import api
+from tests.support.hetzner_steps import finish
 
+from .manual_deletions import delete_firewall, refresh_as_advised, refused
 from .stacks import DESTROYED_WITHIN, TRACEBACK, Stack
 
 
@@ -43,6 +45,9 @@ def test_a_failed_first_up_leaves_nothing_after_a_destroy(
     assert run.code != 0
     assert "resource_unavailable" in run.text
 
+    # The state has no `DestroyGuard` yet.
+    delete_firewall(stack, "worker")
+    refresh_as_advised(stack, "the firewall nostock-worker")
     _assert_destroyed(stack)
 
 
@@ -64,6 +69,44 @@ def test_a_cluster_that_was_never_bootstrapped_is_destroyed(
     process.communicate(timeout=120)
     assert stack.own_helpers_left(within=10) == []
 
+    _assert_destroyed(stack)
+
+
+def test_a_destroy_finishes_after_each_kind_of_object_was_deleted_by_hand(
+    new_cluster: Callable[[str, int], Stack],
+) -> None:
+    stack = new_cluster("holes", 1)
+    stack.unset("talos.image")
+    stack.set_all({"api.loadBalancer": "private", "network.rdns": "{name}.example.com"})
+    stack.up()
+    cloud = stack.cloud
+    network = cloud.networks.get_by_name("holes")
+    balancer = cloud.load_balancers.get_by_name("holes-api")
+    control_plane = cloud.servers.get_by_name("holes-cp-1")
+
+    delete_firewall(stack, "worker")
+    stack.set("adminCidrs[1]", "127.0.0.7")
+    assert "`pulumi up --refresh`" in refused(stack, "up")
+
+    # The hcloud provider fails on these, so the destroy stops.
+    finish(balancer.detach_from_network(network), control_plane.power_off())
+    ipv6 = control_plane.public_net.primary_ipv6
+    finish(ipv6.unassign())
+    ipv6.delete()
+    resources = stack.resources()
+    refused(stack, "destroy")
+    assert stack.resources() == resources
+    refresh_as_advised(stack, "firewall holes-worker", "of holes-api", "::1 of holes-cp-1")
+
+    # These need no refresh.
+    finish(cloud.servers.get_by_name("holes-worker-1").delete(), balancer.delete().action)
+    cloud.placement_groups.get_by_name("holes-worker-1").delete()
+    ipv4 = control_plane.public_net.primary_ipv4
+    finish(ipv4.unassign(), network.delete_subnet(network.subnets[-1]))
+    (key,) = cloud.ssh_keys.get_all(label_selector="cluster=holes")
+    (snapshot,) = cloud.images.get_all(label_selector="cluster=holes")
+    for hetzner_object in (ipv4, key, snapshot, network):
+        hetzner_object.delete()
     _assert_destroyed(stack)
 
 

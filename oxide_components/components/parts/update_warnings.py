@@ -1,6 +1,6 @@
 """
 Warns before an update of another provider's resource turns off a protection, or removes something
-that a user added at Hetzner.
+that a user added at Hetzner. Rejects the update of an object that a user has deleted.
 
 Only a hook gets a resource's old inputs. It runs only for an update, so a preview without changes
 sends no request.
@@ -13,13 +13,14 @@ from typing import Any, Final
 import pulumi
 
 from oxide_components.clients.hetzner.api import KINDS, SERVER
-from oxide_components.common.facts.naming import LABEL_CLUSTER
+from oxide_components.common.facts.naming import LABEL_CLUSTER, LABEL_UID
 from oxide_components.components.servers.moved import existing
 from oxide_components.engine.program_data import program_data
 from oxide_components.engine.properties import is_fully_known
 from oxide_components.engine.wording import worded
 from oxide_components.errors import Form
 from oxide_components.provider.hetzner.manual_changes import Addition, is_generated, overwritten
+from oxide_components.provider.hetzner.ownership import belongs
 from oxide_components.provider.identity import protections
 from oxide_components.settings.policy import only_warns
 
@@ -82,6 +83,8 @@ async def _warn(parent: pulumi.Resource, form: Form, update: pulumi.ResourceHook
     if things is None:
         reason = "Hetzner does not answer"
         pulumi.log.warn(f"could not check {subject} for manual changes: {reason}", parent)
+    elif all(str(thing.id) != update.id for thing in things):
+        await _refuse_missing(parent, subject, olds["labels"])
     for thing in (one for one in things or () if str(one.id) == update.id):
         unrecorded = list(overwritten(thing, olds, news, declared=olds))
         for one in unrecorded:
@@ -90,6 +93,21 @@ async def _warn(parent: pulumi.Resource, form: Form, update: pulumi.ResourceHook
         for one in () if secrets else _recorded_losses(thing, olds, news, unrecorded):
             text = f"this update removes {one.description} from {subject}"
             pulumi.log.info(word(f"{text}; to keep it, {one.fix}"), parent)
+
+
+async def _refuse_missing(parent: pulumi.Resource, subject: str, labels: Mapping[str, str]) -> None:
+    """
+    Stop an update on which the hcloud provider would fail or crash.
+
+    If the project has no object of the cluster, the token may be wrong, and a refresh would harm.
+    """
+    for kind in KINDS.values():
+        for thing in await existing(parent, kind) or ():
+            if belongs(thing.labels, labels[LABEL_CLUSTER], labels.get(LABEL_UID)):
+                raise pulumi.RunError(
+                    f"Hetzner no longer has {subject}. Run `pulumi up --refresh`, which creates it "
+                    "again"
+                )
 
 
 @only_warns

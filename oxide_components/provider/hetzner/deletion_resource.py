@@ -33,6 +33,7 @@ from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, listed
 
 from .ownership import belongs, is_unlabelled
+from .prerequisites import Prerequisites
 from .project import REMOVAL_TIMEOUT, Project, wait_for_deletion
 
 SUFFIX = "-deletion"
@@ -86,11 +87,16 @@ class DeletionProps(Properties):
 class DeletionLifeCycle(LifeCycle[DeletionProps]):
     """Deletes the server or placement group when the `Deletion` resource is deleted."""
 
+    def __init__(self) -> None:
+        self._prerequisites = Prerequisites()
+
     def check(self, olds: DeletionProps | None, news: DeletionProps) -> Iterable[str]:
         if is_known(news.cluster_name) and is_known(news.name):
             news.run.cluster(news.cluster_name).declared.add((news.kind, news.name))
             if is_known(news.uses_group):
                 _note_group(news)
+        if olds is None and news.kind == "server":
+            self._warn_of_missing_prerequisites(news)
         if olds and olds.kind == "server" and _is_replaced_without_refresh(olds):
             with suppress(OxideError):
                 if not _candidates(Project.of(olds.run, olds.cluster_name, LOOKUP_TIMEOUT), olds):
@@ -102,6 +108,19 @@ class DeletionLifeCycle(LifeCycle[DeletionProps]):
                     )
         refusal = olds and olds.kind == "server" and _takeover_refusal(olds, news)
         return [refusal] if refusal else []
+
+    def _warn_of_missing_prerequisites(self, server: DeletionProps) -> None:
+        if not is_known(server.uses_subnet):
+            return
+        missing = self._prerequisites.newly_missing(
+            server.run.account, server.uses_subnet, _used_objects(server)
+        )
+        if missing:
+            log_warning(
+                server.urn,
+                f"Hetzner no longer has {listed(missing)}, which new servers need. Run "
+                "`pulumi up --refresh` in the cluster's stack",
+            )
 
     def read(self, props: DeletionProps) -> DeletionProps:
         """Record whether the whole cluster is gone, which `delete` never assumes by itself."""
@@ -214,6 +233,16 @@ def _takeover_refusal(olds: DeletionProps, news: DeletionProps) -> str | None:
             "`name` to the old pool name"
         )
     return None
+
+
+def _used_objects(server: DeletionProps) -> list[tuple[Kind, int]]:
+    """Return a server's firewalls and placement group, unless they are yet to be created."""
+    ids: list[tuple[Kind, Any]] = []
+    if is_known(server.uses_group):
+        ids += [("placement group", id_) for id_ in (server.uses_group or {}).values()]
+    if is_known(server.uses_others) and server.uses_others and is_known(server.uses_others[0]):
+        ids += [("firewall", id_) for id_ in server.uses_others[0]]
+    return [(kind, int(id_)) for kind, id_ in ids if id_ and is_known(id_)]
 
 
 def _note_group(server: DeletionProps) -> None:

@@ -351,17 +351,17 @@ class CloudCleanupLifeCycle(LifeCycle[CloudCleanupProps]):
             leftovers = Leftovers(project, props)
         except HetznerError as error:
             raise OxideError(
-                f"the cluster's objects at Hetzner cannot be listed: {error}; run `pulumi "
-                "destroy` again"
+                f"the cluster's objects at Hetzner cannot be listed: {error}; run the same "
+                "command again"
             ) from None
         if foreign:
             # Fail, so that this resource stays in the state. The remaining servers may still use
             # the load balancers and volumes, and without this resource no later run could delete
             # those.
             reasons = "; ".join(props.in_the_way(foreign))
-            raise OxideError(f"{reasons}. Then run `pulumi destroy` again")
+            raise OxideError(f"{reasons}. Then run the same command again")
         if failures := leftovers.clear():
-            raise OxideError("; ".join(failures) + "; then run `pulumi destroy` again")
+            raise OxideError("; ".join(failures) + "; then run the same command again")
 
 
 class CloudCleanup(Resource[CloudCleanupProps], life_cycle=CloudCleanupLifeCycle):

@@ -30,6 +30,7 @@ from oxide_components.provider.hetzner.ownership import belongs
 from oxide_components.provider.hetzner.project import Project
 
 from .cloud_cleanup import ClusterNetwork, is_update
+from .missing_objects import missing_objects
 from .stack_objects import StackObjects, read_stack_objects
 
 _LABELLED: Final[tuple[Kind, ...]] = ("load balancer", "primary IP", "firewall", "placement group")
@@ -80,13 +81,15 @@ class DestroyGuardProps(ClusterNetwork, HistoryProps):
         )
 
 
-def obstacles(project: Project, props: DestroyGuardProps) -> list[str]:
+def obstacles(
+    project: Project, props: DestroyGuardProps, *, is_forecast: bool = False
+) -> list[str]:
     """Return error messages for the Hetzner objects that make a destroy impossible or unsafe."""
     if not _obstacles(project, props, StackObjects()):
         return []
     # List the objects again after reading the state: the destroy deletes the program's other
     # servers in the meantime, and removes them from the state.
-    return _obstacles(project, props, read_stack_objects(props.urn))
+    return _obstacles(project, props, read_stack_objects(props.urn, is_forecast=is_forecast))
 
 
 def _obstacles(project: Project, props: DestroyGuardProps, stack: StackObjects) -> list[str]:
@@ -132,6 +135,8 @@ def _obstacles(project: Project, props: DestroyGuardProps, stack: StackObjects) 
     found = props.in_the_way([thing for thing in foreign if not stack.will_leave(*thing)])
     # Include servers in no network: they are being created, or their creation failed.
     nodes += [one for one in servers if not one.private_net and props.is_own(one, is_marked=True)]
+    if network is None:
+        found += _stranded_servers(nodes)
     things: list[HetznerObject] = [("server", one) for one in nodes]
     if network_goes:
         things.append(("network", network))
@@ -152,6 +157,21 @@ def _obstacles(project: Project, props: DestroyGuardProps, stack: StackObjects) 
     going = {one.id for one in (*inside, *nodes)}
     staying = [one for one in servers if not (one.id in going or stack.will_leave("server", one))]
     return found + used_by_others(things, staying)
+
+
+def _stranded_servers(nodes: Sequence[BoundServer]) -> list[str]:
+    """Return an error message for autoscaled servers, which a destroy finds by their network."""
+    names = [
+        node.name
+        for node in nodes
+        if naming.NODE_GROUP_LABEL in node.labels and node.status == BoundServer.STATUS_RUNNING
+    ]
+    if not names:
+        return []
+    return [
+        "Hetzner no longer has the cluster's network, so the autoscaled servers would be kept and "
+        f"billed. Delete them (`hcloud server delete {' '.join(names)}`)"
+    ]
 
 
 def _is_unseen(project: Project, props: DestroyGuardProps) -> bool:
@@ -188,7 +208,7 @@ class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
         # A refresh must succeed even if the cluster is down.
         with suppress(OxideError):
             project = Project.for_preview(props.run, props.cluster_name)
-            found = obstacles(project, props)
+            found = obstacles(project, props, is_forecast=True)
             for line in () if is_update() else found:
                 log_info(props.urn, f"a destroy would be refused: {line}")
             return replace(props, is_gone=_is_unseen(project, props) or None)
@@ -198,26 +218,26 @@ class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
         """Raise if anything would block the destroy, or if Hetzner is unreachable."""
         project = Project.of(props.run, props.cluster_name)
         try:
-            found = obstacles(project, props)
+            found = obstacles(project, props) + missing_objects(project.client, props.urn)
             is_unseen = not props.is_gone and _is_unseen(project, props)
         except OxideError as error:
             raise OxideError(
                 f"Nothing was deleted, because a request failed: {error}. Check the connection and "
-                f"the token ({props.run.account.token_setting}), then run `pulumi destroy` again"
+                f"the token ({props.run.account.token_setting}), then run the same command again"
             ) from None
         if is_unseen:
             raise OxideError(
                 f"Hetzner lists no resources of the cluster {props.cluster_name}, so the token may "
                 "belong to a different project. Nothing was deleted. Check "
                 f"{props.run.account.token_setting}. If the whole cluster was deleted by hand, "
-                f"run `pulumi refresh --exclude '{naming.KUBERNETES_OBJECTS}'`, then `pulumi "
-                "destroy` again"
+                f"run `pulumi refresh --exclude '{naming.KUBERNETES_OBJECTS}'`, then the same "
+                "command again"
             )
         if found:
             # Put the reasons first, because terminals may cut off the end.
             end = (
                 "Nothing was deleted, because the destroy would have failed halfway. Fix the "
-                "problems above, then run `pulumi destroy` again"
+                "problems above, then run the same command again"
             )
             raise OxideError("\n  ".join([*found, end]))
 

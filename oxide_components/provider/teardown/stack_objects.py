@@ -1,4 +1,4 @@
-"""Finds the servers and load balancers that a program declares beside its cluster.
+"""Finds the resources that a run deletes, including those beside the cluster.
 
 A destroy runs no program, and Pulumi tells a provider nothing about other resources. The only
 source is the stack's state, which `pulumi stack export` prints even while the stack is locked.
@@ -7,28 +7,33 @@ source is the stack's state, which `pulumi stack export` prints even while the s
 import json
 import subprocess
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
 from oxide_components.clients.hetzner.api import LOAD_BALANCER, SERVER, Kind
+from oxide_components.engine.command_options import option_values
+from oxide_components.engine.deletion_scope import DeletionScope, StateResource, deletion_scope
 from oxide_components.engine.refused_destroy import engine_command
 from oxide_components.provider.hetzner.deletion_refusals import is_protected
 
 _TIMEOUT: Final = 60.0
 
+SERVER_NETWORK: Final = "hcloud:index/serverNetwork:ServerNetwork"
+LOAD_BALANCER_NETWORK: Final = "hcloud:index/loadBalancerNetwork:LoadBalancerNetwork"
+
 _ID_OUTPUTS: Final[dict[str, tuple[Kind, str]]] = {
     SERVER: ("server", "id"),
-    "hcloud:index/serverNetwork:ServerNetwork": ("server", "serverId"),
+    SERVER_NETWORK: ("server", "serverId"),
     LOAD_BALANCER: ("load balancer", "id"),
-    "hcloud:index/loadBalancerNetwork:LoadBalancerNetwork": ("load balancer", "loadBalancerId"),
+    LOAD_BALANCER_NETWORK: ("load balancer", "loadBalancerId"),
 }
 """The resource types whose deletion removes an object from a network, with the object's ID."""
 
 
 @dataclass(frozen=True)
 class StackObjects:
-    """The servers and load balancers that a destroy of the stack deletes or detaches."""
+    """The servers and load balancers that a run deletes or detaches."""
 
     ids: frozenset[tuple[Kind, str]] = frozenset()
 
@@ -39,43 +44,62 @@ class StackObjects:
         return (kind, str(hetzner_object.id)) in self.ids and not is_protected(hetzner_object)
 
 
-def read_stack_objects(urn: str | None) -> StackObjects:
-    """Read the state that contains the resource `urn`. If that fails, no object counts as own."""
-    resources = _exported_resources()
-    if urn not in {resource["urn"] for resource in resources}:
+@dataclass(frozen=True)
+class StackState:
+    """The stack's resources, and those that the running command deletes."""
+
+    resources: Sequence[StateResource] = ()
+    scope: DeletionScope = field(default_factory=DeletionScope)
+    deleting: frozenset[str] = frozenset()
+    """The URNs of the resources whose deletion has begun."""
+
+    def awaits_provider(self, resource: StateResource) -> bool:
+        """Return whether Pulumi has yet to ask the resource's provider to delete it."""
+        return (
+            self.scope.deletes(resource)
+            and resource.get("deletedWith") not in self.scope.urns
+            and resource["urn"] not in self.deleting
+        )
+
+
+def read_stack_objects(urn: str | None, *, is_forecast: bool = False) -> StackObjects:
+    """Return what the running command certainly removes. A forecast assumes a whole destroy."""
+    state = read_stack_state(urn)
+    if not (state.scope.is_certain or is_forecast):
         return StackObjects()
     ids = set()
-    for resource in resources:
-        is_kept = resource.get("external") or resource.get("retainOnDelete")
-        if resource["type"] in _ID_OUTPUTS and not is_kept:
+    for resource in state.resources:
+        if resource["type"] in _ID_OUTPUTS and state.scope.deletes(resource):
             kind, output = _ID_OUTPUTS[resource["type"]]
             outputs = {**resource.get("outputs", {}), "id": resource.get("id")}
             ids.add((kind, str(outputs.get(output))))
     return StackObjects(frozenset(ids))
 
 
-def _exported_resources() -> list[dict[str, Any]]:
+def read_stack_state(urn: str | None) -> StackState:
+    """Read the state that contains the resource `urn`. If that fails, the result is empty."""
     engine = engine_command()
+    deployment = _exported_deployment(engine)
+    resources = deployment.get("resources") or []
+    if urn not in {resource["urn"] for resource in resources}:
+        return StackState()
+    deleting = frozenset(
+        operation["resource"]["urn"]
+        for operation in deployment.get("pending_operations") or ()
+        if operation["type"] == "deleting"
+    )
+    return StackState(resources, deletion_scope(engine, resources), deleting)
+
+
+def _exported_deployment(engine: Sequence[str]) -> dict[str, Any]:
     if not engine or Path(engine[0]).name != "pulumi":
-        return []
-    # The state does not tell which resources such a run keeps.
-    if any(word.startswith(("-x", "--exclude")) for word in engine):
-        return []
-    command = [engine[0], "stack", "export", "--non-interactive", *_stack_option(engine)]
+        return {}
+    command = [engine[0], "stack", "export", "--non-interactive"]
+    command += [f"--stack={name}" for name in option_values(engine, "stack", "s")]
     try:
         export = subprocess.run(
             command, stdin=subprocess.DEVNULL, capture_output=True, check=True, timeout=_TIMEOUT
         )
-        return json.loads(export.stdout).get("deployment", {}).get("resources") or []
+        return json.loads(export.stdout).get("deployment") or {}
     except (OSError, ValueError, subprocess.SubprocessError):
-        return []
-
-
-def _stack_option(command: Sequence[str]) -> Sequence[str]:
-    """Return the words that select the stack. Without them, Pulumi uses the current stack."""
-    for position, word in enumerate(command):
-        if word in ("--stack", "-s"):
-            return command[position : position + 2]
-        if word.startswith(("--stack=", "-s")):
-            return [word]
-    return []
+        return {}

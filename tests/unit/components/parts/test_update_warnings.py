@@ -261,6 +261,19 @@ def test_labels_from_the_console_are_named_and_the_fix_keeps_them(preview: Previ
     assert preview.of_update(state, Program({**settings, "hetznerLabels": {"team": "web"}})) == []
 
 
+def test_the_update_of_a_deleted_object_names_the_refresh(preview: Preview) -> None:
+    preview.at_hetzner["network"] = [SimpleNamespace(id=1, labels={"cluster": "demo"})]
+
+    with pytest.raises(pulumi.RunError, match=r"the firewall demo-.*`pulumi up --refresh`"):
+        preview.of_change({}, {"adminCidrs": ["203.0.113.7"]})
+
+
+def test_a_token_of_another_project_gets_no_advice_to_refresh(preview: Preview) -> None:
+    preview.at_hetzner["firewall"] = [SimpleNamespace(id=2, labels={"cluster": "other"})]
+
+    assert preview.of_change({}, {"adminCidrs": ["203.0.113.7"]}) == []
+
+
 def test_a_failed_listing_is_not_taken_for_no_manual_changes(preview: Preview) -> None:
     preview.at_hetzner["firewall"] = None
 

@@ -236,3 +236,30 @@ def test_a_state_without_deletions_is_told_the_refresh_that_it_needs(
 
     _record(404, has_deletion=False)
     assert "`pulumi refresh --target '**hcloud:index/**'`" in warnings[0]
+
+
+def test_new_servers_are_warned_once_of_deleted_objects(cloud: Client, warnings: list[str]) -> None:
+    network = new_network(cloud, "10.0.1.0/24")
+    firewall = cloud.firewalls.create("demo-worker").firewall
+    group = cloud.placement_groups.create(NAME, "spread").placement_group
+    props = {
+        **PROPS,
+        "uses_subnet": f"{network.id}-10.0.1.0/24",
+        "uses_group": {NAME: str(group.id)},
+        "uses_others": [[firewall.id]],
+    }
+    ByText(DeletionLifeCycle()).check({}, props)
+    firewall.delete()
+    group.delete()
+    finish(network.delete_subnet(network.subnets[0]))
+    life_cycle = ByText(DeletionLifeCycle())
+    life_cycle.check(props, props)
+    life_cycle.check({}, {**props, "uses_subnet": "999-10.0.1.0/24"})
+    assert warnings == []
+
+    life_cycle.check({}, props)
+    life_cycle.check({}, {**props, "name": "demo-worker-2"})
+
+    (warning,) = warnings
+    assert f"10.0.1.0/24, the placement group {group.id}, the firewall {firewall.id}," in warning
+    assert "`pulumi up --refresh`" in warning

@@ -34,7 +34,7 @@ def thing(name: str, *, protected: bool = False, **fields: Any) -> Any:
     made = {"id": next(_ids), "name": name, "labels": {"cluster": "demo"}, "targets": [], **fields}
     if not fields.keys() & {"applied_to", "servers"}:
         made["protection"] = {"delete": protected}
-    return SimpleNamespace(**made)
+    return SimpleNamespace(**{"status": "starting", **made})
 
 
 def inside(address: str, network: int = 7) -> list[Any]:
@@ -69,7 +69,7 @@ def refusal(
 
     kinds = ("primary_ips", "firewalls", "placement_groups", "load_balancers", "volumes")
     lists = {kind: listed(others.get(kind, [])) for kind in kinds}
-    networks = SimpleNamespace(get_by_id=by_id)
+    networks = SimpleNamespace(get_by_id=by_id, get_all=lambda: [network] if network else [])
     hetzner = SimpleNamespace(servers=listed(list(servers)), networks=networks, **lists)
     monkeypatch.setattr(hetzner_api, "client", lambda *_: hetzner)
     try:
@@ -299,9 +299,9 @@ def state(monkeypatch, tmp_path):
     )
     pulumi.chmod(0o755)
 
-    def write(*resources, options=("--stack", "org/prod"), guard="urn"):
+    def write(*resources, options=("--stack", "org/prod"), guard="urn", verb="destroy"):
         monkeypatch.setattr(
-            stack_objects, "engine_command", lambda: [str(pulumi), "destroy", *options, "--yes"]
+            stack_objects, "engine_command", lambda: [str(pulumi), verb, *options, "--yes"]
         )
         entries = [{"urn": guard, "type": "oxide:index:DestroyGuard"}]
         entries += [{"urn": f"urn-{n}", **resource} for n, resource in enumerate(resources)]
@@ -312,6 +312,40 @@ def state(monkeypatch, tmp_path):
 
 def declared(one, **options):
     return {"type": "hcloud:index/server:Server", "id": str(one.id), **options}
+
+
+@pytest.mark.parametrize("command", ["up", "destroy --target urn --target-dependents"])
+def test_a_server_that_a_partial_run_keeps_is_an_obstacle(monkeypatch, state, command):
+    bastion = server("bastion")
+    verb, *options = command.split()
+    state(declared(bastion), verb=verb, options=("-sorg/prod", *options))
+
+    said = refusal(monkeypatch, server("demo-cp-1", **NODE), bastion)
+
+    assert "server bastion does not" in said
+    # That command would delete the whole stack.
+    assert "`pulumi destroy`" not in said
+
+
+def test_a_server_that_depends_on_the_target_is_no_obstacle(monkeypatch, state):
+    bastion = server("bastion")
+    state(declared(bastion, dependencies=["urn"]), options=("-sorg/prod", "--target=urn"))
+
+    assert refusal(monkeypatch, server("demo-cp-1", **NODE), bastion) == ""
+
+
+def test_a_refresh_forecasts_a_destroy_of_the_whole_stack(monkeypatch, state):
+    said: list[str] = []
+    monkeypatch.setattr(destroy_guard, "log_info", lambda _urn, text: said.append(text))
+    bastion = server("bastion")
+    state(declared(bastion), verb="refresh")
+    refusal(monkeypatch, server("demo-cp-1", **NODE), bastion, server("stranger"))
+    monkeypatch.setattr(hetzner_api, "lookup_client", hetzner_api.client)
+
+    ByText(DestroyGuardLifeCycle()).read("demo", PROPS)
+
+    (line,) = said
+    assert "server stranger" in line
 
 
 @pytest.mark.parametrize("option", ["--exclude=**bastion", "-x**bastion", "--exclude-protected"])

@@ -1,0 +1,60 @@
+"""Determines which resources of a stack's state a Pulumi command deletes."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from .command_options import has_switch, matches_urn, option_values
+from .refused_destroy import is_destroy
+
+StateResource = Mapping[str, Any]
+"""A resource in the output of `pulumi stack export`, which lists it after its dependencies."""
+
+
+@dataclass(frozen=True)
+class DeletionScope:
+    urns: frozenset[str] = frozenset()
+    is_certain: bool = False
+    """If false, the command may keep some of the resources."""
+
+    def deletes(self, resource: StateResource) -> bool:
+        """Return whether the cloud object is deleted too, and not only removed from the state."""
+        is_skipped = any(map(resource.get, ("external", "retainOnDelete", "pendingReplacement")))
+        return resource["urn"] in self.urns and not is_skipped
+
+
+def deletion_scope(command: Sequence[str], resources: Sequence[StateResource]) -> DeletionScope:
+    everything = frozenset(resource["urn"] for resource in resources)
+    if not is_destroy(command):
+        # Only the program knows what an update keeps.
+        return DeletionScope(everything)
+    if targets := option_values(command, "target", "t"):
+        return DeletionScope(_with_dependents(targets, resources), is_certain=True)
+    excludes = option_values(command, "exclude", "x")
+    keeps_protected = has_switch(command, "exclude-protected")
+    kept = set[str]()
+    for resource in reversed(resources):
+        urn = resource["urn"]
+        is_excluded = matches_urn(excludes, urn) or (keeps_protected and resource.get("protect"))
+        if is_excluded or urn in kept:
+            kept |= {urn, *_dependencies(resource)}
+    # With an excluded resource, Pulumi also keeps some children of the components that it needs.
+    return DeletionScope(everything - kept, is_certain=not (excludes or keeps_protected))
+
+
+def _with_dependents(targets: Sequence[str], resources: Sequence[StateResource]) -> frozenset[str]:
+    """Without `--target-dependents`, Pulumi deletes nothing unless all of these are targets."""
+    urns = set[str]()
+    for resource in resources:
+        if matches_urn(targets, resource["urn"]) or urns & _dependencies(resource):
+            urns.add(resource["urn"])
+    return frozenset(urns)
+
+
+def _dependencies(resource: StateResource) -> set[str]:
+    provider = resource.get("provider", "").rpartition("::")[0]
+    urns = [provider, resource.get("parent"), resource.get("deletedWith")]
+    urns += resource.get("dependencies") or ()
+    for of_property in (resource.get("propertyDependencies") or {}).values():
+        urns += of_property or ()
+    return set(filter(None, urns))

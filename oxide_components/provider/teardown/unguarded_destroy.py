@@ -1,0 +1,44 @@
+"""
+Checks for missing objects in a destroy that does not start with a `DestroyGuard`.
+
+The state has no guard after a failed first update or a partial destroy, and with standalone
+components. Such a destroy stops at the first of Oxide's resources instead.
+"""
+
+import threading
+from contextlib import suppress
+
+from oxide_components.clients.hetzner import api
+from oxide_components.engine.properties import Properties
+from oxide_components.engine.refused_destroy import engine_command, is_destroy
+from oxide_components.errors import OxideError
+
+from .destroy_guard import DestroyGuardProps
+from .missing_objects import missing_objects
+
+
+class UnguardedDestroy:
+    """Checks once, and gives all deletions of the run the same result."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._problems: list[str] | None = None
+
+    def check(self, props: Properties) -> None:
+        with self._lock:
+            if self._problems is None:
+                self._problems = _problems(props)
+        if self._problems:
+            raise OxideError(f"{self._problems[0]}, then run the same command again")
+
+
+def _problems(props: Properties) -> list[str]:
+    if is_destroy(engine_command()) and not isinstance(props, DestroyGuardProps):
+        # If Hetzner is unreachable, the deletions that need it report that.
+        with suppress(OxideError):
+            return missing_objects(api.client(props.run.account, api.LOOKUP_TIMEOUT), props.urn)
+    return []
+
+
+check_deletion = UnguardedDestroy().check
+"""The plugin calls this before each deletion. Its process serves one run."""

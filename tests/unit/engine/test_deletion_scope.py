@@ -1,0 +1,43 @@
+"""Which resources a Pulumi command deletes."""
+
+import pytest
+
+from oxide_components.engine.deletion_scope import deletion_scope
+
+STATE = [
+    {"urn": "provider"},
+    {"urn": "cluster"},
+    {"urn": "network", "parent": "cluster"},
+    {"urn": "subnet", "deletedWith": "network"},
+    {"urn": "database", "propertyDependencies": {"a": ["network"], "b": None}, "protect": True},
+    {"urn": "bastion", "provider": "provider::id"},
+    {"urn": "record", "dependencies": ["bastion"]},
+]
+EVERYTHING = "provider cluster network subnet database bastion record"
+
+
+@pytest.mark.parametrize(
+    ("command", "deleted", "is_certain"),
+    [
+        ("destroy", EVERYTHING, True),
+        ("-C up down -stest --target-dependents --ignore-protect", EVERYTHING, True),
+        ("destroy --exclude-protected=false", EVERYTHING, True),
+        ("destroy --target cluster", "cluster network subnet database", True),
+        ("destroy --target=prov* -tsubnet", "provider bastion record subnet", True),
+        ("destroy -yt record", "record", True),
+        ("destroy -x record", "cluster network subnet database", False),
+        ("destroy --exclude-protected", "provider subnet bastion record", False),
+        ("up -m destroy", EVERYTHING, False),
+    ],
+)
+def test_the_options_limit_the_scope(command: str, deleted: str, *, is_certain: bool) -> None:
+    scope = deletion_scope(["pulumi", *command.split()], STATE)
+
+    assert (scope.urns, scope.is_certain) == (set(deleted.split()), is_certain)
+
+
+def test_a_variable_applies_unless_its_option_is_given(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PULUMI_OPTION_TARGET", "subnet,record")
+
+    assert deletion_scope(["pulumi", "destroy"], STATE).urns == {"subnet", "record"}
+    assert deletion_scope(["pulumi", "destroy", "-t", "database"], STATE).urns == {"database"}
