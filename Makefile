@@ -74,6 +74,7 @@ test-rest: install-emulated collect-soak ## Run the part of test-all that test o
 
 test-releases: install-emulated ## Create a cluster with each released wheel, and update it with the current code
 	@OXIDE_SOAK=1 $(PYTEST) --dist load tests/lab/test_released_clusters.py
+	@$(PYTEST) -n 0 tests/lab/soak_parts.py
 
 test-real: ## Run the tests with real Talos nodes (needs root and Linux 6.15 or newer)
 	@$(PYTHON3) -m lab install real-nodes

@@ -1,10 +1,11 @@
 """
 `recover` after the engine was killed at chosen points. The tests build on each other.
 
-It is killed while it creates subresources such as routes and load balancer targets, while the
-cluster scales up and down, and while a server is replaced.
+It is killed while it creates subresources such as routes and load balancer targets, and while a
+server is replaced.
 
-`make soak` kills it at every kind of subresource, and at random points in soak_killed_engine.py.
+`make soak` kills it at every kind of subresource, while the cluster scales up and down, and at
+random points in soak_killed_engine.py.
 """
 
 import sys
