@@ -34,7 +34,7 @@ async def previous_history(resource: pulumi.Resource) -> list[str]:
     """Wait for a resource, and return its history. Empty if it is new, or `--target` skips it."""
     arguments = {"urn": await resource.urn.future()}
     options = pulumi.InvokeOptions(parent=resource)
+    answer = None
     with never_failing():
         answer = await pulumi.runtime.invoke_async(PREVIOUS_HISTORY, arguments, options)
-        return str((answer or {}).get("history", "")).split()
-    return []
+    return str((answer or {}).get("history", "")).split()

@@ -17,7 +17,7 @@ from oxide_components.commands.state.accounts import (
 from oxide_components.commands.state.stack import (
     PulumiCli,
     PulumiError,
-    exported,
+    initial_state,
     of_type,
     resources_of,
     unwrapped,
@@ -44,7 +44,7 @@ class StackProject:
 
 
 def projects_of(pulumi: PulumiCli) -> list[StackProject]:
-    deployment = exported(pulumi, "--show-secrets")
+    deployment = initial_state(pulumi)
     accounts = Accounts(pulumi, deployment, _default_account(pulumi, deployment))
     stack = _stack_label(pulumi, deployment)
     sources = of_type(resources_of(deployment), "ClusterIdentity", "Roster")

@@ -77,7 +77,10 @@ def log_warnings(cluster: Assembly, last: pulumi.Resource) -> None:
         for text in (*(problem.text() for problem in versions), *protections.reminders(lost)):
             log(worded(text, await parent.urn.future(), form=config.form))
 
-    cluster.config.once_validated(lambda config: pulumi.Output.from_input(run(config)))
+    def start(config: ClusterConfig) -> object:
+        return pulumi.Output.from_input(run(config))
+
+    cluster.config.once_validated(start)
 
 
 def _untested_versions(cluster: Assembly) -> pulumi.Output[frozenset[Problem]]:

@@ -88,10 +88,12 @@ class Access:
                 )
 
     def _try_deletion(self) -> bool:
-        is_deleted = False
-        with _ignoring("resource_in_use"):
-            is_deleted = self.firewall.delete()
-        return is_deleted
+        try:
+            return bool(self.firewall.delete())
+        except APIException as error:
+            if error.code != "resource_in_use":
+                raise
+            return False
 
 
 @dataclass(frozen=True)

@@ -32,7 +32,7 @@ def load_balancer_problems(settings: Settings) -> Iterator[Problem]:
         fix = "set api.allowPublic to true, or use private"
         yield Problem("api.loadBalancer", PUBLIC, reason, fix, ("api.loadBalancer", "private"))
     elif settings.api.load_balancer == PUBLIC:
-        reason = "keeps the Kubernetes API open to everybody"
+        reason = "keeps the Kubernetes API open to the internet"
         yield Problem(
             "api.loadBalancer", PUBLIC, reason, "to close it, use private", level=ATTENTION
         )

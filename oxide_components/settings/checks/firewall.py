@@ -100,14 +100,18 @@ def admin_cidr_problems(
         )
         yield Problem("adminCidrs", listed, reason, "add your public IPv4 address")
     elif is_public(texts):
-        reason = "keeps the Talos and Kubernetes APIs open to everybody"
+        reason = "keeps the Talos and Kubernetes APIs open to the internet"
         fix = "to close them, list your own CIDRs"
         yield Problem("adminCidrs", listed, reason, fix, level=ATTENTION)
     elif is_wide(texts) and not allow_public:
         reason = "opens the Talos and Kubernetes APIs to a large part of the internet"
         fix = "list your own CIDRs, or set api.allowPublic to true"
         yield Problem("adminCidrs", listed, reason, fix, level=ATTENTION)
-    for network in map(ip_network, texts):
+    yield from _private_cidr_warnings(texts)
+
+
+def _private_cidr_warnings(cidrs: Sequence[str]) -> Iterator[Problem]:
+    for network in map(ip_network, cidrs):
         if isinstance(network, IPv4Network) and any(map(network.subnet_of, _PRIVATE)):
             reason = "is a private CIDR, which never matches traffic from the internet"
             fix = "use the public IP address of your network"

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator
 from datetime import date
+from functools import partial
 from typing import Any
 
-import pulumi
 import pytest
 import yaml
 from hcloud.images import Image
@@ -15,6 +15,7 @@ from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
 from oxide_components import testing
 from oxide_components.clients.hetzner.api import SERVER
+from oxide_components.engine.history import PREVIOUS_HISTORY
 from oxide_components.programs.program import cluster_of_stack
 from oxide_components.settings.catalogue import Hetzner
 from tests.support import ROOT
@@ -22,19 +23,6 @@ from tests.support.hetzner_steps import client
 from tests.support.surveyed_cluster import set_date
 
 STACKS = {file.stem: file for file in sorted((ROOT / "tests" / "corpus").glob("*.yaml"))}
-
-FALSE_ALARMS = {
-    "own-dns",
-    "longhorn",
-    "tuned-nodes",
-    "flux-controllers",
-    "single-node",
-    "storage-classes",
-    "storage-classes-from-git",
-    "own-namespaces",
-    "manifest-controllers",
-    "restricted-egress",
-}
 
 
 class Stack:
@@ -44,12 +32,17 @@ class Stack:
         text = STACKS[name].read_text().replace("\n  prod:", "\n  project:")
         self._config: dict[str, Any] = yaml.safe_load(text)["config"]
         self._cloud = client(root)
+        self._history = ""
 
     def preview(self) -> testing.Recorder:
-        return testing.run(lambda: cluster_of_stack("cluster"), stack="prod", config=self._config)
+        mocks = testing.Mocks({PREVIOUS_HISTORY: {"history": self._history}})
+        program = partial(cluster_of_stack, "cluster")
+        return testing.run(program, stack="prod", config=self._config, mocks=mocks)
 
     def up(self) -> None:
-        for server in self.preview().of_type(SERVER):
+        declared = self.preview()
+        self._history = declared.named("cluster-destroy-guard").inputs["history"]
+        for server in declared.of_type(SERVER):
             self._cloud.servers.create(
                 server.inputs["name"],
                 ServerType(name=server.inputs["serverType"]),
@@ -69,13 +62,7 @@ def root(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
 
 
 @pytest.mark.parametrize("name", STACKS)
-def test_a_correct_stack_is_accepted_and_then_silent(
-    name: str, root: str, request: pytest.FixtureRequest
-) -> None:
-    if name in FALSE_ALARMS:
-        request.applymarker(
-            pytest.mark.xfail(strict=True, raises=(AssertionError, pulumi.RunError))
-        )
+def test_a_correct_stack_is_accepted_and_then_silent(name: str, root: str) -> None:
     stack = Stack(name, root)
 
     stack.up()
