@@ -24,7 +24,7 @@ from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import Properties, Secret, is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, redacted, without_credentials
-from oxide_components.settings.checks.addons import MAX_MANIFEST_SIZE, oversized_manifest
+from oxide_components.settings.checks.manifest_size import MAX_MANIFEST_SIZE, oversized_manifest
 
 from .definitions import DEFINITIONS, missing_reason
 

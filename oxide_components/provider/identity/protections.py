@@ -10,7 +10,7 @@ import json
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import ip_network
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from oxide_components.clients.hetzner.api import FIREWALL
 from oxide_components.common.facts.naming import CONTROL_PLANE_POOL
@@ -24,7 +24,9 @@ from oxide_components.provider.machine_config.documents import ETCD_BACKUP_ROLE
 from oxide_components.settings.chart_lists import is_encrypted, mappings_in
 from oxide_components.settings.policy import never_failing
 from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES
-from oxide_components.settings.schema.settings import Settings
+
+if TYPE_CHECKING:
+    from oxide_components.settings.schema.settings import Settings
 
 Comparison = Callable[[Any, Any], str | None]
 """Takes an input's old and new value. Returns the value to show if the protection is lost."""
@@ -40,7 +42,7 @@ class Protection:
     fix: str = "set it to true"
     shows_input: bool = False
     """Whether `compare` returns a part of the input, which may be a secret."""
-    is_on: Callable[[Settings], object] = lambda _: False
+    is_on: Callable[["Settings"], object] = lambda _: False
     """For `reminders`. Set it if an update records the source before it changes the cluster."""
 
 
@@ -298,7 +300,7 @@ def update_warnings(
                 yield _warning(protection, SECRET_TEXT if is_hidden else shown)
 
 
-def enabled(settings: Settings) -> list[str]:
+def enabled(settings: "Settings") -> list[str]:
     """Return the settings of the enabled protections that `reminders` covers."""
     return [entry.setting for entry in (*PROTECTIONS, _FIRST_WORKER) if entry.is_on(settings)]
 

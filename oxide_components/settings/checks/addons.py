@@ -18,11 +18,11 @@ from oxide_components.settings.schema.settings import Addons, Settings
 from .helm_lists import storage_class_list_problems, toleration_warnings
 from .helm_values import contradictions, user_weaknesses
 from .machine_config_patches import documents
+from .manifest_size import MAX_MANIFEST_SIZE, oversized_manifest
 
 POD_ROUTES: Final = "HCLOUD_NETWORK_ROUTES_ENABLED"
 """The cloud controller's environment variable that enables a pod route for each node."""
 
-MAX_MANIFEST_SIZE: Final = 4 * 2**20
 
 _REPOSITORY: Final = re.compile(r"https?://[^\s/]\S*")
 _PINNED_URL: Final = re.compile(r"https?://[^\s/#][^\s#]*#sha256=[0-9a-f]{64}")
@@ -103,12 +103,6 @@ def _manifest_problems(source: str) -> Iterator[Problem]:
         yield Problem(key, show(source), "is not a file", fix)
     elif source and os.path.getsize(source) > MAX_MANIFEST_SIZE:
         yield oversized_manifest(show(source))
-
-
-def oversized_manifest(shown_source: str) -> Problem:
-    reason = f"is larger than {MAX_MANIFEST_SIZE // 2**20} MiB"
-    fix = "use a file that has only the Gateway API CRDs"
-    return Problem("cilium.gatewayApiManifest", shown_source, reason, fix, level=ONLY_NEW)
 
 
 def storage_class_problems(settings: Settings) -> Iterator[Problem]:

@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from oxide_components.common.facts.kubernetes_labels import CONTROL_PLANE
 from oxide_components.common.formats.paths import find, value_at
@@ -25,7 +25,9 @@ from oxide_components.settings.schema.charts import (
     CloudController,
     CsiAddon,
 )
-from oxide_components.settings.schema.settings import Settings
+
+if TYPE_CHECKING:
+    from oxide_components.settings.schema.settings import Settings
 
 _CAPABILITIES: Final = ("ciliumAgent", "cleanCiliumState")
 
@@ -73,7 +75,7 @@ def _missing_classes(driver: CsiAddon, classes: Sequence[Mapping[str, Any]]) -> 
 
 @only_warns
 def toleration_warnings(
-    addon: Chart, settings: Settings, *, are_control_planes_tainted: bool
+    addon: Chart, settings: "Settings", *, are_control_planes_tainted: bool
 ) -> Iterator[Problem]:
     """Warn if the user's tolerations miss a taint that the nodes of this cluster have."""
 

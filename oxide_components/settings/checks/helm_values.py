@@ -17,8 +17,8 @@ from oxide_components.common.facts.ports import KUBEPRISM_HOST
 from oxide_components.common.formats.paths import as_text, find, value_at
 from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem, show
 from oxide_components.settings.cilium_values import cilium_values, merge
-from oxide_components.settings.permanent import PERMANENT_PATHS
 from oxide_components.settings.schema.charts import CiliumModes
+from oxide_components.settings.schema.declaration import PERMANENT, settings_of
 from oxide_components.settings.schema.invalid_values import known
 
 from .cilium_conflicts import agent_options, doubtful_values, encryption_gaps, startup_conflicts
@@ -269,10 +269,11 @@ def _locked(modes: CiliumModes) -> Iterator[tuple[str, _Harm]]:
         same = (value, "127.0.0.1") if value == KUBEPRISM_HOST else (value,)
         differs = _is(True) if value is False else _is_not(*same)
         yield path, _Harm(differs, reason.format(value))
+    permanent = {setting.key for setting in settings_of(CiliumModes) if PERMANENT in setting.notes}
     for key, paths in _DECIDED.items():
         reason = f"contradicts cilium.{key}, which also configures the feature's prerequisites"
         fix = f"remove it and set cilium.{key}"
-        if f"cilium.{key}" in PERMANENT_PATHS:
+        if key in permanent:
             fix = f"remove it; a new cluster can set cilium.{key}"
         yield from ((path, _Harm(_is_not(value_at(own, path)), reason, fix)) for path in paths)
 
