@@ -96,9 +96,11 @@ def _own_values(settings: Settings) -> dict[str, Any]:
         str(settings.network.control_plane_subnet),
         str(settings.network.worker_subnet),
     )
+    # A node has one address in the network, so the network's CIDR selects the same one.
+    network = str(settings.network.cidr)
     return {
-        "machine.kubelet.nodeIP": {"validSubnets": [control, worker]},
-        "cluster.etcd.advertisedSubnets": [control],
+        "machine.kubelet.nodeIP": {"validSubnets": [control, worker, network]},
+        "cluster.etcd.advertisedSubnets": [control, network],
         "cluster.clusterName": settings.cluster_name,
         "cluster.controlPlane": {"endpoint": endpoint},
         "cluster.network.podSubnets": [str(settings.pod_cidr)],

@@ -36,6 +36,7 @@ def _nested(path: str, value: Any) -> Any:
         ("all", "machine.features.kubePrism", {"enabled": True, "port": 7445}, {"port": 7446}),
         ("all", "machine.kubelet.nodeIP.validSubnets", ["10.0.1.0/24"], ["10.0.0.0/8"]),
         ("all", "cluster.etcd.advertisedSubnets", ["10.0.0.0/24"], ["10.0.1.0/24"]),
+        ("all", "cluster.etcd.advertisedSubnets", ["10.0.0.0/21"], ["0.0.0.0/0"]),
         ("workers", "machine.type", "worker", "controlplane"),
         ("controlPlanes", "machine.type", "controlplane", "worker"),
         ("cilium.values", "k8sServiceHost", "127.0.0.1", "10.0.0.11"),
