@@ -77,7 +77,7 @@ def log_warnings(cluster: Assembly, last: pulumi.Resource) -> None:
         for text in (*(problem.text() for problem in versions), *protections.reminders(lost)):
             log(worded(text, await parent.urn.future(), form=config.form))
 
-    def start(config: ClusterConfig) -> object:
+    def start(config: ClusterConfig) -> pulumi.Output[None]:
         return pulumi.Output.from_input(run(config))
 
     cluster.config.once_validated(start)
