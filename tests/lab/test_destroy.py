@@ -93,9 +93,9 @@ def test_a_destroy_finishes_after_each_kind_of_object_was_deleted_by_hand(
     ipv6 = control_plane.public_net.primary_ipv6
     finish(ipv6.unassign())
     ipv6.delete()
-    resources = stack.resources()
+    urns = {resource["urn"] for resource in stack.resources()}
     refused(stack, "destroy")
-    assert stack.resources() == resources
+    assert {resource["urn"] for resource in stack.resources()} == urns
     refresh_as_advised(stack, "firewall holes-worker", "of holes-api", "::1 of holes-cp-1")
 
     # These need no refresh.

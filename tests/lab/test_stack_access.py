@@ -12,6 +12,8 @@ from pathlib import Path
 import pytest
 
 from lab import paths
+from lab.hetzner.settings import Settings
+from lab.hetzner.testing import TOKEN, running
 from oxide_components.commands.access import NO_ACCESS
 from tests.support import ROOT
 
@@ -92,14 +94,16 @@ def test_a_terminal_is_asked_once(project: Path, command: str, answer: str, mess
 def test_recover_asks_after_each_preview(project: Path, answer: str, code: int) -> None:
     terminal, device = pty.openpty()
     os.write(terminal, f"yes\nyes\n{answer}\n".encode())
-    done = subprocess.run(
-        [*OXIDE, "recover"],
-        cwd=project,
-        env=_environment(project) | {"PULUMI_CONFIG_PASSPHRASE": PASSPHRASE},
-        stdin=device,
-        capture_output=True,
-        text=True,
-    )
+    with running(Settings(token=TOKEN)) as root:
+        hetzner = {"HCLOUD_TOKEN": TOKEN, "HCLOUD_ENDPOINT": f"{root}/v1"}
+        done = subprocess.run(
+            [*OXIDE, "recover"],
+            cwd=project,
+            env=_environment(project) | hetzner | {"PULUMI_CONFIG_PASSPHRASE": PASSPHRASE},
+            stdin=device,
+            capture_output=True,
+            text=True,
+        )
     os.close(device)
     os.close(terminal)
 

@@ -50,6 +50,7 @@ PRINTED_BY_OTHERS = {
         "rate_limit_exceeded",
         "uniqueness_error",
         "not_found",
+        "nil pointer dereference",
     ],
     "Talos": [
         "failed to determine endpoints",

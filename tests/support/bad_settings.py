@@ -1150,7 +1150,6 @@ BAD = [
             ("policyEnforcementMode", "never", "never", "metadata service"),
             ("enableNonDefaultDenyPolicies", False, "false", "block all other egress of pods too"),
             ("operator.setNodeTaints", False, "false", "pod network"),
-            ("hubble.tls.auto.method", "helm", "helm", "does not renew its certificates"),
             ("MTU", 1500, "1500", "is 1450 bytes"),
             ("MTU", None, "null", "is 1450 bytes"),
             ("extraConfig", {"policy-audit-mode": "true"}, "true", "disable network policies"),
@@ -1173,13 +1172,6 @@ BAD = [
         )
         for addon, values, path, shown, reason in (
             (
-                "metricsServer",
-                {"args": ["--kubelet-insecure-tls"]},
-                "args",
-                "--kubelet-insecure-tls",
-                "are valid in this cluster",
-            ),
-            (
                 "csi",
                 {"node": {"hostNetwork": False}},
                 "node.hostNetwork",
@@ -1192,13 +1184,6 @@ BAD = [
                 "controller.volumeExtraLabels.cluster",
                 "x",
                 "a destroy can find the volumes",
-            ),
-            (
-                "cloudController",
-                {"env": {"HCLOUD_LOAD_BALANCERS_USE_PRIVATE_IP": {"value": "false"}}},
-                "env.HCLOUD_LOAD_BALANCERS_USE_PRIVATE_IP.value",
-                "false",
-                "firewall drops",
             ),
         )
     ),
@@ -2072,22 +2057,6 @@ BAD = [
                 "mine",
                 "set from the pool's name",
                 "remove it",
-            ),
-            (
-                "all",
-                "machine: {install: {disk: /dev/sdb}}",
-                "machine.install.disk",
-                "/dev/sdb",
-                "boot from an installed image",
-                "remove it",
-            ),
-            (
-                "all",
-                "machine: {install: {extraKernelArgs: [quiet]}}",
-                "machine.install.extraKernelArgs",
-                "quiet",
-                "before the next Talos upgrade",
-                "talos.schematicId",
             ),
             (
                 "all",

@@ -180,7 +180,10 @@ class SurveyedCluster:
     def run(self, *arguments: str) -> tuple[int, str]:
         secret = {"4dabf18193072939515e22adb298388d": "x"}
         outputs = {
-            key: {**secret, "plaintext": json.dumps(one)} for key, one in self.outputs.items()
+            key: {**secret, "plaintext": json.dumps(value)}
+            if key in ("kubeconfig", "talosconfig", "join")
+            else value
+            for key, value in self.outputs.items()
         }
         stack = {"urn": "stack", "type": "pulumi:pulumi:Stack", "outputs": outputs}
         state = {"resources": [stack, *self.resources], "pending_operations": self.pending}

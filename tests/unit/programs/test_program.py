@@ -99,7 +99,9 @@ def test_without_placement_groups_servers_join_none_and_no_resource_goes() -> No
 
 def test_scaling_workers_adds_resources_and_changes_only_the_roster() -> None:
     def inputs(workers: int) -> dict[str, Any]:
-        return {r.urn: r.inputs for r in _run({"workers": str(workers)}).registrations}
+        registrations = _run({"workers": str(workers)}).registrations
+        # A new history is stored without an update.
+        return {entry.urn: {**entry.inputs, "history": None} for entry in registrations}
 
     two, five = inputs(2), inputs(5)
 

@@ -44,6 +44,32 @@ def test_every_problem_is_one_short_line(bad: Bad) -> None:
     assert all(len(line) < 400 for line in lines)
 
 
+@pytest.mark.parametrize(
+    ("values", "reason"),
+    [
+        ({"cilium.values.hubble.tls.auto.method": "helm"}, "does not renew its certificates"),
+        (
+            {"addons.metricsServer.values.args": ["--kubelet-insecure-tls"]},
+            "are valid in this cluster",
+        ),
+        (
+            {
+                "addons.cloudController.values.env.HCLOUD_LOAD_BALANCERS_USE_PRIVATE_IP.value": "false"
+            },
+            "firewall drops",
+        ),
+        (patch({"machine": {"install": {"disk": "/dev/sdb"}}}), "boot from an installed image"),
+        (patch({"machine": {"install": {"extraKernelArgs": ["quiet"]}}}), "talos.schematicId"),
+    ],
+)
+def test_a_doubtful_value_that_can_be_reverted_only_warns(
+    values: dict[str, Any], reason: str
+) -> None:
+    (warning,) = ClusterConfig.parse(raw(values)).warnings
+
+    assert reason in warning
+
+
 def test_one_mistake_is_one_problem() -> None:
     """Follow-up errors would hide the one helpful line."""
     dragging = [

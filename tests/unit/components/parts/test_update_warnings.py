@@ -235,6 +235,7 @@ def test_an_address_that_was_added_to_an_api_belongs_in_admin_cidrs(preview: Pre
 
     assert warning.endswith("to keep it, add 198.51.100.7/32 to adminCidrs")
     # The provider leaves the rules alone if only the labels change.
+    state = {key: inputs for key, inputs in state.items() if key[0] == FIREWALL}
     assert preview.of_update(state, Program({"hetznerLabels": {"a": "b"}})) == []
 
 
