@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 from tests.support.hetzner_steps import finish, new_network
 
+from .addons import ALL
 from .manual_deletions import delete_firewall, refresh_as_advised, refused
 from .stacks import Stack
 
@@ -42,7 +43,13 @@ def test_an_update_names_the_refresh_that_creates_the_objects_again(
 
 
 def test_a_run_that_deletes_only_the_cluster_stops_in_time(new_stack: Callable[..., Stack]) -> None:
-    stack = new_stack("tenant", controlPlanes=1, workers=0)
+    stack = new_stack(
+        "tenant",
+        controlPlanes=1,
+        workers=1,
+        workerPools=[{"name": "burst", "autoscale": {"max": 2}}],
+        addons={"cloudController": ALL["cloudController"]},
+    )
     network = new_network(stack.cloud)
     stack.set("network.id", network.id)
     program = stack.project / "__main__.py"
@@ -52,9 +59,12 @@ def test_a_run_that_deletes_only_the_cluster_stops_in_time(new_stack: Callable[.
     finish(bastion.attach_to_network(network))
     program.write_text(_BASTION)
 
+    server = ("--target", stack.server_urn("tenant-cp-1"), "--target-dependents")
+    assert "is the only control plane" in refused(stack, "destroy", *server)
     for command in (_CLUSTER, "up"):
         assert "`hcloud server detach-from-network bastion" in refused(stack, *command.split())
     finish(bastion.detach_from_network(network))
+    finish(stack.cloud.servers.get_by_name("tenant-worker-1").delete())
     network.reload()
     finish(network.delete_subnet(network.subnets[-1]))
     refresh_as_advised(stack, "the subnet 10.0.1.0/24", command=_CLUSTER)

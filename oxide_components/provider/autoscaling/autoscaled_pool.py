@@ -63,6 +63,7 @@ from oxide_components.provider.nodes.rescheduling import (
     refuse_left_behind,
     wait_for_removal,
 )
+from oxide_components.provider.teardown.stack_objects import destroys_cluster
 
 from . import autoscaler_groups
 from .expected_node import ExpectedNode
@@ -245,6 +246,9 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
 
     def diff(self, olds: AutoscaledPoolProps, news: AutoscaledPoolProps) -> bool:
         """Report each outdated node in the preview, and return whether an update is needed."""
+        if destroys_cluster(olds.urn, olds.cluster_name):
+            # A targeted destroy asks, with unknown inputs.
+            return False
         try:
             # Look up the servers with the control planes from the state: a preview may not know the
             # IP addresses of new control planes yet.

@@ -36,6 +36,7 @@ from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.nodes import journal
 from oxide_components.provider.nodes.reaching import DESTROY
 from oxide_components.provider.nodes.waiting import revive_kubelet, wait_for
+from oxide_components.provider.teardown.stack_objects import destroys_cluster
 from oxide_components.settings.etcd_snapshots import is_copied
 
 from . import refusals
@@ -115,7 +116,9 @@ class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
 
     def diff(self, olds: BootstrapProps, news: BootstrapProps) -> bool:
         """Report a restore, a new `contact` or an unattached server. Only a restore bootstraps."""
-        # Pulumi also calls `diff` just before it replaces a control plane's server.
+        # Pulumi also calls `diff` for a targeted destroy, and just before it replaces a server.
+        if destroys_cluster(olds.urn, olds.cluster_name):
+            return False
         if refusal := refusals.replacement_refusal(olds, news):
             raise OxideError(refusal)
         if news.restore_from:

@@ -14,7 +14,7 @@ from typing import Any, Final
 from oxide_components.clients.hetzner.api import LOAD_BALANCER, SERVER, Kind
 from oxide_components.engine.command_options import option_values
 from oxide_components.engine.deletion_scope import DeletionScope, StateResource, deletion_scope
-from oxide_components.engine.refused_destroy import engine_command
+from oxide_components.engine.refused_destroy import engine_command, is_destroy
 from oxide_components.provider.hetzner.deletion_refusals import is_protected
 
 _TIMEOUT: Final = 60.0
@@ -74,6 +74,18 @@ def read_stack_objects(urn: str | None, *, is_forecast: bool = False) -> StackOb
             outputs = {**resource.get("outputs", {}), "id": resource.get("id")}
             ids.add((kind, str(outputs.get(output))))
     return StackObjects(frozenset(ids))
+
+
+def destroys_cluster(urn: str | None, cluster: str) -> bool:
+    """Return whether the running command destroys all of a cluster, and not only some servers."""
+    if not is_destroy(engine_command()):
+        return False
+    state = read_stack_state(urn)
+    return any(
+        state.scope.deletes(resource) and resource["inputs"].get("cluster_name") == cluster
+        for resource in state.resources
+        if resource["type"] == "oxide:index:ClusterIdentity"
+    )
 
 
 def read_stack_state(urn: str | None) -> StackState:
