@@ -4,10 +4,9 @@ from collections.abc import Callable
 
 import pytest
 
-from lab import api
-
 from .hetzner_labels import DISRUPTIONS, KINDS, custom_labels
 from .node_events import last_order, of_stack
+from .request_counts import requests_without_changes
 from .stacks import Stack
 
 WORKER = "labels-db-1"
@@ -28,12 +27,6 @@ def stack(new_stack: Callable[..., Stack]) -> Stack:
     made.unset("talos.image")
     made.up()
     return made
-
-
-def _requests_without_changes(stack: Stack) -> object:
-    api.forget_requests(stack.lab)
-    assert stack.up().changes == {}
-    return api.call(stack.lab, "GET", "/_lab/requests")
 
 
 def test_new_resources_have_the_labels(stack: Stack) -> None:
@@ -73,9 +66,9 @@ def test_only_a_server_that_lost_a_label_is_updated(stack: Stack) -> None:
 
 
 def test_labels_cost_a_run_without_changes_no_request(stack: Stack) -> None:
-    with_labels = _requests_without_changes(stack)
+    with_labels = requests_without_changes(stack)
     stack.unset("hetznerLabels")
     stack.up()
 
     assert [labels for labels in custom_labels(stack).values() if labels] == [{"by": "hand"}]
-    assert _requests_without_changes(stack) == with_labels
+    assert requests_without_changes(stack) == with_labels

@@ -7,6 +7,7 @@ import os
 import re
 import signal
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -17,7 +18,15 @@ from tests.support.released import LAST, VERSIONS
 from tests.support.soak import SOAK, only_in_soak
 
 from .node_events import last_order, of_stack
-from .released_state import WITH_OLD_FLAG, released_stack, untouched_nodes, use_checkout
+from .released_state import (
+    WITH_OLD_FLAG,
+    released_stack,
+    untouched_nodes,
+    use_checkout,
+    use_release,
+)
+from .request_counts import requests_without_changes
+from .stacks import Stack
 from .talos_support import eventually
 from .versions_seen import running
 
@@ -38,6 +47,23 @@ def test_a_newer_oxide_touches_no_node_and_destroys_the_cluster(
     assert stack.up().changes == {}
     stack.destroy()
     assert stack.cloud_objects() == {}
+
+
+@only_in_soak
+def test_an_update_without_changes_sends_no_more_requests_than_with_the_last_release(
+    new_stack: Callable[..., Stack],
+) -> None:
+    """The cluster has no add-ons, because the cloud controller sends requests too."""
+    stack = new_stack("counted", controlPlanes=1, workers=2)
+    use_release(stack.project)
+    stack.up()
+    before = requests_without_changes(stack)
+
+    use_checkout(stack.project)
+    stack.up()
+
+    assert requests_without_changes(stack) <= before
+    stack.destroy()
 
 
 @only_in_soak
