@@ -172,11 +172,11 @@ def test_oxide_docs_prints_the_section_that_an_error_of_a_second_stack_cites(
     project: Stack,
 ) -> None:
     project.ok("stack", "init", "second", "--copy-config-from", "prod")
-    project.ok("config", "set", "--path", "addons.csi.values.storageClasses[0].name", "a")
+    project.ok("config", "set", "clusterName", "prod")
     refused = project.run("preview")
     project.ok("stack", "rm", "--yes", "second")
     project.ok("stack", "select", "prod")
-    citation = re.findall(r"docs/storage\.md.+", refused.text)[0]
+    citation = re.findall(r"docs/backups\.md, '.+?'", refused.text)[0]
 
     section = project.oxide("docs", citation).stdout
 

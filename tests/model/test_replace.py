@@ -178,10 +178,20 @@ def test_a_new_server_is_rejected_only_while_hetzner_refuses_its_type(name: str)
     _check(life, name)
 
 
+def test_a_project_at_its_limit_replaces_a_server_whose_type_is_listed_as_available() -> None:
+    life = _started()
+    old = life.world.server_named(WORKER)
+    life.world.stock = Stock(servers=len(life.world.servers))
+
+    assert _replace(life, WORKER, "--new-server", "--yes").code == 0
+    assert life.world.server_named(WORKER).id != old.id
+    _check(life, WORKER)
+
+
 def test_a_project_without_room_for_a_trial_server_gets_a_command_that_works() -> None:
     life = _started()
     world, old = life.world, life.world.server_named(WORKER)
-    world.stock = Stock(servers=len(world.servers))
+    world.stock = Stock(servers=len(world.servers), flags={old.type: False})
     refused = _replace(life, WORKER, "--new-server", "--yes")
     assert "the project's limits" in refused.text
     assert world.touched == []
