@@ -50,11 +50,10 @@ socket.getaddrinfo = _on_this_machine
 
 
 LONGEST = """
-    soak_killed_upgrade soak_killed_engine test_released_clusters test_upgrades test_living_nodes test_autoscaler
-    test_day_two test_nodes_that_go test_first_hour test_ci_jobs test_retired test_destroy
-    test_other_hands test_restore test_load_balancer test_locked_out
-    test_addons test_languages test_composed test_killed_engine test_new_project test_own_program
-    test_two_projects test_output_arguments test_access test_rehearsal test_joining test_images test_matrix test_go
+    soak_killed_upgrade soak_killed_engine test_upgrades test_other_hands test_autoscaler test_day_two
+    test_nodes_that_go test_addons test_composed test_restore test_living_nodes test_load_balancer
+    test_output_arguments test_joining test_languages test_locked_out test_two_projects test_ci_jobs
+    test_first_hour test_lives test_released_clusters test_new_project test_images test_killed_engine test_go
 """
 """Files that take minutes, the longest first."""
 

@@ -14,7 +14,7 @@ import yaml
 from lab.api import clear_faults, plan_fault
 from lab.repeating import repeated
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
-from tests.support.soak import SOAK
+from tests.support.soak import SOAK, only_in_soak
 
 from . import node_events
 from .api_addresses import api_contexts, balancer_targets
@@ -134,6 +134,7 @@ def test_losing_any_control_plane_leaves_clients_their_api(edge: Stack, lost: st
     )
 
 
+@only_in_soak
 def test_control_planes_that_let_strangers_ask_are_healthy_too(edge: Stack) -> None:
     edge.set("talos.patches.controlPlanes[1]", STRANGERS)
     edge.up()

@@ -30,6 +30,7 @@ def real(new_stack: Callable[..., Stack]) -> Stack:
     return stack
 
 
+@only_in_soak
 @pytest.mark.parametrize("kind", KINDS)
 def test_the_rehearsal_names_the_pod_at_which_the_upgrade_ends(real: Stack, kind: str) -> None:
     objects = real.project / "apps.yaml"

@@ -17,6 +17,7 @@ from hcloud import Client
 from lab.instance import Lab
 from lab.program import copy_program
 from oxide_components.plugin import VERSION
+from tests.support.soak import only_in_soak
 
 from .ended_runs import interrupt
 from .examples import EXAMPLES
@@ -118,6 +119,7 @@ def test_a_pool_without_the_provider_of_its_cluster_is_rejected(stack: Stack) ->
     assert planned["create", SERVER] == 1
 
 
+@only_in_soak
 def test_the_advice_for_a_provider_with_a_wrong_token_works(
     stack: Stack, tokens: dict[str, str]
 ) -> None:
