@@ -17,7 +17,6 @@ from oxide_components.provider.teardown.cloud_cleanup import (
     ClusterNetwork,
 )
 from oxide_components.provider.teardown.destroy_guard import DestroyGuard, DestroyGuardProps
-from oxide_components.settings.outputs import after_outputs
 
 from .context import Assembly
 from .warnings import last_history
@@ -73,7 +72,7 @@ def declare_destroy_guard(cluster: Assembly, after: Sequence[pulumi.Resource]) -
         ),
         # Protect the guard too, so that deletion protection also stops a destroy without a preview.
         cluster.scope.options(
-            depends_on=other_pools.apply(lambda pools: [*last, *pools, *after_outputs(config)]),
+            depends_on=other_pools.apply(lambda pools: [*last, *pools]),
             protect=config.deletion_protection,
         ),
     )

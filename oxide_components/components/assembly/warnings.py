@@ -19,7 +19,7 @@ from oxide_components.provider.identity import protections
 from oxide_components.provider.identity.desired_versions import untested_warnings
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.needs import needs
-from oxide_components.settings.outputs import pending_paths
+from oxide_components.settings.outputs import input_of, pending_paths
 from oxide_components.settings.policy import fingerprints, judge
 
 from .context import Assembly
@@ -28,7 +28,8 @@ from .context import Assembly
 def first_history(config: ClusterConfig) -> pulumi.Input[str]:
     def history(validated: ClusterConfig) -> Any:
         if pending_paths(validated):
-            return pulumi.UNKNOWN
+            # This is unknown, and in an update it depends on the resource that was skipped.
+            return input_of(config, lambda settings: settings)
         problems = fingerprints(validated.warned_of)
         return " ".join([*protections.enabled(validated), *problems, *needs(validated)])
 
