@@ -14,6 +14,7 @@ from lab.instance import Lab
 from oxide_components.common.facts.image_factory import schematic_id, schematic_of
 from tests.support import ROOT
 from tests.support.released import WHEELS
+from tests.support.soak import SOAK
 
 from . import node_events
 from .examples import install, virtualenv_with
@@ -23,7 +24,8 @@ from .stacks import Stack, ready_rows, typed
 from .versions_seen import running
 
 NODES = ["parts-cp-1", "parts-worker-1"]
-KUBERNETES = "1.37.2"
+KUBERNETES = "1.37.2" if SOAK else "1.36.8"
+"""Only a soak has a version that is newer than the default of 0.3.0."""
 
 
 @pytest.fixture(scope="module")
