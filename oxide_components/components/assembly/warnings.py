@@ -28,7 +28,7 @@ from .context import Assembly
 def first_history(config: ClusterConfig) -> pulumi.Input[str]:
     def history(validated: ClusterConfig) -> Any:
         if pending_paths(validated):
-            # This is unknown, and in an update it depends on the resource that was skipped.
+            # Return an unknown Output. In an update, it depends on the skipped resource.
             return input_of(config, lambda settings: settings)
         problems = fingerprints(validated.warned_of)
         return " ".join([*protections.enabled(validated), *problems, *needs(validated)])

@@ -247,7 +247,7 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
     def diff(self, olds: AutoscaledPoolProps, news: AutoscaledPoolProps) -> bool:
         """Report each outdated node in the preview, and return whether an update is needed."""
         if destroys_cluster(olds.urn, olds.cluster_name):
-            # A targeted destroy asks, with unknown inputs.
+            # Pulumi also calls `diff` for a targeted destroy, with unknown inputs.
             return False
         try:
             # Look up the servers with the control planes from the state: a preview may not know the
