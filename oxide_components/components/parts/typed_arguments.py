@@ -179,7 +179,7 @@ class CiliumDict(ChartDict, total=False):
     """
     gateway_api: bool | None
     """
-    Enables Cilium's Gateway API support, which requires the Gateway API CRDs. A change restarts
+    Enables Cilium's Gateway API support, and installs the Gateway API CRDs. A change restarts
     Cilium. Default: `false`.
     """
     egress_gateway: bool | None

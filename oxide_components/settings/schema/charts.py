@@ -61,7 +61,7 @@ class CiliumModes(SettingsGroup):
     """
     gateway_api: bool = False
     """
-    Enables Cilium's Gateway API support, which requires the Gateway API CRDs. A change restarts
+    Enables Cilium's Gateway API support, and installs the Gateway API CRDs. A change restarts
     Cilium.
     """
     egress_gateway: bool = False
