@@ -5,6 +5,7 @@ Creates a cluster in a separate lab, and records the manual's pictures of it.
 """
 
 import os
+import re
 import shutil
 import tempfile
 from pathlib import Path
@@ -13,6 +14,7 @@ from lab import api
 from lab.instance import Lab, running
 from lab.paths import ROOT
 from oxide_components.commands.new.first_settings import first_settings
+from oxide_components.common.facts import versions
 from tests.lab.stacks import Stack
 from tests.lab.talos_support import eventually
 from tests.support.vault import vault
@@ -24,6 +26,10 @@ IMAGES = ROOT / "docs" / "images"
 OLD_TALOS = "v1.14.8"
 NEW_TALOS = "v1.14.9"
 BROKEN_NODE = "prod-worker-2"
+CHART_VERSIONS = {
+    "hcloud-cloud-controller-manager": versions.HCLOUD_CCM_CHART_VERSION,
+    "hcloud-csi": versions.HCLOUD_CSI_CHART_VERSION,
+}
 
 
 def main() -> None:
@@ -34,7 +40,7 @@ def main() -> None:
 
 
 def record_all(stack: Stack) -> None:
-    record(stack, "up", "pulumi up --yes --skip-preview --suppress-outputs", columns=135)
+    record(stack, "up", "pulumi up --yes --skip-preview --suppress-outputs", columns=140)
     record(stack, "status", "bin/oxide status")
 
     record(stack, "plan", f"pulumi config set talosVersion {NEW_TALOS}", "bin/oxide plan")
@@ -63,7 +69,7 @@ def new_stack(lab: Lab, project: Path) -> Stack:
     shutil.copytree(ROOT / "template", project)
     (project / "pyproject.toml").unlink()
     (project / ".venv").symlink_to(ROOT / ".venv")
-    (project / "charts").symlink_to(ROOT / "lab" / "charts")
+    copy_charts(project / "charts")
     file = project / "Pulumi.yaml"
     text = file.read_text().replace("${PROJECT}", "prod")
     file.write_text(text.replace("toolchain: uv", "toolchain: pip"))
@@ -77,6 +83,14 @@ def new_stack(lab: Lab, project: Path) -> Stack:
     stack = Stack(lab, project, "prod")
     stack.create(first_settings(settings))
     return stack
+
+
+def copy_charts(folder: Path) -> None:
+    """Copy the lab's substitute charts, with the versions that a user's cluster gets."""
+    shutil.copytree(ROOT / "lab" / "charts", folder)
+    for name, version in CHART_VERSIONS.items():
+        file = folder / name / "Chart.yaml"
+        file.write_text(re.sub(r"(?m)^version: .*", f"version: {version}", file.read_text()))
 
 
 if __name__ == "__main__":

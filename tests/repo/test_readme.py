@@ -5,8 +5,10 @@ import re
 
 import pytest
 from rich.console import Console
+from rich.text import Text
 
 from oxide_components import testing
+from oxide_components.common.facts import versions
 from scripts.pictures.svg import LABEL, svg
 from scripts.pictures.terminal import Terminal
 from tests.support import ROOT
@@ -18,7 +20,7 @@ IMAGES = ROOT / "docs" / "images"
 
 def _text(picture):
     cells = re.findall(r"<text [^>]*>(.*?)</text>", picture, re.DOTALL)
-    return html.unescape("".join(cells)).replace("\N{NO-BREAK SPACE}", " ")
+    return html.unescape(" ".join(cells)).replace("\N{NO-BREAK SPACE}", " ")
 
 
 def test_the_components_declare_five_servers():
@@ -44,6 +46,21 @@ def test_a_picture_is_labelled_shown_and_loads_nothing(name):
     assert LABEL in _text(picture)
     assert f"images/{name}.svg)" in README + pages
     assert not re.search(r"url\(.?http|href=", picture)
+
+
+def test_the_picture_of_the_status_has_the_default_versions_of_the_add_ons():
+    text = " ".join(_text((IMAGES / "status.svg").read_text("utf-8")).split())
+
+    assert f"controller-manager Deployment v{versions.HCLOUD_CCM_CHART_VERSION} " in text
+    assert f"hcloud-csi-node DaemonSet v{versions.HCLOUD_CSI_CHART_VERSION} " in text
+
+
+def test_a_column_has_one_position_whatever_precedes_it():
+    table = Text.from_markup("[green]healthy[/]  none\n-        none")
+
+    first, second = re.findall(r' x="([\d.]+)"[^>]*>none<', svg(table, "sample", 80))
+
+    assert first == second
 
 
 def test_a_recording_has_the_final_screen_with_its_colours(tmp_path):

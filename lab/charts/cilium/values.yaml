@@ -249,7 +249,7 @@ envoy:
   rollOutPods: false
   image:
     repository: quay.io/cilium/cilium-envoy
-    tag: v1.36.6
+    tag: v1.39.6
   tolerations:
     - operator: Exists
 
