@@ -21,8 +21,9 @@ import pulumi
 
 import oxide_components
 from oxide_components.errors import snake_case
-from oxide_components.settings.schema.declaration import INPUT
-from oxide_components.settings.schema.settings import Settings
+from oxide_components.settings.component_arguments import arguments_of
+from oxide_components.settings.schema.declaration import INPUT, settings_of
+from oxide_components.settings.schema.settings import Settings, WorkerPoolConfig
 
 from .settings_reference import declared_settings
 
@@ -36,11 +37,12 @@ _HEAD = """\
 Call each [component](components.md) of `oxide_components` as `Component(name, args, opts)`. `args` is a
 dictionary of its `...Spec` type, in which `None` selects a default, and `opts` is an optional
 `pulumi.ResourceOptions`. Only arguments of type `Input[...]` accept
-[an Output](components.md#pass-outputs-as-arguments)."""
+[an Output](components.md#pass-outputs-as-arguments). Most arguments link to their setting, which
+has the details and the effect of a later change."""
 
 _SETTINGS = (
-    "[Configuration](configuration.md) has the type, default and meaning of each argument. "
-    "Write `control_planes` for the setting `controlPlanes`. These arguments accept an Output: {inputs}."
+    "Write `control_planes` for [the setting](configuration.md) `controlPlanes`. "
+    "These arguments accept an Output: {inputs}."
 )
 
 _NOT_SHOWN = re.compile(
@@ -50,6 +52,11 @@ _NOT_SHOWN = re.compile(
 
 _INTERNAL = {"ways_in", "endpoints", "roster", "gate", "has_checked_address", "targets", "last"}
 """The outputs that only the standalone form needs."""
+
+_INTERNAL_FIELDS = {"resource_name", "names", "lacks", "fallback_types", "image_id"}
+"""The fields of `NodeInfo` that only Oxide's own resources need."""
+
+_PERMANENT = "Cannot be changed later."
 
 _DEFAULT = re.compile(r"\s*\bDefault: (.*?)\.(?=\s|$)")
 
@@ -140,31 +147,51 @@ def other_types() -> list[type]:
 
 def reference() -> str:
     """Return the text of the page."""
-    rows = [(_link(one.__name__), _summary(one)) for one in components()]
-    blocks = [_HEAD, _table(("Component", "Description"), rows)]
+    blocks = [_HEAD, ", ".join(_link(one.__name__) for one in components())]
     for component in components():
         blocks += [f"## {component.__name__}", _prose(component)]
         for kind in argument_types(component):
-            blocks += [f"### {kind.__name__}", *_arguments(kind)]
+            blocks += [f"### {kind.__name__}", *_arguments(component, kind)]
         if not argument_types(component):
             blocks.append(textwrap.fill(_SETTINGS.format(inputs=_settings_with_outputs()), 100))
         blocks.append(_inputs("Keyword argument", list(keyword_arguments(component))))
-        cells = [(f"`{one.name}`", _linked(one.type), one.meaning) for one in outputs(component)]
-        blocks.append(_table(("Output", "Type", "Description"), cells))
+        blocks.append(_results("Output", outputs(component)))
     blocks.append("## Types")
     for kind in other_types():
-        blocks += [f"### {kind.__name__}", _prose(kind), _inputs("Field", fields(kind))]
+        shown = [one for one in fields(kind) if one.name not in _INTERNAL_FIELDS]
+        blocks += [f"### {kind.__name__}", _prose(kind), _results("Field", shown)]
     blocks.append("## Functions")
     for function in filter(inspect.isfunction, EXPORTED.values()):
         blocks += [f"### {function.__name__}", _signature(function), _prose(function)]
     return "\n\n".join(filter(None, blocks)) + "\n"
 
 
-def _arguments(kind: type) -> list[str]:
-    """Describe a `...Spec` type, without what the top of the page says of all of them."""
+def _arguments(component: type, kind: type) -> list[str]:
+    """Describe a `...Spec` type, without what the top of the page or the settings' page says."""
     _, _, remarks = " ".join(_prose(kind).split()).partition(". ")
-    rows = [replace(field, type=field.type.removesuffix(" | None")) for field in fields(kind)]
+    paths = _setting_paths(component)
+    rows = []
+    for field in fields(kind):
+        meaning = field.meaning
+        if path := paths.get(field.name):
+            meaning = f"{_first_clause(meaning)} ([`{path}`](configuration.md#{path}))."
+            if _PERMANENT in field.meaning:
+                meaning += f" {_PERMANENT}"
+        rows.append(replace(field, type=field.type.removesuffix(" | None"), meaning=meaning))
     return [remarks, _inputs("Argument", rows)]
+
+
+def _setting_paths(component: type) -> dict[str, str]:
+    """Return the path of each argument's setting."""
+    if component is oxide_components.WorkerPool:
+        # Unlike the setting, the argument `name` is optional and cannot change.
+        settings = (one for one in settings_of(WorkerPoolConfig) if one.name != "name")
+        return {one.name: f"workerPools.{one.key}" for one in settings}
+    return {name: one.path for name, one in arguments_of(component.__name__).items()}
+
+
+def _first_clause(meaning: str) -> str:
+    return re.split(r"\.$|[.:] |, (?:such as|which|whose) ", meaning)[0]
 
 
 def _settings_with_outputs() -> str:
@@ -226,15 +253,16 @@ def _inputs(title: str, rows: Sequence[Field]) -> str:
     return _table((title, "Type", "Default", "Description"), cells)
 
 
+def _results(title: str, rows: Sequence[Field]) -> str:
+    cells = [(f"`{row.name}`", _linked(row.type), row.meaning) for row in rows]
+    return _table((title, "Type", "Description"), cells)
+
+
 def _table(head: Sequence[str], rows: Sequence[Iterable[str]]) -> str:
     def line(cells: Iterable[str]) -> str:
         return "| " + " | ".join(" ".join(one.split()).replace("|", r"\|") for one in cells) + " |"
 
     return "\n".join([line(head), "|---" * len(head) + "|", *map(line, rows)]) if rows else ""
-
-
-def _summary(thing: Any) -> str:
-    return (inspect.getdoc(thing) or "").partition("\n\n")[0]
 
 
 def _prose(thing: Any) -> str:
