@@ -5,6 +5,7 @@ import shlex
 
 from lab.instance import Lab
 from tests.support import ROOT
+from tests.support.documented_commands import documented
 
 
 def commands_under(heading: str, page: str) -> list[str]:
@@ -34,13 +35,6 @@ def answers(lab: Lab, control_planes: str = "", workers: str = "") -> dict[str, 
 
 def lab_settings_command(lab: Lab) -> str:
     """The command that replaces Hetzner, the chart repositories and the lookup of the own IP."""
-    charts = ROOT / "lab" / "charts"
-    settings = {
-        "hcloud:endpoint": lab.endpoint,
-        "adminCidrs[0]": "127.0.0.0/8",
-        "cilium.chart": charts / "cilium",
-        "addons.cloudController.chart": charts / "hcloud-cloud-controller-manager",
-        "addons.csi.chart": charts / "hcloud-csi",
-    }
-    flags = (f"--plaintext={key}={value}" for key, value in settings.items())
-    return shlex.join(["pulumi", "config", "set-all", "--path", *flags])
+    (command,) = (one for one in documented() if one.startswith("pulumi config set-all "))
+    command = command.replace("$HOME/oxide", shlex.quote(str(ROOT)))
+    return f"{command} --plaintext hcloud:endpoint={lab.endpoint}"

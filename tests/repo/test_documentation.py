@@ -66,7 +66,9 @@ def test_settings_are_described_as_they_are_declared(
 def test_every_setting_is_documented_once_and_nothing_else() -> None:
     declared = [path for path, *_ in settings_reference.declared_settings(Settings)]
     wanted = [path for path in declared if not path.startswith(SAID_ELSEWHERE)]
-    assert sorted(ROWS) == sorted(wanted), (
+    headings = re.findall(r"^## (\w+)$", TEXT.lower(), re.MULTILINE)
+    groups = [heading for heading in headings if heading in SETTINGS_BY_KEY]
+    assert sorted(ROWS + groups) == sorted(wanted), (
         "a new setting needs a row: see scripts/settings_reference.py"
     )
 

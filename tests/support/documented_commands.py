@@ -31,6 +31,7 @@ NOT_RUN = {
     r"cd prod ": "test_new_project.py::test_an_update_replaces_oxide_alone",
     r"uvx |bin/oxide new |pulumi new$": "test_first_hour.py::test_oxide_new_asks_its_questions_and_prints_the_next_steps",
     r'(eval "\$\()?bin/oxide (completion|docs|schema)': "test_new_project.py::test_the_documented_commands_that_need_no_stack",
+    r"pulumi config set-all ": "test_first_hour.py types it, with the path of this clone",
     r"devcontainer ": "it needs Docker",
     r"git rm": "it is for checkouts by Git for Windows",
     r"pulumi stack rm": "soak_leaving.py::test_a_cluster_outlives_its_stack",
