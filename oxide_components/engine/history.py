@@ -23,11 +23,19 @@ class HistoryProps(Properties):
     """The entries, separated by spaces."""
 
 
+class _Histories(dict[str | None, str]):
+    """The old input `history` of each checked resource, by URN."""
+
+
+def record_history(olds: HistoryProps) -> None:
+    olds.run.shared(_Histories)[olds.urn] = olds.history
+
+
 class PreviousHistory(LifeCycle[HistoryProps]):
     """A provider function, because only the provider gets a resource's old inputs."""
 
     def call(self, props: HistoryProps) -> dict[str, Any]:
-        return {"history": props.run.histories.get(props.urn, "")}
+        return {"history": props.run.shared(_Histories).get(props.urn, "")}
 
 
 async def previous_history(resource: pulumi.Resource) -> list[str]:

@@ -27,7 +27,7 @@ from oxide_components.common.process.progress import (
 )
 from oxide_components.errors import OxideError
 
-from .history import HistoryProps
+from .history import HistoryProps, record_history
 from .life_cycle import INTERRUPTED, LifeCycle, LifeCycles, P, UnfinishedError
 from .oxide_version import RECORDED, downgrade_problem, installed_version
 from .properties import Properties, dump, load
@@ -177,7 +177,7 @@ class Servicer(ProviderServicer):
                 "`pulumi up` again"
             ) from None
         if isinstance(olds, HistoryProps):
-            self._run.histories[request.urn] = olds.history
+            record_history(olds)
         news = life_cycle.filled(olds, given)
         if life_cycle.shares_credentials:
             self._credentials.keep(news)

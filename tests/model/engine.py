@@ -64,6 +64,7 @@ class Engine:
         self.state = State()
         self.last = Run()
         self._goals: Sequence[Goal] = ()
+        self._excluded: Collection[str] = ()
         self.unannounced: list[tuple[str, str]] = []
         """The harmful actions of all runs that their previews did not name."""
         self.cloud = Cloud(world)
@@ -75,6 +76,7 @@ class Engine:
         *,
         interrupt_after: int | None = None,
         replace: Collection[str] = (),
+        exclude: Collection[str] = (),
     ) -> Run:
         """
         `pulumi up`.
@@ -82,7 +84,10 @@ class Engine:
         Args:
             interrupt_after: Ctrl-C arrives during this operation.
             replace: URNs of `--replace`.
+            exclude: URNs of `--exclude`, or those that `--target` omits. They must be in the
+                state. No method of their life cycles is called.
         """
+        self._excluded = exclude
         run = self.last = Run()
         self._goals, first = goals, len(self.world.touched)
         self.world.has_replace_option = bool(replace)
@@ -94,7 +99,8 @@ class Engine:
                     new_run().has_program = True
                     self._update(goals, run, interrupt_after, replace)
                 if run.ok:
-                    self._delete_rest(goals, run, interrupt_after)
+                    kept = {goal.urn for goal in goals}.union(exclude)
+                    self._delete_rest(kept, run, interrupt_after)
             except KilledError:
                 run.killed = True
                 self.world.calls_until_kill = None
@@ -153,7 +159,7 @@ class Engine:
             return None if token in unknown else self._known(token)
 
         for goal in goals:
-            if goal.type not in LIFE_CYCLES:
+            if goal.type not in LIFE_CYCLES or goal.urn in self._excluded:
                 continue
             life_cycle = LIFE_CYCLES[goal.type]
             old = self.state.resources.get(goal.urn)
@@ -222,6 +228,8 @@ class Engine:
         return lost
 
     def _step(self, goal: Goal, run: Run, replace: bool) -> None:
+        if goal.urn in self._excluded:
+            return
         if not goal.custom:
             self._record(goal, goal.name, {}, {})
             return
@@ -347,9 +355,8 @@ class Engine:
 
     # Deletions
 
-    def _delete_rest(self, goals: Sequence[Goal], run: Run, interrupt_after: int | None) -> None:
-        wanted = {goal.urn for goal in goals}
-        waiting = {urn for urn in self.state.resources if urn not in wanted}
+    def _delete_rest(self, kept: Collection[str], run: Run, interrupt_after: int | None) -> None:
+        waiting = {urn for urn in self.state.resources if urn not in kept}
         # A resource with `deleted_with` leaves the state instantly, so Ctrl-C cannot arrive in
         # between.
         owed: set[str] = set()

@@ -101,7 +101,7 @@ def _read_a_failed_listing_as_empty(patch: pytest.MonkeyPatch) -> None:
         try:
             list_servers(servers, timeout)
         except OxideError:
-            servers._run.servers = {}
+            servers._cache.servers = {}
 
     patch.setattr(Servers, "_list", or_empty)
 

@@ -23,6 +23,7 @@ from oxide_components.provider.nodes.preview import removals as foresight
 from oxide_components.provider.nodes.preview import restarts
 from oxide_components.provider.nodes.resources import roster, roster_repairs
 from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
+from oxide_components.provider.run_data.handovers import Handovers
 from tests.support.by_text import ByText, new_run
 
 from .fake_cluster import FakeCluster, address_of
@@ -154,7 +155,7 @@ def start_run(props: Mapping[str, Any], **changes: Any) -> None:
             "talos_version": "v1.13.9",
             "schematic_id": "abc",
         }
-        run.cluster("demo").wanted[node["name"]] = WantedNode(**wanted | changes)
+        run.shared(Handovers, "demo").record_wanted(WantedNode(**wanted | changes))
 
 
 def roster_props(control_planes: int, workers: int) -> dict[str, Any]:

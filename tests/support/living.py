@@ -16,6 +16,7 @@ from oxide_components.provider.nodes import config_change, loop
 from oxide_components.provider.nodes.preview import restarts as foresight
 from oxide_components.provider.nodes.resources import node, node_update
 from oxide_components.provider.nodes.resources.node_config import NodeConfigLifeCycle
+from oxide_components.provider.run_data.activity import Activity
 from tests.support.by_text import ByText, new_run, this_run
 
 from .fake_cluster import FakeCluster, address_of
@@ -49,7 +50,7 @@ class Owner(ByText):
 
     def _declared(self, news):
         # A run gives each node one turn, so whatever follows a turn belongs to the next run.
-        if this_run().cluster(news["cluster_name"]).attempts(news["node_name"]).tried:
+        if this_run().shared(Activity, news["cluster_name"]).attempts(news["node_name"]).tried:
             new_run()
         assert not ByText(NodeConfigLifeCycle()).check({}, news).failures
         return _without_config(news)

@@ -35,6 +35,7 @@ from oxide_components.provider.nodes.replacement import Target
 from oxide_components.provider.nodes.resources.node_config import NodeConfigProps
 from oxide_components.provider.nodes.resources.node_props import NodeProps
 from oxide_components.provider.nodes.resources.roster_props import RosterProps
+from oxide_components.provider.run_data.handovers import Handovers
 
 
 def targets_of(
@@ -137,9 +138,13 @@ class _TargetFinder:
         run, name = Run(account=self._accounts.of(roster)), cluster.cluster_name
         if has_expired(cluster.talosconfig):
             raise OxideError("The state has no valid talosconfig. Run `pulumi up` first")
+        handovers = run.shared(Handovers, name)
+        # A replacement waits for no node that lacks a Node object: it may be replaced next.
+        handovers.record_staying(())
         for identity in identities_of(self._deployment):
-            if (outputs := identity.get("outputs") or {}).get("cluster_name") == name:
-                run.cluster(name).uid = outputs.get("uid")
+            outputs = identity.get("outputs") or {}
+            if outputs.get("cluster_name") == name and (uid := outputs.get("uid")):
+                handovers.record_uid(uid)
         ids = {
             node: one["inputs"].get("server_id", "")
             for node, one in self._nodes.items()

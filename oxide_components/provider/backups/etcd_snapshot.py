@@ -13,6 +13,7 @@ from oxide_components.common.process.progress import log_info, log_progress
 from oxide_components.engine.properties import SECRET, record
 from oxide_components.errors import OxideError
 from oxide_components.provider.cluster_access import ClusterAccess
+from oxide_components.provider.run_data.activity import Activity
 from oxide_components.settings.etcd_snapshots import Bucket, snapshot_problem
 
 from . import object_storage
@@ -38,10 +39,10 @@ class SnapshotInputs(ClusterAccess):
 
 def take_once(talosctl: Talosctl, props: SnapshotInputs) -> None:
     """Save `<cluster>-<UTC time>.db` to the directory, the bucket or both, at most once per run."""
-    run = props.run.cluster(props.cluster_name)
+    activity = Activity.of(props)
     directory = props.etcd_snapshot_directory
     bucket = props.etcd_snapshot_bucket
-    if run.has_snapshot or not (directory or bucket):
+    if activity.has_etcd_snapshot or not (directory or bucket):
         return
     if directory:
         make_directory(directory)
@@ -60,7 +61,7 @@ def take_once(talosctl: Talosctl, props: SnapshotInputs) -> None:
         if bucket:
             log_progress(props.urn, f"uploading the etcd snapshot to {bucket['endpoint']}")
             places.append(_upload(file, bucket, scratch))
-    run.has_snapshot = True
+    activity.has_etcd_snapshot = True
     log_info(props.urn, f"etcd snapshot: {', '.join(places)}")
 
 

@@ -36,6 +36,7 @@ from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.nodes import journal
 from oxide_components.provider.nodes.reaching import DESTROY
 from oxide_components.provider.nodes.waiting import revive_kubelet, wait_for
+from oxide_components.provider.run_data.handovers import Handovers
 from oxide_components.provider.teardown.stack_objects import destroys_cluster
 from oxide_components.settings.etcd_snapshots import is_copied
 
@@ -111,6 +112,8 @@ class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
 
     def check(self, olds: BootstrapProps | None, news: BootstrapProps) -> Iterable[str]:
         """Reject recreating control planes if etcd would lose its data or its quorum."""
+        if olds and olds.control_planes and (listing := olds.server_listing()):
+            Handovers.of(olds).record_server_listing(listing)
         refusal = refusals.creation_refusal(olds, news)
         return [refusal] if refusal else []
 

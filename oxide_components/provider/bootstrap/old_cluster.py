@@ -12,6 +12,7 @@ from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner.ownership import belongs
 from oxide_components.provider.hetzner.project import Project, public_address
+from oxide_components.provider.run_data.handovers import Handovers
 
 ANSWER_TIMEOUT = 3.0
 """Seconds to connect to an old control plane. Short, because the check also runs in previews."""
@@ -30,7 +31,7 @@ def running_refusal(
         if (server := servers.get(address)) is None:
             # Probe it: the address is in another project, or is a load balancer or a DNS name.
             return _answers(address)
-        is_own = belongs(server.labels, cluster_name, run.cluster(cluster_name).uid)
+        is_own = belongs(server.labels, cluster_name, run.shared(Handovers, cluster_name).uid())
         return not is_own and server.status not in (server.STATUS_OFF, server.STATUS_DELETING)
 
     # A new control plane can reuse an old IP.

@@ -22,6 +22,8 @@ from oxide_components.errors import OxideError
 from oxide_components.provider.cluster_access import ClusterAccess
 from oxide_components.provider.hetzner.ownership import by_node
 from oxide_components.provider.hetzner.project import Project, public_address
+from oxide_components.provider.run_data.activity import Activity
+from oxide_components.provider.run_data.handovers import Handovers, ServerListing
 
 from .old_cluster import running_refusal
 
@@ -85,19 +87,24 @@ class BootstrapProps(ClusterAccess):
 
     def list_servers(self) -> Servers | None:
         """Return the cluster's servers by node name, or None if Hetzner is unreachable."""
-        return self._servers
+        if self._project_servers is None:
+            return None
+        recorded_ids = {node.name: node.server_id for node in self.control_planes}
+        uid = Handovers.of(self).uid()
+        return by_node(self._project_servers, {self.cluster_name: uid}, recorded_ids)
+
+    def server_listing(self) -> ServerListing | None:
+        """Return the same servers as `Node` needs them, or None if Hetzner is unreachable."""
+        servers = self.list_servers()
+        if servers is None or self._project_servers is None:
+            return None
+        ids = {str(server.id) for server in self._project_servers}
+        return ServerListing(ids=ids, nodes=set(servers))
 
     @cached_property
-    def _servers(self) -> Servers | None:
-        recorded_ids = {node.name: node.server_id for node in self.control_planes}
+    def _project_servers(self) -> Sequence[BoundServer] | None:
         with suppress(OxideError):
-            project = Project.of(self.run, self.cluster_name, ANSWER_TIMEOUT)
-            all_servers = project.all("server")
-            servers = by_node(all_servers, {self.cluster_name: project.uid}, recorded_ids)
-            cluster = self.run.cluster(self.cluster_name)
-            cluster.server_ids = {str(server.id) for server in all_servers}
-            cluster.with_server = set(servers)
-            return servers
+            return Project.of(self.run, self.cluster_name, ANSWER_TIMEOUT).all("server")
         return None
 
     def has_leftovers(self) -> bool:
@@ -142,7 +149,7 @@ def _mismatch_refusal(olds: BootstrapProps, news: BootstrapProps, servers: Serve
     unknown = {node.name for node in news.control_planes if not is_known(node.server_id)}
     # Exclude servers that Pulumi is replacing: their IDs are unknown too, but were checked in
     # `diff`.
-    unknown -= news.run.cluster(news.cluster_name).replacing
+    unknown -= Activity.of(news).replaced_control_planes
     if forgotten := sorted(existing & unknown):
         return (
             "These servers exist at Hetzner but are missing from the stack's state: "
@@ -283,15 +290,15 @@ def replacement_refusal(olds: BootstrapProps, news: BootstrapProps) -> str | Non
             "data. The server was not touched. Take a snapshot, then follow docs/backups.md, 'All "
             "control planes are lost'."
         )
-    cluster = news.run.cluster(news.cluster_name)
-    if cluster.replacing - replaced:
+    earlier = Activity.of(news).replaced_control_planes
+    if earlier - replaced:
         return (
-            f"{', '.join(sorted(cluster.replacing | replaced))} would be replaced in one run, and "
+            f"{', '.join(sorted(earlier | replaced))} would be replaced in one run, and "
             f"etcd would lose its quorum. The server of {names} was not touched. Replace one "
             "control plane per run. If this run has already deleted a server, run `pulumi up` to "
             "recreate it."
         )
-    cluster.replacing.update(replaced)
+    earlier.update(replaced)
     return _quorum_refusal(news, replaced)
 
 

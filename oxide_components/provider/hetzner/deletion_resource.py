@@ -31,6 +31,9 @@ from oxide_components.engine.properties import Properties, is_known, record
 from oxide_components.engine.refused_destroy import engine_command
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, listed
+from oxide_components.provider.run_data.caches import HetznerCache
+from oxide_components.provider.run_data.deletion_blocks import require_removed
+from oxide_components.provider.run_data.handovers import Handovers
 
 from .ownership import belongs, is_unlabelled
 from .prerequisites import Prerequisites
@@ -92,7 +95,7 @@ class DeletionLifeCycle(LifeCycle[DeletionProps]):
 
     def check(self, olds: DeletionProps | None, news: DeletionProps) -> Iterable[str]:
         if is_known(news.cluster_name) and is_known(news.name):
-            news.run.cluster(news.cluster_name).declared.add((news.kind, news.name))
+            Handovers.of(news).record_declared(news.kind, news.name)
             if is_known(news.uses_group):
                 _note_group(news)
         if olds is None and news.kind == "server":
@@ -126,20 +129,19 @@ class DeletionLifeCycle(LifeCycle[DeletionProps]):
         """Record whether the whole cluster is gone, which `delete` never assumes by itself."""
         if props.kind != "server":
             return props
-        cluster = props.run.cluster(props.cluster_name)
-        with cluster.lookup:
-            if cluster.is_unseen is None:
-                cluster.is_unseen = False
+        cache = HetznerCache.of(props)
+        with cache.lock:
+            if cache.is_cluster_missing is None:
+                cache.is_cluster_missing = False
                 # A refresh must succeed even if Hetzner is unreachable.
                 with suppress(OxideError):
                     project = Project.for_preview(props.run, props.cluster_name)
-                    cluster.is_unseen = _is_unseen(project, props)
-        return replace(props, is_gone=cluster.is_unseen or None)
+                    cache.is_cluster_missing = _is_unseen(project, props)
+        return replace(props, is_gone=cache.is_cluster_missing or None)
 
     def delete(self, props: DeletionProps) -> None:
         """Delete the server or placement group. It is not an error if it is already gone."""
-        cluster = props.run.cluster(props.cluster_name)
-        if (props.kind, props.name) in cluster.declared:
+        if _is_declared(props, props.name):
             # The program still declares the object, so keep it. Only the `Deletion` resource was
             # renamed or replaced.
             return
@@ -157,8 +159,8 @@ class DeletionLifeCycle(LifeCycle[DeletionProps]):
             if found and props.kind == "server":
                 # Workers that join without credentials have no `Roster`.
                 role = props.labels.get(naming.LABEL_ROLE)
-                props.run.refuse_deletion(
-                    props.name, needs_roster=role == naming.ROLE_CONTROL_PLANE
+                require_removed(
+                    props.run, props.name, needs_roster=role == naming.ROLE_CONTROL_PLANE
                 )
         with _advised(props, _AGAIN):
             if found and not _is_in_use(project, props, found):
@@ -179,6 +181,12 @@ def _advised(props: DeletionProps, fix: str = "") -> Iterator[None]:
             f"{error}{fix}. To keep {props.name} instead, revert the change that removed it and "
             "run `oxide recover`"
         ) from None
+
+
+def _is_declared(props: DeletionProps, name: str) -> bool:
+    """Return whether the program is known to have the object. In a destroy, it never is."""
+    declared = Handovers.of(props).declared()
+    return declared is not None and (props.kind, name) in declared
 
 
 def _is_unseen(project: Project, props: DeletionProps) -> bool:
@@ -247,7 +255,7 @@ def _used_objects(server: DeletionProps) -> list[tuple[Kind, int]]:
 
 def _note_group(server: DeletionProps) -> None:
     for name, id_ in (server.uses_group or {}).items():
-        server.run.cluster(server.cluster_name).recorded_ids["placement group", name] = id_
+        Handovers.of(server).record_id("placement group", name, id_)
 
 
 def _find(project: Project, props: DeletionProps) -> Any:
@@ -255,10 +263,10 @@ def _find(project: Project, props: DeletionProps) -> Any:
     Return the server or placement group that `props` describes, or None if it is not found.
 
     Look it up by ID if the ID is known, and otherwise by its name and labels. A `Deletion` does not
-    store the ID. Resources that depend on the object do, and they copy the ID to the run's
-    `recorded_ids` before this function is called.
+    store the ID. Resources that depend on the object do, and they hand it over before this
+    function is called.
     """
-    recorded = props.run.cluster(props.cluster_name).recorded_ids.get((props.kind, props.name))
+    recorded = Handovers.of(props).recorded_id(props.kind, props.name)
     client = project.client.servers if props.kind == "server" else project.client.placement_groups
     with explained(f"{props.kind} {props.name}"):
         if recorded and (found := by_id(client, int(recorded))):
@@ -292,13 +300,12 @@ def _renamed_group(project: Project, props: DeletionProps) -> Any:
     expected labels, is empty and belongs to no other Pulumi resource. Return None unless exactly
     one group matches.
     """
-    cluster = props.run.cluster(props.cluster_name)
-    ids = {id_ for (kind, _), id_ in cluster.recorded_ids.copy().items() if kind == props.kind}
+    ids = Handovers.of(props).known_ids(props.kind)
     found = [
         one
         for one in project.all(props.kind)
         if one.labels.items() >= props.labels.items()
-        and not (one.servers or str(one.id) in ids or (props.kind, one.name) in cluster.declared)
+        and not (one.servers or str(one.id) in ids or _is_declared(props, one.name))
     ]
     return found[0] if len(found) == 1 and _uid(props) else None
 

@@ -10,6 +10,7 @@ from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
+from oxide_components.provider.run_data.handovers import Handovers
 
 from .custom_labels import Labels, relabel
 from .image_builder import TalosSource, is_gone, remove_snapshots, talos_snapshot
@@ -63,7 +64,10 @@ class TalosImageLifeCycle(LifeCycle[TalosImageProps]):
             (one.talos_version, one.schematic_id, one.uid, one.hetzner_labels or {})
             for one in (olds, news)
         )
-        return before != after or olds.is_lost
+        if before != after or olds.is_lost:
+            return True
+        Handovers.of(olds).record_image(str(olds.image_id), is_current=True)
+        return False
 
     def previewed(self, olds: TalosImageProps, news: TalosImageProps) -> TalosImageProps:
         """
@@ -74,7 +78,7 @@ class TalosImageLifeCycle(LifeCycle[TalosImageProps]):
 
     def create(self, props: TalosImageProps) -> TalosImageProps:
         """Build the snapshot, or adopt it if a killed run has already built it."""
-        return _labelled(props, talos_snapshot(props, props.location), None)
+        return _finished(props, talos_snapshot(props, props.location), None)
 
     def update(self, olds: TalosImageProps, news: TalosImageProps) -> TalosImageProps:
         """
@@ -93,9 +97,9 @@ class TalosImageLifeCycle(LifeCycle[TalosImageProps]):
                 f"{error}. For now, new servers boot from the old image (Talos "
                 f"{olds.talos_version}). The next run tries to build the new image again",
             )
-            news.run.cluster(news.cluster_name).has_old_image = True
+            Handovers.of(news).record_image(str(olds.image_id), is_current=False)
             return olds
-        return _labelled(news, image_id, olds.hetzner_labels)
+        return _finished(news, image_id, olds.hetzner_labels)
 
     def read(self, props: TalosImageProps) -> TalosImageProps:
         """Clear the ID of a snapshot that no longer exists."""
@@ -118,10 +122,11 @@ class TalosImage(Resource[TalosImageProps], life_cycle=TalosImageLifeCycle):
     """ID of the snapshot."""
 
 
-def _labelled(props: TalosImageProps, image_id: str, recorded: Labels | None) -> TalosImageProps:
-    """Apply the custom labels to a snapshot, and return the properties to record."""
+def _finished(props: TalosImageProps, image_id: str, recorded: Labels | None) -> TalosImageProps:
+    """Label a snapshot, hand it over to the nodes, and return the properties to record."""
     if recorded or props.hetzner_labels:
         with explained(f"labels of the Talos image {image_id}"):
             image = client(props.run.account).images.get_by_id(int(image_id))
             relabel(image, recorded, props.hetzner_labels)
+    Handovers.of(props).record_image(image_id, is_current=True)
     return replace(props, image_id=image_id)

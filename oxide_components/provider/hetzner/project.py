@@ -20,6 +20,7 @@ from oxide_components.clients.hetzner.api import KINDS, HetznerObject, Kind, exp
 from oxide_components.clients.hetzner.client import by_id
 from oxide_components.common.facts import naming
 from oxide_components.engine.run import Run
+from oxide_components.provider.run_data.handovers import Handovers
 
 from .ownership import belongs, by_node, is_unlabelled
 
@@ -50,7 +51,7 @@ class Project:
         """
         Return a `Project` for the named cluster, with a timeout of `timeout` seconds per request.
         """
-        return cls(cluster, api.client(run.account, timeout), run.cluster(cluster).uid)
+        return cls(cluster, api.client(run.account, timeout), run.shared(Handovers, cluster).uid())
 
     @classmethod
     def for_preview(cls, run: Run, cluster: str) -> Self:
@@ -58,7 +59,7 @@ class Project:
         Return a `Project` for quick queries in a preview or a refresh. One short timeout applies to
         all of its requests together.
         """
-        return cls(cluster, api.lookup_client(run.account), run.cluster(cluster).uid)
+        return cls(cluster, api.lookup_client(run.account), run.shared(Handovers, cluster).uid())
 
     def all(self, kind: Kind, selector: str | None = None) -> list[Any]:
         """

@@ -34,6 +34,7 @@ from oxide_components.provider.machine_config.config_validation import (
     need_refusals,
     with_validation_state,
 )
+from oxide_components.provider.run_data.handovers import Handovers
 from oxide_components.settings.checks.upgrade_steps import (
     VERSION_SETTINGS,
     cilium_step_problem,
@@ -145,7 +146,7 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
 
     def check(self, olds: IdentityProps | None, news: IdentityProps) -> Iterable[str]:
         if olds and olds.uid:
-            news.run.cluster(news.cluster_name).uid = olds.uid
+            Handovers.of(news).record_uid(olds.uid)
         reasons = [change_refusal(olds, news), lower_generation(olds, news)] if olds else []
         reasons.append(undeclared_pools(olds, news))
         if too_old := too_old_refusal(news):
@@ -263,5 +264,5 @@ def _recorded(props: IdentityProps) -> IdentityProps:
     """Detect the admin CIDRs and generate the uid, once: the state then keeps both."""
     admin_cidrs = props.admin_cidrs or (detect_admin_cidrs() if props.detect_admin_cidrs else ())
     uid = props.uid or secrets.token_hex(8)
-    props.run.cluster(props.cluster_name).uid = uid
+    Handovers.of(props).record_uid(uid)
     return replace(props, admin_cidrs=admin_cidrs, uid=uid)

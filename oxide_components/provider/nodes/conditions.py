@@ -8,6 +8,7 @@ from oxide_components.common.process.lock import keep_others_waiting
 from oxide_components.common.process.progress import log_warning, wait_until
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError
+from oxide_components.provider.run_data.caches import Reported
 
 from .actions.cluster_node import DrainInputs
 from .wait_conditions import ConditionCheck, NoMatchError, unmet_conditions
@@ -54,10 +55,10 @@ def wait_for_conditions(api: KubernetesApi, cluster: DrainInputs, node_name: str
 
 def warn_of_conditions(api: KubernetesApi, cluster: DrainInputs) -> None:
     """In a preview, warn of each unmet `rollout.waitFor` condition, once per cluster."""
-    run = cluster.run.cluster(cluster.cluster_name)
-    if run.has_checked_conditions or not (cluster.wait_for and is_known(cluster.wait_for)):
+    reported = Reported.of(cluster)
+    if reported.has_wait_conditions or not (cluster.wait_for and is_known(cluster.wait_for)):
         return
-    run.has_checked_conditions = True
+    reported.has_wait_conditions = True
     with suppress(ApiUnavailableError):
         for line in unmet_conditions(api, cluster.wait_for):
             log_warning(cluster.urn, f"Drains will wait for {line}")

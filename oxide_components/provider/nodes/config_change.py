@@ -17,6 +17,7 @@ from oxide_components.provider.machine_config.volume_changes import (
     locked_out,
     with_encryption_of,
 )
+from oxide_components.provider.run_data.caches import Outages
 from oxide_components.settings.checks.machine_config_patches import ineffective
 from oxide_components.settings.checks.profile_checks import finished_config_problems
 from oxide_components.settings.policy import fingerprints, judge
@@ -60,10 +61,10 @@ def refuse_fixed_changes(node: NodeInputs, before: str, after: str) -> None:
 
 def foresee_secrets(node: NodeInputs, recorded: NodeInputs, config: str) -> None:
     """In a preview, raise if a control plane runs with different secrets than `config` has."""
-    run = node.run.cluster(node.cluster_name)
+    outages = Outages.of(node)
     has_access = node.talosconfig and is_known(node.talosconfig) and recorded.control_planes
     me = [one for one in recorded.control_planes if one.name == recorded.node_name]
-    if not (has_access and me) or run.is_talos_silent:
+    if not (has_access and me) or outages.is_talos_silent:
         return
     try:
         with Talosctl(node.talosconfig) as talosctl:
@@ -72,7 +73,7 @@ def foresee_secrets(node: NodeInputs, recorded: NodeInputs, config: str) -> None
             )
     except OxideError:
         # Skip the check. The update repeats it before it applies the config.
-        run.is_talos_silent = True
+        outages.is_talos_silent = True
         return
     _refuse_other_secrets(recorded, live, config)
 

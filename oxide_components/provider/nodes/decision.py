@@ -283,11 +283,11 @@ def _reads_config_at_boot(node: NodeView) -> bool:
 
 def _may_be_broken_by_config(node: NodeView) -> bool:
     """A reboot is a guess. It needs a reason that the preview has seen and announced too."""
-    if node.foreseen is None or node.foreseen.has_unfinished_change:
+    if node.previewed is None or node.previewed.has_unfinished_change:
         return True
     has_reported = node.node is not None and node.node.boot_id == node.boot_id
     has_started = has_reported and node.serves_api is not False and node.is_voting is not False
-    return node.foreseen.looks_down and not has_started
+    return node.previewed.looks_down and not has_started
 
 
 def _alarm_reason(node: NodeView, wanted: WantedNode) -> str | None:

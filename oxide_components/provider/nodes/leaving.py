@@ -20,8 +20,9 @@ from oxide_components.common.process.progress import is_interrupted, stop_if_int
 from oxide_components.errors import OxideError, UntouchedError
 from oxide_components.provider.hetzner.deletion_refusals import deletion_refusal
 from oxide_components.provider.hetzner.project import Project
+from oxide_components.provider.run_data import deletion_blocks
+from oxide_components.provider.run_data.activity import Activity
 
-from . import departures
 from .actions import removal
 from .actions.cluster_node import ClusterNode, DrainInputs
 from .conditions import UnmetConditionError, wait_for_conditions
@@ -57,7 +58,7 @@ def remove_nodes(
     """`recorded` are the control planes in the state, and `staying` the nodes that remain."""
     if not (names := [node.name for node in removed]):
         return
-    departures.block_deletion(cluster.run, names)
+    deletion_blocks.block_deletion(cluster.run, names)
     try:
         refusal = deletion_refusal(Project.of(cluster.run, cluster.cluster_name), names)
     except OxideError as error:
@@ -77,7 +78,7 @@ def remove_nodes(
             api = control_planes.connect(cluster, [node.name for node in removed])
             cluster = replace(cluster, control_planes=control_planes.endpoints(removed))
             _remove(talosctl, api, cluster, removed, Change(leaving=names, staying=staying))
-    departures.allow_deletion(cluster.run, names)
+    deletion_blocks.allow_deletion(cluster.run, names)
 
 
 def _remove(
@@ -95,7 +96,7 @@ def _remove(
     turns = [_turn(cluster, node) for node in order]
     for name in names:
         # An action that this run has already tried would count as done, even a failed drain.
-        attempts = cluster.run.cluster(cluster.cluster_name).attempts(name)
+        attempts = Activity.of(cluster).attempts(name)
         attempts.tried.clear()
         attempts.error = ""
     if first_member := next((turn for turn in turns if turn.props.is_control_plane), None):
@@ -142,12 +143,12 @@ def _uncordon_and_report(
     api: KubernetesApi, cluster: DrainInputs, names: Sequence[str], error: OxideError
 ) -> list[str]:
     """Uncordon the nodes whose drain has not begun. Return a line per node that has not left."""
-    run = cluster.run.cluster(cluster.cluster_name)
-    failed_name = next((name for name in names if run.attempts(name).error), names[0])
+    activity = Activity.of(cluster)
+    failed_name = next((name for name in names if activity.attempts(name).error), names[0])
     cause = "the run was interrupted" if is_interrupted() else f"{failed_name} could not be removed"
     lines = []
     for name in names:
-        tried = run.attempts(name).tried
+        tried = activity.attempts(name).tried
         note = ""
         # Ignore an unreachable API, so that it does not hide the original error.
         with suppress(ApiUnavailableError):

@@ -19,6 +19,8 @@ from oxide_components.common.process.progress import (
     log_warning,
 )
 from oxide_components.errors import OxideError
+from oxide_components.provider.run_data.activity import Activity
+from oxide_components.provider.run_data.handovers import Handovers
 
 from . import gate, unreachable
 from .actions.executor import CHANGES, Executor
@@ -54,7 +56,7 @@ class Loop:
         self._talosctl = talosctl
         self._cluster = cluster
         self._api = api or KubernetesApi(cluster.kubeconfig)
-        self._run = cluster.run.cluster(cluster.cluster_name)
+        self._activity = Activity.of(cluster)
         self._turns = {turn.name: turn for turn in turns}
         self._observer = Observer(talosctl, self._api, cluster)
         self._executors = {turn.name: Executor(talosctl, self._api, turn, change) for turn in turns}
@@ -95,7 +97,7 @@ class Loop:
             self._wait(name, refusal, check_gate, timeout)
 
     def _try_claim(self, name: str, claims: ExitStack) -> bool:
-        lock = self._run.attempts(name).lock
+        lock = self._activity.attempts(name).lock
         if lock.acquire(blocking=False):
             claims.callback(lock.release)
             self._claimed.add(name)
@@ -103,7 +105,7 @@ class Loop:
 
     def _allow_another_try(self, turn: Turn) -> None:
         """Forget a failed repair except its restarts, so that no failed action counts as done."""
-        attempts = self._run.attempts(turn.name)
+        attempts = self._activity.attempts(turn.name)
         if attempts.is_busy and turn.name not in self._claimed:
             return
         if attempts.server_id not in ("", turn.props.server_id):
@@ -135,7 +137,7 @@ class Loop:
                         self._execute(action)
         except OxideError as error:
             failure = self._executors[name].undo(self.view.node(name), action.do, error)
-            self._run.attempts(name).error = str(failure)
+            self._activity.attempts(name).error = str(failure)
             if is_interrupted() or self._turns[name].goal not in REPAIRS:
                 raise failure from None
             log_warning(self._cluster.urn, f"{name} was not repaired: {failure}")
@@ -146,7 +148,7 @@ class Loop:
         if node.goal in REPAIRS and node.is_down and is_first_change:
             text = f"{node.name} is down and is updated first: {node.down_reason}"
             log_info(self._cluster.urn, text)
-        self._run.attempts(node.name).tried.append(action.do)
+        self._activity.attempts(node.name).tried.append(action.do)
         if action.do not in (Do.PREPARE, Do.CORDON, Do.RESUME, Do.FINISH):
             self._observer.forget(node.name)
         self._executors[node.name].execute(action, node)
@@ -185,7 +187,7 @@ class Loop:
     def _repair_peers(self, name: str) -> None:
         turn = self._turns[name]
         if turn.goal == Goal.UPDATE:
-            nodes = self._run.wanted.copy().values()
+            nodes = Handovers.of(self._cluster).known_wanted().values()
             names = [node.name for node in nodes if node.role == turn.props.role]
             peers = [peer for peer in names if peer != name]
             repair(self._talosctl, self._cluster, peers, Goal.UNBLOCK)
@@ -204,11 +206,10 @@ def repair(
     talosctl: Talosctl, cluster: ChangeInputs, names: Collection[str], goal: Goal = Goal.REPAIR
 ) -> ClusterView:
     """Update the named nodes if they are down, and return the last view."""
-    run = cluster.run.cluster(cluster.cluster_name)
     servers = Servers(cluster).listed()
     turns = []
     for name in names:
-        wanted = run.wanted.get(name)
+        wanted = Handovers.of(cluster).wanted(name)
         if wanted and name in servers and name not in cluster.skip_nodes:
             props = inputs_of_server(cluster, wanted, servers[name])
             is_pinned = wanted.pins_schematic

@@ -12,6 +12,8 @@ from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.common.facts.naming import POOL_NODE_LABEL
 from oxide_components.common.facts.nodes import WantedNode
+from oxide_components.provider.run_data.activity import Activity
+from oxide_components.provider.run_data.handovers import Handovers
 
 from . import gate, older_releases
 from .decision import needed_actions
@@ -20,6 +22,7 @@ from .inputs import ChangeInputs, NodeInputs
 from .journal import Do
 from .rescheduling import Change, placement
 from .servers import Servers
+from .staying import staying_nodes
 from .view import REPAIRS, RESTARTS, ClusterView, Goal, NodeView, Power
 
 _CACHED_FOR = 60.0
@@ -46,7 +49,8 @@ class Turn:
 class Observer:
     def __init__(self, talosctl: Talosctl, api: KubernetesApi, cluster: ChangeInputs) -> None:
         self._talosctl, self._api, self._cluster = talosctl, api, cluster
-        self._run, self._servers = cluster.run.cluster(cluster.cluster_name), Servers(cluster)
+        self._handovers = Handovers.of(cluster)
+        self._servers = Servers(cluster)
         self._health = Health(talosctl, api, cluster.control_planes)
         self._talos: dict[str, tuple[float, NodeView]] = {}
 
@@ -72,7 +76,8 @@ class Observer:
 
     def _nodes(self, turns: Sequence[Turn]) -> ClusterView:
         """Return all nodes as the settings, the cached servers and the Kubernetes API show them."""
-        cluster, wanted = self._cluster, self._run.wanted.copy()
+        cluster = self._cluster
+        wanted = self._handovers.known_wanted()
         objects: dict[str, KubeNode] = {}
         silent = {}
         try:
@@ -83,7 +88,8 @@ class Observer:
         pools = {name: one.labels.get(POOL_NODE_LABEL, "") for name, one in objects.items()}
         pools |= {name: one.pool for name, one in wanted.items()}
         # The servers of removed workers are deleted after the update, in service or not.
-        workers = sorted(pools.keys() - self._run.removed)
+        removed = self._handovers.removed()
+        workers = sorted(pools if removed is None else pools.keys() - removed)
         own = {one.name: one for one in turns}
         servers = self._servers.by_node() if cluster.skip_nodes else {}
         found = []
@@ -104,12 +110,12 @@ class Observer:
 
     def _examined(self, view: ClusterView, turn: Turn) -> NodeView:
         """Add the turn, this run's attempts, and as much detail as the node's goal needs."""
-        attempts = self._run.attempts(turn.name)
+        attempts = Activity.of(self._cluster).attempts(turn.name)
         node = replace(
             view.node(turn.name),
             goal=turn.goal,
             recorded=turn.recorded,
-            foreseen=self._run.foreseen.get(turn.name),
+            previewed=self._handovers.previewed_health(turn.name),
             is_new=turn.is_new,
             agreed_volumes=turn.agreed_volumes,
             server_id=turn.props.server_id,
@@ -220,7 +226,7 @@ class Observer:
                 erased = placement(self._api, [node.name]).erased
                 node = replace(node, local_volumes={"/".join(claim) for claim in erased})
             if do == Do.CORDON and not node.is_down:
-                change = Change(staying=self._run.staying)
+                change = Change(staying=staying_nodes(self._cluster))
                 found = placement(self._api, [node.name], change, comes_back=True)
                 node = replace(node, no_room_reason=found.not_now_reason())
         except ApiUnavailableError as error:

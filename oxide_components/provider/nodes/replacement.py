@@ -130,7 +130,7 @@ class Replacement:
         # Leave a type change to `pulumi up`: the desired type may be sold out.
         type_ = node.server().server_type.name
         wanted = replace(self._target.wanted, server_type=type_, is_held=False)
-        node.run.attempts(node.name).tried.clear()
+        node.attempts.tried.clear()
         turn = Turn(
             props=node.props,
             goal=Goal.UPDATE,

@@ -13,6 +13,7 @@ from oxide_components.common.process.progress import log_warning
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner.firmware import firmware_warning
+from oxide_components.provider.run_data.caches import Outages
 from oxide_components.settings.policy import never_failing
 
 from .inputs import NodeInputs
@@ -55,15 +56,15 @@ def _generation(node: NodeInputs) -> str:
 
 def preview(client: Client, node: NodeInputs, wanted: str) -> None:
     """Raise if the server cannot change to the type, and warn if it is listed as unavailable."""
-    cluster = node.run.cluster(node.cluster_name)
-    if time.monotonic() < cluster.skip_type_checks_until:
+    outages = Outages.of(node)
+    if time.monotonic() < outages.skip_type_checks_until:
         return
     try:
         server = client.servers.get_by_id(int(node.server_id))
         lasting, passing = obstacles(client, server, wanted, node)
     except ERRORS as error:
         if not is_permanent(error):
-            cluster.skip_type_checks_until = time.monotonic() + _SKIP_CHECKS_FOR
+            outages.skip_type_checks_until = time.monotonic() + _SKIP_CHECKS_FOR
         return
     if lasting:
         raise OxideError(f"{node.node_name}: {lasting}")

@@ -10,6 +10,8 @@ from oxide_components.errors import OxideError
 from oxide_components.provider.cluster_access import ClusterAccess
 from oxide_components.provider.hetzner import ownership
 from oxide_components.provider.hetzner.project import Project
+from oxide_components.provider.run_data.caches import HetznerCache, Outages
+from oxide_components.provider.run_data.handovers import Handovers
 
 from . import journal
 
@@ -28,7 +30,7 @@ def may_replace_servers() -> bool:
 class Servers:
     def __init__(self, cluster: ClusterAccess) -> None:
         self._cluster, self._name = cluster, cluster.cluster_name
-        self._run = cluster.run.cluster(self._name)
+        self._cache = HetznerCache.of(cluster)
 
     def listed(self, timeout: float = REQUEST_TIMEOUT) -> dict[str, BoundServer]:
         """List the servers again, and return the cluster's by node name."""
@@ -36,29 +38,31 @@ class Servers:
         return self.by_node()
 
     def by_node(self) -> dict[str, BoundServer]:
-        return ownership.by_node(self.by_id().values(), {self._name: self._run.uid}, {})
+        uid = Handovers.of(self._cluster).uid()
+        return ownership.by_node(self.by_id().values(), {self._name: uid}, {})
 
     def by_id(self) -> dict[str, BoundServer]:
         """Return the cached servers, or list them. Raise if Hetzner does not answer."""
-        with self._run.lookup:
-            if self._run.servers is None:
+        with self._cache.lock:
+            if self._cache.servers is None:
                 self._list(REQUEST_TIMEOUT)
-            return dict(self._run.servers or {})
+            return dict(self._cache.servers or {})
 
     def are_known(self) -> bool:
         """List the servers for a preview, which only warns, once, if Hetzner does not answer."""
-        with self._run.lookup:
-            if self._run.servers is None and not self._run.is_hetzner_silent:
+        outages = Outages.of(self._cluster)
+        with self._cache.lock:
+            if self._cache.servers is None and not outages.is_hetzner_silent:
                 try:
                     self._list(LOOKUP_TIMEOUT)
                 except OxideError as error:
-                    self._run.is_hetzner_silent = True
+                    outages.is_hetzner_silent = True
                     log_warning(self._cluster.urn, f"{_UNKNOWN_JOURNAL}: {error}. {_IF_UNFINISHED}")
-            return self._run.servers is not None
+            return self._cache.servers is not None
 
     def _list(self, timeout: float) -> None:
         found = Project.of(self._cluster.run, self._name, timeout).all("server")
-        self._run.servers = {str(one.id): one for one in found}
+        self._cache.servers = {str(one.id): one for one in found}
 
     def fetched(self, node: str, server_id: str) -> BoundServer | None:
         """Fetch one server again. Return None if it does not exist."""
@@ -77,6 +81,6 @@ class Servers:
 
     def keep(self, server_id: str, server: BoundServer | None) -> None:
         others = self.by_id()
-        with self._run.lookup:
-            known = {**(self._run.servers or others), server_id: server}
-            self._run.servers = {key: one for key, one in known.items() if one is not None}
+        with self._cache.lock:
+            known = {**(self._cache.servers or others), server_id: server}
+            self._cache.servers = {key: one for key, one in known.items() if one is not None}

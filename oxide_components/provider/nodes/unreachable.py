@@ -16,6 +16,8 @@ from oxide_components.common.facts.naming import NODE_GROUP_LABEL, ROLE_CONTROL_
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner.project import Project
+from oxide_components.provider.run_data.activity import Activity
+from oxide_components.provider.run_data.handovers import Handovers
 
 from . import journal
 from .health import Health
@@ -56,7 +58,7 @@ def hint(
         return ""
     names = [one.name for one in blockers]
     # The view omits a control plane without a server, although etcd still counts it.
-    wanted = cluster.run.cluster(cluster.cluster_name).wanted.copy().values()
+    wanted = Handovers.of(cluster).known_wanted().values()
     voters = [
         x.name for x in wanted if x.role == ROLE_CONTROL_PLANE and blockers[0].is_control_plane
     ]
@@ -139,10 +141,12 @@ class _Survey:
 
     def _silent(self, names: Sequence[str], failed: str) -> list[str]:
         """Return those of the named nodes that this stack updates and that do not respond."""
-        run = self.cluster.run.cluster(self.cluster.cluster_name)
+        activity = Activity.of(self.cluster)
         # A node that is being updated in parallel may only be rebooting.
-        busy = {name for name in names if run.attempts(name).is_busy}
-        idle = run.wanted.keys() - busy - set(self.cluster.skip_nodes)
+        busy = {name for name in names if activity.attempts(name).is_busy}
+        idle = (
+            Handovers.of(self.cluster).known_wanted().keys() - busy - set(self.cluster.skip_nodes)
+        )
         return [
             name
             for name in names
@@ -193,7 +197,7 @@ class _Survey:
         return entry is not None and entry.action == journal.Do.BOOTSTRAP
 
     def _needs_type(self, name: str) -> bool:
-        wanted = self.cluster.run.cluster(self.cluster.cluster_name).wanted.get(name)
+        wanted = Handovers.of(self.cluster).wanted(name)
         return wanted is not None and not wanted.accepts(self.running[name].server_type.name)
 
     def _each(self, verb: str, names: Sequence[str]) -> str:

@@ -14,6 +14,7 @@ from hcloud.servers import BoundServer
 from oxide_components.clients.kubernetes.objects import KubeNode, not_ready_reason
 from oxide_components.clients.talos.etcd import Member, MemberStatus
 from oxide_components.common.facts.nodes import WantedNode
+from oxide_components.provider.run_data.handovers import PreviewedHealth
 
 from .journal import ANY_BOOT, Do, Entry, boot_tag, entry_of
 
@@ -65,8 +66,8 @@ class NodeView:
     """None if the node has no turn."""
     recorded: "NodeView | None" = None
     """The node as the preview saw it. None if the preview allowed for any change."""
-    foreseen: "NodeView | None" = None
-    """The node's health when this run repeated the preview's check. None if it was not visible."""
+    previewed: PreviewedHealth | None = None
+    """None if the preview could not see the node."""
     is_new: bool = False
     """Whether its disk was just written, so that no pods run on it yet."""
     agreed_volumes: Set[str] | None = frozenset()
@@ -132,7 +133,7 @@ class NodeView:
     @property
     def was_healthy(self) -> bool:
         """Whether the preview saw no reason to announce a repair."""
-        preview = self.foreseen
+        preview = self.previewed
         return preview is not None and not (preview.looks_down or preview.has_unfinished_change)
 
     @property

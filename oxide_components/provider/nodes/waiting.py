@@ -18,6 +18,7 @@ from oxide_components.common.process.progress import (
 from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner.project import Project
+from oxide_components.provider.run_data.handovers import Handovers
 
 GATE_TIMEOUT = 300.0
 """Seconds to wait for the other nodes to become healthy before changing a node."""
@@ -70,7 +71,7 @@ def wait_for(
 
 def no_server_reason(run: Run, cluster: str, names: Collection[str]) -> str:
     """Return a message with the fix if a desired node in `names` has no server, else ""."""
-    declared = run.cluster(cluster).wanted.keys() & names
+    declared = run.shared(Handovers, cluster).known_wanted().keys() & names
     with suppress(OxideError):
         if gone := declared - Project.of(run, cluster, LOOKUP_TIMEOUT).with_server(declared):
             return f"{', '.join(sorted(gone))} has no server: `pulumi up --refresh` creates one"

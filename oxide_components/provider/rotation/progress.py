@@ -22,6 +22,7 @@ from oxide_components.common.facts.rotation import ANNOTATION, Stage
 from oxide_components.errors import listed
 from oxide_components.provider.cluster_access import ClusterAccess
 from oxide_components.provider.hetzner.project import Project
+from oxide_components.provider.run_data.handovers import Handovers
 
 CONFIG_MAPS: Final = "/api/v1/namespaces/kube-system/configmaps"
 _NAME: Final = "oxide-ca-rotation"
@@ -80,13 +81,13 @@ def unregistered_reason(
     Only the Node object shows a node's progress, so these may still have the old CAs. `declared`
     names the nodes of the stack whose servers have the label `stack`.
     """
-    removed = cluster.run.cluster(cluster.cluster_name).removed
+    removed = Handovers.of(cluster).removed()
     servers = {
         name
         for name, server in Project.of(cluster.run, cluster.cluster_name).by_node().items()
         # This stack's undeclared servers have left the cluster, and are deleted later in this run.
         if server.labels.get(naming.LABEL_STACK) != stack
-        and name not in removed
+        and (removed is None or name not in removed)
         and naming.LABEL_IMAGE not in server.labels
         and server.status != "deleting"
     }

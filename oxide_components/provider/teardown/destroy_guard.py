@@ -28,6 +28,7 @@ from oxide_components.provider.hetzner.deletion_refusals import (
 )
 from oxide_components.provider.hetzner.ownership import belongs
 from oxide_components.provider.hetzner.project import Project
+from oxide_components.provider.run_data.handovers import Handovers
 
 from .cloud_cleanup import ClusterNetwork, is_update
 from .missing_objects import missing_objects
@@ -73,7 +74,7 @@ class DestroyGuardProps(ClusterNetwork, HistoryProps):
         and every server of the cluster counts as this stack's.
         """
         labels = server.labels
-        return belongs(labels, self.cluster_name, self.run.cluster(self.cluster_name).uid) and (
+        return belongs(labels, self.cluster_name, Handovers.of(self).uid()) and (
             not is_marked
             or labels.get(naming.LABEL_STACK) == self.stack
             or labels.get(naming.LABEL_POOL) in self.pools
@@ -122,7 +123,9 @@ def _obstacles(project: Project, props: DestroyGuardProps, stack: StackObjects) 
     uids = (one.labels.get(naming.LABEL_UID) for one in known)
     # Read the cluster's UID from labels, because the `ClusterIdentity` resource that normally
     # provides it does not run in a destroy. Store it for `CloudCleanup` too.
-    project.uid = props.run.cluster(cluster).uid = next(filter(None, uids), project.uid)
+    if uid := next(filter(None, uids), None):
+        project.uid = uid
+        Handovers.of(props).record_uid(uid)
     nodes = [one for one in inside if props.is_own(one, is_marked=bool(marked))]
     foreign: list[HetznerObject] = [("server", one) for one in inside if one not in nodes]
     others = {one.id for one in servers if not project.owns(one)}

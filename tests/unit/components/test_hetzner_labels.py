@@ -16,6 +16,7 @@ from oxide_components.clients.hetzner.api import KINDS, PLACEMENT_GROUP, SERVER
 from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner.ownership import labelled
 from oxide_components.provider.nodes import journal
+from oxide_components.provider.run_data.activity import Activity
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support import recording
 from tests.support.by_text import this_run
@@ -283,7 +284,7 @@ def test_a_skipped_node_remembers_which_labels_to_remove(living: Living) -> None
 def test_labels_wait_for_a_repair_and_keep_its_journal(living: Living) -> None:
     update = threading.Thread(target=Owner().update, args=(WORKER, *_change(living)))
 
-    with this_run().cluster("demo").attempts(WORKER).lock:
+    with this_run().shared(Activity, "demo").attempts(WORKER).lock:
         update.start()
         update.join(0.5)
         assert living.server.labels["team"] == "web"

@@ -21,6 +21,6 @@ class Busy(dict):
 def test_the_data_that_threads_share_is_not_read() -> None:
     """Regression: creating 100 nodes failed with "dictionary changed size during iteration"."""
     run = Run()
-    run.cluster("demo").repair_ids = Busy(node="id")
+    run.shared(Busy, "demo")["node"] = "id"
 
     assert dump(Props(name="demo-cp-1", urn="urn", run=run)) == {"name": "demo-cp-1"}

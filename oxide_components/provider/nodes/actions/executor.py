@@ -17,6 +17,7 @@ from oxide_components.provider.nodes.decision import Action, announced_state
 from oxide_components.provider.nodes.journal import Do
 from oxide_components.provider.nodes.observer import Turn
 from oxide_components.provider.nodes.rescheduling import Change, placement
+from oxide_components.provider.nodes.staying import staying_nodes
 from oxide_components.provider.nodes.steps import steps
 from oxide_components.provider.nodes.view import RESTARTS, RETURNS, Goal, NodeView, Power
 
@@ -108,7 +109,7 @@ def _cordon(node: ManagedNode) -> None:
 
 
 def _drain(node: ManagedNode) -> None:
-    change = Change(staying=node.run.staying)
+    change = Change(staying=staying_nodes(node.props))
     node.drain(placement(node.api, [node.name], change, comes_back=True), comes_back=True)
 
 

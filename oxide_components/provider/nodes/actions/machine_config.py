@@ -52,7 +52,7 @@ def apply(node: ManagedNode) -> None:
 
 def _send(node: ManagedNode, config: str) -> bool:
     is_applied = node.machine.apply(config)
-    node.run.attempts(node.name).asks_for_reboot = not is_applied
+    node.attempts.asks_for_reboot = not is_applied
     return is_applied
 
 

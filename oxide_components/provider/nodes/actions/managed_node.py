@@ -20,6 +20,7 @@ from oxide_components.provider.nodes.journal import ANY_BOOT, Do, Entry
 from oxide_components.provider.nodes.servers import Servers
 from oxide_components.provider.nodes.view import NodeView
 from oxide_components.provider.nodes.waiting import wait_for
+from oxide_components.provider.run_data.activity import Activity
 
 from .cluster_node import ClusterNode
 
@@ -32,7 +33,7 @@ class ManagedNode(ClusterNode):
     def __init__(self, talosctl: Talosctl, api: KubernetesApi, props: NodeInputs) -> None:
         super().__init__(api, props, props.node_name)
         self.talosctl, self.props = talosctl, props
-        self.run = props.run.cluster(props.cluster_name)
+        self.attempts = Activity.of(props).attempts(self.name)
         self.endpoint = next((one for one in props.control_planes if one.name == self.name), None)
         self.machine = TalosNode(talosctl, self.name, props.private_address, props.control_planes)
         self.health = Health(talosctl, api, props.control_planes)

@@ -13,17 +13,20 @@ from oxide_components.provider.nodes.conditions import warn_of_conditions
 from oxide_components.provider.nodes.inputs import ChangeInputs, NodeInputs
 from oxide_components.provider.nodes.rescheduling import Answer, Change, placement
 from oxide_components.provider.nodes.servers import Servers
+from oxide_components.provider.nodes.staying import staying_nodes
 from oxide_components.provider.nodes.view import NodeView
+from oxide_components.provider.run_data.caches import Outages, Reported
+from oxide_components.provider.run_data.handovers import Handovers, PreviewedHealth
 
 from .announcement import MAY_RESTART
 
 
 def foresee_repairs(cluster: ChangeInputs, names: Collection[str]) -> None:
     """Name, once in a run, the nodes that may restart although their settings are unchanged."""
-    run = cluster.run.cluster(cluster.cluster_name)
-    if not (names := sorted({*names} - run.foreseen.keys() - {*cluster.skip_nodes})):
+    reported = Reported.of(cluster)
+    if not (names := sorted({*names} - reported.repairs - {*cluster.skip_nodes})):
         return
-    run.foreseen.update(dict.fromkeys(names))
+    reported.repairs.update(names)
     if not Servers(cluster).are_known():
         return
     if (found := _nodes_and_failing_apis(cluster)) is None:
@@ -39,7 +42,10 @@ def foresee_repairs(cluster: ChangeInputs, names: Collection[str]) -> None:
         node = NodeView(name=name, is_control_plane=False, serves_api=name not in failing)
         node = node.with_node(nodes.get(name))
         node = node.with_server(servers[name]) if name in servers else node
-        run.foreseen[name] = node
+        health = PreviewedHealth(
+            looks_down=node.looks_down, has_unfinished_change=node.has_unfinished_change
+        )
+        Handovers.of(cluster).record_previewed_health(name, health)
         if node.looks_down:
             text = "is down, so it is updated first and may be restarted without a drain"
             log_warning(cluster.urn, f"{name} {text}")
@@ -48,14 +54,14 @@ def foresee_repairs(cluster: ChangeInputs, names: Collection[str]) -> None:
 
 
 def _nodes_and_failing_apis(cluster: ChangeInputs) -> tuple[dict[str, KubeNode], set[str]] | None:
-    run = cluster.run.cluster(cluster.cluster_name)
-    if not (cluster.kubeconfig and is_known(cluster.kubeconfig)) or run.is_api_silent:
+    outages = Outages.of(cluster)
+    if not (cluster.kubeconfig and is_known(cluster.kubeconfig)) or outages.is_kubernetes_silent:
         return None
     try:
         api = KubernetesApi(cluster.kubeconfig, LOOK_UP_TIMEOUT)
         nodes = {node.name: node for node in api.list_nodes()}
     except OxideError:
-        run.is_api_silent = True
+        outages.is_kubernetes_silent = True
         return None
     ways = (one for one in cluster.control_planes if is_known(one.public_address))
     return nodes, {one.name for one in ways if api.not_ready_reason(server_url(one.public_address))}
@@ -67,19 +73,21 @@ def foresee_restart(node: NodeInputs) -> None:
 
     Raise if a user has skipped or cordoned these nodes, because no update returns them to service.
     """
-    run = node.run.cluster(node.cluster_name)
-    if not (node.kubeconfig and is_known(node.kubeconfig)) or run.is_api_silent:
+    outages = Outages.of(node)
+    if not (node.kubeconfig and is_known(node.kubeconfig)) or outages.is_kubernetes_silent:
         return
     try:
         api = KubernetesApi(node.kubeconfig, LOOK_UP_TIMEOUT)
-        found = placement(api, [node.node_name], Change(staying=run.staying), comes_back=True)
+        found = placement(
+            api, [node.node_name], Change(staying=staying_nodes(node)), comes_back=True
+        )
         warn_of_conditions(api, node)
         if not (reason := found.not_now_reason()):
             return
         others = {other.name: other for other in api.list_nodes()}
     except OxideError:
         # Skip the check. The update repeats it before it cordons the node.
-        run.is_api_silent = True
+        outages.is_kubernetes_silent = True
         return
     lasting = {*node.skip_nodes}
     lasting |= {

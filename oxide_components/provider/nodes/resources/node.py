@@ -32,6 +32,8 @@ from oxide_components.provider.nodes.preview.restarts import foresee_repairs, fo
 from oxide_components.provider.nodes.servers import Servers, may_replace_servers
 from oxide_components.provider.nodes.steps import config_changes, needs_type
 from oxide_components.provider.nodes.view import NodeView
+from oxide_components.provider.run_data.deletion_blocks import require_removed
+from oxide_components.provider.run_data.handovers import Handovers
 from oxide_components.settings.checks.upgrade_steps import talos_step_problem
 from oxide_components.settings.policy import never_failing
 
@@ -100,9 +102,8 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
         return take_turn(news, _with_journal(_with_older_record(olds)))
 
     def delete(self, props: NodeProps) -> None:
-        props.run.refuse_deletion(props.node_name, needs_roster=True)
-        ids = props.run.cluster(props.cluster_name).recorded_ids
-        ids["server", props.node_name] = props.server_id
+        require_removed(props.run, props.node_name, needs_roster=True)
+        Handovers.of(props).record_id("server", props.node_name, props.server_id)
         if not props.has_deletion and _is_gone(props):
             log_warning(
                 props.urn,
@@ -190,11 +191,13 @@ def _resumption(effects: Set[Effect]) -> dict[str, Effect]:
 def _foresee(props: NodeProps, effect: Effect) -> None:
     if not (props.kubeconfig and is_known(props.cluster_name)):
         return
-    run = props.run.cluster(props.cluster_name)
+    handovers = Handovers.of(props)
     # While this node waits for the others, the update repairs them.
-    foresee_repairs(props, {props.node_name, *(run.with_server & run.wanted.copy().keys())})
-    foreseen = run.foreseen.get(props.node_name)
-    if effect.takes_out and not (foreseen and foreseen.looks_down):
+    listing = handovers.server_listing()
+    peers = () if listing is None else listing.nodes & handovers.known_wanted().keys()
+    foresee_repairs(props, {props.node_name, *peers})
+    health = handovers.previewed_health(props.node_name)
+    if effect.takes_out and (health is None or not health.looks_down):
         foresee_restart(props)
 
 
@@ -202,15 +205,16 @@ def _announce_first_update(props: NodeProps) -> None:
     """Report a node whose server an earlier, unfinished run has created."""
     if props.is_skipped or not (is_known(props.server_id) and is_known(props.cluster_name)):
         return
-    if props.node_name not in props.run.cluster(props.cluster_name).new_servers:
+    without_server = Handovers.of(props).without_server()
+    if without_server is None or props.node_name not in without_server:
         log_info(props.urn, f"finishes the creation of {props.node_name}, so {MAY_RESTART}")
 
 
 @never_failing()
 def _warn_if_gone(props: NodeProps) -> None:
     """Warn if the run's list of servers lacks the node's server. This sends no request."""
-    existing = is_known(props.cluster_name) and props.run.cluster(props.cluster_name).server_ids
-    if existing and props.server_id not in existing:
+    listing = Handovers.of(props).server_listing() if is_known(props.cluster_name) else None
+    if listing is not None and listing.ids and props.server_id not in listing.ids:
         log_warning(
             props.urn,
             f"the server of {props.node_name} is gone: `pulumi up --refresh` creates a new one",
@@ -222,8 +226,8 @@ def _warn_if_unrecorded(props: NodeProps) -> None:
     """Warn if Pulumi plans to create a server that already exists. This sends no request."""
     if is_known(props.server_id) or not all(map(is_known, (props.cluster_name, props.node_name))):
         return
-    has_server = props.node_name in props.run.cluster(props.cluster_name).with_server
-    if has_server and not may_replace_servers():
+    listing = Handovers.of(props).server_listing()
+    if listing is not None and props.node_name in listing.nodes and not may_replace_servers():
         log_warning(
             props.urn,
             f"{props.node_name} has a server that is not in the state, so creating one will fail. "
@@ -241,12 +245,11 @@ def _is_gone(props: NodeProps) -> bool:
 
 def _with_older_record(olds: NodeProps) -> NodeProps:
     """Oxide 0.3 and older recorded the applied machine config in the `NodeConfig` resource."""
-    if olds.machine_configuration:
+    older = Handovers.of(olds).older_record(olds.node_name)
+    if olds.machine_configuration or older is None:
         return olds
-    config, pending = olds.run.cluster(olds.cluster_name).older_records.get(
-        olds.node_name, ("", False)
-    )
-    return replace(olds, machine_configuration=config, pending=olds.pending or pending)
+    is_pending = olds.pending or older.is_pending
+    return replace(olds, machine_configuration=older.packed_config, pending=is_pending)
 
 
 def _with_journal(olds: NodeProps) -> NodeProps:

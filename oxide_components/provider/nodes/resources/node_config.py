@@ -20,6 +20,7 @@ from oxide_components.errors import OxideError
 from oxide_components.provider.nodes.config_change import ineffective_settings
 from oxide_components.provider.nodes.inputs import WantedSystem
 from oxide_components.provider.nodes.node_info import NodeInfo
+from oxide_components.provider.run_data.handovers import Handovers, OlderRecord
 
 
 @record
@@ -82,14 +83,16 @@ class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
                 news.node_name, wanted.config, before, is_worker=is_worker
             )
         if not problems:
-            news.run.cluster(news.cluster_name).wanted[news.node_name] = wanted
+            Handovers.of(news).record_wanted(wanted)
         return problems
 
-    def diff(self, olds: NodeConfigProps, news: NodeConfigProps) -> bool:
+    def diff(self, olds: NodeConfigProps, _news: NodeConfigProps) -> bool:
         """Pass outputs of Oxide 0.3 to `Node`. Pulumi records new inputs without an update."""
         if olds.machine_configuration:
-            reached = olds.machine_configuration, bool(olds.pending)
-            news.run.cluster(olds.cluster_name).older_records[olds.node_name] = reached
+            applied = OlderRecord(
+                packed_config=olds.machine_configuration, is_pending=bool(olds.pending)
+            )
+            Handovers.of(olds).record_older_record(olds.node_name, applied)
         return False
 
     def create(self, props: NodeConfigProps) -> NodeConfigProps:

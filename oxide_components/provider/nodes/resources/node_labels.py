@@ -7,6 +7,7 @@ from oxide_components.clients.hetzner.api import explained
 from oxide_components.engine.properties import is_known
 from oxide_components.provider.hetzner.custom_labels import needs_relabelling, relabel
 from oxide_components.provider.nodes.servers import Servers
+from oxide_components.provider.run_data.activity import Activity
 
 from .node_props import NodeProps
 
@@ -45,5 +46,5 @@ def apply_labels(news: NodeProps, had: NodeProps | None) -> None:
 @contextmanager
 def journal_locked(props: NodeProps) -> Iterator[None]:
     """Keep repairs and `oxide replace` from writing the journal during an update of labels."""
-    with props.locked(), props.run.cluster(props.cluster_name).attempts(props.node_name).lock:
+    with props.locked(), Activity.of(props).attempts(props.node_name).lock:
         yield

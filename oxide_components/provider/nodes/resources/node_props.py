@@ -11,6 +11,7 @@ from oxide_components.provider.nodes.inputs import NodeInputs
 from oxide_components.provider.nodes.journal import Entry
 from oxide_components.provider.nodes.older_releases import UNKNOWN_CHANGE
 from oxide_components.provider.nodes.view import NodeView, Power
+from oxide_components.provider.run_data.handovers import Handovers
 
 
 @record
@@ -56,7 +57,7 @@ class NodeProps(NodeInputs):
         )
         if not (is_known(self.cluster_name) and is_known(self.node_name)):
             return own
-        if (declared := self.run.cluster(self.cluster_name).wanted.get(self.node_name)) is None:
+        if (declared := Handovers.of(self).wanted(self.node_name)) is None:
             return own
         image, pins = declared.image_id, declared.pins_schematic
         return replace(own, image_id=image, pins_schematic=pins, config=declared.config)
@@ -69,7 +70,7 @@ class NodeProps(NodeInputs):
     @property
     def view(self) -> NodeView:
         """The view that the outputs record."""
-        is_older = self.node_name in self.run.cluster(self.cluster_name).older_records
+        is_older = Handovers.of(self).older_record(self.node_name) is not None
         entry = UNKNOWN_CHANGE if is_older else Entry()
         return NodeView(
             name=self.node_name,

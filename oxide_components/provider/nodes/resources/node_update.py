@@ -18,6 +18,8 @@ from oxide_components.provider.nodes.observer import Turn
 from oxide_components.provider.nodes.servers import Servers
 from oxide_components.provider.nodes.steps import needs_type, steps
 from oxide_components.provider.nodes.view import Goal, NodeView
+from oxide_components.provider.run_data.activity import Activity
+from oxide_components.provider.run_data.handovers import Handovers
 from oxide_components.settings.policy import never_failing
 
 from .node_labels import apply_labels, journal_locked
@@ -84,7 +86,7 @@ def _turn(news: NodeProps, olds: NodeProps | None, had: NodeProps | None) -> Tur
 
 def _may_have_older_image(news: NodeProps) -> bool:
     """A failed run may have created the server before the user changed the system extensions."""
-    is_old = news.run.cluster(news.cluster_name).has_old_image
+    is_old = Handovers.of(news).is_image_current(news.wanted.image_id) is False
     return is_old or news.made_from not in ("", news.wanted.image_id)
 
 
@@ -124,7 +126,7 @@ def _unfinished(news: NodeProps, olds: NodeProps | None) -> NodeProps:
     had = olds if olds and olds.server_id == news.server_id else news
     # Keep the old config until the node is changed: it shows which taints are Oxide's.
     config = olds.machine_configuration if olds else ""
-    tried = news.run.cluster(news.cluster_name).attempts(news.node_name).tried
+    tried = Activity.of(news).attempts(news.node_name).tried
     if news.wanted.config and (not unpack(config) or any(one in CHANGES for one in tried)):
         config = pack(news.wanted.config)
     return replace(

@@ -12,12 +12,12 @@ from oxide_components.engine.properties import is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, UntouchedError
 from oxide_components.provider.hetzner.project import Project
-from oxide_components.provider.nodes import departures
 from oxide_components.provider.nodes.actions.cluster_node import DrainInputs
 from oxide_components.provider.nodes.conditions import OF_REMOVED_POOL, UnmetConditionError
 from oxide_components.provider.nodes.leaving import ProtectedError, remove_nodes
 from oxide_components.provider.nodes.preview.removals import foresee
 from oxide_components.provider.nodes.rescheduling import LeftBehindError
+from oxide_components.provider.run_data import deletion_blocks
 
 
 @record
@@ -38,7 +38,7 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
     ) -> Iterable[str]:
         """Announce the removals, which `Roster` does only if the desired nodes change."""
         for node in news.nodes if news.nodes and is_known(news.nodes) else ():
-            if departures.is_blocked(news.run, [node.name]):
+            if deletion_blocks.is_blocked(news.run, [node.name]):
                 log_info(news.urn, f"{node.name} will be removed: drained, reset and deleted")
         return ()
 
@@ -47,8 +47,8 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
         # An unchanged list does not prove that there is nothing to do: workers with the same names
         # can be added back and replaced again. In that case, `Roster` has blocked the deletion of
         # their servers in this run.
-        if news.nodes == olds.nodes and not departures.is_blocked(news.run, names):
-            departures.allow_deletion(news.run, names)
+        if news.nodes == olds.nodes and not deletion_blocks.is_blocked(news.run, names):
+            deletion_blocks.allow_deletion(news.run, names)
             return olds.pool != news.pool
         if names:
             foresee(olds, names, news, after_repairs=True)
@@ -77,7 +77,7 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
             if props.run.has_program and _has_running_control_plane(props):
                 # Fail: the cluster may be healthy, and only unreachable from this machine.
                 raise
-            departures.allow_deletion(props.run, (node.name for node in pool))
+            deletion_blocks.allow_deletion(props.run, (node.name for node in pool))
             log_warning(props.urn, f"deleting the pool's servers without a drain: {error}")
 
 

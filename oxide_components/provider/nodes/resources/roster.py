@@ -28,12 +28,13 @@ from oxide_components.engine.properties import is_known
 from oxide_components.engine.resource import Resource
 from oxide_components.engine.update_plans import may_use_update_plan
 from oxide_components.errors import OxideError, UntouchedError
-from oxide_components.provider.nodes import departures
 from oxide_components.provider.nodes.journal import Do
 from oxide_components.provider.nodes.leaving import leaving_order, remove_nodes
 from oxide_components.provider.nodes.preview.removals import foresee
 from oxide_components.provider.nodes.reaching import answering, working_api
 from oxide_components.provider.nodes.servers import Servers
+from oxide_components.provider.run_data import deletion_blocks
+from oxide_components.provider.run_data.handovers import Handovers
 
 from . import roster_repairs
 from .roster_props import RosterProps, new_nodes
@@ -61,7 +62,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         olds = olds or RosterProps(cluster_name=news.cluster_name, run=news.run)
         # Record that `Roster` is part of this run. If `--target` excludes it, this call never
         # happens, and no server may be deleted.
-        departures.block_deletion(news.run)
+        deletion_blocks.block_deletion(news.run)
         refusal = (
             taken_refusal(news)
             or project_refusal(olds, news)
@@ -79,19 +80,19 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             # Node names are unknown if the preview does not know the cluster's name. That does not
             # mean that any node is removed.
             return True
-        run = news.run.cluster(olds.cluster_name)
-        run.staying.extend(_staying(olds, news))
+        handovers = Handovers.of(olds)
+        handovers.record_staying(_staying(olds, news))
         try:
             olds = _with_restarted(olds, news, LOOKUP_TIMEOUT)
         except OxideError:
             # Keep the servers of removed nodes until Hetzner confirms that they are off.
-            departures.block_deletion(news.run, _names(olds.leaving) - news.names)
+            deletion_blocks.block_deletion(news.run, _names(olds.leaving) - news.names)
         # Block deletions here: Pulumi always calls `diff`, but skips `update` after an earlier
         # failure.
         if news.run.has_program:
             superseded = _names(olds.with_server(olds.superseded or ()))
-            departures.block_deletion(news.run, (olds.names | superseded) - news.names)
-            run.removed.update((olds.names | _names(olds.superseded)) - news.names)
+            deletion_blocks.block_deletion(news.run, (olds.names | superseded) - news.names)
+            handovers.record_removed((olds.names | _names(olds.superseded)) - news.names)
         if not _needs_update(olds, news):
             return False
         # If Hetzner is unreachable, assume that all servers still exist.
@@ -113,8 +114,9 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         return replace(news, to_remove=[node.name for node in nodes if node.name not in news.names])
 
     def create(self, props: RosterProps) -> RosterProps:
+        Handovers.of(props).record_staying(())
         props = _repair_nodes(props, props.control_planes)
-        if props.run.cluster(props.cluster_name).uid:
+        if Handovers.of(props).uid():
             make_room(props, (), props.names)
         return replace(props, superseded=(), leaving=())
 

@@ -24,6 +24,7 @@ from oxide_components.provider.nodes.loop import repair
 from oxide_components.provider.nodes.preview.restarts import foresee_repairs
 from oxide_components.provider.nodes.reaching import fetched_kubeconfig, issued_kubeconfig
 from oxide_components.provider.nodes.servers import Servers, may_replace_servers
+from oxide_components.provider.run_data.handovers import Handovers
 
 from .node_config import is_whole
 
@@ -32,7 +33,7 @@ def wanted_digest(cluster: ChangeInputs, names: Collection[str]) -> str:
     """Hash the desired state of the named nodes. Empty if it is unknown in a preview."""
     if not all(map(is_known, (cluster.cluster_name, *names))):
         return ""
-    declared = cluster.run.cluster(cluster.cluster_name).wanted
+    declared = Handovers.of(cluster).known_wanted()
     wanted = [declared[name] for name in sorted(names) if name in declared]
     if not all(map(is_whole, wanted)):
         return ""
@@ -78,7 +79,7 @@ def repair_first(
     """Repair the named nodes that are down. Return False if the next run has to try again."""
     try:
         servers = Servers(cluster).listed(LOOKUP_TIMEOUT)
-        cluster.run.cluster(cluster.cluster_name).new_servers.update({*names} - servers.keys())
+        Handovers.of(cluster).record_without_server({*names} - servers.keys())
         # A control plane that is about to be removed still votes.
         leaving = [one for one in recorded if one.name not in names and one.name in servers]
         leaving = [one for one in leaving if servers[one.name].status not in ("off", "deleting")]
@@ -102,7 +103,8 @@ def repair_first(
 
 def _repair(talosctl: Talosctl, cluster: ChangeInputs, names: Collection[str]) -> bool:
     kubeconfig = fetched_kubeconfig(talosctl, cluster, Servers(cluster).by_node())
-    wanted, ways = cluster.run.cluster(cluster.cluster_name).wanted, cluster.control_planes
+    wanted = Handovers.of(cluster).known_wanted()
+    ways = cluster.control_planes
     if not kubeconfig:
         # For example, after a change to a server type that does not boot.
         if not (

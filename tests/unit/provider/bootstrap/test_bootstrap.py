@@ -22,6 +22,7 @@ from oxide_components.provider.bootstrap.bootstrap import BootstrapLifeCycle
 from oxide_components.provider.bootstrap.refusals import BootstrapProps
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.nodes import waiting
+from oxide_components.provider.run_data.activity import Activity
 from tests.support.by_text import ByText, this_run
 from tests.support.fake_cluster import service_text
 
@@ -568,7 +569,7 @@ def test_a_server_that_is_to_be_replaced_is_not_taken_for_one_that_the_state_has
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     _sees(monkeypatch, ALL)
-    this_run().cluster("demo").replacing = {"demo-cp-3"}
+    this_run().shared(Activity, "demo").replaced_control_planes = {"demo-cp-3"}
     assert _refusals(_props(), _on_servers("1001", "1002", Unknown())) == []
     (refusal,) = _refusals(_props(), _on_servers("1001", Unknown(), Unknown()))
     assert "exist at Hetzner but are missing from the stack's state: demo-cp-2. " in refusal
@@ -580,7 +581,7 @@ def test_servers_that_are_about_to_be_replaced_are_not_taken_for_lost_ones(
     """The engine requests a diff for each server before it deletes any."""
     talos.answer(_living([1, 2, 3]))
     _sees(monkeypatch, ALL)
-    this_run().cluster("demo").replacing = {"demo-cp-2", "demo-cp-3"}
+    this_run().shared(Activity, "demo").replaced_control_planes = {"demo-cp-2", "demo-cp-3"}
     assert _refusals(_props(), _on_servers("1001", Unknown(), Unknown())) == []
 
 

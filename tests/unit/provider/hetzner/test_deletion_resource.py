@@ -18,8 +18,8 @@ from oxide_components.common.facts import naming
 from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner import deletion_resource as deletion
 from oxide_components.provider.hetzner.deletion_resource import DeletionLifeCycle
-from oxide_components.provider.nodes import departures
 from oxide_components.provider.nodes.resources import node
+from oxide_components.provider.run_data import deletion_blocks
 from tests.support.by_text import ByText, new_run, this_run
 from tests.support.hetzner_steps import client, finish, new_network, new_server
 from tests.support.recording import record
@@ -173,11 +173,11 @@ def test_a_refresh_that_sees_the_cluster_again_restores_the_check(cloud: Client)
 def test_a_server_without_a_node_resource_stays_until_its_node_has_left(cloud: Client) -> None:
     new_server(cloud, NAME, labels=LABELS)
     this_run().has_program = True
-    departures.block_deletion(this_run(), [NAME])
+    deletion_blocks.block_deletion(this_run(), [NAME])
     with pytest.raises(OxideError, match="has not been removed from the cluster"):
         _left(cloud)
 
-    departures.allow_deletion(this_run(), [NAME])
+    deletion_blocks.allow_deletion(this_run(), [NAME])
     assert _left(cloud) == []
 
 

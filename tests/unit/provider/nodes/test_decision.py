@@ -7,6 +7,7 @@ import pytest
 from oxide_components.provider.nodes.decision import next_action
 from oxide_components.provider.nodes.journal import Do
 from oxide_components.provider.nodes.view import Goal, Power
+from oxide_components.provider.run_data.handovers import PreviewedHealth
 from tests.support.node_views import (
     ALARM,
     CONFIG,
@@ -162,11 +163,25 @@ TABLE = {
         "AWAIT cp2",
     ),
     "a node that the preview saw down is restarted": (
-        cluster(repair("w1", UDEV, **DOWN, foreseen=node("w1", **NOT_READY))),
+        cluster(
+            repair(
+                "w1",
+                UDEV,
+                **DOWN,
+                previewed=PreviewedHealth(looks_down=True, has_unfinished_change=False),
+            )
+        ),
         "PREPARE w1",
     ),
     "a node that the preview saw healthy is not": (
-        cluster(repair("w1", UDEV, **DOWN, foreseen=node("w1"))),
+        cluster(
+            repair(
+                "w1",
+                UDEV,
+                **DOWN,
+                previewed=PreviewedHealth(looks_down=False, has_unfinished_change=False),
+            )
+        ),
         "",
     ),
     "a node that is down needs no drain": (

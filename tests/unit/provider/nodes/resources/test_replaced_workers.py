@@ -9,6 +9,7 @@ from pulumi.output import Unknown
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes.preview import removals as foresight
 from oxide_components.provider.nodes.resources.replaced_workers import ReplacedWorkersLifeCycle
+from oxide_components.provider.run_data import deletion_blocks
 from tests.support.by_text import ByText, this_run
 from tests.support.fake_cluster import FakeCluster, address_of
 from tests.support.leaving_cluster import LeavingCluster, leaving_cluster
@@ -145,8 +146,9 @@ def test_an_update_keeps_a_pool_whose_running_cluster_is_unreachable(
 
     with pytest.raises(OxideError, match="the Kubernetes API does not answer"):
         provider.delete("demo", props)
-    assert this_run().departing == {"demo-worker-1", "demo-worker-2"}
+    workers = ["demo-worker-1", "demo-worker-2"]
+    assert all(deletion_blocks.is_blocked(this_run(), [name]) for name in workers)
 
     cluster.kill("demo-cp-1")
     provider.delete("demo", props)
-    assert this_run().departing == set()
+    assert not deletion_blocks.is_blocked(this_run(), workers)

@@ -22,6 +22,7 @@ from oxide_components.provider.nodes.resources import roster
 from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
 from oxide_components.provider.nodes.resources.roster_props import RosterProps
 from oxide_components.provider.nodes.resources.roster_quota import make_room
+from oxide_components.provider.run_data.handovers import Handovers
 from tests.support.by_text import ByText, this_run
 from tests.support.fake_cluster import FakeCluster, address_of
 from tests.support.leaving_cluster import (
@@ -702,7 +703,7 @@ def _primary_ip(cluster: LeavingCluster, index: int, uid: str = "own", **fields:
 
 
 def test_unused_primary_ips_of_a_run_without_a_roster_make_room(cluster: LeavingCluster) -> None:
-    this_run().cluster("demo").uid = "own"
+    this_run().shared(Handovers, "demo").record_uid("own")
     cluster.addresses.clear()
     kept = [
         _primary_ip(cluster, 1),

@@ -1,0 +1,167 @@
+"""Each fact of `provider/run_data/handovers`, in a run that skips its writer as `--target` does."""
+
+from dataclasses import replace
+
+import pytest
+
+from oxide_components.provider.run_data.handovers import Handovers
+from tests.support.by_text import this_run
+
+from .life import Trouble
+from .program import OWN, wanted
+from .small_clusters import SINGLE, assert_reverts, started
+from .wish import CLUSTER, Pool, node_of
+
+FIRST = "demo-worker-1"
+SECOND = "demo-worker-2"
+TWO = replace(SINGLE, pools={"worker": Pool(count=2)})
+TWO_POOLS = replace(SINGLE, pools={"worker": Pool(count=1), "a": Pool(count=1)})
+
+
+def _urns(life, *types, node=None):
+    tokens = [f"{OWN}{name}" for name in types]
+    resources = life.engine.state.resources.values()
+    return {x.urn for x in resources if x.type in tokens and node in (None, node_of(x.name))}
+
+
+def _up(life, wish, excluded):
+    assert excluded
+    # Let the invariants of later runs allow for this change.
+    life._concerned(wish)
+    run = life.engine.up(wanted(wish.settings()), exclude=excluded)
+    assert life.world.violations == []
+    assert life.engine.unannounced == []
+    return run
+
+
+def _up_without(life, wish, *types):
+    return _up(life, wish, _urns(life, *types))
+
+
+def _up_with_only(life, wish, *types, node=None):
+    return _up(life, wish, life.engine.state.resources.keys() - _urns(life, *types, node=node))
+
+
+def _facts():
+    return this_run().shared(Handovers, CLUSTER)
+
+
+def _done(life, node):
+    return [what for name, what in life.world.touched if name == node]
+
+
+def _servers(life):
+    return {server.name for server in life.world.servers.values()}
+
+
+def test_without_the_uid_a_node_is_found_by_the_name_of_its_cluster():
+    life = started(TWO)
+
+    assert _up_without(life, SINGLE, "ClusterIdentity").ok
+
+    assert _facts().uid() is None
+    assert _done(life, SECOND).index("drained") < _done(life, SECOND).index("reset")
+    assert _servers(life) == {"demo-cp-1", FIRST}
+
+
+def test_without_its_wanted_state_a_node_keeps_its_config_until_the_next_run():
+    life = started(SINGLE)
+    changed = replace(SINGLE, udev=1)
+
+    assert _up_without(life, changed, "NodeConfig").ok
+
+    assert _facts().wanted(FIRST) is None
+    assert life.world.touched == []
+    assert_reverts(life, changed)
+
+
+def test_without_its_older_record_a_node_is_left_alone_until_the_next_run():
+    life = started(SINGLE)
+    resources = life.engine.state.resources
+    [node] = _urns(life, "Node", node=FIRST)
+    [config] = _urns(life, "NodeConfig", node=FIRST)
+    applied = resources[node].outputs.pop("machine_configuration")
+    resources[config].outputs["machine_configuration"] = applied
+
+    assert _up_without(life, SINGLE, "NodeConfig").ok
+
+    assert _facts().older_record(FIRST) is None
+    assert life.engine.up(wanted(SINGLE.settings())).ok
+    assert resources[node].outputs["machine_configuration"] == applied
+    assert life.world.touched == []
+
+
+def test_without_the_staying_nodes_a_worker_of_a_healthy_cluster_is_drained_and_rebooted():
+    life = started(TWO)
+
+    assert _up_with_only(life, replace(TWO, udev=1), "NodeConfig", "Node", node=FIRST).ok
+
+    assert _facts().staying() is None
+    assert _done(life, FIRST).index("drained") < _done(life, FIRST).index("reboot")
+    assert _done(life, SECOND) == []
+
+
+def test_without_the_removed_nodes_no_server_is_deleted():
+    life = started(TWO)
+
+    run = _up_without(life, SINGLE, "Roster")
+
+    assert _facts().removed() is None
+    assert "without --target or --exclude" in str(run.failures)
+    assert _done(life, SECOND) == []
+    assert_reverts(life, SINGLE)
+
+
+@pytest.mark.parametrize("skipped", ["Roster", "KubernetesVersion"])
+def test_a_new_node_announces_a_restart_unless_it_is_known_to_have_had_no_server(skipped):
+    life = started(SINGLE)
+
+    assert _up_without(life, TWO, skipped).ok
+
+    is_announced = f"finishes the creation of {SECOND}" in str(life.world.said)
+    assert is_announced == (_facts().without_server() is None) == (skipped == "Roster")
+
+
+def test_without_the_server_listing_no_server_is_reported_as_gone():
+    life = started(SINGLE)
+
+    assert _up_without(life, TWO, "Bootstrap").ok
+
+    assert _facts().server_listing() is None
+    assert "server" not in str(life.world.warnings)
+
+
+def test_without_the_previewed_health_the_preview_allows_for_any_restart():
+    """Each `Node` that changes writes this fact, so only an outage can leave it unknown."""
+    life = started(SINGLE)
+
+    run = life.up(replace(SINGLE, sysctl=1), Trouble(locked_out=("Kubernetes",)))
+
+    assert _facts().previewed_health(FIRST) is None
+    assert "may restart any node" in str(run.announced)
+    assert _done(life, FIRST) == []
+
+
+def test_without_the_declared_servers_only_the_removed_one_is_deleted():
+    life = started(TWO)
+
+    assert _up(life, SINGLE, _urns(life, "Deletion") - _deletion_of(life, SECOND)).ok
+
+    assert _facts().declared() is None
+    assert _servers(life) == {"demo-cp-1", FIRST}
+
+
+def _deletion_of(life, node):
+    resources = life.engine.state.resources
+    return {urn for urn in _urns(life, "Deletion") if resources[urn].inputs["name"] == node}
+
+
+def test_without_its_recorded_id_a_server_is_found_by_its_name_and_labels():
+    life = started(TWO)
+    # As after a run that has deleted only the `Node`.
+    life.engine.state.forget(*_urns(life, "Node", node=SECOND))
+
+    assert life.up(SINGLE).ok
+
+    assert _facts().recorded_id("server", SECOND) is None
+    assert _servers(life) == {"demo-cp-1", FIRST}
