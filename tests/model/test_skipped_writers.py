@@ -165,3 +165,48 @@ def test_without_its_recorded_id_a_server_is_found_by_its_name_and_labels():
 
     assert _facts().recorded_id("server", SECOND) is None
     assert _servers(life) == {"demo-cp-1", FIRST}
+
+
+def _unregister(life, node):
+    life.world.server_named(node).dead = True
+    del life.world.nodes[node]
+
+
+def _keep_pods_off_the_control_plane(life):
+    taint = {"key": "node-role.kubernetes.io/control-plane", "effect": "NoSchedule"}
+    life.world.nodes["demo-cp-1"].taints.append(taint)
+
+
+def test_without_the_staying_nodes_a_drain_still_waits_for_the_only_node_that_fits():
+    life = started(TWO_POOLS)
+    _keep_pods_off_the_control_plane(life)
+    _unregister(life, "demo-a-1")
+
+    run = _up_with_only(life, replace(TWO_POOLS, udev=1), "NodeConfig", "Node", node=FIRST)
+
+    assert _done(life, FIRST) == []
+    assert "demo-a-1 is not in the cluster" in str(run.announced)
+    assert "demo-a-1 is not in the cluster" in str(run.failures)
+
+
+def test_without_the_staying_nodes_an_unregistered_worker_still_counts_as_unavailable():
+    life = started(TWO)
+    _unregister(life, SECOND)
+    changed = replace(TWO, udev=1)
+
+    run = _up_with_only(life, changed, "NodeConfig", "Node", node=FIRST)
+
+    assert _done(life, FIRST) == []
+    assert f"{SECOND} of pool worker not in service" in str(run.failures)
+    skipping = replace(changed, skip=frozenset({SECOND}))
+    assert _up_with_only(life, skipping, "NodeConfig", "Node", node=FIRST).ok
+
+
+def test_without_the_staying_nodes_no_drain_waits_for_a_node_that_was_removed():
+    life = started(TWO)
+    assert _up_with_only(life, SINGLE, "Roster").ok
+    assert SECOND in _servers(life) - life.world.nodes.keys()
+
+    assert _up_with_only(life, replace(SINGLE, udev=1), "NodeConfig", "Node", node=FIRST).ok
+
+    assert "reboot" in _done(life, FIRST)

@@ -206,7 +206,7 @@ def _worker_refusal(cluster: ClusterView, node: NodeView, *, stops: bool) -> Ref
         return Refusal(awaited, node.silent.get("Kubernetes", ""))
     peers = [peer for peer in cluster.pool_peers(node) if not peer.is_skipped]
     # A drain also waits for the workers that this run creates, because pods can move to them.
-    peers = [peer for peer in peers if peer.node or (stops and peer.wanted)]
+    peers = [peer for peer in peers if peer.node or (stops and (peer.wanted or peer.stays))]
     unavailable = [peer for peer in peers if peer.is_cordoned_by_oxide or not peer.is_ready]
     if node.is_cordoned_by_oxide:
         # Workers that Oxide has taken out of service must not wait for each other.

@@ -10,8 +10,8 @@ from oxide_components.clients.kubernetes.objects import KubeNode
 from oxide_components.clients.talos import etcd
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
-from oxide_components.common.facts.naming import POOL_NODE_LABEL
-from oxide_components.common.facts.nodes import WantedNode
+from oxide_components.common.facts.naming import POOL_NODE_LABEL, ROLE_WORKER
+from oxide_components.common.facts.nodes import PlannedNode, WantedNode
 from oxide_components.provider.run_data.activity import Activity
 from oxide_components.provider.run_data.handovers import Handovers
 
@@ -227,6 +227,7 @@ class Observer:
                 node = replace(node, local_volumes={"/".join(claim) for claim in erased})
             if do == Do.CORDON and not node.is_down:
                 change = Change(staying=staying_nodes(self._cluster))
+                view = self._with_unlisted_workers(view, change.staying)
                 found = placement(self._api, [node.name], change, comes_back=True)
                 node = replace(node, no_room_reason=found.not_now_reason())
         except ApiUnavailableError as error:
@@ -234,6 +235,24 @@ class Observer:
         view = _with(view, node)
         needs_quorum = gate.erases(node, do) and node.goal != Goal.REMOVE
         return self._with_etcd(view) if node.is_control_plane or needs_quorum else view
+
+    def _with_unlisted_workers(
+        self, view: ClusterView, staying: Sequence[PlannedNode]
+    ) -> ClusterView:
+        """Add the workers without a Node object whose `NodeConfig` the run has skipped."""
+        names = {node.name for node in view.nodes}
+        workers = [
+            NodeView(
+                name=node.name,
+                is_control_plane=False,
+                pool=node.pool,
+                stays=True,
+                is_skipped=node.name in self._cluster.skip_nodes,
+            )
+            for node in staying
+            if node.role == ROLE_WORKER and node.name not in names
+        ]
+        return replace(view, nodes=[*view.nodes, *workers])
 
 
 def _after_recovery(node: NodeView) -> list[str]:

@@ -2,11 +2,44 @@
 
 from collections.abc import Sequence
 
+from hcloud.servers import BoundServer
+
+from oxide_components.common.facts.naming import LABEL_INDEX, LABEL_POOL, LABEL_ROLE
 from oxide_components.common.facts.nodes import PlannedNode
 from oxide_components.provider.cluster_access import ClusterAccess
 from oxide_components.provider.run_data.handovers import Handovers
 
+from . import journal
+from .servers import Servers
+
 
 def staying_nodes(cluster: ClusterAccess) -> Sequence[PlannedNode]:
+    """Return the list of `Roster`. If the run skips it, ask Hetzner, and raise if that fails."""
     staying = Handovers.of(cluster).staying()
-    return () if staying is None else staying
+    if staying is not None:
+        return staying
+    servers = Servers(cluster).by_node()
+    return [_node_of(name, server) for name, server in servers.items() if _stays(server)]
+
+
+def are_staying_known(cluster: ClusterAccess) -> bool:
+    """Return whether a preview can call `staying_nodes` without a long wait."""
+    return Handovers.of(cluster).staying() is not None or Servers(cluster).are_known()
+
+
+def _stays(server: BoundServer) -> bool:
+    entry = journal.entry_of(server)
+    is_removed = entry is not None and entry.action == journal.Do.REMOVE
+    # Autoscaled and temporary servers have no index.
+    has_index = server.labels.get(LABEL_INDEX, "").isdigit()
+    return has_index and not is_removed and server.status != "deleting"
+
+
+def _node_of(name: str, server: BoundServer) -> PlannedNode:
+    return PlannedNode(
+        name=name,
+        role=server.labels.get(LABEL_ROLE, ""),
+        pool=server.labels.get(LABEL_POOL, ""),
+        index=int(server.labels[LABEL_INDEX]),
+        location=server.location.name,
+    )

@@ -61,6 +61,8 @@ class NodeView:
 
     # The settings and the caller
     wanted: WantedNode | None = None
+    stays: bool = False
+    """Set for a worker that the cluster keeps, but that has no `wanted` and no Node object."""
     is_skipped: bool = False
     goal: Goal | None = None
     """None if the node has no turn."""

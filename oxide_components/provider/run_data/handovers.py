@@ -12,7 +12,8 @@ another stack. `tests/model/test_skipped_writers.py` tests the last column.
 | wanted           | `NodeConfig.check`       | The node keeps its config, and is not repaired   |
 |                  |                          | or rebuilt.                                      |
 | older_record     | `NodeConfig.diff`        | The applied config counts as not recorded.       |
-| staying          | `Roster.diff`            | A drain considers only the registered nodes.     |
+| staying          | `Roster.diff`            | `nodes/staying` derives it from the servers, so  |
+|                  |                          | a drain still waits for an unregistered node.    |
 | removed          | `Roster.diff`            | Every node counts as a member, and               |
 |                  |                          | `deletion_blocks` keeps every server.            |
 | without_server   | `Roster.update`          | A node's first update announces a restart.       |
@@ -106,7 +107,7 @@ class Handovers(ClusterData):
             self._staying = (*(self._staying or ()), *nodes)
 
     def staying(self) -> Sequence[PlannedNode] | None:
-        """Return the nodes that exist both before and after this run."""
+        """Return the nodes that exist before and after this run. Read it with `staying_nodes`."""
         return self._staying
 
     def record_removed(self, names: Iterable[str]) -> None:

@@ -13,7 +13,7 @@ from oxide_components.provider.nodes.conditions import warn_of_conditions
 from oxide_components.provider.nodes.inputs import ChangeInputs, NodeInputs
 from oxide_components.provider.nodes.rescheduling import Answer, Change, placement
 from oxide_components.provider.nodes.servers import Servers
-from oxide_components.provider.nodes.staying import staying_nodes
+from oxide_components.provider.nodes.staying import are_staying_known, staying_nodes
 from oxide_components.provider.nodes.view import NodeView
 from oxide_components.provider.run_data.caches import Outages, Reported
 from oxide_components.provider.run_data.handovers import Handovers, PreviewedHealth
@@ -75,6 +75,8 @@ def foresee_restart(node: NodeInputs) -> None:
     """
     outages = Outages.of(node)
     if not (node.kubeconfig and is_known(node.kubeconfig)) or outages.is_kubernetes_silent:
+        return
+    if not are_staying_known(node):
         return
     try:
         api = KubernetesApi(node.kubeconfig, LOOK_UP_TIMEOUT)
