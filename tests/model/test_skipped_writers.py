@@ -210,3 +210,17 @@ def test_without_the_staying_nodes_no_drain_waits_for_a_node_that_was_removed():
     assert _up_with_only(life, replace(SINGLE, udev=1), "NodeConfig", "Node", node=FIRST).ok
 
     assert "reboot" in _done(life, FIRST)
+
+
+def test_without_its_wanted_state_a_node_that_misses_a_kubernetes_upgrade_gets_it_later():
+    life = started(SINGLE)
+    newer = replace(SINGLE, kubernetes=1)
+    _unregister(life, FIRST)
+
+    assert _up_with_only(life, newer, "ClusterIdentity", "KubernetesVersion").ok
+
+    warnings = str(life.world.warnings)
+    life.world.boot(life.world.server_named(FIRST))
+    life.world.sleep(200)
+    assert_reverts(life, newer)
+    assert f"{FIRST} has no Node object and was not upgraded" in warnings

@@ -30,6 +30,7 @@ from oxide_components.provider.nodes.loop import await_others
 from oxide_components.provider.nodes.preview.announcement import Effect, announce
 from oxide_components.provider.nodes.running_kubernetes import label_attempt, label_upgrade
 from oxide_components.provider.nodes.servers import Servers
+from oxide_components.provider.nodes.staying import staying_nodes
 from oxide_components.provider.run_data.handovers import Handovers
 from oxide_components.settings.checks.upgrade_steps import kubernetes_step_problem, order_problem
 
@@ -185,7 +186,9 @@ def _check_step(before: str, news: KubernetesVersionProps) -> None:
 
 def _unregistered(props: KubernetesVersionProps) -> list[str]:
     """Return the desired nodes that talosctl does not upgrade, because they have no Node object."""
-    if not (desired := Handovers.of(props).known_wanted().keys()):
+    desired = {node.name for node in staying_nodes(props)}
+    desired.update(Handovers.of(props).known_wanted())
+    if not desired:
         return []
     registered = {node.name for node in KubernetesApi(props.kubeconfig).list_nodes()}
     names = sorted(desired - registered)
