@@ -224,3 +224,11 @@ def test_without_its_wanted_state_a_node_that_misses_a_kubernetes_upgrade_gets_i
     life.world.sleep(200)
     assert_reverts(life, newer)
     assert f"{FIRST} has no Node object and was not upgraded" in warnings
+
+
+def test_without_word_from_the_image_a_new_node_still_gets_the_new_extensions():
+    life = started(replace(SINGLE, extensions=0))
+
+    assert _up_without(life, replace(TWO, extensions=1), "TalosImage").ok
+
+    assert life.world.server_named(SECOND).schematic == life.world.server_named(FIRST).schematic

@@ -85,9 +85,14 @@ def _turn(news: NodeProps, olds: NodeProps | None, had: NodeProps | None) -> Tur
 
 
 def _may_have_older_image(news: NodeProps) -> bool:
-    """A failed run may have created the server before the user changed the system extensions."""
-    is_old = Handovers.of(news).is_image_current(news.wanted.image_id) is False
-    return is_old or news.made_from not in ("", news.wanted.image_id)
+    """Return whether a new server's image may lack the desired system extensions."""
+    wanted = news.wanted
+    if news.made_from not in ("", wanted.image_id):
+        # A failed run has created the server before the user changed the extensions.
+        return True
+    is_current = Handovers.of(news).is_image_current(wanted.image_id)
+    # A user's own image has no `TalosImage`, and keeps its extensions.
+    return wanted.pins_schematic if is_current is None else not is_current
 
 
 def _recorded(news: NodeProps, had: NodeProps | None, seen: NodeView | None) -> NodeProps:
