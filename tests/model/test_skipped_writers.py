@@ -232,3 +232,15 @@ def test_without_word_from_the_image_a_new_node_still_gets_the_new_extensions():
     assert _up_without(life, replace(TWO, extensions=1), "TalosImage").ok
 
     assert life.world.server_named(SECOND).schematic == life.world.server_named(FIRST).schematic
+
+
+def test_without_the_server_listing_the_repair_of_another_node_is_still_announced():
+    life = started(TWO)
+    life.world.server_named(SECOND).on = False
+    life.world.sleep(100)
+    targets = _urns(life, "NodeConfig") | _urns(life, "Node", node=FIRST)
+
+    run = _up(life, replace(TWO, udev=1), life.engine.state.resources.keys() - targets)
+
+    assert "reboot" in _done(life, SECOND)
+    assert f"{SECOND} is down, so it is updated first" in str(run.announced)

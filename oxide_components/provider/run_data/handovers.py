@@ -18,6 +18,7 @@ another stack. `tests/model/test_skipped_writers.py` tests the last column.
 |                  |                          | `deletion_blocks` keeps every server.            |
 | without_server   | `Roster.update`          | A node's first update announces a restart.       |
 | server_listing   | `Bootstrap.check`        | Nothing warns of a deleted or unrecorded server. |
+|                  |                          | Repairs are announced from `nodes/servers`.      |
 | is_image_current | `TalosImage`             | A new node is asked for its schematic.           |
 | previewed_health | `Roster` or `Node.diff`  | The preview has allowed for any restart.         |
 | declared         | `Deletion.check`         | `Deletion.delete` deletes, if nothing blocks it. |

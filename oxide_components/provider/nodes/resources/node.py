@@ -193,8 +193,11 @@ def _foresee(props: NodeProps, effect: Effect) -> None:
         return
     handovers = Handovers.of(props)
     # While this node waits for the others, the update repairs them.
-    listing = handovers.server_listing()
-    peers = () if listing is None else listing.nodes & handovers.known_wanted().keys()
+    peers = set(handovers.known_wanted())
+    if (listing := handovers.server_listing()) is not None:
+        peers &= listing.nodes
+    elif Servers(props).are_known():
+        peers &= Servers(props).by_node().keys()
     foresee_repairs(props, {props.node_name, *peers})
     health = handovers.previewed_health(props.node_name)
     if effect.takes_out and (health is None or not health.looks_down):
