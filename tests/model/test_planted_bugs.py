@@ -24,7 +24,7 @@ from oxide_components.provider.nodes.actions import (
 from oxide_components.provider.nodes.actions.cluster_node import ClusterNode
 from oxide_components.provider.nodes.actions.managed_node import ManagedNode
 from oxide_components.provider.nodes.journal import Do
-from oxide_components.provider.nodes.preview.announcement import Effect
+from oxide_components.provider.nodes.preview.announcement import Effect, PlannedChange
 from oxide_components.provider.nodes.resources import node, roster
 from oxide_components.provider.nodes.servers import Servers
 
@@ -71,7 +71,7 @@ def _nothing(*_args: Any, **_options: Any) -> None:
 
 
 def _apply_every_config(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(node, "_changes", lambda *_: [("changes everything", Effect.SERVING)])
+    patch.setattr(node, "_changes", lambda *_: [PlannedChange(Effect.SERVING, "all")])
     for module in (node_steps, decision, machine_config):
         patch.setattr(module, "config_changes", lambda *_: ["machine.sysctls"])
 

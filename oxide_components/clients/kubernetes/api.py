@@ -123,6 +123,14 @@ class KubernetesApi:
             answer = ask()
         return answer.status, answer.data
 
+    def reports_failure(self, server: str) -> bool:
+        """Return whether the server responds to `/readyz`, and does so with a server error."""
+        try:
+            status, _ = self.request_to(server, "GET", "/readyz")
+        except (OSError, HTTPError):
+            return False
+        return status >= HTTPStatus.INTERNAL_SERVER_ERROR
+
     def not_ready_reason(self, server: str) -> str | None:
         """Return a one-line reason why the server's `/readyz` fails, or None if it is ready."""
         try:

@@ -69,6 +69,8 @@ class Place:
     """
     problem: str = ""
     """The reason why the node accepts no pods right now, such as "is cordoned". Empty if none."""
+    needs_uncordon: bool = False
+    """Whether the node is Ready, but cordoned."""
 
     @classmethod
     def of(cls, node: KubeNode) -> Self:
@@ -76,7 +78,10 @@ class Place:
         known = {LOCATION: node.labels[_REGION]} if _REGION in node.labels else {}
         problem = "is not Ready" if not node.is_ready else "is cordoned" if node.is_cordoned else ""
         labels = {HOST: node.name, **known, **node.labels}
-        return cls(labels=labels, taints=node.taints, problem=problem)
+        needs_uncordon = node.is_ready and node.is_cordoned
+        return cls(
+            labels=labels, taints=node.taints, problem=problem, needs_uncordon=needs_uncordon
+        )
 
     @classmethod
     def planned(cls, location: str, pool: str = "", name: str = "") -> Self:

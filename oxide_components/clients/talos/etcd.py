@@ -88,6 +88,11 @@ class MemberStatus:
         return not self.not_voting_reason
 
     @property
+    def is_full(self) -> bool:
+        """Whether a member's database has exceeded its quota."""
+        return any(alarm.kind == NO_SPACE for alarm in self.alarms)
+
+    @property
     def unhealthy_reason(self) -> str:
         kinds = " and ".join(sorted({one.kind for one in self.alarms}))
         alarm = kinds and f"etcd has the alarm {kinds} (`oxide diagnose` shows the fix)"
@@ -365,11 +370,6 @@ def unhealthy_reasons(talosctl: Talosctl, control_planes: Sequence[Endpoint]) ->
     if not reasons and len(leaders) > 1:
         reasons.append(f"no common leader: {', '.join(sorted(leaders))}")
     return reasons
-
-
-def is_full(reason: str | None) -> bool:
-    """Return whether an error from `unhealthy_reasons` is etcd's NOSPACE alarm (quota exceeded)."""
-    return NO_SPACE in (reason or "")
 
 
 def _table(text: str) -> list[dict[str, str]]:

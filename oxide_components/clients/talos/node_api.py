@@ -13,7 +13,7 @@ from oxide_components.common.formats import go_yaml
 from oxide_components.common.process.progress import stop_if_interrupted
 from oxide_components.errors import without_values
 
-from .talosctl import Talosctl, TalosError
+from .talosctl import NoAnswerError, Talosctl, TalosError
 
 _PROBE_TIMEOUT = 8.0
 _NEEDS_REBOOT = re.compile(r"can't be applied in immediate mode|requires a reboot")
@@ -21,9 +21,7 @@ _TAG = re.compile(r"Tag:\s+(\S+)")
 _REFUSED = re.compile(r"^error applying (new )?configuration: ")
 _PUBLIC_IMAGE = re.compile(r"(ghcr\.io/siderolabs|registry\.k8s\.io)/[\w/-]+:[\w.-]+$")
 _LIKE_A_VALUE = re.compile(r'"([^"]*)"|(?<![^\s"])([^\s"]*[\d/=@_][^\s"]*)')
-_LOST = re.compile(
-    r"Unavailable|DeadlineExceeded|Canceled|EOF|no answer within|connection (reset|closed)"
-)
+_LOST = re.compile(r"Unavailable|DeadlineExceeded|Canceled|EOF|connection (reset|closed)")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -123,7 +121,7 @@ class TalosNode:
                 # Remove values from the error: Talos may quote the config.
                 said = without_values(error.output or str(error), go_yaml.values(config))
                 reason = _REFUSED.sub("", said)[:300]
-                raise TalosError(f"talosctl apply-config on {self._address}: {reason}") from None
+                raise type(error)(f"talosctl apply-config on {self._address}: {reason}") from None
         return True
 
     def service(self, name: str) -> Service:
@@ -233,4 +231,6 @@ def is_lost(error: Exception) -> bool:
 
     After such an error, the node may still have carried out the request.
     """
+    if isinstance(error, NoAnswerError):
+        return True
     return isinstance(error, TalosError) and bool(_LOST.search(str(error)))

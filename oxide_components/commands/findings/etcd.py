@@ -70,7 +70,7 @@ def _space(answers: Sequence[_Answer]) -> Iterator[Finding]:
     members = [member for _, member in answers]
     size, in_use = max(one.size for one in members), max(one.size_in_use for one in members)
     quota = min(_quota(report.observed.config) for report, _ in answers)
-    is_full = any(alarm.kind == NO_SPACE for one in members for alarm in one.alarms)
+    is_full = any(member.is_full for member in members)
     if not is_full and size < _NEARLY_FULL * quota:
         return
     disarm = _disarm(answers[0][0])

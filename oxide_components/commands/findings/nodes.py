@@ -114,7 +114,7 @@ def _health(survey: Survey, report: NodeReport) -> Iterator[Finding]:
         yield Finding(name, "its server is running, but it has no Node object in Kubernetes", step)
     elif report.unhealthy and not (seen.has_etcd_alarm and report.unhealthy.startswith("etcd:")):
         step = f"look at `{talosctl} dmesg` and `{talosctl} service kubelet`"
-        if seen.silent and report.recorded:
+        if seen.is_talos_silent and report.recorded:
             server = shlex.quote(report.server.name) if report.server else name
             step = f"its Talos API does not answer. Run `hcloud server reset {server}`"
             if is_replaceable(survey, report):
@@ -145,7 +145,7 @@ def silent_findings(survey: Survey) -> Iterator[Finding]:
         # Until the first run has finished, the state may lack the addresses of the workers.
         is_expected = one.address or survey.cluster.outputs["kubeconfig"]
         if one.recorded and is_expected and not one.is_stopped and one.observed.config is None:
-            reason = one.observed.silent.get("Talos", "its IP address is unknown")
+            reason = one.observed.talos_error or "its IP address is unknown"
             step = f"check again; `talosctl -n {one.address} version` waits longer"
             yield Finding(
                 one.name, f"its Talos API does not answer: {reason}", step, Severity.UNKNOWN

@@ -137,7 +137,7 @@ class NodeSurvey:
         try:
             self._read([report], first)
         except TalosError as error:
-            report.observed = replace(report.observed, silent={"Talos": str(error)})
+            report.observed = replace(report.observed, talos_error=str(error))
 
     def _read(self, group: Sequence[NodeReport], first: Talosctl) -> None:
         addresses = [one.address for one in group]

@@ -8,7 +8,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import TypeAlias
 
-from oxide_components.clients.talos import etcd
 from oxide_components.common.facts.nodes import WantedNode
 from oxide_components.provider.machine_config.config_diff import summary
 
@@ -119,7 +118,7 @@ def _new_address(cluster: ClusterView, node: NodeView) -> Need:
         return Do.AWAIT
     if node.config is None and not gate.is_known_down(cluster, node):
         return (
-            f"{node.name} does not answer: {node.silent.get('Talos')}. If you know that it is "
+            f"{node.name} does not answer: {node.talos_error}. If you know that it is "
             f"down, run `hcloud server poweroff {node.server_id}` first"
         )
     return _first_untried(node, [*TAKE_OUT, Do.CHANGE_ADDRESS])
@@ -161,7 +160,7 @@ def _repair_of_down(cluster: ClusterView, node: NodeView, wanted: WantedNode) ->
 
 
 def _did_not_boot(node: NodeView) -> bool:
-    return "Talos" in node.silent and any(do in (Do.REBOOT, Do.CHANGE_TYPE) for do in node.tried)
+    return node.is_talos_silent and any(do in (Do.REBOOT, Do.CHANGE_TYPE) for do in node.tried)
 
 
 def _should_start(cluster: ClusterView, node: NodeView) -> bool:
@@ -265,7 +264,7 @@ def _change_of_silent(cluster: ClusterView, node: NodeView, todo: Sequence[Do]) 
         return Do.AWAIT
     if todo and gate.is_known_down(cluster, node):
         return _first_untried(node, todo)
-    return f"{node.name} does not answer and cannot be changed: {node.silent.get('Talos')}"
+    return f"{node.name} does not answer and cannot be changed: {node.talos_error}"
 
 
 def _may_have_leftovers_in_etcd(node: NodeView) -> bool:
@@ -347,5 +346,5 @@ def _first_untried(node: NodeView, todo: Sequence[Do]) -> Do | None:
 
 def _can_be_cordoned(node: NodeView) -> bool:
     """A node that is down is restarted even if the Kubernetes API is silent or accepts no write."""
-    is_full = node.member is not None and etcd.is_full(node.member.unhealthy_reason)
+    is_full = node.member is not None and node.member.is_full
     return not node.is_down or (node.node is not None and not is_full)

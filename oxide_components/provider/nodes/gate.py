@@ -84,7 +84,7 @@ def erasure_refusal(cluster: ClusterView, node: NodeView) -> Refusal | None:
         return Refusal("", text)
     if node.agreed_volumes is not None:
         if node.local_volumes is None:
-            reason = node.silent.get("Kubernetes", _NO_API)
+            reason = node.kubernetes_error or _NO_API
             return Refusal(f"the list of local volumes of {node.name}", reason)
         if volumes := sorted(node.local_volumes - node.agreed_volumes):
             return Refusal("", f"{node.name} now has a local volume for PVC {listed(volumes)}")
@@ -203,7 +203,7 @@ def _worker_refusal(cluster: ClusterView, node: NodeView, *, stops: bool) -> Ref
         return None
     awaited = f"the other workers before {node.name}"
     if node.is_registered is None:
-        return Refusal(awaited, node.silent.get("Kubernetes", ""))
+        return Refusal(awaited, node.kubernetes_error or "")
     peers = [peer for peer in cluster.pool_peers(node) if not peer.is_skipped]
     # A drain also waits for the workers that this run creates, because pods can move to them.
     peers = [peer for peer in peers if peer.node or (stops and (peer.wanted or peer.stays))]
@@ -228,7 +228,7 @@ def _others(cluster: ClusterView, node: NodeView) -> list[NodeView]:
 def _not_serving_reason(control_planes: Sequence[NodeView]) -> str | None:
     for node in control_planes:
         if node.is_registered is None:
-            return node.silent.get("Kubernetes", _NO_API)
+            return node.kubernetes_error or _NO_API
         if reason := not_ready_reason(node.node):
             return f"node {node.name} {reason}{'' if node.node else _IF_DELETED}"
         if not node.serves_api:

@@ -63,6 +63,9 @@ class Health:
         reason, member = self.api_reason(node.name), self.etcd_member(node.name)
         return replace(node, serves_api=reason is None, api_reason=reason or "", member=member)
 
+    def has_failing_api(self, name: str) -> bool:
+        return self._api.reports_failure(server_url(self._control_planes[name].public_address))
+
     def api_reason(self, name: str) -> str | None:
         return self._api.not_ready_reason(server_url(self._control_planes[name].public_address))
 

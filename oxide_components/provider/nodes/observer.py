@@ -79,11 +79,11 @@ class Observer:
         cluster = self._cluster
         wanted = self._handovers.known_wanted()
         objects: dict[str, KubeNode] = {}
-        silent = {}
+        kubernetes_error = None
         try:
             objects = {one.name: one for one in self._api.list_nodes()}
         except ApiUnavailableError as error:
-            silent["Kubernetes"] = str(error)
+            kubernetes_error = str(error)
         control_planes = [one.name for one in cluster.control_planes]
         pools = {name: one.labels.get(POOL_NODE_LABEL, "") for name, one in objects.items()}
         pools |= {name: one.pool for name, one in wanted.items()}
@@ -101,11 +101,11 @@ class Observer:
                 pool=turn.props.pool if turn else pools.get(name, ""),
                 wanted=turn.wanted if turn else wanted.get(name),
                 is_skipped=name in cluster.skip_nodes,
-                silent=silent,
+                kubernetes_error=kubernetes_error,
             )
             if node.is_skipped and name in servers:
                 node = node.with_server(servers[name])
-            found.append(node if silent else node.with_node(objects.get(name)))
+            found.append(node.with_node(objects.get(name)) if kubernetes_error is None else node)
         return ClusterView(nodes=found, max_unavailable=cluster.max_unavailable)
 
     def _examined(self, view: ClusterView, turn: Turn) -> NodeView:
@@ -142,7 +142,7 @@ class Observer:
         is_suspect = node.looks_down or node.journal or node.has_crashing_controller_manager
         if turn.goal in (Goal.UPDATE, Goal.NEW_ADDRESS) or (is_repair and is_suspect):
             node = self._with_talos(node, turn)
-        if "Talos" not in node.silent and (node.is_new or not node.looks_down):
+        if not node.is_talos_silent and (node.is_new or not node.looks_down):
             attempts.tried[:] = _after_recovery(node)
         return replace(node, tried=tuple(attempts.tried))
 
@@ -158,14 +158,13 @@ class Observer:
         if time.monotonic() - at > _CACHED_FOR:
             seen = self._asked(node, turn)
             self._talos[node.name] = time.monotonic(), seen
-        error = {"Talos": seen.silent["Talos"]} if "Talos" in seen.silent else {}
         return replace(
             node,
             boot_id=seen.boot_id,
             config=seen.config,
             talos_version=seen.talos_version,
             schematic=seen.schematic,
-            silent={**node.silent, **error},
+            talos_error=seen.talos_error,
         )
 
     def _asked(self, node: NodeView, turn: Turn) -> NodeView:
@@ -183,7 +182,7 @@ class Observer:
                 schematic=machine.schematic() if reads_schematic else None,
             )
         except TalosError as error:
-            return replace(node, silent={"Talos": str(error)})
+            return replace(node, talos_error=str(error))
 
     def _has_crashed(self, node: NodeView, component: str) -> bool:
         """Readiness would not do: a component can be Ready for many seconds before each crash."""

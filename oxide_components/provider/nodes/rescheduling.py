@@ -117,6 +117,8 @@ class Placement:
     """
     unregistered: Collection[str] = ()
     """Names of the nodes that have no Node object, which `kubectl drain` rejects."""
+    cordoned: Collection[str] = ()
+    """Names of the other nodes that are Ready, but cordoned."""
     maybe_local: Sequence[str] = ()
     """
     Names of the other PVCs of CSI drivers that are not Hetzner's. Replicated storage such as
@@ -157,7 +159,7 @@ class Placement:
         if not (pods := self.pods(Answer.NOT_NOW)):
             return None
         problems = {name: text for one in pods for name, text in sorted(one.blocked_by.items())}
-        cordoned = " ".join(name for name, text in problems.items() if text == "is cordoned")
+        cordoned = " ".join(name for name in problems if name in self.cordoned)
         fix = (
             f"Run `kubectl uncordon {cordoned}`"
             if cordoned
@@ -308,6 +310,7 @@ def placement(
         lone_pods=lone_pods,
         erased=erased,
         unregistered=gone.keys() - nodes.keys(),
+        cordoned={place.name for place in existing if place.needs_uncordon},
         maybe_local=[
             "/".join(claim)
             for claim in sorted(volumes.keys() - erased.keys())

@@ -4,7 +4,7 @@ The view: everything that a decision may know about a cluster's nodes. None mean
 `observer` builds it from Hetzner, Talos, etcd and Kubernetes. `decision` and `gate` read it.
 """
 
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Sequence, Set
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Final, Self
@@ -90,6 +90,8 @@ class NodeView:
     """Read only where Oxide may have installed another one: a user's image has its own."""
     boot_id: str = ""
     member: MemberStatus | None = None
+    talos_error: str | None = None
+    """Set if the Talos API was asked, and did not answer."""
 
     # Kubernetes
     is_registered: bool | None = None
@@ -100,9 +102,8 @@ class NodeView:
     local_volumes: Set[str] | None = None
     no_room_reason: str | None = None
     """Set if a pod of this node fits only on nodes that are unavailable now."""
-
-    silent: Mapping[str, str] = field(default_factory=dict)
-    """The error of each API that did not answer, by "Talos" or "Kubernetes"."""
+    kubernetes_error: str | None = None
+    """Set if the Kubernetes API did not answer."""
 
     # This run
     tried: Sequence[str] = ()
@@ -119,6 +120,10 @@ class NodeView:
     @property
     def was_restarted(self) -> bool:
         return any(do in RESTARTS for do in self.since(*RETURNS))
+
+    @property
+    def is_talos_silent(self) -> bool:
+        return self.talos_error is not None
 
     @property
     def is_ready(self) -> bool:

@@ -66,7 +66,7 @@ class Executor:
         self._node.see(view, announced_state(view))
         if action.do != Do.STOP:
             _ACTIONS[action.do](self._node)
-        elif view.power != Power.GONE and "Talos" in view.silent:
+        elif view.power != Power.GONE and view.is_talos_silent:
             raise self._node.silent_error(action.why)
         else:
             # A config that would harm the node is the better reason: no reboot can help.

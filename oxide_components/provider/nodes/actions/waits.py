@@ -35,7 +35,7 @@ REBOOT_AFTER = 120.0
 def give_time(node: ManagedNode) -> None:
     """Wait for a node that is silent or looks down. The next look shows whether it is back."""
     view = node.view
-    if "Talos" in view.silent:
+    if view.is_talos_silent:
         if not _answers(node):
             return
     elif view.is_cordoned_by_oxide and Do.APPLY not in view.tried:
@@ -98,7 +98,7 @@ def _is_cut_off(node: ManagedNode, container: str) -> bool:
     # Compare the containers, because a crashing API server also runs for a moment.
     if not container or running_api_server(node.machine) != container:
         return False
-    is_failing = (node.health.api_reason(node.name) or "").startswith("HTTP 5")
+    is_failing = node.health.has_failing_api(node.name)
     return not (is_failing or node.health.etcd_reason(node.name))
 
 

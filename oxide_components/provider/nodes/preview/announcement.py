@@ -1,5 +1,6 @@
 """Report a node's planned change in a preview: as a log line, and as data for `oxide plan`."""
 
+from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
@@ -23,6 +24,13 @@ class Effect(StrEnum):
     def takes_out(self) -> bool:
         """Whether the change takes the node out of service."""
         return self in (Effect.DELETED, Effect.REBOOTED, Effect.DRAINED)
+
+
+@dataclass(frozen=True)
+class PlannedChange:
+    effect: Effect
+    description: str | None = None
+    """None if the change is applied, but not shown."""
 
 
 def announce(urn: str | None, change: str, effect: Effect) -> None:

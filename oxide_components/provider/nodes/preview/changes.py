@@ -1,6 +1,6 @@
 """Describe a node's planned change, from the steps that its recorded view calls for."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from oxide_components.common.facts.nodes import WantedNode
 from oxide_components.common.process.progress import log_warning
@@ -26,11 +26,10 @@ from oxide_components.provider.nodes.steps import (
 from oxide_components.provider.nodes.view import NodeView
 from oxide_components.settings.policy import never_failing
 
-from .announcement import MAY_RESTART, Effect
+from .announcement import MAY_RESTART, Effect, PlannedChange
 
 
-def effect_of(recorded: NodeView, wanted: WantedNode) -> Effect:
-    todo = steps(recorded, wanted)
+def _effect(todo: Sequence[Do], recorded: NodeView, wanted: WantedNode) -> Effect:
     if restarts(todo):
         return Effect.REBOOTED
     if Do.EVICT in todo:
@@ -38,37 +37,46 @@ def effect_of(recorded: NodeView, wanted: WantedNode) -> Effect:
     return Effect.UNCERTAIN if wanted.config and not recorded.config else Effect.SERVING
 
 
-def described(node: NodeInputs, recorded: NodeView, wanted: WantedNode) -> Iterator[str]:
-    """Yield a text for each change. An empty one is applied, but not shown."""
+def planned_changes(
+    node: NodeInputs, recorded: NodeView, wanted: WantedNode
+) -> Iterator[PlannedChange]:
+    """Yield the changes of a node's server type, Talos and config."""
     todo = steps(recorded, wanted)
+    effect = _effect(todo, recorded, wanted)
     if Do.CHANGE_TYPE in todo:
-        yield (
+        yield PlannedChange(
+            effect,
             f"{recorded.server_type} -> {wanted.server_type}, keeping its disk size, billed at the "
-            "new type's current price"
+            "new type's current price",
         )
     if Do.INSTALL in todo:
-        yield upgrade_text(recorded, wanted)
+        yield PlannedChange(effect, upgrade_text(recorded, wanted))
     before, after = recorded.config, wanted.config
     if after and not before:
-        yield f"its current config is not in the state, so the update checks it, and {MAY_RESTART}"
+        text = "its current config is not in the state, so the update checks it"
+        yield PlannedChange(effect, f"{text}, and {MAY_RESTART}")
     # Compare the strings first: they are usually equal, and parsing configs is slow.
     elif after and before and before != after:
         is_deferred = _warn_of_encryption(node, for_running_node(before, after), after)
         if (keys := config_changes(recorded, wanted)) or is_deferred:
-            yield _config_text(node, recorded, wanted, keys)
+            description = _config_text(node, recorded, wanted, keys)
+            yield PlannedChange(Effect.SERVING if description is None else effect, description)
 
 
-def upgrade_text(recorded: NodeView, wanted: WantedNode) -> str:
+def upgrade_text(recorded: NodeView, wanted: WantedNode) -> str | None:
     # The version is unknown in a preview if it comes from another stack's cluster.
     if not is_known(wanted.talos_version):
-        return ""
+        return None
     if recorded.talos_version != wanted.talos_version:
         return f"Talos {recorded.talos_version} -> {wanted.talos_version}"
     is_same = recorded.schematic == wanted.schematic_id
-    return "" if is_same else f"schematic {wanted.schematic_id[:8]}..."
+    return None if is_same else f"schematic {wanted.schematic_id[:8]}..."
 
 
-def _config_text(node: NodeInputs, recorded: NodeView, wanted: WantedNode, keys: list[str]) -> str:
+def _config_text(
+    node: NodeInputs, recorded: NodeView, wanted: WantedNode, keys: list[str]
+) -> str | None:
+    """Describe the changed keys. Return None if no running service reads them."""
     if changes_manifests(keys):
         # Talos updates existing objects only during `talosctl upgrade-k8s`.
         text = (
@@ -82,7 +90,7 @@ def _config_text(node: NodeInputs, recorded: NodeView, wanted: WantedNode, keys:
     if new_taints := new_evicting_taints(recorded, wanted):
         names = ", ".join(f"{taint['key']}:NoExecute" for taint in new_taints)
         return f"{what}; pods that do not tolerate the taint {names} are evicted first"
-    return what
+    return what if noticed else None
 
 
 def _warn_of_encryption(node: NodeInputs, applied: str, wanted: str) -> bool:

@@ -27,7 +27,12 @@ from oxide_components.provider.nodes import (
 from oxide_components.provider.nodes.inputs import ChangeInputs, WantedSystem, node_inputs
 from oxide_components.provider.nodes.node_info import NodeInfo
 from oxide_components.provider.nodes.preview import changes as planned
-from oxide_components.provider.nodes.preview.announcement import MAY_RESTART, Effect, announce
+from oxide_components.provider.nodes.preview.announcement import (
+    MAY_RESTART,
+    Effect,
+    PlannedChange,
+    announce,
+)
 from oxide_components.provider.nodes.preview.restarts import foresee_repairs, foresee_restart
 from oxide_components.provider.nodes.servers import Servers, may_replace_servers
 from oxide_components.provider.nodes.steps import config_changes, needs_type
@@ -70,30 +75,31 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
             return True
         needs_record = bool(news.wanted.config) and not olds.machine_configuration
         olds = _with_journal(_with_older_record(olds))
-        changes = dict(_changes(olds, news))
+        changes = list(_changes(olds, news))
         # A refresh passes no program inputs, so `kubeconfig` is empty. Skip these checks then: they
         # could fail the refresh in `oxide recover`, which may be about to finish an upgrade.
         if news.kubeconfig and olds.server_id == news.server_id and not news.is_skipped:
             _warn_if_gone(news)
             _refuse(olds, news, has_changes=bool(changes or olds.pending))
         if olds.pending:
-            changes |= _resumption({*changes.values()})
-        touches_node = any(one != Effect.WAITING for one in changes.values())
-        changes |= dict.fromkeys(label_changes(olds, news), Effect.SERVING)
-        if not any(changes):
+            changes += _resumption({change.effect for change in changes})
+        touches_node = any(change.effect != Effect.WAITING for change in changes)
+        changes += [PlannedChange(Effect.SERVING, text) for text in label_changes(olds, news)]
+        shown = [change for change in changes if change.description is not None]
+        if not shown:
             return bool(changes or needs_record) and not news.is_skipped
-        effect = next(one for one in Effect if one in changes.values())
-        what = "; ".join(filter(None, changes))
+        effect = _strongest_effect(changes)
+        what = "; ".join(str(change.description) for change in shown)
         if news.is_skipped:
             announce(news.urn, f"skipped (rollout.skipNodes); {what}", Effect.WAITING)
             return False
-        if "" in changes and {changes[one] for one in changes if one} == {Effect.WAITING}:
+        if _strongest_effect(shown) == Effect.WAITING:
             announce(news.urn, what, Effect.WAITING)
-            return True
+            return effect != Effect.WAITING or needs_record
         announce(news.urn, what, effect)
         if touches_node and effect != Effect.CREATED:
             _foresee(news, effect)
-        return effect != Effect.WAITING or needs_record
+        return True
 
     def create(self, props: NodeProps) -> NodeProps:
         return take_turn(props, None)
@@ -179,13 +185,17 @@ class Node(
         return cls(node["resource_name"], properties, opts)
 
 
-def _resumption(effects: Set[Effect]) -> dict[str, Effect]:
+def _strongest_effect(changes: Iterable[PlannedChange]) -> Effect:
+    return min((change.effect for change in changes), key=list(Effect).index)
+
+
+def _resumption(effects: Set[Effect]) -> list[PlannedChange]:
     """Describe an unfinished change, given the effects of the node's other changes."""
     if effects <= {Effect.WAITING}:
-        return {_RESUMES: Effect.REBOOTED}
+        return [PlannedChange(Effect.REBOOTED, _RESUMES)]
     if effects & {Effect.CREATED, Effect.REBOOTED}:
-        return {}
-    return {f"{_RESUMES}, so {MAY_RESTART}": Effect.UNCERTAIN}
+        return []
+    return [PlannedChange(Effect.UNCERTAIN, f"{_RESUMES}, so {MAY_RESTART}")]
 
 
 def _foresee(props: NodeProps, effect: Effect) -> None:
@@ -318,24 +328,24 @@ def _check_step(before: str, news: NodeProps) -> None:
         raise OxideError(f"talosVersion: {news.node_name}: {problem}")
 
 
-def _changes(olds: NodeProps, news: NodeProps) -> Iterator[tuple[str, Effect]]:
-    """Yield each change with its effect. A change with an empty text is applied, but not shown."""
+def _changes(olds: NodeProps, news: NodeProps) -> Iterator[PlannedChange]:
     if olds.server_id != news.server_id:
-        yield "a new server replaces the old one", Effect.CREATED
+        yield PlannedChange(Effect.CREATED, "a new server replaces the old one")
         return
     # Report only drift that differs from the last run's. Drift that an update has already repaired
     # stays in the state until the next refresh.
     if is_known(news.lacks) and news.lacks and news.lacks != olds.lacks:
-        yield f"restores missing settings of its server: {news.lacks}", Effect.SERVING
+        yield PlannedChange(
+            Effect.SERVING, f"restores missing settings of its server: {news.lacks}"
+        )
     recorded, wanted = replace(olds.view, journal=None), news.wanted
     if wanted.is_held and (upgrade := planned.upgrade_text(recorded, wanted)):
-        yield f"waits ({news.held}): {upgrade}", Effect.WAITING
+        yield PlannedChange(Effect.WAITING, f"waits ({news.held}): {upgrade}")
     if not is_known(wanted.talos_version):
         wanted = replace(wanted, is_held=True)
     is_config_known = is_known(wanted.config)
     wanted = wanted if is_config_known else replace(wanted, config="")
-    for text in planned.described(news, recorded, wanted):
-        yield text, planned.effect_of(recorded, wanted) if text else Effect.SERVING
+    yield from planned.planned_changes(news, recorded, wanted)
     if not is_config_known:
         text = "its config depends on values that are not known until the update"
-        yield f"{text}, and {MAY_RESTART}", Effect.UNCERTAIN
+        yield PlannedChange(Effect.UNCERTAIN, f"{text}, and {MAY_RESTART}")

@@ -121,5 +121,5 @@ def _repair(talosctl: Talosctl, cluster: ChangeInputs, names: Collection[str]) -
     if left and not may_replace_servers() and (fix := unreachable.advice(talosctl, api, cluster)):
         log_warning(cluster.urn, fix)
     # A journal entry already causes another try, and may be closed later in this run.
-    missed = (one for one in left if one.error or "Talos" in one.silent)
+    missed = (one for one in left if one.error or one.is_talos_silent)
     return not any(one.is_control_plane and not one.journal for one in missed)

@@ -233,7 +233,7 @@ REFUSED = {
         "w2 of pool w",
     ),
     "no list of workers": (
-        cluster(node("w1", **NO_API, silent={"Kubernetes": "timeout"})),
+        cluster(node("w1", **NO_API, kubernetes_error="timeout")),
         ANY,
         "timeout",
     ),
