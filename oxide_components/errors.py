@@ -88,6 +88,9 @@ class ConfigError(OxideError):
 Correction = tuple[str, str]
 """The path of a setting, and the value that fixes it."""
 
+MAPPING_WITH_KEYS: Final = "a mapping with the keys"
+"""Precedes a list of keys, which `settings.argument_messages` spells as arguments."""
+
 Level = Literal["refused", "refused if new", "warned of", "needs attention"]
 """The kind of a problem, for `settings.policy`. "refused" means that this run cannot work."""
 
@@ -97,6 +100,16 @@ WARNING: Final = "warned of"
 """The value is probably a mistake, or turns off a protection. Shown until it has been applied."""
 ATTENTION: Final = "needs attention"
 """Matters although no setting has changed, such as a retired server type. Shown in every run."""
+
+
+class Position(str):
+    """A `Problem.value` that points into a patch without quoting it, such as "the key"."""
+
+
+class LinePosition(Position):
+    @classmethod
+    def of(cls, number: int) -> Self:
+        return cls(f"line {number}")
 
 
 @dataclass(frozen=True)

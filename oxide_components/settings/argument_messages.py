@@ -10,7 +10,7 @@ from dataclasses import replace
 from functools import cache, partial
 from typing import Any, Final
 
-from oxide_components.errors import Form, Problem, snake_case
+from oxide_components.errors import MAPPING_WITH_KEYS, Form, Problem, snake_case
 
 from .component_arguments import argument_at
 from .schema.declaration import Setting, settings_of
@@ -30,7 +30,7 @@ _COMMAND: Final = re.compile(
     r"(?: --)?(?: (?P<value>(?!< )[^`&]+)| < [^`]+)?`"
     r"(?P<then>(?:,? and|, then) (?=`pulumi up))?"
 )
-_KEYS: Final = re.compile(r"(?<=a mapping with the keys )[\w, ]+")
+_KEYS: Final = re.compile(rf"(?<={MAPPING_WITH_KEYS} )[\w, ]+")
 _NAME: Final = re.compile(
     rf'(?<!\\)"(?:[^"\\\n]|\\.)*"|`[^` ]* [^`]*`|(?<![\w./:-])(oxide:)?({_PATH})(?![\w/-])'
 )

@@ -191,8 +191,7 @@ def _pulumi(pulumi: PulumiCli, *arguments: str, fix: str = "") -> None:
     try:
         pulumi.read(*arguments)
     except PulumiError as error:
-        reason = str(error).removeprefix(f"pulumi {' '.join(arguments)}: ")
-        raise OxideError(without_credentials(f"pulumi {arguments[0]}: {reason}{fix}")) from None
+        raise OxideError(without_credentials(f"pulumi {arguments[0]}: {error}{fix}")) from None
 
 
 @contextmanager

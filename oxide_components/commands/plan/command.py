@@ -47,7 +47,7 @@ from oxide_components.settings.cost import Span
 from .drains import drain_obstacles
 from .markdown import code_block, inline, table
 from .node_steps import READERS, NodeStep, node_steps
-from .other_changes import other_changes, with_creations_counted
+from .other_changes import OtherChange, other_changes, with_creations_counted
 from .preview import Preview, Step, next_run
 
 UNCHANGED, REFUSED, CHANGED = 0, 1, 2
@@ -92,7 +92,7 @@ class Plan:
     """Estimated duration of the node changes, in minutes."""
     obstacles: Sequence[str] = ()
     """Problems that can delay the update, such as PDBs that block a drain."""
-    others: Sequence[str] = ()
+    others: Sequence[OtherChange] = ()
     """Changes to resources other than nodes."""
     monthly_price: Sequence[float | None] = ()
     """
@@ -226,8 +226,10 @@ def as_text(plan: Plan, *, markdown: bool) -> str:
 
 def _as_json(plan: Plan) -> str:
     data = asdict(plan)
-    for step in data["nodes"]:
-        # Scripts depend on the values of earlier releases.
+    # Scripts depend on the values of earlier releases.
+    data["others"] = [change.text for change in plan.others]
+    for node, step in zip(plan.nodes, data["nodes"], strict=True):
+        step["etcd"] = node.votes_text
         if step["effect"] in (Effect.UNCERTAIN, Effect.SERVING):
             step["effect"] = "changed in service"
     return json.dumps(data, indent=2)
@@ -307,7 +309,7 @@ def _rows(steps: Sequence[NodeStep]) -> Iterator[Sequence[str]]:
         group = list(found)
         one, names = group[0], listed(spans(each.node for each in group), 8)
         effect = Styled(one.effect, _TONES[one.effect])
-        votes = Styled(one.etcd, Tone.HARM if one.loses_quorum else Tone.PLAIN)
+        votes = Styled(one.votes_text, Tone.HARM if one.loses_quorum else Tone.PLAIN)
         yield names, one.change, effect, listed(spans(one.after), 8), votes
 
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from functools import cache
 from typing import Final
 
+from oxide_components.clients.talos.etcd import Quorum
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
 from oxide_components.engine.properties import is_known
 from oxide_components.provider.autoscaling.autoscaled_pool import (
@@ -42,7 +43,6 @@ assume that evicted pods stop immediately.
 """
 _KUBERNETES_MINUTES: Final = 1.0
 """Estimated minutes for upgrading Kubernetes on one node."""
-_NO_QUORUM: Final = ", no Kubernetes API"
 
 
 @dataclass(frozen=True)
@@ -59,17 +59,21 @@ class NodeStep:
     The names of the nodes that this change waits for. Nodes that it waits for only indirectly are
     not listed.
     """
-    etcd: str = ""
-    """
-    How many etcd members stay available during the change, such as "2 of 3". Empty if etcd is
-    unaffected.
-    """
+    etcd: Quorum | None = None
+    """The etcd members during the change. None if etcd is unaffected."""
     ends: float = 0
     """The estimated time at which this change ends, in minutes since the start of the update."""
 
     @property
     def loses_quorum(self) -> bool:
-        return self.etcd.endswith(_NO_QUORUM)
+        return self.etcd is not None and not self.etcd.holds
+
+    @property
+    def votes_text(self) -> str:
+        if self.etcd is None:
+            return ""
+        votes = f"{self.etcd.voting} of {self.etcd.members}"
+        return f"{votes}, no Kubernetes API" if self.loses_quorum else votes
 
 
 def node_steps(preview: Preview) -> list[NodeStep]:
@@ -120,22 +124,21 @@ def node_steps(preview: Preview) -> list[NodeStep]:
     return steps
 
 
-def _votes(step: NodeStep, members: set[str]) -> str:
+def _votes(step: NodeStep, members: set[str]) -> Quorum | None:
     """
-    Return how many etcd members stay available during a node change, such as "2 of 3". Return "" if
-    the change does not affect etcd.
+    Return the etcd members during a node change, or None if it does not affect etcd.
 
     `members` holds the names of the etcd members. If the change adds or removes a member, this
     function updates the set.
     """
     is_same = step.effect in (Effect.DRAINED, Effect.UNCERTAIN, Effect.SERVING, Effect.WAITING)
     if not members or step.role != ROLE_CONTROL_PLANE or is_same:
-        return ""
+        return None
     voting = len(members - {step.node})
     # A removed node no longer counts as a member. A new one counts from the end of its step.
     count = voting if step.effect == Effect.DELETED else len(members)
     (members.discard if step.effect == Effect.DELETED else members.add)(step.node)
-    return f"{voting} of {count}{'' if voting > count // 2 else _NO_QUORUM}"
+    return Quorum(members=count, voting=voting)
 
 
 def _leaving(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:

@@ -5,6 +5,7 @@ and Helm releases.
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from typing import Final
 
 from oxide_components.clients.hetzner.api import SERVER
@@ -40,33 +41,44 @@ validate changes, so the plan does not list them.
 _REPLACEMENTS: Final = ("create-replacement", "delete-replaced")
 
 
-def other_changes(changed: Mapping[str, Step]) -> list[str]:
+@dataclass(frozen=True)
+class OtherChange:
+    text: str
+    is_creation: bool = False
+
+
+def other_changes(changed: Mapping[str, Step]) -> list[OtherChange]:
     """
     Return a phrase such as "update firewall prod-worker" for each preview step in `changed`, which
     is keyed by URN. Oxide's internal resources are left out. So are servers that are created or
     deleted, because the plan's table of nodes shows these.
     """
-    return list(dict.fromkeys(_phrases(changed)))
+    return list(dict.fromkeys(_changes(changed)))
 
 
-def with_creations_counted(phrases: Sequence[str]) -> Sequence[str]:
-    """Replace the phrases of more than three new resources with their number."""
-    kept = [one for one in phrases if not one.startswith("create ")]
-    created = len(phrases) - len(kept)
-    return [*kept, f"create {created} resources"] if created > 3 else phrases
+def with_creations_counted(changes: Sequence[OtherChange]) -> list[str]:
+    """Return the phrases, with a number in place of more than three new resources."""
+    kept = [change.text for change in changes if not change.is_creation]
+    created = len(changes) - len(kept)
+    if created > 3:
+        return [*kept, f"create {created} resources"]
+    return [change.text for change in changes]
 
 
-def _phrases(changed: Mapping[str, Step]) -> Iterator[str]:
+def _changes(changed: Mapping[str, Step]) -> Iterator[OtherChange]:
     for urn, step in changed.items():
         if step.kind == Bootstrap.type_token and step.wanted.get("restore_from"):
-            yield "restore etcd from the snapshot if etcd has no data"
+            yield OtherChange("restore etcd from the snapshot if etcd has no data")
         elif (step.kind, step.op) == (ReleaseDrift.type_token, "update"):
-            yield "recreate missing objects of Helm releases"
+            yield OtherChange("recreate missing objects of Helm releases")
         elif step.kind == Authorities.type_token and step.op != "delete":
-            yield "update the credentials (CA rotation or renewal of client certificates)"
+            yield OtherChange(
+                "update the credentials (CA rotation or renewal of client certificates)"
+            )
         elif (noun := _noun(step.kind)) and (step.kind != SERVER or step.op == "update"):
             verb = "replace" if step.op in _REPLACEMENTS else step.op
-            yield f"{verb} {noun} {_name(urn, step)}".rstrip()
+            text = f"{verb} {noun} {_name(urn, step)}".rstrip()
+            yield OtherChange(text, is_creation=step.op == "create")
 
 
 def _noun(kind: str) -> str:

@@ -62,8 +62,9 @@ FOR_INGRESS: Final = "Ingress on port "
 
 FOR_CURRENT: Final = " for the current address"
 """
-The text that ends a firewall rule's description if the rule was created for the keyword `current`
-in the setting `adminCidrs`.
+The end of the description of each rule for `current` in `adminCidrs`.
+
+Never reword this or `FOR_ADMINISTRATORS`: a rule has no labels, so stored rules are found by them.
 """
 
 OPEN_FIREWALL: Final = "pulumi up --target '**Firewall**'"

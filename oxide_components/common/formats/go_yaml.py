@@ -47,6 +47,12 @@ used to estimate the size of YAML with its aliases expanded.
 """
 
 
+class DuplicateKeyError(yaml.constructor.ConstructorError):
+    def __init__(self, key: yaml.ScalarNode) -> None:
+        super().__init__(None, None, f"the key {key.value} is there twice", key.start_mark)
+        self.key: str = key.value
+
+
 class LimitError(yaml.YAMLError):
     """A YAML string exceeds a size or depth limit. The message never quotes the input."""
 
@@ -83,9 +89,7 @@ class _Loader(_Parser):
                 seen: set[str] = set()
                 for key in (key for key, _ in mapping.value if isinstance(key, yaml.ScalarNode)):
                     if key.value in seen:
-                        raise yaml.constructor.ConstructorError(
-                            None, None, f"the key {key.value} is there twice", key.start_mark
-                        )
+                        raise DuplicateKeyError(key)
                     seen.add(key.value)
         return super().construct_document(node)
 

@@ -12,6 +12,8 @@ from typing import Final
 
 import yaml
 
+from oxide_components.errors import LinePosition, Position
+
 from . import go_yaml
 
 _BLANKS: Final = "\u00a0\u1680\u2000-\u200b\u202f\u205f\u3000\ufeff"
@@ -104,16 +106,16 @@ def flaw(text: str) -> tuple[str, str, str] | None:
         documents = go_yaml.compose_all(text)
         go_yaml.load_all(text)
     except go_yaml.LimitError as error:
-        return "the text", str(error), "use fewer aliases or levels"
+        return Position("the text"), str(error), "use fewer aliases or levels"
     except go_yaml.YAMLError as error:
         mark = getattr(error, "problem_mark", None)
         last = max(len(text.rstrip().splitlines()), 1)
         if mark is None:
-            return _cause(text, 0, last) or ("the text", "is not YAML", "correct it")
+            return _cause(text, 0, last) or (Position("the text"), "is not YAML", "correct it")
         line = min(mark.line + 1, last)
         # Check the previous line too: the parser often reports a mistake at the end of one line as
         # being in the next line.
-        return _cause(text, line - 2, line) or (f"line {line}", *_parser_reason(error))
+        return _cause(text, line - 2, line) or (LinePosition.of(line), *_parser_reason(error))
     return next((one for node in go_yaml.nodes(documents) for one in _flaws(text, node)), None)
 
 
@@ -123,8 +125,8 @@ def _parser_reason(error: Exception) -> tuple[str, str]:
     the patch may be a secret.
     """
     problem = f"{getattr(error, 'context', None) or ''} {getattr(error, 'problem', None) or ''}"
-    if twice := re.search("the key (.*) is there twice", problem, re.DOTALL):
-        key = f"the key {twice[1]}" if twice[1] in ("machine", "cluster") else "this line's key"
+    if isinstance(error, go_yaml.DuplicateKeyError):
+        key = f"the key {error.key}" if error.key in ("machine", "cluster") else "this line's key"
         return f"is not YAML: {key} is there twice", "merge the two entries"
     if re.search(r"\b(tag|alias|anchor)\b", problem):
         return (
@@ -142,7 +144,7 @@ def _flaws(text: str, node: yaml.Node) -> Iterator[tuple[str, str, str] | None]:
     May also yield None, if a line looks wrong but has none of the characters in `_CAUSES`.
     """
     start = node.start_mark
-    line = f"line {start.line + 1}"
+    line = LinePosition.of(start.line + 1)
     if isinstance(node, yaml.MappingNode):
         for key, _ in node.value:
             if re.search(f"[{_BLANKS}\ufffd]", str(key.value)):
@@ -171,7 +173,7 @@ def doubts(text: str) -> Iterator[tuple[str, str, str]]:
             yield from _mapping_doubts(text, node)
         if not isinstance(node, yaml.ScalarNode) or node.value.isascii():
             continue
-        line = f"line {node.start_mark.line + 1}"
+        line = LinePosition.of(node.start_mark.line + 1)
         if not node.style and re.fullmatch(f"[{_QUOTES}].*[{_QUOTES}]", node.value):
             yield line, "has typographic quotes, which YAML reads as letters", "use ASCII quotes"
         elif not node.style and re.search(f"^[{_BLANKS}]|[{_BLANKS}]$", node.value):
@@ -187,11 +189,11 @@ def doubts(text: str) -> Iterator[tuple[str, str, str]]:
 def _mapping_doubts(text: str, node: yaml.MappingNode) -> Iterator[tuple[str, str, str]]:
     if len(node.value) > go_yaml.MAX_KEYS:
         reason = f"begins a mapping with more than {go_yaml.MAX_KEYS} keys"
-        yield f"line {node.start_mark.line + 1}", reason, "use fewer"
+        yield LinePosition.of(node.start_mark.line + 1), reason, "use fewer"
     for key, value in node.value[1:] if node.flow_style else ():
         if not text[key.end_mark.index : value.end_mark.index].lstrip().startswith(":"):
             reason = "has a comma in a value without quotes, which ends the value there"
-            yield f"line {key.start_mark.line + 1}", reason, "put the value in quotes"
+            yield LinePosition.of(key.start_mark.line + 1), reason, "put the value in quotes"
 
 
 def _is_garbled(text: str) -> bool:
@@ -213,7 +215,7 @@ def _cause(text: str, first: int, end: int) -> tuple[str, str, str] | None:
     for number in range(max(first, 0), min(end, len(lines))):
         for pattern, reason, fix in _CAUSES:
             if re.search(pattern, lines[number]):
-                return f"line {number + 1}", reason, fix
+                return LinePosition.of(number + 1), reason, fix
     return None
 
 

@@ -10,11 +10,18 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import cache, cached_property, partial
 from typing import Final, Self
 
-from oxide_components.errors import SECRET_TEXT, Problem, redacted, unknown_keys, without_values
+from oxide_components.errors import (
+    SECRET_TEXT,
+    LinePosition,
+    Position,
+    Problem,
+    redacted,
+    unknown_keys,
+    without_values,
+)
 
 from . import go_yaml
 
-_POSITION: Final = re.compile(r"line [0-9]+|the text|the key|the document")
 _CHECKED_PATH: Final = re.compile(r" (?:machine|cluster)(?:\.[\w-]+)+")
 """
 Matches the machine config path in `Problem.setting`, such as `machine.nodeLabels`. Keys that the
@@ -67,10 +74,8 @@ class SecretPatch(PatchWithSecrets):
         """
         path = problem.setting.removeprefix(self.entry)
         checked = found[0] if (found := _CHECKED_PATH.match(path)) else ""
-        value = problem.value
-        if not _POSITION.fullmatch(value):
-            value = SECRET_TEXT
-        if not value.startswith("line") and (line := self._line_of(path)):
+        value = problem.value if isinstance(problem.value, Position) else SECRET_TEXT
+        if not isinstance(value, LinePosition) and (line := self._line_of(path)):
             value = f"{value} in line {line}"
         reason, fix = (
             self._redacted(re.sub(r'"[^"]*"', SECRET_TEXT, text))

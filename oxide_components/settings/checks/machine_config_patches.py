@@ -31,6 +31,7 @@ from oxide_components.errors import (
     SECRET_TEXT,
     WARNING,
     Level,
+    Position,
     Problem,
     set_command,
     show,
@@ -246,9 +247,9 @@ def _document_problems(
     part = "the part of the config to change, as a mapping"
     if isinstance(document, list):
         reason = "is a JSON patch, which Talos rejects for configs with several documents"
-        yield Problem("", "the text", reason, f"write a strategic merge patch: {part}")
+        yield Problem("", Position("the text"), reason, f"write a strategic merge patch: {part}")
     elif not isinstance(document, dict):
-        yield Problem("", "the text", "is not a patch", f"write {part}")
+        yield Problem("", Position("the text"), "is not a patch", f"write {part}")
     elif "kind" in document or "apiVersion" in document:
         yield from _kind_problems(document, cluster_name)
     else:
@@ -278,7 +279,7 @@ def _main_document_problems(
     for key in (key for key in document if key not in (*MAIN_SECTIONS, "$patch")):
         nearest = difflib.get_close_matches(str(key), MAIN_SECTIONS, n=1)
         fix = f"did you mean {nearest[0]}?" if nearest else "patch machine or cluster"
-        yield Problem(str(key), "the key", "is not a section of a machine config", fix)
+        yield Problem(str(key), Position("the key"), "is not a section of a machine config", fix)
     for path, value in _touched(document, OWNED_PATHS):
         if path not in own or not _repeats(value, own[path]):
             yield Problem(path, show(value), *OWNED_PATHS[path])
@@ -340,7 +341,7 @@ def _translation_problems(
     kind: str, part: Mapping[str, Any] | None, *, worker: bool
 ) -> list[Problem]:
     if part is None:
-        value = "the document" if kind in _UNTRANSLATABLE else "the key"
+        value = Position("the document") if kind in _UNTRANSLATABLE else Position("the key")
         return [Problem("", value, *_UNTRANSLATABLE.get(kind, _NO_EQUIVALENT))]
     if "kind" in part:
         return []

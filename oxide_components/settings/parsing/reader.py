@@ -12,6 +12,7 @@ from oxide_components.common.formats.split_keys import split_key
 from oxide_components.common.formats.user_files import with_variables
 from oxide_components.errors import (
     ATTENTION,
+    MAPPING_WITH_KEYS,
     ONLY_NEW,
     SECRET_TEXT,
     WARNING,
@@ -34,7 +35,7 @@ from oxide_components.settings.schema.settings import SETTINGS_BY_KEY, Settings
 
 from .changed_numbers import changed_number, changed_numbers
 from .raw_values import ParseError, shaped, single, structure, unquoted_date
-from .report import Report
+from .report import AN_OUTPUT, Report
 
 _Record = TypeVar("_Record")
 
@@ -113,7 +114,7 @@ class Reader(Report):
             # A missing output of another stack is None. The default would remove what the argument
             # used to have.
             fix = "correct the Output, or remove it to use the default"
-            self.add(Problem(path, "an Output", "has resolved to no value", fix))
+            self.add(Problem(path, AN_OUTPUT, "has resolved to no value", fix))
             return INVALID
         if resolved and resolved.is_secret and not self.is_secret(path):
             fix = "if the value need not be secret, wrap it in `pulumi.Output.unsecret`"
@@ -236,7 +237,7 @@ class Reader(Report):
     def _mapping(self, path: str, value: Any, setting: Setting) -> Any:
         if not isinstance(value, dict):
             keys = ", ".join(one.key for one in setting.members)
-            fix = f"use a mapping with the keys {keys}" if keys else "write NAME: VALUE pairs"
+            fix = f"use {MAPPING_WITH_KEYS} {keys}" if keys else "write NAME: VALUE pairs"
             raise ParseError("is not a mapping", fix)
         if setting.members:
             return self.record(path, value, setting.type)
@@ -269,7 +270,7 @@ class Reader(Report):
             "use a literal, a value from `pulumi.Config`, or the result of a plain lookup such as "
             "`hcloud.get_network`"
         )
-        self.add(Problem(path, "an Output", reason, fix))
+        self.add(Problem(path, AN_OUTPUT, reason, fix))
         return INVALID
 
     def _invalid(self, path: str, value: Any, error: ParseError) -> Any:

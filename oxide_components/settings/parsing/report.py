@@ -16,7 +16,8 @@ _PART: Final = re.compile(r'\["(?P<quoted>.*?)"\]|\[(?P<index>[0-9]{1,9})\]|\.?(
 _USER_KEYS: Final = re.compile(r"\S*?\b(values|labels|annotations|hetznerLabels)(?=[.\[])")
 """Matches the path of a mapping whose keys the user chooses."""
 
-_NOTHING: Final = frozenset({"", '""', "null", "an Output"})
+AN_OUTPUT: Final = "an Output"
+_NOTHING: Final = frozenset({"", '""', "null", AN_OUTPUT})
 """
 The strings that messages show for a missing or empty value. They are not redacted, even if the
 setting is a secret.

@@ -8,6 +8,7 @@ import pytest
 from oxide_components.commands import dispatch
 from oxide_components.commands.__main__ import main
 from oxide_components.commands.plan.command import Plan, as_text, plan_of
+from oxide_components.commands.plan.other_changes import OtherChange
 from oxide_components.commands.plan.preview import read
 from oxide_components.commands.state.stack import PulumiCli, PulumiError
 from oxide_components.provider.nodes.preview.announcement import Effect
@@ -23,7 +24,9 @@ def _plan(name: str) -> Plan:
 
 def _rows(name: str) -> list[tuple[str, str, str, str]]:
     """The node, effect, predecessors and etcd votes of every step."""
-    return [(one.node, one.effect, ", ".join(one.after), one.etcd) for one in _plan(name).nodes]
+    return [
+        (one.node, one.effect, ", ".join(one.after), one.votes_text) for one in _plan(name).nodes
+    ]
 
 
 def test_a_new_talos_reboots_one_node_after_another_and_etcd_keeps_its_quorum() -> None:
@@ -73,7 +76,7 @@ def test_the_reboot_of_the_only_control_plane_takes_the_api_away() -> None:
 
     (first, *_) = plan_of(read(json.dumps(alone))).nodes
 
-    assert (first.node, first.etcd) == ("lab-cp-1", "0 of 1, no Kubernetes API")
+    assert (first.node, first.votes_text) == ("lab-cp-1", "0 of 1, no Kubernetes API")
 
 
 @pytest.mark.parametrize(
@@ -275,7 +278,8 @@ def test_many_new_resources_are_counted_and_hide_no_other_change(
     ]
 
     def lines(*others: str) -> list[str]:
-        return as_text(Plan((), others=others), markdown=False).splitlines()[2:]
+        changes = [OtherChange(text, text.startswith("create ")) for text in others]
+        return as_text(Plan((), others=changes), markdown=False).splitlines()[2:]
 
     assert lines(*others) == [
         "- Other changes: delete firewall prod-edge, restore etcd from the snapshot if",
