@@ -8,6 +8,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
+from dataclasses import dataclass
 from typing import Any, Final
 
 import grpc
@@ -27,20 +28,20 @@ message. Such errors are normal while a node boots. This period is at most half 
 timeout.
 """
 
-_engine: list[Any] = []
-"""
-A list that holds the client of the Pulumi engine. It is empty unless this process is Oxide's
-provider plugin.
-"""
 
-_printed: list[str] = []
-"""
-A list that holds the last message printed to the terminal, so that it is not repeated. The list is
-empty unless `on_terminal` is active.
-"""
+@dataclass
+class _Destination:
+    """Where the messages of this process go."""
 
-_wording: list[Callable[[str, str | None], str]] = [lambda message, _urn: spelled(message)]
-"""A list that holds the function that adapts a message about a resource to the project."""
+    engine: Any = None
+    """The client of the Pulumi engine, if this process is the provider plugin."""
+    is_terminal: bool = False
+    last_printed: str = ""
+    wording: Callable[[str, str | None], str] = lambda message, _urn: spelled(message)
+    """Adapts a message about a resource to the project."""
+
+
+_destination = _Destination()
 
 _in_progress: set[str | None] = set()
 """URNs of the resources whose last message is a progress message."""
@@ -65,11 +66,11 @@ class _Connection(Settings):
 def report_to(engine: str) -> None:
     """Send all later progress and log messages to the Pulumi engine at this address."""
     # Let the SDK connect, because it knows whether and how the engine authenticates its clients.
-    _engine[:] = [_Connection(project=None, stack=None, engine=engine).engine]
+    _destination.engine = _Connection(project=None, stack=None, engine=engine).engine
 
 
 def word_with(wording: Callable[[str, str | None], str]) -> None:
-    _wording[:] = [wording]
+    _destination.wording = wording
 
 
 @contextlib.contextmanager
@@ -85,12 +86,13 @@ def on_terminal() -> Iterator[None]:
         interrupt()
 
     before = signal.signal(signal.SIGINT, on_interrupt)
-    _printed[:] = [""]
+    _destination.is_terminal = True
+    _destination.last_printed = ""
     try:
         yield
     finally:
         signal.signal(signal.SIGINT, before)
-        _printed.clear()
+        _destination.is_terminal = False
 
 
 def interrupt() -> None:
@@ -159,16 +161,16 @@ def log_warning(urn: str | None, message: str) -> None:
 
 
 def _log(urn: str | None, message: str, *, ephemeral: bool, severity: Any) -> None:
-    message = _wording[0](message, urn)
-    if _printed and _printed != [message]:
-        _printed[:] = [message]
+    message = _destination.wording(message, urn)
+    if _destination.is_terminal and message != _destination.last_printed:
+        _destination.last_printed = message
         _print(message, severity)
-    if not _engine:
+    if _destination.engine is None:
         return
     if ephemeral:
         _in_progress.add(urn)
     try:
-        _engine[0].Log(
+        _destination.engine.Log(
             engine_pb2.LogRequest(
                 severity=severity, message=message, urn=urn or "", ephemeral=ephemeral
             ),

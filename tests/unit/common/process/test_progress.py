@@ -32,7 +32,7 @@ def shown(monkeypatch):
     monkeypatch.setattr("time.monotonic", lambda: clock.now)
     engine = MagicMock()
     engine.Log.side_effect = lambda request, **_: messages.append((clock.now, request.message))
-    monkeypatch.setattr(progress, "_engine", [engine])
+    monkeypatch.setattr(progress._destination, "engine", engine)
     return messages
 
 
@@ -147,7 +147,7 @@ class StrictEngine(engine_pb2_grpc.EngineServicer):
 
 @pytest.fixture
 def strict_engine(monkeypatch):
-    monkeypatch.setattr(progress, "_engine", [])
+    monkeypatch.setattr(progress._destination, "engine", None)
     server = grpc.server(ThreadPoolExecutor(1))
     engine = StrictEngine(f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}")
     engine_pb2_grpc.add_EngineServicer_to_server(engine, server)
