@@ -1,1 +1,5 @@
-"""Clients for the Hetzner, Talos and Kubernetes APIs. They know no settings and no resources."""
+"""
+Clients for Hetzner, Talos, Kubernetes and other programs. They know no settings and no resources.
+
+They match those programs' error texts, and give callers an exception class or a field instead.
+"""

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from oxide_components.clients.talos.talosctl import write_private
+from oxide_components.commands.state.pulumi_errors import PulumiError
 from oxide_components.common.facts.certificates import expiry_notice, has_expired, renewal_advice
 from oxide_components.common.formats import go_yaml
 from oxide_components.common.process.private_files import scratch_directory
@@ -20,7 +21,7 @@ from oxide_components.provider.machine_config.secret_drift import as_secrets_fil
 
 from .state.recorded_cluster import recorded_cluster
 from .state.rotated import current_outputs, keyring_of, with_keyrings
-from .state.stack import PulumiCli, PulumiError, for_stack, identities_of
+from .state.stack import PulumiCli, for_stack, identities_of
 
 _FILES = {"kubeconfig": "KUBECONFIG", "talosconfig": "TALOSCONFIG"}
 """

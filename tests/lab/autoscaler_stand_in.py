@@ -37,7 +37,7 @@ from hcloud.networks import Network
 from hcloud.server_types import ServerType
 from hcloud.servers import BoundServer, ServerCreatePublicNetwork
 
-from oxide_components.provider.hetzner.temporary_servers import is_out_of_stock
+from oxide_components.clients.hetzner.error_causes import is_out_of_stock
 
 from .autoscaler_template import GROUP, LEAVES, Template, is_example, of_config, of_node
 from .stacks import Stack

@@ -1,6 +1,7 @@
 """A minimal Kubernetes API client that reuses connections and fails over between API servers."""
 
 import json
+import re
 import ssl
 import time
 from collections.abc import Mapping, Sequence
@@ -44,8 +45,20 @@ does not delay every request.
 """
 
 
+_DENIED = re.compile(r"ValidatingAdmissionPolicy '(\S+)' with binding '(\S+)' denied")
+
+
 class ApiUnavailableError(OxideError):
     """No API server responded, or the request was rejected. The message has the reasons."""
+
+
+class AdmissionPolicyError(ApiUnavailableError):
+    """A ValidatingAdmissionPolicy has denied the request."""
+
+    def __init__(self, message: str, policy: str, binding: str) -> None:
+        super().__init__(message)
+        self.policy = policy
+        self.binding = binding
 
 
 class KubernetesApi:
@@ -151,7 +164,10 @@ class KubernetesApi:
         if status == HTTPStatus.NOT_FOUND:
             return None
         if status >= HTTPStatus.MULTIPLE_CHOICES:
-            raise ApiUnavailableError(f"{method} {path}: {refusal_text(status, answer)}")
+            message = f"{method} {path}: {refusal_text(status, answer)}"
+            if denied := _DENIED.search(message):
+                raise AdmissionPolicyError(message, policy=denied[1], binding=denied[2])
+            raise ApiUnavailableError(message)
         try:
             found: dict[str, Any] = json.loads(answer)
         except ValueError:

@@ -16,12 +16,17 @@ from oxide_components.errors import without_values
 from .talosctl import NoAnswerError, Talosctl, TalosError
 
 _PROBE_TIMEOUT = 8.0
+_BUSY = "another installation/upgrade is already in progress"
 _NEEDS_REBOOT = re.compile(r"can't be applied in immediate mode|requires a reboot")
 _TAG = re.compile(r"Tag:\s+(\S+)")
 _REFUSED = re.compile(r"^error applying (new )?configuration: ")
 _PUBLIC_IMAGE = re.compile(r"(ghcr\.io/siderolabs|registry\.k8s\.io)/[\w/-]+:[\w.-]+$")
 _LIKE_A_VALUE = re.compile(r'"([^"]*)"|(?<![^\s"])([^\s"]*[\d/=@_][^\s"]*)')
 _LOST = re.compile(r"Unavailable|DeadlineExceeded|Canceled|EOF|connection (reset|closed)")
+
+
+class InstallerBusyError(TalosError):
+    """The node is already installing Talos."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -103,6 +108,15 @@ class TalosNode:
             case [{"spec": config}]:
                 return str(config)
         raise TalosError(f"{self.name} did not return a machine config") from None
+
+    def install(self, image: str, timeout: float) -> None:
+        """Install Talos for the next boot, without rebooting."""
+        try:
+            self.run_once("upgrade", f"--image={image}", "--no-reboot", timeout=timeout)
+        except TalosError as error:
+            if _BUSY in str(error) + error.output:
+                raise InstallerBusyError(_BUSY) from None
+            raise
 
     def apply(self, config: str, *, staged: bool = False) -> bool:
         """

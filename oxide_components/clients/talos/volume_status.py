@@ -33,6 +33,16 @@ class VolumeStatus:
     def is_ready(self) -> bool:
         return self.phase == "ready"
 
+    # The errors are those of block/internal/volumes/locate.go in siderolabs/talos.
+    @property
+    def has_no_disk(self) -> bool:
+        return "no disks matched selector" in self.error
+
+    @property
+    def has_unusable_disk(self) -> bool:
+        """Whether each selected disk is too small, or has a filesystem."""
+        return "no disks matched for volume" in self.error
+
 
 def volume_of(resource: Mapping[str, Any]) -> VolumeStatus:
     """Parse one resource in the output of `talosctl get volumestatus`."""

@@ -21,13 +21,12 @@ def volume_findings(survey: Survey) -> Iterator[Finding]:
 
 
 def _fix(volume: VolumeStatus, address: str) -> str:
-    # The errors are those of block/internal/volumes/locate.go in siderolabs/talos.
-    if "no disks matched selector" in volume.error:
+    if volume.has_no_disk:
         return (
             "attach its Hetzner volume to the server, or correct the volume's ID in the patch. If "
             "your program declares the attachment, run `pulumi up --refresh`"
         )
     look = f"look at `talosctl -n {address} get discoveredvolumes`"
-    if "no disks matched for volume" in volume.error:
+    if volume.has_unusable_disk:
         return f"Talos needs a disk without a filesystem, and with room for minSize: {look}"
     return f"{look}, and see {_PAGE}"

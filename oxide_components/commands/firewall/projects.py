@@ -14,9 +14,9 @@ from oxide_components.commands.state.accounts import (
     token_fix,
     token_source,
 )
+from oxide_components.commands.state.pulumi_errors import PulumiError
 from oxide_components.commands.state.stack import (
     PulumiCli,
-    PulumiError,
     initial_state,
     of_type,
     resources_of,

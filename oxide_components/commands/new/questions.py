@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from getpass import getpass
 from typing import Final
 
-from oxide_components.commands.state.pulumi_errors import PASSPHRASE
-from oxide_components.commands.state.stack import PulumiCli, PulumiError
+from oxide_components.commands.state.pulumi_errors import PASSPHRASE, PulumiError
+from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.common.facts.hetzner_limits import ZONES
 from oxide_components.errors import OxideError
 from oxide_components.settings.catalogue import Catalogue

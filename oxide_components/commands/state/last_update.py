@@ -1,15 +1,12 @@
 """The traces that an unfinished update leaves in the state."""
 
-import re
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Any
 
 from oxide_components.engine.life_cycle import INTERRUPTED
 
+from .pulumi_errors import is_cancellation
 from .stack import TYPE_PREFIX, Resource, of_type, unwrapped
-
-_CANCELED: Final = re.compile(r"context canceled|operation was cancell?ed")
-"""How the providers of Hetzner and Kubernetes report Ctrl-C."""
 
 
 class LastUpdate:
@@ -47,7 +44,7 @@ class LastUpdate:
 def _is_interrupted(resource: Resource) -> bool:
     if resource["type"].startswith(TYPE_PREFIX):
         return bool((resource.get("outputs") or {}).get(INTERRUPTED))
-    return bool(_CANCELED.search(_error(resource)))
+    return is_cancellation(_error(resource))
 
 
 def _error(resource: Resource) -> str:

@@ -1,4 +1,4 @@
-"""Explains why Pulumi cannot open a stack. Its CLI tells the causes apart only by their text."""
+"""Interprets the errors of the Pulumi CLI, which tells their causes apart only by their text."""
 
 import os
 import re
@@ -7,14 +7,37 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from oxide_components.errors import without_credentials
+from oxide_components.errors import OxideError, without_credentials
 
 PASSPHRASE: Final = "PULUMI_CONFIG_PASSPHRASE"
 _PASSPHRASE_FILE: Final = f"{PASSPHRASE}_FILE"
 _SET_PASSPHRASE: Final = f"run `read -rs {PASSPHRASE} && export {PASSPHRASE}`, and type it"
 
 
-def lacks_passphrase(reason: str) -> bool:
+class PulumiError(OxideError):
+    """A `pulumi` command failed. The message is Pulumi's reason, and `output` is its stdout."""
+
+    def __init__(self, reason: str, output: str) -> None:
+        super().__init__(reason)
+        self.output = output
+
+
+class NoPassphraseError(PulumiError):
+    """The stack's secrets need a passphrase, and none is set."""
+
+
+def error_of(stdout: str, stderr: str) -> PulumiError:
+    reason = reason_in(stderr)
+    kind = NoPassphraseError if _needs_passphrase(reason) else PulumiError
+    return kind(reason, stdout)
+
+
+def is_cancellation(reason: str) -> bool:
+    """Return whether a provider's operation failed because of Ctrl-C."""
+    return re.search("context canceled|operation was cancell?ed", reason) is not None
+
+
+def _needs_passphrase(reason: str) -> bool:
     return "passphrase must be set" in reason
 
 
@@ -26,7 +49,7 @@ def reason_in(stderr: str) -> str:
 
 
 def explanation(reason: str) -> str:
-    if lacks_passphrase(reason):
+    if _needs_passphrase(reason):
         return f"the stack's secrets need their passphrase; {_SET_PASSPHRASE}"
     if "incorrect passphrase" in reason:
         return _wrong_passphrase()

@@ -21,7 +21,7 @@ from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
 from oxide_components.errors import OxideError
 from oxide_components.own_command import spelled
 
-from .pulumi_errors import PASSPHRASE, lacks_passphrase, reason_in
+from .pulumi_errors import PASSPHRASE, NoPassphraseError, error_of
 
 Resource = Mapping[str, Any]
 """A resource in an exported state."""
@@ -37,14 +37,6 @@ _ADVISED: Final = re.compile(
 Matches the start of a suggested command that acts on a stack and does not name one yet. Group 1
 matches if the command also accepts `--cluster`.
 """
-
-
-class PulumiError(OxideError):
-    """A `pulumi` command failed. The message is Pulumi's reason, and `output` is its stdout."""
-
-    def __init__(self, reason: str, output: str) -> None:
-        super().__init__(reason)
-        self.output = output
 
 
 class PulumiCli:
@@ -100,8 +92,8 @@ class PulumiCli:
         """
         try:
             return self._output(args, self._stack, text, **variables)
-        except PulumiError as error:
-            if not (lacks_passphrase(str(error)) and _may_ask()):
+        except NoPassphraseError:
+            if not _may_ask():
                 raise
             with suppress(EOFError):
                 self._variables[PASSPHRASE] = getpass("Passphrase of the stack (hidden): ")
@@ -124,7 +116,7 @@ class PulumiCli:
             text=True,
         )
         if done.returncode != 0:
-            raise PulumiError(reason_in(done.stderr), done.stdout)
+            raise error_of(done.stdout, done.stderr)
         return done.stdout
 
     def write(self, text: str, *args: str) -> None:

@@ -13,10 +13,10 @@ from oxide_components.commands.output.streams import allow, hide
 from oxide_components.common.formats.patch_text import patch_text
 from oxide_components.components.servers.dry_run import strings_in
 
-from .pulumi_errors import PASSPHRASE
+from .pulumi_errors import PASSPHRASE, PulumiError
 from .recorded_secrets import recorded_plain_values, recorded_secrets
 from .secret_strings import parts_of, random_words
-from .stack import PulumiCli, PulumiError, initial_state, stack_config
+from .stack import PulumiCli, initial_state, stack_config
 
 _VARIABLES: Final = (
     "HCLOUD_TOKEN",

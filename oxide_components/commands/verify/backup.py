@@ -7,6 +7,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, Final
 
+from oxide_components.clients.age import WrongKeyError, decrypt
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.helm_history import NAMESPACE
 from oxide_components.clients.kubernetes.kubeconfig import credentials
@@ -19,8 +20,6 @@ from oxide_components.errors import OxideError
 from oxide_components.provider.backups import object_storage
 from oxide_components.provider.backups.schedule import last_due
 from oxide_components.provider.backups.stored_snapshot import (
-    WrongKeyError,
-    decrypt,
     newest_scheduled,
 )
 from oxide_components.settings.etcd_snapshots import Bucket, snapshot_problem

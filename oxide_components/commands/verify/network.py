@@ -190,13 +190,13 @@ def _located(
 def _unblocked(by_node: Mapping[str, Mapping[str, Answer]]) -> Iterator[Finding]:
     for node, answers in by_node.items():
         answer = answers[Check.METADATA]
-        if not answer.code or "server returned error" in answer.line:
+        if answer.has_reached_server:
             yield Finding(
                 node,
                 "pods can reach the metadata service, which serves the node's machine config",
                 "run `pulumi up --refresh`, which restores the policy oxide-metadata-access",
             )
-        elif not answer.is_timeout and "can't connect" not in answer.line:
+        elif not answer.is_blocked:
             step = "if you use --image, it must name a BusyBox image"
             yield unchecked(
                 node, f"the request to the metadata service was not sent: {answer}", step

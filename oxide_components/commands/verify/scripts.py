@@ -61,6 +61,15 @@ class Answer(NamedTuple):
     def is_timeout(self) -> bool:
         return self.code == _KILLED
 
+    @property
+    def has_reached_server(self) -> bool:
+        """Whether BusyBox's wget got any HTTP response."""
+        return not self.code or "server returned error" in self.line
+
+    @property
+    def is_blocked(self) -> bool:
+        return self.is_timeout or "can't connect" in self.line
+
     def __str__(self) -> str:
         return "no response" if self.is_timeout else self.line or f"exit code {self.code}"
 

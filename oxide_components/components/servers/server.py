@@ -3,7 +3,6 @@ Declares the Hetzner servers of Talos nodes, with resource options that prevent 
 replacing a server when its inputs change.
 """
 
-import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
@@ -13,6 +12,7 @@ from typing import Any, Self
 import pulumi
 import pulumi_hcloud as hcloud
 
+from oxide_components.clients.hetzner.error_causes import is_missing_server
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.nodes import PlannedNode
 from oxide_components.components.parts.part import Part
@@ -424,7 +424,7 @@ def _warn_if_gone(server: hcloud.Server, name: pulumi.Input[str], error: Excepti
     Pulumi records a server as soon as Hetzner accepts the request to create it, but the creation
     can still fail afterwards.
     """
-    if re.search("not found|no server found", str(error), re.IGNORECASE):
+    if is_missing_server(error):
         text = (
             "is in the state, but does not exist at Hetzner: its creation failed, or it was "
             "deleted. Run `pulumi up --refresh`, which creates it again"

@@ -14,7 +14,7 @@ from typing import Any, BinaryIO, Final
 
 from oxide_components.clients.kubernetes.api import (
     LOOK_UP_TIMEOUT,
-    ApiUnavailableError,
+    AdmissionPolicyError,
     KubernetesApi,
 )
 from oxide_components.common.facts.versions import parse
@@ -34,7 +34,6 @@ _SOURCE: Final = "https://raw.githubusercontent.com/kubernetes-sigs/gateway-api/
 
 _OFFICIAL: Final = "kubernetes-sigs/gateway-api"
 
-_DENIED: Final = re.compile(r"ValidatingAdmissionPolicy '(\S+)' with binding '(\S+)' denied")
 """Matches a rejection by an admission policy, such as the one in the Gateway API's bundles."""
 
 _CHECKSUMS: Final[Mapping[str, Mapping[str, str]]] = {
@@ -278,19 +277,16 @@ def _apply_or_keep(
     path = f"{DEFINITIONS}/{name}?fieldManager=oxide&force=true{query}"
     try:
         api.call("PATCH", path, definition, "application/apply-patch+yaml")
-    except ApiUnavailableError as error:
-        if not (denied := _DENIED.search(str(error))):
-            raise
-        policy, binding = denied.groups()
+    except AdmissionPolicyError as error:
         if _VERSION in wanted and present.get(_VERSION) == wanted[_VERSION]:
             return (
                 f"the cluster already has version {wanted[_VERSION]}, and the admission policy "
-                f"{policy} does not allow the {wanted.get(_CHANNEL)} channel's CRD"
+                f"{error.policy} does not allow the {wanted.get(_CHANNEL)} channel's CRD"
             )
         raise _DeniedError(
-            f"oxide:cilium.gatewayApi: the cluster's admission policy {policy} rejects the CRD "
+            f"oxide:cilium.gatewayApi: the cluster's admission policy {error.policy} rejects the CRD "
             f"{name} that Cilium needs. To disable the policy, run `kubectl delete "
-            f"validatingadmissionpolicybinding {binding}`, and then `pulumi up`"
+            f"validatingadmissionpolicybinding {error.binding}`, and then `pulumi up`"
         ) from None
     return None
 

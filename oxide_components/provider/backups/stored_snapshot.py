@@ -3,12 +3,12 @@
 import hashlib
 import re
 import shutil
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import datetime
 from pathlib import Path
-from typing import Any
 
+from oxide_components.clients.age import decrypt
 from oxide_components.common.formats.user_files import private_keys
 from oxide_components.common.mocked import is_offline
 from oxide_components.common.process.private_files import scratch_directory
@@ -30,29 +30,12 @@ _NAME = re.compile(r".*/(.+)-(\d{4}-?\d\d-?\d\dT[\d:]+Z)\..+")
 """Captures the cluster and the time in snapshot names from upgrades and scheduled backups."""
 
 
-class WrongKeyError(OxideError):
-    """A snapshot is encrypted for another age key."""
-
-
 def newest_scheduled(bucket: Bucket, cluster: str) -> tuple[datetime, str] | None:
     """Return the time and URL of the newest snapshot of the backup job, not of an upgrade."""
     found = object_storage.objects(f"s3://{bucket['name']}/{bucket['prefix']}/{cluster}-", bucket)
     named = (_NAME.fullmatch(address) for address in found if address.endswith(".snap.age"))
     own = (match for match in named if match and match[1] == cluster)
     return max(((datetime.fromisoformat(match[2]), match[0]) for match in own), default=None)
-
-
-def decrypt(encrypted: Path, keys: Sequence[Any]) -> Path:
-    """Decrypt a file into its directory. Raise WrongKeyError, or OxideError if it is damaged."""
-    import pyrage
-
-    plain = encrypted.with_name("plain")
-    try:
-        pyrage.decrypt_file(str(encrypted), str(plain), keys)
-    except (pyrage.DecryptError, OSError) as error:
-        kind = WrongKeyError if "No matching keys" in str(error) else OxideError
-        raise kind(str(error)) from None
-    return plain
 
 
 def snapshot_file(backup: BackupSettings) -> str | None:

@@ -12,7 +12,6 @@ the first. Two rules prevent that:
 `_retry_failed_bootstrap` repeats a bootstrap that Talos has accepted but not carried out.
 """
 
-import re
 import time
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
@@ -23,8 +22,13 @@ import pulumi
 from oxide_components.clients.hetzner.api import HetznerError
 from oxide_components.clients.talos import etcd
 from oxide_components.clients.talos.blocked_address import blocked_reason
+from oxide_components.clients.talos.bootstrap import (
+    StillBootingError,
+    bootstrap_etcd,
+    has_rejected_snapshot,
+)
 from oxide_components.clients.talos.node_api import TalosNode
-from oxide_components.clients.talos.talosctl import Talosctl, TalosError, ask
+from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.common.process.progress import log_info, log_progress, log_warning, wait_until
 from oxide_components.engine.life_cycle import LifeCycle
@@ -68,15 +72,6 @@ _MAYBE_NOT_BOOTED = (
 )
 
 _CLEAN_UP = "backup.restoreFrom is no longer needed: `pulumi config rm --path backup.restoreFrom`"
-
-_ALREADY_DONE = re.compile(r"AlreadyExists|already bootstrapped|etcd data directory is not empty")
-
-_STILL_BOOTING = re.compile(r"FailedPrecondition|Unavailable")
-"""Errors from a node that is still booting: its clock is not synced, or containerd is not up."""
-
-
-class _StillBootingError(TalosError):
-    """A node cannot be bootstrapped yet."""
 
 
 class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
@@ -178,7 +173,7 @@ def _bootstrap_once(props: BootstrapProps, *, is_new: bool) -> str | None:
                 props.urn,
                 ETCD_TIMEOUT,
                 lambda: _talosctl_bootstrap(talosctl, first, props.restore_from),
-                silence=(_StillBootingError,),
+                silence=(StillBootingError,),
             )
         _wait_for_startup(talosctl, props, data_holder)
     return data_holder
@@ -188,16 +183,7 @@ def _talosctl_bootstrap(talosctl: Talosctl, node: Endpoint, snapshot: str | None
     flags = [f"--recover-from={snapshot}"] if snapshot else []
     if snapshot and is_copied(snapshot):
         flags.append("--recover-skip-hash-check")
-    try:
-        ask(talosctl, node, "bootstrap", *flags, timeout=RESTORE_TIMEOUT if snapshot else 60)
-    except TalosError as error:
-        output = str(error) + error.output
-        # An earlier call succeeded, but its response was lost.
-        if _ALREADY_DONE.search(output):
-            return
-        if _STILL_BOOTING.search(output):
-            raise _StillBootingError(str(error)) from error
-        raise
+    bootstrap_etcd(talosctl, node, *flags, timeout=RESTORE_TIMEOUT if snapshot else 60)
 
 
 def _find_data_holder(talosctl: Talosctl, props: BootstrapProps, *, is_new: bool) -> str | None:
@@ -274,8 +260,7 @@ def _wait_for_startup(talosctl: Talosctl, props: BootstrapProps, data_holder: st
 def _retry_failed_bootstrap(talosctl: Talosctl, machine: TalosNode, props: BootstrapProps) -> None:
     """Repeat the bootstrap if Talos has given up starting etcd and no control plane has data."""
     service = machine.service("etcd")
-    # Do not retry with a snapshot that etcd could not read.
-    if not service.is_given_up or "snapshot" in service.event:
+    if not service.is_given_up or has_rejected_snapshot(service):
         return
     if not any(etcd.has_data(talosctl, node) for node in props.control_planes):
         log_warning(props.urn, f"{machine.name}: bootstrapping etcd again: {service.event}")

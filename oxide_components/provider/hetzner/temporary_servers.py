@@ -18,28 +18,13 @@ from hcloud.ssh_keys import BoundSSHKey
 
 from oxide_components.clients.hetzner.api import CLEANUP_GRACE
 from oxide_components.clients.hetzner.client import ACTION_TIMEOUT, ERRORS, is_permanent
+from oxide_components.clients.hetzner.error_causes import is_out_of_stock
 from oxide_components.common.process.progress import is_interrupted, wait_until
 
 LIMIT_EXCEEDED: Final = "resource_limit_exceeded"
 
-_NO_STOCK: Final = ("resource_unavailable", "placement_error")
-
-_UNSUPPORTED_LOCATION: Final = "unsupported location for server type"
-"""Hetzner also gives this answer for types that it lists and prices. It has no code of its own."""
-
 _BASE: Final = "debian-13"
 """The OS image of temporary servers. Hetzner requires one, although Oxide does not use it."""
-
-
-def is_out_of_stock(error: APIException | ActionFailedException) -> bool:
-    """Return whether Hetzner refused an order because the location cannot supply the type."""
-    if isinstance(error, ActionFailedException):
-        answer = error.action.error or {}
-    else:
-        answer = {"code": error.code, "message": error.message}
-    if answer.get("code") == "invalid_input":
-        return _UNSUPPORTED_LOCATION in str(answer.get("message")).lower()
-    return answer.get("code") in _NO_STOCK
 
 
 def order(

@@ -17,6 +17,7 @@ from dataclasses import asdict, replace
 from functools import cache
 from typing import Any, Final, TypeVar
 
+from oxide_components.clients.talos.config_errors import Rejection, rejections_in
 from oxide_components.clients.talos.talosctl import (
     Talosctl,
     TalosError,
@@ -62,38 +63,6 @@ from oxide_components.settings.policy import (
 
 from .secret_drift import as_secrets_file
 from .throwaway_secrets import throwaway_secrets
-
-_FOR_CONTROL_PLANES: Final = "give this patch to control planes only (talos.patches.controlPlanes)"
-
-_FIXES: Final = {
-    "etcd config is only allowed on control plane machines": _FOR_CONTROL_PLANES,
-    "Kubernetes Talos API Access can only be enabled on control plane machines": _FOR_CONTROL_PLANES,
-    ".machine.network.nameservers is already set in v1alpha1 config": (
-        "list the name servers in a ResolverConfig document instead (Oxide adds that document to "
-        "every node without a public IP address)"
-    ),
-    ".machine.features.hostDNS is already set in v1alpha1 config": (
-        "patch machine.features.hostDNS instead, which Oxide sets"
-    ),
-}
-"""
-Maps Talos error messages about common mistakes to advice on how to fix them. Each key is a part of
-the message that never varies.
-"""
-
-_NOISE: Final = re.compile(r"WARNING: .*|generating PKI.*|.*\b\d+ errors? occurred:|\|.*|")
-"""
-Matches the lines of talosctl's output that are not error messages. These include the lines that
-start with `|`, in which talosctl quotes the config.
-"""
-
-_DECODING: Final = re.compile(r"error (decoding|parsing)|failed to (generate|load)")
-_POSITION: Final = re.compile(
-    r"error parsing config JSON patch: | \(line \d+\)|line \d+: |(?<=\.\[)\d+(?=\]')"
-)
-_ABSENT: Final = re.compile(r"failed to delete path '(.*?)(\.\[\])?': lookup failed")
-_UNSEEN_BY_OXIDE: Final = re.compile(r"error decoding|lookup failed")
-"""Matches the errors that Oxide's own checks of a patch do not find."""
 
 _MAX_ATTEMPTS: Final = 30
 """How often a config is generated again, each time without the part that has failed."""
@@ -217,7 +186,7 @@ def decoding_error(machine_type: str, contract: str, patches: Sequence[str]) -> 
         try:
             _Validator(talosctl, contract).generated(patches, is_worker=machine_type == "worker")
         except TalosError as error:
-            return "\n".join(_messages(error))
+            return "\n".join(rejection.text for rejection in rejections_in(error))
     return None
 
 
@@ -308,7 +277,7 @@ def _talos_problems(
         is_same_minor = _minor(client) == _minor(news.talos_version)
         pools: dict[tuple[str, str, str, Level], list[NodeProfile]] = {}
         for profile, rejections in rejected:
-            tolerated: Collection[str] = ()
+            tolerated: Collection[Rejection] = ()
             if profile.pool in validated:
                 tolerated = [error for error, _ in validator.rejections(validated[profile.pool])]
             elif olds and not olds.node_profiles and not (profile.has_servers and is_same_minor):
@@ -317,7 +286,8 @@ def _talos_problems(
                 # Talos version rejects it.
                 tolerated = [error for error, _ in rejections]
             for error, patch in rejections:
-                if patch.setting in reported and not _UNSEEN_BY_OXIDE.search(error):
+                # Oxide's own checks of a patch find no structural errors.
+                if patch.setting in reported and not error.is_structural:
                     continue
                 level: Level = WARNING if error in tolerated else "refused"
                 reason = _shown(error, patch, profile.patches)
@@ -374,18 +344,18 @@ def _validated(olds: ValidatedProps | None, news: ValidatedProps) -> dict[str, N
     return {profile.pool: profile for profile in _profiles(olds)}
 
 
-def _fix(setting: str, error: str) -> str:
+def _fix(setting: str, error: Rejection) -> str:
     if not setting:
         return (
             "your config patches are not the cause, so check the nodes' labels, annotations and "
             "taints, and the version of talosctl"
         )
-    if _ABSENT.search(error):
+    if error.absent_target is not None:
         fix = "remove the deletion, or give it only to the nodes that have this value"
-        if NOT_A_LOAD_BALANCER_TARGET in error:
+        if NOT_A_LOAD_BALANCER_TARGET in error.text:
             fix += " (only control planes have this label, and without workers Oxide already deletes it)"
         return fix
-    return next((fix for text, fix in _FIXES.items() if text in error), "correct the patch")
+    return error.fix or "correct the patch"
 
 
 def _nodes(profiles: Sequence[NodeProfile]) -> str:
@@ -396,24 +366,24 @@ def _nodes(profiles: Sequence[NodeProfile]) -> str:
     return " and ".join(names)
 
 
-def _shown(error: str, patch: Patch, patches: Sequence[Patch]) -> str:
+def _shown(error: Rejection, patch: Patch, patches: Sequence[Patch]) -> str:
     """Return a Talos error message without the values of secret patches."""
-    if constant := next((text for text in _FIXES if text in error), None):
-        return constant
+    if error.common_mistake:
+        return error.common_mistake
+    text = error.text
     if not patch.is_secret:
-        if absent := _ABSENT.search(error):
-            entry = "an entry of " if absent[2] else ""
-            error = f"the patch deletes {entry}{absent[1]}, which does not exist"
+        if is_absent := error.absent_target is not None:
+            text = f"the patch deletes {error.absent_target}, which does not exist"
         secrets = [one.text for one in patches if one.is_secret or one.has_secret_values]
         # An error in decoding or applying a patch quotes no other patch.
-        if not secrets or ((_DECODING.match(error) or absent) and not patch.has_secret_values):
-            return on_one_line(error)[:400]
-        return without_values(error, go_yaml.values(*secrets))[:400]
+        if not secrets or ((error.stops_generation or is_absent) and not patch.has_secret_values):
+            return on_one_line(text)[:400]
+        return without_values(text, go_yaml.values(*secrets))[:400]
     words = set(re.findall(r"\w+", " ".join(go_yaml.values(patch.text))))
-    if re.fullmatch(r"[A-Za-z .,()]+", error) and words.isdisjoint(re.findall(r"\w+", error)):
-        return error
-    lines = lines_of(error, patch.text) if patch.has_lines else ""
-    return f"{lines or 'the patch'} (a secret, not shown) {fixed_reason(error)}"
+    if re.fullmatch(r"[A-Za-z .,()]+", text) and words.isdisjoint(re.findall(r"\w+", text)):
+        return text
+    lines = lines_of(text, patch.text) if patch.has_lines else ""
+    return f"{lines or 'the patch'} (a secret, not shown) {fixed_reason(text)}"
 
 
 class _Validator:
@@ -423,7 +393,7 @@ class _Validator:
         self._talosctl, self._contract = talosctl, contract
         self._secrets = json.dumps(as_secrets_file(throwaway_secrets()))
 
-    def rejections(self, profile: NodeProfile) -> list[tuple[str, Patch]]:
+    def rejections(self, profile: NodeProfile) -> list[tuple[Rejection, Patch]]:
         """
         Validate the machine config of one pool or of the control planes, and return each error
         message with the patch that causes it.
@@ -437,7 +407,7 @@ class _Validator:
         for _ in range(_MAX_ATTEMPTS):
             origins = self._origins(replace(profile, patches=patches))
             rejections += [(error, originals[patches[at].setting]) for error, at in origins.items()]
-            failed = next((at for error, at in origins.items() if _DECODING.match(error)), None)
+            failed = next((at for error, at in origins.items() if error.stops_generation), None)
             if failed is None or not (patch := patches[failed]).setting:
                 break
             patches[failed : failed + 1] = [
@@ -445,20 +415,20 @@ class _Validator:
             ]
         return rejections
 
-    def _origins(self, profile: NodeProfile) -> dict[str, int]:
+    def _origins(self, profile: NodeProfile) -> dict[Rejection, int]:
         """Map each error message to the index of the patch that causes it."""
 
         @cache
-        def errors_up_to(index: int) -> list[str]:
+        def errors_up_to(index: int) -> list[Rejection]:
             return self.errors(replace(profile, patches=profile.patches[: index + 1]))
 
-        def origin(error: str) -> int:
+        def origin(error: Rejection) -> int:
             return bisect_left(range(last), True, key=lambda index: error in errors_up_to(index))
 
         last = len(profile.patches) - 1
         return {error: origin(error) for error in errors_up_to(last)}
 
-    def errors(self, profile: NodeProfile) -> list[str]:
+    def errors(self, profile: NodeProfile) -> list[Rejection]:
         """
         Generate and validate the machine config of one pool or of the control planes, and return
         talosctl's error messages.
@@ -472,7 +442,7 @@ class _Validator:
             with self._talosctl.file(self.generated(texts, is_worker=profile.is_worker)) as config:
                 self._talosctl.offline("validate", "--mode=cloud", f"--config={config}")
         except TalosError as error:
-            return _messages(error)
+            return rejections_in(error)
         return []
 
     def generated(self, patches: Sequence[str], *, is_worker: bool) -> str:
@@ -494,16 +464,3 @@ class _Validator:
                 "--with-examples=false",
                 *(f"--config-patch-{role}=@{file(patch)}" for patch in patches),
             )
-
-
-def _messages(error: TalosError) -> list[str]:
-    """Return the errors in talosctl's output. Raise `error` if it has no output."""
-    if not (output := error.output):
-        raise error
-    if decoding := _DECODING.search(output):
-        # A decoding failure is a single error, which may list unknown keys as YAML. Remove its line
-        # numbers, because they do not refer to the user's patch.
-        return [_POSITION.sub("", output[decoding.start() :]).strip()]
-    lines = (line.strip().removeprefix("* ") for line in output.splitlines())
-    found = [line.removeprefix("v1alpha1.Config: ") for line in lines if not _NOISE.fullmatch(line)]
-    return found or ["talosctl gives no reason"]

@@ -8,10 +8,9 @@ makes it the default. If it fails to boot, Talos falls back to the other slot.
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import Final
 
 from oxide_components.clients.talos import etcd
-from oxide_components.clients.talos.node_api import is_lost
+from oxide_components.clients.talos.node_api import InstallerBusyError, is_lost
 from oxide_components.clients.talos.talosctl import TalosError
 from oxide_components.common.facts.image_factory import installer_image
 from oxide_components.common.facts.talosctl_versions import talosctl_problem
@@ -30,8 +29,6 @@ from .managed_node import ManagedNode
 
 STEP_TIMEOUT = 1800
 """Seconds to pull or install Talos, or to change a server type. talosctl allows the same."""
-
-_BUSY: Final = "another installation/upgrade is already in progress"
 
 
 def prepare(node: ManagedNode) -> None:
@@ -126,13 +123,11 @@ def _install(node: ManagedNode, version: str, schematic: str) -> None:
     def reason() -> str | None:
         stop_if_interrupted(f"installing Talos {version}")
         try:
-            node.machine.run_once(
-                "upgrade", f"--image={image}", "--no-reboot", timeout=STEP_TIMEOUT
-            )
-        except TalosError as error:
+            node.machine.install(image, STEP_TIMEOUT)
+        except InstallerBusyError as error:
             # An installation that a killed run started is still running.
-            if _BUSY in str(error) + error.output:
-                return _BUSY
+            return str(error)
+        except TalosError:
             raise
         except OxideError as error:
             raise OxideError(

@@ -10,7 +10,8 @@ from oxide_components.commands.__main__ import main
 from oxide_components.commands.plan.command import Plan, as_text, plan_of
 from oxide_components.commands.plan.other_changes import OtherChange
 from oxide_components.commands.plan.preview import read
-from oxide_components.commands.state.stack import PulumiCli, PulumiError
+from oxide_components.commands.state.pulumi_errors import PulumiError
+from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.provider.nodes.preview.announcement import Effect
 from tests.support.previews import FOLDER, SETTINGS
 

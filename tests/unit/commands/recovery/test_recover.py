@@ -30,7 +30,7 @@ from oxide_components.commands.recovery.recover import (
 )
 from oxide_components.commands.state import stack
 from oxide_components.commands.state.accounts import Accounts
-from oxide_components.commands.state.stack import PulumiError
+from oxide_components.commands.state.pulumi_errors import PulumiError
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.naming import LABEL_UID
 from oxide_components.errors import OxideError
