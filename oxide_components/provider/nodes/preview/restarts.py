@@ -76,13 +76,11 @@ def foresee_restart(node: NodeInputs) -> None:
     outages = Outages.of(node)
     if not (node.kubeconfig and is_known(node.kubeconfig)) or outages.is_kubernetes_silent:
         return
-    if not are_staying_known(node):
-        return
+    # Without them, the preview can only miss a warning. The update lists them, or fails.
+    staying = staying_nodes(node) if are_staying_known(node) else ()
     try:
         api = KubernetesApi(node.kubeconfig, LOOK_UP_TIMEOUT)
-        found = placement(
-            api, [node.node_name], Change(staying=staying_nodes(node)), comes_back=True
-        )
+        found = placement(api, [node.node_name], Change(staying=staying), comes_back=True)
         warn_of_conditions(api, node)
         if not (reason := found.not_now_reason()):
             return

@@ -157,7 +157,9 @@ def test_the_only_working_worker_is_not_restarted_with_its_pods(
         cluster.nodes["demo-worker-2"]["spec"]["unschedulable"] = True
     elif problem == "deleted":
         del cluster.nodes["demo-worker-2"]
-        ByText(RosterLifeCycle()).diff("demo", roster_props(3, 2), roster_props(3, 2))
+        roster = roster_props(3, 2)
+        roster["nodes"][-1]["pool"] = "other"
+        ByText(RosterLifeCycle()).diff("demo", roster, roster)
     else:
         cluster.kill("demo-worker-2")
     skipped = ["demo-worker-2"] if "skipped" in problem else []
