@@ -8,6 +8,7 @@ reads Oxide's settings and uses Oxide's pure modules, so both programs create th
 import asyncio
 import ssl
 import urllib.request
+from typing import Any
 from urllib.error import HTTPError
 
 import pulumi
@@ -241,18 +242,20 @@ servers = [
     ),
 ]
 public = [ip.ip_address for ip in primary_ips]
+# The SDK has a separate class for each use of these credentials.
+credentials: Any = secrets.client_configuration
 bootstrap = talos.machine.Bootstrap(
     "bootstrap",
     node=addresses[0],
     endpoint=public[0],
-    client_configuration=secrets.client_configuration,
+    client_configuration=credentials,
     opts=pulumi.ResourceOptions(depends_on=servers[: len(addresses)]),
 )
 raw = talos.cluster.Kubeconfig(
     "kubeconfig",
     node=addresses[0],
     endpoint=public[0],
-    client_configuration=secrets.client_configuration,
+    client_configuration=credentials,
     opts=pulumi.ResourceOptions(depends_on=[bootstrap]),
 )
 kubeconfig: pulumi.Output[str] = pulumi.Output.all(raw.kubeconfig_raw, *public).apply(

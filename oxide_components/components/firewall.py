@@ -6,6 +6,7 @@ import pulumi
 import pulumi_hcloud as hcloud
 
 from oxide_components.common.facts import naming
+from oxide_components.common.facts.firewall_rules import Rule
 from oxide_components.components.servers.moved import refuse_if_moved
 from oxide_components.engine.component import apply_all, with_run_error
 from oxide_components.engine.stack_traces import without_stack_traces
@@ -67,9 +68,8 @@ class Firewall(Part):
             admin_cidrs: Sequence[str], extra: Sequence[ExtraRule], current_cidr: str
         ) -> list[hcloud.FirewallRuleArgs]:
             resolved: FirewallArgs = {**args, "extra_rules": extra}
-            # The hcloud provider rejects empty values, so pass None instead.
             return [
-                hcloud.FirewallRuleArgs(**{key: value or None for key, value in vars(rule).items()})
+                _rule_args(rule)
                 for rule in finished_rules(role, resolved, admin_cidrs, current_cidr)
             ]
 
@@ -85,3 +85,15 @@ class Firewall(Part):
         )
         refuse_if_moved(self, firewall, f"{cluster}-{label}")
         return firewall.id.apply(int)
+
+
+def _rule_args(rule: Rule) -> hcloud.FirewallRuleArgs:
+    # The hcloud provider rejects empty values, so pass None instead.
+    return hcloud.FirewallRuleArgs(
+        direction=rule.direction,
+        protocol=rule.protocol,
+        port=rule.port or None,
+        source_ips=rule.source_ips or None,
+        destination_ips=rule.destination_ips or None,
+        description=rule.description or None,
+    )

@@ -10,6 +10,10 @@ from math import inf
 from typing import TYPE_CHECKING, Any
 
 from hcloud import Client
+from hcloud.load_balancers import BoundLoadBalancer
+from hcloud.networks import BoundNetwork
+from hcloud.server_types import BoundServerType
+from hcloud.servers import BoundServer
 
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.hetzner.billing import Billing, look_up_billing
@@ -261,7 +265,9 @@ def _with_network_and_image(client: Client, settings: "Settings", found: Catalog
     return found
 
 
-def catalogue_of(server_types: Sequence[Any], servers: Iterable[Any] = ()) -> Catalogue:
+def catalogue_of(
+    server_types: Sequence[BoundServerType], servers: Iterable[BoundServer] = ()
+) -> Catalogue:
     """
     Build a `Catalogue` from the server type objects of the hcloud client.
 
@@ -274,7 +280,9 @@ def catalogue_of(server_types: Sequence[Any], servers: Iterable[Any] = ()) -> Ca
         locations={},
         server_types={
             one.name: {
-                offer.location.name: offer.deprecation and offer.deprecation.unavailable_after
+                offer.location.name: (
+                    offer.deprecation.unavailable_after if offer.deprecation else None
+                )
                 for offer in one.locations or ()
             }
             for one in server_types
@@ -301,7 +309,9 @@ def _has_orders(settings: "Settings", nodes: Mapping[str, Any]) -> bool:
     return False
 
 
-def _network(client: Client, network: Any, cluster: str, *, begun: bool) -> ExistingNetwork:
+def _network(
+    client: Client, network: BoundNetwork, cluster: str, *, begun: bool
+) -> ExistingNetwork:
     """
     Convert a network of the hcloud client to an `ExistingNetwork`.
 
@@ -318,7 +328,9 @@ def _network(client: Client, network: Any, cluster: str, *, begun: bool) -> Exis
     occupants: dict[IPv4Address, str] = {}
     if not begun:
         servers = client.servers.get_all() if network.servers else []
-        for one in (*servers, *client.load_balancers.get_all()):
+        balancers = client.load_balancers.get_all()
+        members: list[BoundServer | BoundLoadBalancer] = [*servers, *balancers]
+        for one in members:
             labels = one.labels or {}
             # Skip load balancers of Services: they have no cluster label, and may be left over from
             # this cluster.

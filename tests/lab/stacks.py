@@ -311,7 +311,7 @@ class Stack:
     def cloud_objects(self) -> dict[str, list[str]]:
         """Names of this cluster's objects at Hetzner, by kind; kinds without any left out."""
         cloud, selector = self.cloud, f"cluster={self.name}"
-        kinds = {
+        kinds: dict[str, Any] = {
             "servers": cloud.servers,
             "networks": cloud.networks,
             "firewalls": cloud.firewalls,

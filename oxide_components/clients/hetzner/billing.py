@@ -10,6 +10,8 @@ from math import nan
 from typing import Any, NamedTuple
 
 from hcloud import Client
+from hcloud.load_balancers import BoundLoadBalancer
+from hcloud.servers import BoundServer
 
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
@@ -45,7 +47,7 @@ class Billing:
     """The monthly cost of all volumes that the CSI driver has created."""
 
 
-def billed_server(server: Any) -> BilledServer:
+def billed_server(server: BoundServer) -> BilledServer:
     """Convert a server from the hcloud client to a `BilledServer`."""
     return BilledServer(
         node=naming.node_name(server.name, server.labels),
@@ -58,7 +60,7 @@ def billed_server(server: Any) -> BilledServer:
 
 
 def look_up_billing(
-    client: Client, cluster: str, subnet: IPv4Network, servers: Sequence[Any]
+    client: Client, cluster: str, subnet: IPv4Network, servers: Sequence[BoundServer]
 ) -> Billing:
     """
     Query Hetzner's price list, and the cluster's load balancers and volumes.
@@ -74,7 +76,7 @@ def look_up_billing(
         for location, price in _monthly(kind).items()
     }
 
-    def price_of(balancers: Iterable[Any]) -> float:
+    def price_of(balancers: Iterable[BoundLoadBalancer]) -> float:
         offers = ((one.load_balancer_type.name, one.location.name) for one in balancers)
         return sum(balancer_prices.get(offer, nan) for offer in offers)
 
@@ -100,7 +102,7 @@ def _monthly(kind: Mapping[str, Any]) -> dict[str, float]:
     return {one["location"]: float(one["price_monthly"]["net"]) for one in kind["prices"]}
 
 
-def _serves(balancer: Any, networks: set[int], worker_subnet: IPv4Network) -> bool:
+def _serves(balancer: BoundLoadBalancer, networks: set[int], worker_subnet: IPv4Network) -> bool:
     """
     Return whether a load balancer belongs to a Kubernetes Service of this cluster.
 

@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Any, Final, Protocol, TypeVar
 
 from hcloud import APIException, Client
 from hcloud.actions import ActionException, ActionFailedException
@@ -11,6 +11,8 @@ from requests import RequestException, Response
 from oxide_components.common.private_names import require
 
 from .responses import MISSING_FIELD, add_servers_of_volumes, require_fields
+
+_T_co = TypeVar("_T_co", covariant=True)
 
 ERRORS: Final = (APIException, ActionException, RequestException)
 """The exceptions that a Hetzner request, or waiting for its action, can raise."""
@@ -56,7 +58,7 @@ def is_permanent(error: Exception) -> bool:
     """
     code = getattr(error, "code", None)
     if isinstance(error, ActionFailedException):
-        code = (error.action.error or {}).get("code")
+        code = error.action.error.get("code") if error.action.error else None
     if code in (*_PERMANENT_CODES.split(), MISSING_FIELD):
         return True
     if code in _TEMPORARY_CODES:
@@ -73,7 +75,11 @@ def suggested_fix(error: Exception) -> str:
     return "check hcloud:token and the connection"
 
 
-def by_id(part: Any, id_: int | str | None) -> Any:
+class _ObjectsClient(Protocol[_T_co]):
+    def get_by_id(self, id_: int, /) -> _T_co: ...
+
+
+def by_id(part: _ObjectsClient[_T_co], id_: int | str | None) -> _T_co | None:
     """
     Get a Hetzner object by its ID. `part` is the client for its type, such as `client.servers`.
 
@@ -109,11 +115,12 @@ def hetzner_client(
             raise APIException("timeout", "interrupted while waiting for an action", None)
         return 1.0
 
+    address: dict[str, Any] = {"api_endpoint": endpoint} if endpoint else {}
     client = Client(
         token=token,
         poll_interval=pause_between_polls,
         poll_max_retries=ACTION_TIMEOUT,
-        **({"api_endpoint": endpoint} if endpoint else {}),
+        **address,
     )
     # hcloud has no public way to set the retry policy or to wrap the requests of all its clients.
     require("hcloud", client, "_client")
@@ -142,7 +149,7 @@ def hetzner_client(
             time.sleep(pause)
             pause = min(2 * pause, _LONGEST_PAUSE)
 
-    base.request = request
+    base.request = request  # type: ignore[method-assign]
     return client
 
 
@@ -155,7 +162,7 @@ def _request_once(
         answer = send(method, url, hooks=hooks, **options)
     except APIException as error:
         # hcloud drops the status of a response that has an error code.
-        error.http_status = responses[-1].status_code
+        error.http_status = responses[-1].status_code  # type: ignore[attr-defined]
         raise
     if method == "GET":
         require_fields(answer)

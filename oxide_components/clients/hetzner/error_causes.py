@@ -1,6 +1,7 @@
 """Recognizes the Hetzner errors that have no error code of their own."""
 
 import re
+from collections.abc import Mapping
 from typing import Final
 
 from hcloud import APIException
@@ -15,7 +16,7 @@ _UNSUPPORTED_LOCATION: Final = "unsupported location for server type"
 def is_out_of_stock(error: APIException | ActionFailedException) -> bool:
     """Return whether Hetzner refused an order because the location cannot supply the type."""
     if isinstance(error, ActionFailedException):
-        answer = error.action.error or {}
+        answer: Mapping[str, object] = error.action.error or {}
     else:
         answer = {"code": error.code, "message": error.message}
     if answer.get("code") == "invalid_input":

@@ -53,6 +53,8 @@ def run_script(
 
     Return an error message if the script fails, or None on success.
     """
+    if server.public_net.ipv4 is None:
+        return f"{server.name} has no public IPv4 address"
     address = server.public_net.ipv4.ip
     # Silence paramiko, which logs a traceback for each connection attempt that is too early.
     logging.getLogger("paramiko").addHandler(logging.NullHandler())

@@ -121,7 +121,7 @@ def _await_applied(firewalls: TemporaryFirewalls, access: Access) -> None:
 
 
 def _statuses(server: BoundServer) -> dict[int, str]:
-    return {link.firewall.id: link.status for link in server.public_net.firewalls}
+    return {link.firewall.id: link.status for link in server.public_net.firewalls or ()}
 
 
 def _no_room(server: str, others: list[Access]) -> OxideError:

@@ -5,6 +5,8 @@ from dataclasses import dataclass
 from typing import Any, Final, Self
 
 from hcloud import Client
+from hcloud.load_balancers import BoundLoadBalancer
+from hcloud.networks import BoundNetwork
 
 from oxide_components.clients.hetzner.api import KINDS, LOAD_BALANCER, NETWORK, SERVER, listing
 from oxide_components.clients.hetzner.client import by_id
@@ -148,18 +150,18 @@ def whole_of(part: PendingCreate) -> Key:
     return kind, str(int(part.inputs[name]))
 
 
-def _subnet(network: Any, inputs: Mapping[str, Any]) -> str | None:
+def _subnet(network: BoundNetwork, inputs: Mapping[str, Any]) -> str | None:
     ranges = [subnet.ip_range for subnet in network.subnets or []]
     return f"{network.id}-{inputs['ipRange']}" if inputs.get("ipRange") in ranges else None
 
 
-def _route(network: Any, inputs: Mapping[str, Any]) -> str | None:
+def _route(network: BoundNetwork, inputs: Mapping[str, Any]) -> str | None:
     wanted = (inputs["destination"], inputs["gateway"])
     routes = [(route.destination, route.gateway) for route in network.routes or []]
     return f"{network.id}-{inputs['destination']}" if wanted in routes else None
 
 
-def _load_balancer_network(balancer: Any, inputs: Mapping[str, Any]) -> str | None:
+def _load_balancer_network(balancer: BoundLoadBalancer, inputs: Mapping[str, Any]) -> str | None:
     network_id = int(str(inputs.get("networkId") or inputs["subnetId"]).split("-")[0])
     if network_id not in [net.network.id for net in balancer.private_net or [] if net.network]:
         return None
@@ -173,13 +175,13 @@ def _load_balancer_network(balancer: Any, inputs: Mapping[str, Any]) -> str | No
     return f"{balancer.id}-{network_id}"
 
 
-def _load_balancer_service(balancer: Any, inputs: Mapping[str, Any]) -> str | None:
+def _load_balancer_service(balancer: BoundLoadBalancer, inputs: Mapping[str, Any]) -> str | None:
     port = int(inputs["listenPort"])
     ports = [service.listen_port for service in balancer.services or []]
     return f"{balancer.id}__{port}" if port in ports else None
 
 
-def _load_balancer_target(balancer: Any, inputs: Mapping[str, Any]) -> str | None:
+def _load_balancer_target(balancer: BoundLoadBalancer, inputs: Mapping[str, Any]) -> str | None:
     server_id = int(inputs["serverId"])
     servers = [target.server.id for target in balancer.targets or [] if target.server]
     return f"lb-srv-tgt-{server_id}-{balancer.id}" if server_id in servers else None

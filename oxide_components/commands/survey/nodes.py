@@ -5,7 +5,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from typing import Any, Final
+from typing import Final
+
+from hcloud.servers import BoundServer
 
 from oxide_components.clients.talos import etcd
 from oxide_components.clients.talos.many_nodes import TalosNodes
@@ -33,7 +35,7 @@ class NodeReport:
     observed: NodeView
     recorded: RecordedNode | None = None
     """None if the node is autoscaled, was removed, or belongs to another stack."""
-    server: Any | None = None
+    server: BoundServer | None = None
     unhealthy: str | None = None
     """The reason that the node fails the health check. None if it passes or was not checked."""
     is_healthy: bool | None = None

@@ -2,9 +2,10 @@
 
 from collections.abc import Iterator, Sequence
 from itertools import permutations
-from typing import Any, Final
+from typing import Final
 
 import requests
+from hcloud.load_balancers import BoundLoadBalancer
 
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.clients.kubernetes.objects import KubeNode
@@ -85,7 +86,7 @@ def _obstacle(nodes: Sequence[KubeNode]) -> str:
     return ""
 
 
-def _unhealthy(balancer: Any) -> Iterator[int]:
+def _unhealthy(balancer: BoundLoadBalancer | None) -> Iterator[int]:
     for target in (balancer and balancer.targets) or ():
         if target.server and {one.status for one in target.health_status or ()} != {"healthy"}:
             yield target.server.id

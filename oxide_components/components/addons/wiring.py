@@ -149,7 +149,7 @@ class Addons:
         return CloudNodesProps(
             cluster_name=self._config.cluster_name,
             nodes=list(by_name),
-            server_ids={name: node["server"].id for name, node in by_name.items()},
+            server_ids={name: cast_input(node["server"].id) for name, node in by_name.items()},
             addresses={name: cast_input(node["private_address"]) for name, node in by_name.items()},
             control_planes=access.control_planes,
             kubeconfig=cast_input(self._kubeconfig),

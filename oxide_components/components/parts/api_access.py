@@ -153,9 +153,10 @@ def _admin_kubeconfig(
     def of_contact(key: Literal["private_address", "address"]) -> pulumi.Output[str]:
         return without_dependencies(apply_all(lambda name: nodes.get(name, first)[key], contact))
 
+    credentials: pulumi.Input[Any] = computed(without_rotation, args["client_configuration"])
     raw = talos.cluster.Kubeconfig(
         scope.name("kubeconfig"),
-        client_configuration=computed(without_rotation, args["client_configuration"]),
+        client_configuration=credentials,
         node=of_contact("private_address"),
         endpoint=of_contact("address"),
         opts=scope.options(depends_on=[bootstrap]),

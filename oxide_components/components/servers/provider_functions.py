@@ -23,6 +23,7 @@ from oxide_components.engine.component import (
     without_skipped,
 )
 from oxide_components.engine.dependencies import without_dependencies
+from oxide_components.engine.properties import cast_input
 from oxide_components.errors import OxideError
 from oxide_components.provider.rotation.keyring import rotation_patches, without_rotation
 
@@ -113,7 +114,7 @@ def talosconfig(
         # Drop the dependencies: an invoke's result is unknown if an argument depends on a skipped
         # resource.
         endpoints=without_dependencies(without_skipped(endpoints)),
-        nodes=list(nodes),
+        nodes=[cast_input(node) for node in nodes],
         opts=pulumi.InvokeOutputOptions(parent=parent),
     )
     return pulumi.Output.secret(result.talos_config)

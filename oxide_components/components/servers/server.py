@@ -268,10 +268,13 @@ class ServerPool:
             # Query Hetzner directly. If the server's state has no network, the hcloud provider
             # never adds one to the state, not even in a refresh.
             opts = pulumi.InvokeOptions(parent=self.parent)
-            shown = hcloud.get_server_output(id=int(id_), opts=opts).recover(
-                lambda error: _warn_if_gone(server, node.name, error)
+            lookup: pulumi.Output[hcloud.GetServerResult | None] = hcloud.get_server_output(
+                id=int(id_), opts=opts
             )
-            return shown.apply(lambda one: _address_in(one.networks, subnet_id) if one else "")
+            shown = lookup.recover(lambda error: _warn_if_gone(server, node.name, error))
+            return shown.apply(
+                lambda one: _address_in(one.networks or (), subnet_id) if one else ""
+            )
 
         return apply_all(address, server.networks, self.subnet_id, server.id)
 
@@ -296,7 +299,7 @@ class ServerPool:
         server: hcloud.Server,
         primary_ip: hcloud.PrimaryIp | None,
         opts: pulumi.ResourceOptions | None,
-    ) -> list[pulumi.Resource]:
+    ) -> Sequence[pulumi.Resource]:
         """
         Declare the reverse DNS entries of a server's public IP addresses.
 

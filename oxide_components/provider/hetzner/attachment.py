@@ -70,7 +70,7 @@ def restore_missing(
         if lacks.subnet_id:
             address = attached(server, lacks.subnet_id, address, say)
         for id_ in lacks.firewall_ids:
-            if all(one.firewall.id != id_ for one in server.public_net.firewalls):
+            if all(one.firewall.id != id_ for one in server.public_net.firewalls or ()):
                 say(f"reapplying firewall {id_}")
                 target = FirewallResource(type="server", server=Server(id=server.id))
                 for action in project.client.firewalls.apply_to_resources(

@@ -10,6 +10,8 @@ import shlex
 from collections.abc import Collection, Iterable, Sequence
 from typing import Any, Final
 
+from hcloud.servers import BoundServer
+
 from oxide_components.clients.hetzner.api import HetznerObject, Kind, noun
 from oxide_components.common.facts import naming
 
@@ -55,7 +57,9 @@ def protection(things: Iterable[HetznerObject]) -> tuple[str, str]:
     return ", ".join(names), " && ".join(commands)
 
 
-def protection_refusal(servers: Iterable[Any], others: Iterable[HetznerObject] = ()) -> str | None:
+def protection_refusal(
+    servers: Iterable[BoundServer], others: Iterable[HetznerObject] = ()
+) -> str | None:
     """Return an error message if a server or one of `others` has delete protection, else None."""
     things: list[HetznerObject] = [("server", one) for one in servers]
     names, command = protection(sorted([*things, *others], key=lambda thing: str(thing[1].name)))
@@ -86,7 +90,7 @@ def deletion_refusal(
     def is_of_nodes(thing: Any) -> bool:
         return naming.node_name(thing.name, thing.labels) in nodes
 
-    def is_of_pools(server: Any) -> bool:
+    def is_of_pools(server: BoundServer) -> bool:
         labels = server.labels
         return naming.NODE_GROUP_LABEL in labels and labels.get(naming.LABEL_POOL) in pools
 

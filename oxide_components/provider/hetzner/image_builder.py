@@ -288,9 +288,9 @@ def _build(hetzner: Client, source: TalosSource, location: str) -> BoundImage:
     try:
         key = hetzner.ssh_keys.create(source.name, public_key, source.labels)
         server = _small_server(hetzner, source, location, key)
-        wait_for_action(
-            server.enable_rescue("linux64", [key.id]).action, "the rescue system", source.urn
-        )
+        # hcloud annotates the key IDs as strings, but the API takes integers.
+        rescue = server.enable_rescue("linux64", [key.id])  # type: ignore[list-item]
+        wait_for_action(rescue.action, "the rescue system", source.urn)
         wait_for_action(server.power_on(), "the server to start", source.urn)
         _write(server, private_key, source)
         wait_for_action(server.power_off(), "the server to stop", source.urn)

@@ -10,6 +10,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
+from hcloud.firewalls import BoundFirewall
+
 from oxide_components.common.facts.firewall_rules import (
     ANYWHERE,
     Rule,
@@ -61,7 +63,7 @@ def overwritten(thing: Any, olds: Inputs, news: Inputs, *, declared: Inputs) -> 
         yield from _added_labels(thing, kept("labels"))
 
 
-def added_rules(firewall: Any, declared: Rules) -> Iterator[Addition]:
+def added_rules(firewall: BoundFirewall, declared: Rules) -> Iterator[Addition]:
     """Yield the traffic that a firewall of the hcloud client allows, and `declared` does not."""
     known = _cidrs(declared)
     actual = (

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 import pulumi
+from hcloud.servers import BoundServer
 
 from oxide_components.clients.hetzner.api import KINDS
 from oxide_components.common.facts.naming import (
@@ -107,8 +108,8 @@ def is_unlabelled(thing: Any) -> bool:
 
 
 def by_node(
-    servers: Iterable[Any], clusters: Mapping[str, str | None], recorded: Mapping[str, str]
-) -> dict[str, Any]:
+    servers: Iterable[BoundServer], clusters: Mapping[str, str | None], recorded: Mapping[str, str]
+) -> dict[str, BoundServer]:
     """
     Return those of `servers` that belong to one of `clusters`, keyed by node name.
 

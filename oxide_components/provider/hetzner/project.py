@@ -8,12 +8,15 @@ not prove that the resources were deleted, because the API token may belong to a
 import time
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
-from typing import Any, Final, Self
+from typing import Any, Final, Literal, Self, cast, overload
 
 from hcloud import APIException, Client
 from hcloud.actions import ActionTimeoutException, BoundAction
-from hcloud.load_balancers import LoadBalancerTarget
+from hcloud.load_balancers import BoundLoadBalancer, LoadBalancerTarget
+from hcloud.networks import BoundNetwork
+from hcloud.primary_ips import BoundPrimaryIP
 from hcloud.servers import BoundServer, Server
+from hcloud.volumes import BoundVolume
 
 from oxide_components.clients.hetzner import api
 from oxide_components.clients.hetzner.api import KINDS, HetznerObject, Kind, explained
@@ -60,6 +63,25 @@ class Project:
         all of its requests together.
         """
         return cls(cluster, api.lookup_client(run.account), run.shared(Handovers, cluster).uid())
+
+    @overload
+    def all(self, kind: Literal["server"], selector: str | None = None) -> list[BoundServer]: ...
+
+    @overload
+    def all(
+        self, kind: Literal["load balancer"], selector: str | None = None
+    ) -> list[BoundLoadBalancer]: ...
+
+    @overload
+    def all(
+        self, kind: Literal["primary IP"], selector: str | None = None
+    ) -> list[BoundPrimaryIP]: ...
+
+    @overload
+    def all(self, kind: Literal["volume"], selector: str | None = None) -> list[BoundVolume]: ...
+
+    @overload
+    def all(self, kind: Kind, selector: str | None = None) -> list[Any]: ...
 
     def all(self, kind: Kind, selector: str | None = None) -> list[Any]:
         """
@@ -137,12 +159,12 @@ class Project:
         """
         return by_node(self.all("server"), {self.cluster: self.uid}, recorded or {})
 
-    def network(self, network_id: int) -> Any:
+    def network(self, network_id: int) -> BoundNetwork | None:
         """Return the network with this ID, or None if it does not exist."""
         with explained(f"network of {self.cluster}"):
             return by_id(self.client.networks, network_id)
 
-    def volumes(self, network_id: int) -> list[Any]:
+    def volumes(self, network_id: int) -> list[BoundVolume]:
         """
         List the Hetzner volumes that back the cluster's PVCs. They are identified by their labels
         with the cluster's name and the network's ID.
@@ -177,7 +199,9 @@ class Project:
             targets = {target.server.id for target in balancer.targets or () if target.server}
             if on == (server_id in targets) or targets == {server_id}:
                 return False
-            target = LoadBalancerTarget("server", Server(id=server_id), use_private_ip=True)
+            # hcloud asks for a bound server, but sends only its ID.
+            server = cast(BoundServer, Server(id=server_id))
+            target = LoadBalancerTarget("server", server, use_private_ip=True)
             try:
                 change = balancer.add_target if on else balancer.remove_target
                 change(target).wait_until_finished()

@@ -311,4 +311,4 @@ def _delete_trial_servers(props: ServerTypesProps) -> None:
     with explained(subject):
         hetzner = cleanup_client(props.run.account, ACTION_TIMEOUT)
         found = hetzner.servers.get_all(label_selector=f"{naming.LABEL_IMAGE}={TRIAL}")
-        delete_all(filter(props.is_trial, found), ACTION_TIMEOUT)
+        delete_all([server for server in found if props.is_trial(server)], ACTION_TIMEOUT)

@@ -133,7 +133,9 @@ class TemporaryFirewalls:
             _LABEL_EXPIRY: str(int(expiry)),
         }
         with _ignoring("uniqueness_error"):
-            _finish(self.client.firewalls.create(name, labels=labels).actions or ())
+            # hcloud annotates the labels as a string, but the API takes a mapping.
+            created = self.client.firewalls.create(name, labels=labels)  # type: ignore[arg-type]
+            _finish(created.actions or ())
         firewall = self.client.firewalls.get_by_name(name)
         if firewall is None or firewall.labels.get(_LABEL_ADDRESS) != address:
             raise OxideError(

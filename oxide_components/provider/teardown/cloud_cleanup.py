@@ -246,10 +246,12 @@ class Leftovers:
 
     def _clear_routes(self) -> list[str]:
         """Delete the routes that the cloud controller has created for native routing."""
+        if self._network is None:
+            return []
         props, failures = self._props, []
         routes = [
             one
-            for one in (self._network and self._network.routes) or ()
+            for one in self._network.routes or ()
             if IPv4Network(one.destination).subnet_of(IPv4Network(props.pod_cidr))
             and props.has_address(one.gateway)
         ]

@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import Final
 
 from hcloud.load_balancers import BoundLoadBalancer
+from hcloud.networks import BoundNetwork
 from hcloud.servers import BoundServer
 
 from oxide_components.clients.hetzner.api import HetznerObject, Kind
@@ -119,8 +120,8 @@ def _obstacles(project: Project, props: DestroyGuardProps, stack: StackObjects) 
     servers = project.all("server")
     inside = [one for one in servers if is_inside(one)]
     marked = [one for one in inside if one.labels.get(naming.LABEL_STACK) == props.stack]
-    known = [network, *marked] if network_goes else marked
-    uids = (one.labels.get(naming.LABEL_UID) for one in known)
+    known: list[BoundNetwork | BoundServer] = [network] if network and network_goes else []
+    uids = (one.labels.get(naming.LABEL_UID) for one in known + marked)
     # Read the cluster's UID from labels, because the `ClusterIdentity` resource that normally
     # provides it does not run in a destroy. Store it for `CloudCleanup` too.
     if uid := next(filter(None, uids), None):

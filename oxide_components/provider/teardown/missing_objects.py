@@ -11,6 +11,7 @@ from ipaddress import ip_address, ip_network
 from typing import Any, Final
 
 from hcloud import Client
+from hcloud.servers import BoundServer
 
 from oxide_components.clients.hetzner import api
 from oxide_components.engine.deletion_scope import StateResource
@@ -115,6 +116,7 @@ def _name(resource: StateResource) -> str:
     return name if isinstance(name, str) else str(resource["id"])
 
 
-def _has_address(server: Any, address: str) -> bool:
-    primary_ips = filter(None, (server.public_net.ipv4, server.public_net.ipv6))
-    return any(ip_address(address) in ip_network(primary_ip.ip) for primary_ip in primary_ips)
+def _has_address(server: BoundServer, address: str) -> bool:
+    public_net = server.public_net
+    cidrs = [primary_ip.ip for primary_ip in (public_net.ipv4, public_net.ipv6) if primary_ip]
+    return any(ip_address(address) in ip_network(cidr) for cidr in cidrs)
