@@ -15,7 +15,7 @@ from rich.console import Console
 from rich.style import Style
 from rich.text import Text
 
-from .terminal import Block, Styled, Table
+from .report_blocks import Block, Styled, Table
 
 _COMMAND: Final = re.compile(r"`[^`]+`")
 _WORD: Final = re.compile(rf'(?:{_COMMAND.pattern}|(?<!\\)"(?:[^"\\`]|\\.)*"|\S)+')

@@ -12,10 +12,11 @@ from .findings.blocked_addresses import with_blocked_addresses
 from .findings.cluster import findings, verdict
 from .findings.finding import Finding, Severity
 from .findings.production import PAGE, Gap, production_gaps, state_backend
+from .report_blocks import Line, Styled, Tone
 from .state.recorded_cluster import recorded_cluster
 from .state.stack import PulumiCli
 from .survey.cluster import THOROUGH_TIMEOUT, Survey, Topic
-from .terminal import Line, Styled, Tone, print_report, spans
+from .terminal import print_report, spans
 
 _TONES: Final = {
     Severity.PROBLEM: Tone.HARM,

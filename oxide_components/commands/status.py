@@ -17,11 +17,12 @@ from .findings.cluster import credentials_of, findings, verdict
 from .findings.finding import Finding
 from .findings.hetzner import kind_of
 from .findings.production import PAGE, production_gaps, state_backend
+from .report_blocks import Block, Line, Styled, Table, Tone
 from .state.recorded_cluster import recorded_cluster
 from .state.stack import PulumiCli, for_stack
 from .survey.cluster import Survey, Topic, brief_timeout
 from .survey.nodes import NodeReport
-from .terminal import Block, Line, Styled, Table, Tone, print_report
+from .terminal import print_report
 
 _UNKNOWN: Final = Styled("?", Tone.WARNING)
 _UNKNOWN_FACT: Final = Styled("unknown", Tone.WARNING)

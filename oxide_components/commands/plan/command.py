@@ -8,6 +8,7 @@ from itertools import groupby
 from typing import Any, Final
 
 from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT
+from oxide_components.commands.report_blocks import Block, Line, Styled, Table, Tone
 from oxide_components.commands.state.recorded_cluster import recorded_clusters
 from oxide_components.commands.state.stack import (
     PulumiCli,
@@ -16,16 +17,7 @@ from oxide_components.commands.state.stack import (
     initial_state,
 )
 from oxide_components.commands.survey.cluster import THOROUGH_TIMEOUT, Survey, Topic
-from oxide_components.commands.terminal import (
-    Block,
-    Line,
-    Styled,
-    Table,
-    Tone,
-    plain_text,
-    print_report,
-    spans,
-)
+from oxide_components.commands.terminal import plain_text, print_report, spans
 from oxide_components.common.facts.versions import KUBERNETES_ENDS, parse
 from oxide_components.errors import OxideError, listed
 from oxide_components.own_command import spelled

@@ -7,7 +7,8 @@ from dataclasses import asdict, dataclass, field, replace
 
 from oxide_components.commands.diagnose import findings_with_fixes
 from oxide_components.commands.findings.finding import Finding
-from oxide_components.commands.terminal import Block, Line, Styled, Table, Tone, spans
+from oxide_components.commands.report_blocks import Block, Line, Styled, Table, Tone
+from oxide_components.commands.terminal import spans
 from oxide_components.errors import listed, without_credentials
 
 from .checks import Check, Result, Status

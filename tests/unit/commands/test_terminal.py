@@ -13,8 +13,9 @@ from lab.hetzner.testing import TOKEN, running
 from oxide_components.commands.__main__ import main
 from oxide_components.commands.plan import command as plan
 from oxide_components.commands.plan.preview import read
+from oxide_components.commands.report_blocks import Line, Table
 from oxide_components.commands.state.stack import PulumiCli
-from oxide_components.commands.terminal import Line, Table, print_report
+from oxide_components.commands.terminal import print_report
 from tests.support import ROOT
 from tests.support.previews import FOLDER
 from tests.support.surveyed_cluster import NOT_READY
