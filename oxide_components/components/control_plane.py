@@ -10,7 +10,7 @@ etcd data (`provider/bootstrap/bootstrap`). In a cluster, `assembly/steps` calls
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, NotRequired
+from typing import Any, NotRequired, Self
 
 import pulumi
 import pulumi_hcloud as hcloud
@@ -54,9 +54,6 @@ from .servers.nodes import declare_node, machine_configuration
 from .standalone.control_plane import control_plane_problems, declare_control_plane
 from .standalone.forms import standalone_arguments
 from .talos_secrets import TalosSecrets
-
-if TYPE_CHECKING:
-    from .worker_pool import WorkerPool
 
 
 class ControlPlaneSpec(ControlPlaneSettings):
@@ -168,13 +165,13 @@ class ControlPlane(Part):
         """
         self._is_protected = protect
         self._after = list(after)
-        self.pools: list[WorkerPool] = []
+        self.pools: list[Part] = []
         self.order_error: pulumi.RunError | None = None
         if standalone := standalone_arguments(
             f"ControlPlane {name}", args, ControlPlaneSpec, ControlPlaneArgs, control_plane_problems
         ):
             super().__init__(name, with_own_provider(name, opts))
-            declare_control_plane(self, standalone)
+            declare_control_plane(self, standalone, self.declare)
             return
         if args.get("credentials"):
             # Start to watch for Kubernetes providers now. The program can declare one with this
@@ -198,7 +195,7 @@ class ControlPlane(Part):
         after: Sequence[pulumi.Resource] = (),
         unused_addresses: Mapping[str, str] | None = None,
         upgrade_held: str = "",
-    ) -> None:
+    ) -> Self:
         """
         Declare the primary IPs, servers, etcd bootstrap and kubeconfig. For Oxide's internal use.
 
@@ -224,6 +221,7 @@ class ControlPlane(Part):
         self._declare_targets(args, bootstrap)
         self._declare_access(args, bootstrap, [node.name for node in all_nodes])
         self.rollout = replace(rollout, kubeconfig=cast_input(self.provider_kubeconfig))
+        return self
 
     @property
     def _scope(self) -> Scope:

@@ -15,7 +15,7 @@ from oxide_components.settings.schema.settings import ExtraRule, Role
 from .parts.firewall_args import FirewallArgs, finished_rules
 from .parts.part import Part
 from .parts.spec_types import FirewallSpec
-from .standalone.firewall import argument_problems, declare_firewall
+from .standalone.firewall import argument_problems, warn_of_risks
 from .standalone.forms import standalone_arguments
 
 
@@ -45,7 +45,8 @@ class Firewall(Part):
         )
         super().__init__(name, opts, None if standalone else args)
         if standalone:
-            declare_firewall(self, standalone)
+            warn_of_risks(self, standalone)
+            self.declare(standalone)
 
     def declare(self, args: FirewallArgs, current: pulumi.Input[str] = "") -> None:
         """

@@ -91,14 +91,15 @@ class WorkerPool(Part):
         else:
             plan = with_run_error(planned_pool)(name, args)
             super().__init__(name, pool_options(name, plan, opts))
-            declare_pool(self, plan)
+            declare_pool(self, plan, self.declare)
 
-    def declare(self, plan: PlannedPool) -> None:
+    def declare(self, plan: PlannedPool) -> list[NodeInfo]:
         """Declare the servers in index order. For Oxide's internal use."""
         # An empty pool needs no image.
         self.nodes = self._declare_servers(plan) if plan.pool.size else []
         self.server_ids = pulumi.Output.all(*(node["server"].id for node in self.nodes))
         self.register_outputs({"server_ids": self.server_ids})
+        return self.nodes
 
     def _declare_servers(self, plan: PlannedPool) -> list[NodeInfo]:
         roster = [plan.roster] if plan.roster else []

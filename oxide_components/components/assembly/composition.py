@@ -6,7 +6,7 @@ declares the resources.
 """
 
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Any, Final, cast
 from weakref import WeakKeyDictionary
 
 import pulumi
@@ -15,7 +15,7 @@ from oxide_components.clients.hetzner.account import account_of
 from oxide_components.components.control_plane import ControlPlane
 from oxide_components.components.parts.operations import Operations
 from oxide_components.components.parts.update_warnings import with_update_warnings
-from oxide_components.components.worker_pool import open_control_plane
+from oxide_components.components.worker_pool import WorkerPool, open_control_plane
 from oxide_components.engine.component import with_run_error
 from oxide_components.engine.program_end import has_ended, running_program
 from oxide_components.engine.program_end_check import require_program_end
@@ -63,7 +63,7 @@ def compose(cilium_name: str, cilium_spec: Mapping[str, Any]) -> Assembly:
     links: dict[str, Any] = {key: specs.links.get(key) for key in LINKS}
     # Skip `config.pools[0]`, the default pool of the setting `workers`. It is empty here, and has
     # no component.
-    pools = list(zip(plane.pools, config.pools[1:], strict=True))
+    pools = list(zip(cast(list[WorkerPool], plane.pools), config.pools[1:], strict=True))
     cluster = Assembly(
         config=config,
         account=account,

@@ -1,8 +1,11 @@
 """Validates and declares a standalone `ControlPlane`."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
+
+import pulumi
+import pulumi_hcloud as hcloud
 
 from oxide_components.common.facts import naming
 from oxide_components.components.parts.control_plane_args import ControlPlaneArgs
@@ -13,15 +16,19 @@ from oxide_components.components.parts.order import (
     deferred_configs,
     kubernetes_upgrade,
 )
+from oxide_components.components.parts.part import Part
 from oxide_components.components.servers.cluster_args import ClusterArgs
 from oxide_components.components.servers.given_patches import patch_entries
 from oxide_components.engine.argument_keys import missing_arguments
 from oxide_components.engine.dependencies import waits_for
 from oxide_components.engine.properties import cast_input, load
 from oxide_components.errors import Problem
+from oxide_components.provider.bootstrap.api_gate import ApiGate
 from oxide_components.provider.machine_config.documents import NodeFacts
 from oxide_components.provider.nodes.actions.cluster_node import DRAIN_TIMEOUT
 from oxide_components.provider.nodes.inputs import ChangeInputs
+from oxide_components.provider.nodes.node_info import NodeInfo
+from oxide_components.provider.nodes.resources.roster import Roster
 from oxide_components.settings.checks.rules import parity_problems
 from oxide_components.settings.schema.settings import BackupSettings
 from oxide_components.settings.schema.wait_conditions import WaitCondition
@@ -29,23 +36,35 @@ from oxide_components.settings.schema.wait_conditions import WaitCondition
 from .config_check import check_config_first
 from .updates import ends_of_pools, updates_of, wanted_system
 
-if TYPE_CHECKING:
-    from oxide_components.components.control_plane import ControlPlane
+
+class _DeclaredPlane(Protocol):
+    """The attributes of a `ControlPlane` that its rolling update needs."""
+
+    nodes: list[NodeInfo]
+    targets: list[hcloud.LoadBalancerTarget]
+    roster: Roster
+    gate: ApiGate
+    rollout: ChangeInputs
 
 
-def declare_control_plane(plane: "ControlPlane", args: ControlPlaneArgs) -> None:
+_Declare = Callable[
+    [ControlPlaneArgs, ChangeInputs, pulumi.Output[Sequence[pulumi.Resource]]], _DeclaredPlane
+]
+
+
+def declare_control_plane(component: Part, args: ControlPlaneArgs, declare: _Declare) -> None:
     """Declare the check of the machine config, the nodes, and their rolling update."""
     cluster = args["cluster"]
     name = naming.server_name(cluster["name"], naming.CONTROL_PLANE_POOL, 1)
     node = NodeFacts(
         name=name, pool=naming.CONTROL_PLANE_POOL, public=bool(args.get("public", True))
     )
-    refuse_in_preview(plane, cluster, is_restored=bool(args.get("restore_from")))
-    check_config_first(plane, cluster, node, patch_entries(args.get("config_patches", ())))
-    scope = Operations(plane).scope
+    refuse_in_preview(component, cluster, is_restored=bool(args.get("restore_from")))
+    check_config_first(component, cluster, node, patch_entries(args.get("config_patches", ())))
+    scope = Operations(component).scope
     system = wanted_system(cluster)
     with deferred_configs() as configs:
-        plane.declare(args, _rollout(args), configs.output)
+        plane = declare(args, _rollout(args), configs.output)
         configs.declare(plane.nodes, cluster["name"], system, scope)
     after = [plane.gate, *waits_for(plane.targets)]
     finished = declare_node_updates(

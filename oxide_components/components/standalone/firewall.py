@@ -1,12 +1,12 @@
-"""Validates and declares a standalone `Firewall`."""
+"""Validates a standalone `Firewall`."""
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 import pulumi
 
 from oxide_components.common.formats.spellings import MAX_PORT
 from oxide_components.components.parts.firewall_args import FirewallArgs, ingress_ports
+from oxide_components.components.parts.part import Part
 from oxide_components.errors import Problem, show
 from oxide_components.settings.checks.cilium_conflicts import VXLAN_PORT
 from oxide_components.settings.checks.firewall import (
@@ -19,14 +19,10 @@ from oxide_components.settings.checks.node_traffic import hetzner_firewall_probl
 from oxide_components.settings.policy import only_warns
 from oxide_components.settings.schema.settings import ExtraRule
 
-if TYPE_CHECKING:
-    from oxide_components.components.firewall import Firewall
 
-
-def declare_firewall(firewall: "Firewall", args: FirewallArgs) -> None:
+def warn_of_risks(firewall: Part, args: FirewallArgs) -> None:
     for problem in dict.fromkeys(_risks(args)):
         pulumi.log.warn(problem.as_argument().text(firewall.title), firewall)
-    firewall.declare(args)
 
 
 @only_warns

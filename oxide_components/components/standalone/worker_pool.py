@@ -1,13 +1,14 @@
 """Validates and declares a `WorkerPool` that has the argument `join`."""
 
-from collections.abc import Awaitable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import pulumi
 
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.components.parts.order import declare_node_updates, deferred_configs
+from oxide_components.components.parts.part import Part
 from oxide_components.components.parts.update_warnings import with_update_warnings
 from oxide_components.components.servers.join import JoinArgs, separate_fields
 from oxide_components.components.servers.workers import PlannedPool, worker_facts, worker_patches
@@ -19,6 +20,7 @@ from oxide_components.engine.scope import Scope
 from oxide_components.errors import ConfigError, Problem
 from oxide_components.provider.hetzner.ownership import labelled
 from oxide_components.provider.nodes.inputs import ChangeInputs
+from oxide_components.provider.nodes.node_info import NodeInfo
 from oxide_components.provider.nodes.resources.roster import Roster
 from oxide_components.provider.nodes.resources.roster_props import RosterProps
 from oxide_components.provider.nodes.running_kubernetes import (
@@ -31,8 +33,7 @@ from oxide_components.settings.outputs import after_outputs
 from .config_check import check_config_first
 from .updates import updates_of, wanted_system
 
-if TYPE_CHECKING:
-    from oxide_components.components.worker_pool import WorkerPool
+_DeclareServers = Callable[[PlannedPool], Sequence[NodeInfo]]
 
 ONLY_WITH_JOIN: Final = {
     "join": "remove either join or control_plane",
@@ -52,7 +53,7 @@ def pool_options(
     return with_update_warnings(pulumi.ResourceOptions.merge(opts, labelled(lambda: uid)))
 
 
-def declare_pool(pool: "WorkerPool", plan: PlannedPool) -> None:
+def declare_pool(pool: Part, plan: PlannedPool, declare_servers: _DeclareServers) -> None:
     """Declare the check of the machine config, the workers, and their rolling update."""
     if outputs := after_outputs(plan.pool):
         pool.wait_for(outputs)
@@ -60,17 +61,17 @@ def declare_pool(pool: "WorkerPool", plan: PlannedPool) -> None:
         node = worker_facts(plan.pool, plan.nodes[0].name, plan.join.get("public", True))
         check_config_first(pool, plan.join, node, worker_patches(plan.pool))
     if "talosconfig" in plan.join:
-        _declare_with_updates(pool, plan)
+        _declare_with_updates(pool, plan, declare_servers)
         return
     pulumi.log.warn(
         f"{pool.title}: existing workers get no new Talos version, patch or server type, "
         "because `join` has no credentials; add talosconfig, kubeconfig and control_planes",
         pool,
     )
-    pool.declare(plan)
+    declare_servers(plan)
 
 
-def _declare_with_updates(pool: "WorkerPool", plan: PlannedPool) -> None:
+def _declare_with_updates(pool: Part, plan: PlannedPool, declare_servers: _DeclareServers) -> None:
     """The pool gets its own `Roster`, which removes the workers that are no longer desired."""
     join = plan.join
     scope = Scope(pool, f"{pool.pulumi_resource_name}-")
@@ -101,12 +102,12 @@ def _declare_with_updates(pool: "WorkerPool", plan: PlannedPool) -> None:
                 depends_on=configs.output.apply(lambda declared: [running, *declared])
             ),
         )
-        pool.declare(replace(plan, join=join, roster=roster))
-        configs.declare(pool.nodes, rollout.cluster_name, system, scope)
+        nodes = declare_servers(replace(plan, join=join, roster=roster))
+        configs.declare(nodes, rollout.cluster_name, system, scope)
     updates = updates_of(join["name"])
     finished = declare_node_updates(
         # The first list is for control planes, and a pool has none.
-        [[], pool.nodes],
+        [[], nodes],
         rollout,
         roster,
         system,
