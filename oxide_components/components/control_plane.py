@@ -29,7 +29,7 @@ from oxide_components.engine.scope import Scope
 from oxide_components.engine.stack_traces import without_stack_traces
 from oxide_components.provider.bootstrap.api_gate import ApiGate
 from oxide_components.provider.bootstrap.bootstrap import Bootstrap
-from oxide_components.provider.bootstrap.refusals import BootstrapNode, BootstrapProps, Way
+from oxide_components.provider.bootstrap.bootstrap_props import BootstrapNode, BootstrapProps, Way
 from oxide_components.provider.machine_config.documents import NodeFacts, api_certificate_patch
 from oxide_components.provider.nodes.inputs import ChangeInputs
 from oxide_components.provider.nodes.node_info import NodeInfo

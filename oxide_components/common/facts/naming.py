@@ -142,6 +142,9 @@ The environment variable with which `oxide plan` requests extra data from a Pulu
 preview returns the data in log messages that start with this same string.
 """
 
+ETCD_BACKUP_ROLE: Final = "os:etcd:backup"
+"""The Talos role that may take etcd snapshots and list etcd members."""
+
 NOT_A_LOAD_BALANCER_TARGET = "node.kubernetes.io/exclude-from-external-load-balancers"
 """Kubernetes node label that keeps a node out of the load balancers of Services."""
 

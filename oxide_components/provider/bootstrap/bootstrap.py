@@ -45,7 +45,7 @@ from oxide_components.provider.teardown.stack_objects import destroys_cluster
 from oxide_components.settings.etcd_snapshots import is_copied
 
 from . import refusals
-from .refusals import BootstrapProps
+from .bootstrap_props import BootstrapProps
 
 BOOT_TIMEOUT = 900.0
 """Seconds to wait for all control planes to respond, including server start and first boot."""

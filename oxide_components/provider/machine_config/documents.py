@@ -15,6 +15,7 @@ from oxide_components.common.facts.addressing import Ranges
 from oxide_components.common.facts.hetzner_limits import PRIVATE_NETWORK_MTU
 from oxide_components.common.facts.image_factory import installer_image
 from oxide_components.common.facts.naming import (
+    ETCD_BACKUP_ROLE,
     NOT_A_LOAD_BALANCER_TARGET,
     POOL_NODE_LABEL,
     api_hostname,
@@ -42,9 +43,6 @@ MASK_SIZE_FLAG = "node-cidr-mask-size-ipv4"
 
 RESOLVERS = ("185.12.64.1", "185.12.64.2")
 """Hetzner's recursive name servers."""
-
-ETCD_BACKUP_ROLE = "os:etcd:backup"
-"""The Talos role that may take etcd snapshots and list etcd members."""
 
 
 class ClusterFacts(Ranges):

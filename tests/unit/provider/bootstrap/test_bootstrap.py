@@ -19,7 +19,7 @@ from oxide_components.errors import OxideError
 from oxide_components.provider.bootstrap import bootstrap
 from oxide_components.provider.bootstrap import refusals as bootstrap_refusals
 from oxide_components.provider.bootstrap.bootstrap import BootstrapLifeCycle
-from oxide_components.provider.bootstrap.refusals import BootstrapProps
+from oxide_components.provider.bootstrap.bootstrap_props import BootstrapProps
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.nodes import waiting
 from oxide_components.provider.run_data.activity import Activity

@@ -19,7 +19,7 @@ from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
 from oxide_components.provider.bootstrap import refusals as bootstrap_refusals
 from oxide_components.provider.bootstrap.bootstrap import BootstrapLifeCycle
-from oxide_components.provider.bootstrap.refusals import BootstrapNode, BootstrapProps
+from oxide_components.provider.bootstrap.bootstrap_props import BootstrapNode, BootstrapProps
 from oxide_components.provider.hetzner import attachment, ownership
 from oxide_components.provider.hetzner.project import Project, public_address
 from oxide_components.provider.nodes import server_type_checks
