@@ -25,12 +25,7 @@ from oxide_components.common.facts.versions import (
     DEFAULT_TALOS_VERSION,
     contract_of,
 )
-from oxide_components.components.servers.provider_functions import (
-    machine_configuration,
-    talosconfig,
-)
-from oxide_components.provider.addons.metadata_policy import metadata_rules
-from oxide_components.provider.machine_config.documents import (
+from oxide_components.components.machine_config.documents import (
     ClusterFacts,
     NodeFacts,
     cluster_endpoint,
@@ -38,6 +33,11 @@ from oxide_components.provider.machine_config.documents import (
     to_patch,
     worker_documents,
 )
+from oxide_components.components.machine_config.provider_functions import (
+    machine_configuration,
+    talosconfig,
+)
+from oxide_components.provider.addons.metadata_policy import metadata_rules
 from oxide_components.settings.cilium_values import cilium_values
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.schema.charts import CiliumModes

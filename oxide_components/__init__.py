@@ -30,21 +30,15 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from .components.api_load_balancer import (
-        ApiLoadBalancer,
-        ApiLoadBalancerArgs,
-        LoadBalancerAccess,
+    from oxide_components.components.arguments.control_plane_args import ControlPlaneArgs
+    from oxide_components.components.arguments.firewall_args import FirewallArgs
+    from oxide_components.components.arguments.spec_types import (
+        FirewallSpec,
+        ImageSpec,
+        NetworkSpec,
+        TalosSecretsSpec,
     )
-    from .components.cilium_release import CiliumRelease, CiliumReleaseArgs, CiliumReleaseSpec
-    from .components.cluster import Cluster
-    from .components.control_plane import ControlPlane, ControlPlaneSpec
-    from .components.firewall import Firewall
-    from .components.image import Image
-    from .components.network import Network, NetworkArgs
-    from .components.parts.control_plane_args import ControlPlaneArgs
-    from .components.parts.firewall_args import FirewallArgs
-    from .components.parts.spec_types import FirewallSpec, ImageSpec, NetworkSpec, TalosSecretsSpec
-    from .components.parts.typed_arguments import (
+    from oxide_components.components.arguments.typed_arguments import (
         AddonsDict,
         ApiDict,
         AutoscaleDict,
@@ -67,7 +61,19 @@ if TYPE_CHECKING:
         WaitConditionDict,
         WorkerPoolDict,
     )
-    from .components.servers.cluster_args import ClusterArgs
+    from oxide_components.components.machine_config.cluster_args import ClusterArgs
+
+    from .components.api_load_balancer import (
+        ApiLoadBalancer,
+        ApiLoadBalancerArgs,
+        LoadBalancerAccess,
+    )
+    from .components.cilium_release import CiliumRelease, CiliumReleaseArgs, CiliumReleaseSpec
+    from .components.cluster import Cluster
+    from .components.control_plane import ControlPlane, ControlPlaneSpec
+    from .components.firewall import Firewall
+    from .components.image import Image
+    from .components.network import Network, NetworkArgs
     from .components.servers.join import JoinArgs
     from .components.talos_secrets import TalosSecrets, TalosSecretsArgs
     from .components.worker_pool import TaintArgs, WorkerPool, WorkerPoolArgs, WorkerPoolSpec
@@ -144,21 +150,21 @@ __all__ = [
 
 _MODULES = (
     "errors",
-    "components.parts.typed_arguments",
+    "components.arguments.typed_arguments",
     "provider.identity.cluster_identity",
     "components.api_load_balancer",
     "components.cilium_release",
     "components.cluster",
     "components.control_plane",
-    "components.parts.control_plane_args",
+    "components.arguments.control_plane_args",
     "components.firewall",
     "components.image",
     "components.network",
-    "components.parts.spec_types",
+    "components.arguments.spec_types",
     "components.talos_secrets",
     "components.worker_pool",
     "programs.program",
-    "components.servers.cluster_args",
+    "components.machine_config.cluster_args",
     "components.servers.join",
     "provider.nodes.node_info",
     "settings.cilium_values",

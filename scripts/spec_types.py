@@ -10,7 +10,7 @@ from oxide_components.settings.schema.settings import Settings, WorkerPoolConfig
 
 from .typed_arguments import _field, default_text
 
-MODULE = Path(__file__).parents[1] / "oxide_components/components/parts/spec_types.py"
+MODULE = Path(__file__).parents[1] / "oxide_components/components/arguments/spec_types.py"
 
 _HEAD = '''"""
 The types of the component arguments that correspond to stack settings.

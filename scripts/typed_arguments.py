@@ -21,7 +21,7 @@ from oxide_components.settings.schema.declaration import (
 from oxide_components.settings.schema.kinds import Id, ImageReference, Patch, PortRange
 from oxide_components.settings.schema.settings import Settings
 
-MODULE = Path(__file__).parents[1] / "oxide_components/components/parts/typed_arguments.py"
+MODULE = Path(__file__).parents[1] / "oxide_components/components/arguments/typed_arguments.py"
 
 _HEAD = '''"""
 The types of the arguments of `Cluster`. At run time, it also accepts other forms of the values.

@@ -10,7 +10,7 @@ from typing import Final
 from oxide_components.clients.talos.talosctl import write_private
 from oxide_components.common.facts.naming import DEFAULT_WORKER_POOL
 from oxide_components.common.process.private_files import scratch_directory
-from oxide_components.components.servers.dry_run import DesiredConfig, receiving
+from oxide_components.components.machine_config.dry_run import DesiredConfig, receiving
 from oxide_components.errors import SECRET_TEXT, OxideError, listed
 from oxide_components.own_command import spelled
 from oxide_components.provider.machine_config.config_masks import Masks, plain_diff

@@ -8,7 +8,6 @@ import pulumi_hcloud as hcloud
 
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.ports import KUBERNETES_API_PORT
-from oxide_components.components.servers.moved import refuse_if_moved
 from oxide_components.engine.argument_keys import key_problems
 from oxide_components.engine.component import (
     child_options,
@@ -19,6 +18,8 @@ from oxide_components.engine.component import (
 from oxide_components.engine.options import warn_of_ignored_options
 from oxide_components.engine.stack_traces import without_stack_traces
 from oxide_components.errors import refuse
+
+from .guards.moved import refuse_if_moved
 
 
 class ApiLoadBalancerArgs(TypedDict):

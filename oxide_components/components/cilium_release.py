@@ -30,13 +30,13 @@ from oxide_components.provider.addons.random_secrets import IpsecKey, IpsecKeyPr
 from oxide_components.settings.cilium_values import HUBBLE_SECRETS, IPSEC_SECRET, cilium_values
 from oxide_components.settings.outputs import input_of
 
+from .arguments.spec_types import CiliumReleaseSettings
 from .assembly.composition import compose
 from .assembly.context import Assembly
 from .assembly.steps import declare_cluster
+from .base.provider_modules import load_provider_modules
 from .control_plane import ControlPlane
-from .parts.provider_modules import load_provider_modules
-from .parts.spec_types import CiliumReleaseSettings
-from .parts.update_warnings import with_update_warnings
+from .guards.update_warnings import with_update_warnings
 from .standalone.forms import standalone_arguments
 
 _POLICIES = "ciliumclusterwidenetworkpolicies.cilium.io"

@@ -19,15 +19,15 @@ from oxide_components.provider.nodes.node_info import NodeInfo
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.outputs import hetzner_labels
 
-from .assembly.arguments import talos_problems
+from .arguments.typed_arguments import ClusterDict
 from .assembly.context import Assembly
+from .assembly.resource_args import talos_problems
 from .assembly.steps import declare_cluster
 from .cilium_release import CiliumRelease
 from .control_plane import ControlPlane
 from .firewall import Firewall
+from .guards.update_warnings import with_update_warnings
 from .network import Network
-from .parts.typed_arguments import ClusterDict
-from .parts.update_warnings import with_update_warnings
 from .talos_secrets import TalosSecrets
 from .worker_pool import WorkerPool
 

@@ -17,9 +17,7 @@ import pulumi_hcloud as hcloud
 
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.nodes import Endpoint, PlannedNode
-from oxide_components.components.servers.given_patches import patch_entries
 from oxide_components.components.servers.join import JoinArgs
-from oxide_components.components.servers.provider_functions import talosconfig
 from oxide_components.components.servers.server import ServerPool
 from oxide_components.engine.component import apply_all
 from oxide_components.engine.dependencies import waits_for, without_dependencies
@@ -30,7 +28,6 @@ from oxide_components.engine.stack_traces import without_stack_traces
 from oxide_components.provider.bootstrap.api_gate import ApiGate
 from oxide_components.provider.bootstrap.bootstrap import Bootstrap
 from oxide_components.provider.bootstrap.bootstrap_props import BootstrapNode, BootstrapProps, Way
-from oxide_components.provider.machine_config.documents import NodeFacts, api_certificate_patch
 from oxide_components.provider.nodes.inputs import ChangeInputs
 from oxide_components.provider.nodes.node_info import NodeInfo
 from oxide_components.provider.nodes.resources.roster import Roster
@@ -40,16 +37,19 @@ from oxide_components.provider.nodes.running_kubernetes import (
     RunningKubernetesProps,
 )
 
+from .api_access import ApiAccess
+from .arguments.control_plane_args import ControlPlaneArgs
+from .arguments.spec_types import ControlPlaneSettings
+from .arguments.typed_arguments import ApiDict, TalosDict
+from .base.part import Part
 from .firewall import Firewall
+from .guards.provider_guard import ProviderGuard
 from .image import Image
+from .machine_config.cluster_args import ClusterArgs
+from .machine_config.documents import NodeFacts, api_certificate_patch
+from .machine_config.given_patches import patch_entries
+from .machine_config.provider_functions import talosconfig
 from .network import Network
-from .parts.api_access import ApiAccess
-from .parts.control_plane_args import ControlPlaneArgs
-from .parts.part import Part
-from .parts.provider_guard import ProviderGuard
-from .parts.spec_types import ControlPlaneSettings
-from .parts.typed_arguments import ApiDict, TalosDict
-from .servers.cluster_args import ClusterArgs
 from .servers.nodes import declare_node, machine_configuration
 from .standalone.control_plane import control_plane_problems, declare_control_plane
 from .standalone.forms import standalone_arguments

@@ -7,14 +7,14 @@ import pulumi_hcloud as hcloud
 
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.firewall_rules import Rule
-from oxide_components.components.servers.moved import refuse_if_moved
 from oxide_components.engine.component import apply_all, with_run_error
 from oxide_components.engine.stack_traces import without_stack_traces
 from oxide_components.settings.schema.settings import ExtraRule, Role
 
-from .parts.firewall_args import FirewallArgs, finished_rules
-from .parts.part import Part
-from .parts.spec_types import FirewallSpec
+from .arguments.firewall_args import FirewallArgs, finished_rules
+from .arguments.spec_types import FirewallSpec
+from .base.part import Part
+from .guards.moved import refuse_if_moved
 from .standalone.firewall import argument_problems, warn_of_risks
 from .standalone.forms import standalone_arguments
 

@@ -6,8 +6,8 @@ from oxide_components.components.servers.image_selection import Images
 from oxide_components.engine.argument_keys import require_mapping
 from oxide_components.engine.stack_traces import without_stack_traces
 
-from .parts.part import Part
-from .parts.spec_types import ImageSpec
+from .arguments.spec_types import ImageSpec
+from .base.part import Part
 
 
 class Image(Part):

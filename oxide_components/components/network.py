@@ -6,11 +6,11 @@ import pulumi
 import pulumi_hcloud as hcloud
 
 from oxide_components.common.facts import naming
-from oxide_components.components.servers.moved import refuse_if_moved
 from oxide_components.engine.stack_traces import without_stack_traces
 
-from .parts.part import Part
-from .parts.spec_types import NetworkSpec
+from .arguments.spec_types import NetworkSpec
+from .base.part import Part
+from .guards.moved import refuse_if_moved
 from .standalone.forms import standalone_arguments
 
 

@@ -1,7 +1,7 @@
 """
 Generates a cluster's CAs, tokens and client credentials with the Talos provider.
 
-`assembly/arguments` puts `machine_secrets` into the `ClusterArgs` that `ControlPlane` and
+`assembly/resource_args` puts `machine_secrets` into the `ClusterArgs` that `ControlPlane` and
 `WorkerPool` get. `servers/nodes` generates each machine config from them, which `servers/server`
 passes to Hetzner as `user_data`.
 """
@@ -13,15 +13,12 @@ import pulumiverse_talos as talos
 
 from oxide_components.common.facts import naming
 from oxide_components.common.mocked import required
-from oxide_components.components.servers.provider_functions import (
-    ClientConfiguration,
-    MachineSecrets,
-)
 from oxide_components.engine.component import unknown_if_skipped
 from oxide_components.engine.stack_traces import without_stack_traces
 
-from .parts.part import Part
-from .parts.spec_types import TalosSecretsSpec
+from .arguments.spec_types import TalosSecretsSpec
+from .base.part import Part
+from .machine_config.provider_functions import ClientConfiguration, MachineSecrets
 from .standalone.forms import standalone_arguments
 
 

@@ -22,11 +22,11 @@ from oxide_components.provider.hetzner.custom_labels import with_custom
 from oxide_components.provider.nodes.node_info import NodeInfo
 from oxide_components.settings.outputs import hetzner_labels
 
+from .arguments.spec_types import WorkerPoolSettings
+from .arguments.typed_arguments import TaintDict
+from .base.operations import providers_of
+from .base.part import Part
 from .control_plane import ControlPlane
-from .parts.operations import providers_of
-from .parts.part import Part
-from .parts.spec_types import WorkerPoolSettings
-from .parts.typed_arguments import TaintDict
 from .servers.image_selection import image_for
 from .servers.nodes import declare_node, machine_configuration
 from .servers.server import ServerPool

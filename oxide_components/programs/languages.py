@@ -14,10 +14,10 @@ from pulumi.provider import ConstructResult
 from oxide_components.clients.hetzner.account import account_of
 from oxide_components.common.facts import naming
 from oxide_components.common.formats.wire_values import with_integers, with_sorted_keys
-from oxide_components.components.assembly.arguments import talos_problems
+from oxide_components.components.arguments.spec_types import WorkerPoolSettings
+from oxide_components.components.assembly.resource_args import talos_problems
 from oxide_components.components.cluster import Cluster
-from oxide_components.components.parts.spec_types import WorkerPoolSettings
-from oxide_components.components.servers import dry_run
+from oxide_components.components.machine_config import dry_run
 from oxide_components.components.worker_pool import WorkerPool, WorkerPoolSpec
 from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.engine.servicer import ComponentInputs

@@ -41,7 +41,7 @@ def load_config(opts: pulumi.ResourceOptions | None = None) -> ClusterConfig:
 
 def _talos_problems(settings: Settings, rejected: Collection[str]) -> list[Problem]:
     # The import is slow, and valid settings do not need it before the plugin starts.
-    from oxide_components.components.assembly.arguments import talos_problems
+    from oxide_components.components.assembly.resource_args import talos_problems
 
     return talos_problems(settings, rejected)
 

@@ -1,1 +1,5 @@
-"""Oxide's own resource types and their logic, by subject. This code runs in the provider plugin."""
+"""
+Oxide's own resource types and their logic, by subject.
+
+The life cycles run in the provider plugin. Programs and commands import the rest.
+"""

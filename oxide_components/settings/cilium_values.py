@@ -87,7 +87,7 @@ def cilium_values(
         "k8s": {"requireIPv4PodCIDR": True},
         "kubeProxyReplacement": True,
         # Without kube-proxy, the API's Service works only once Cilium runs. KubePrism does not need
-        # it, and `provider/machine_config/documents` enables it on the same port.
+        # it, and `components/machine_config/documents` enables it on the same port.
         "k8sServiceHost": kubeprism_host,
         "k8sServicePort": kubeprism_port,
         # Autodetection would use the public interface, whose MTU is larger than the private

@@ -13,7 +13,7 @@ import pytest
 from oxide_components.clients.talos import talosctl
 from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 from oxide_components.common.formats import go_yaml
-from oxide_components.components.assembly import arguments
+from oxide_components.components.assembly import resource_args
 from oxide_components.errors import ConfigError
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
 from oxide_components.settings.cluster_config import ClusterConfig
@@ -210,7 +210,7 @@ def test_the_errors_of_talosctl_are_reported_with_those_of_oxide() -> None:
     values = raw(patches(hostname, both, ETCD, "machine: [", "@a.yaml"))
 
     with pytest.raises(ConfigError) as raised:
-        ClusterConfig.parse(values, talos_check=arguments.talos_problems)
+        ClusterConfig.parse(values, talos_check=resource_args.talos_problems)
 
     *own, typo, etcd = sorted(
         raised.value.problems, key=lambda line: ("Talos refuses" in line, line)

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from oxide_components.commands.recovery import recover
-from oxide_components.components.parts import order
+from oxide_components.components import rolling_update
 from oxide_components.components.servers import server
 from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner import deletion_refusals as deletions
@@ -147,7 +147,7 @@ BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
     ),
     "nodes change side by side": (
         lambda patch: patch.setattr(
-            order,
+            rolling_update,
             "_turns",
             lambda stages, *_: [(node, None) for stage in stages for node in stage],
         ),
@@ -155,7 +155,9 @@ BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
         "could be changed at the same time",
     ),
     "workers of a pool change all together": (
-        lambda patch: patch.setattr(order, "_turns", lambda stages, _most: _in_order(stages, 3)),
+        lambda patch: patch.setattr(
+            rolling_update, "_turns", lambda stages, _most: _in_order(stages, 3)
+        ),
         _REBOOT,
         "could be changed at the same time",
     ),
@@ -230,7 +232,7 @@ BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
     ),
 }
 
-_in_order = order._turns
+_in_order = rolling_update._turns
 
 
 @pytest.mark.parametrize("bug", BUGS)

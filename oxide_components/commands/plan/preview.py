@@ -12,7 +12,7 @@ from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.commands.state.stack_secrets import allow_plain_values
 from oxide_components.common.facts.firewall_rules import FOR_CURRENT
 from oxide_components.common.facts.naming import PLAN_DATA
-from oxide_components.components.servers.dry_run import strings_in
+from oxide_components.components.machine_config.dry_run import strings_in
 from oxide_components.engine.properties import is_known, load
 
 _P = TypeVar("_P")

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from oxide_components.commands.output.streams import allow, hide
 from oxide_components.common.formats.patch_text import patch_text
-from oxide_components.components.servers.dry_run import strings_in
+from oxide_components.components.machine_config.dry_run import strings_in
 
 from .pulumi_errors import PASSPHRASE, PulumiError
 from .recorded_secrets import recorded_plain_values, recorded_secrets

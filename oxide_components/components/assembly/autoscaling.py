@@ -30,8 +30,8 @@ from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.outputs import hetzner_labels, input_of
 from oxide_components.settings.schema.settings import WorkerPoolConfig
 
-from .arguments import held, with_all_patches
 from .context import Assembly
+from .resource_args import held, with_all_patches
 
 
 def declare_autoscaled_pools(

@@ -12,8 +12,8 @@ from oxide_components.components.api_load_balancer import ApiLoadBalancer
 from oxide_components.components.control_plane import ControlPlane
 from oxide_components.components.firewall import Firewall
 from oxide_components.components.image import Image
+from oxide_components.components.machine_config.cluster_args import ClusterArgs
 from oxide_components.components.network import Network
-from oxide_components.components.servers.cluster_args import ClusterArgs
 from oxide_components.components.servers.image_selection import Images
 from oxide_components.components.servers.join import JoinArgs
 from oxide_components.components.talos_secrets import TalosSecrets

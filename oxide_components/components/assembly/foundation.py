@@ -8,9 +8,9 @@ import pulumi
 
 from oxide_components.common.facts.firewall_rules import normalise
 from oxide_components.components.api_load_balancer import ApiLoadBalancer, ApiLoadBalancerArgs
+from oxide_components.components.arguments.firewall_args import FirewallArgs
+from oxide_components.components.guards.new_secrets import unless_running
 from oxide_components.components.network import NetworkArgs
-from oxide_components.components.parts.firewall_args import FirewallArgs
-from oxide_components.components.parts.new_secrets import unless_running
 from oxide_components.components.servers.image_selection import NO_IMAGE, Images, given_images
 from oxide_components.components.talos_secrets import TalosSecretsArgs
 from oxide_components.engine.component import (
@@ -31,7 +31,7 @@ from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.groups import groups
 from oxide_components.settings.outputs import hetzner_labels, input_of
 
-from . import arguments
+from . import resource_args
 from .context import Assembly
 from .rotation import Rotation
 
@@ -45,7 +45,7 @@ def declare_network(cluster: Assembly) -> None:
         control_subnet_cidr=str(network.control_plane_subnet),
         worker_subnet_cidr=str(network.worker_subnet),
         network_zone=config.network_zone,
-        network_id=cast_input(arguments.network_id(config)),
+        network_id=cast_input(resource_args.network_id(config)),
         nat_gateway=str(network.nat_gateway) if network.nat_gateway else None,
     )
     cluster.network.declare(args, protect=config.deletion_protection)
@@ -138,7 +138,7 @@ def declare_ssh_key(cluster: Assembly) -> SshKey:
 
 def declare_talos_snapshots(cluster: Assembly) -> dict[str, TalosImage]:
     """Declare a Talos snapshot for each architecture, unless the user has their own."""
-    if arguments.user_image(cluster.config):
+    if resource_args.user_image(cluster.config):
         return {}
     return {name: _declare_snapshot(cluster, name) for name in cluster.config.architectures}
 
@@ -178,7 +178,7 @@ def select_images(cluster: Assembly) -> pulumi.Input[Images]:
     images: pulumi.Input[Images] = {
         name: image.image_id for name, image in cluster.snapshots.items()
     }
-    if user_image := arguments.user_image(cluster.config):
+    if user_image := resource_args.user_image(cluster.config):
         found = computed(given_images, user_image, cluster.scope.parent)
         images = cast(Images, computed(partial(_with_lost_images, cluster.config), found))
     if cluster.image:

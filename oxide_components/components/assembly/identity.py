@@ -6,8 +6,8 @@ import pulumi
 
 from oxide_components.common.facts.naming import CONTROL_PLANE_POOL, server_name
 from oxide_components.common.process.progress import fact_text
-from oxide_components.components.parts.update_warnings import word_warnings_for
-from oxide_components.components.servers.secret_patch_gate import generate_after
+from oxide_components.components.guards.update_warnings import word_warnings_for
+from oxide_components.components.machine_config.secret_patch_gate import generate_after
 from oxide_components.engine.own_process import exit_on_interrupt
 from oxide_components.engine.properties import cast_input
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
@@ -15,7 +15,7 @@ from oxide_components.provider.machine_config.config_check import ConfigCheck, C
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.outputs import after_outputs, hetzner_labels
 
-from . import arguments
+from . import resource_args
 from .context import Assembly
 from .permanent_settings import announce_permanent
 from .unread_settings import warn_of_unread_settings
@@ -33,16 +33,16 @@ def declare_identity(cluster: Assembly) -> ClusterIdentity:
     profiles: pulumi.Input[str]
     if _has_own_check(cluster):
         outputs = after_outputs(config.network)
-        profiles = arguments.empty_profiles(config)
+        profiles = resource_args.empty_profiles(config)
     else:
         outputs = after_outputs(config)
-        profiles = arguments.profiles(config)
+        profiles = resource_args.profiles(config)
     options = scope.options(protect=config.deletion_protection, depends_on=cluster.depends_on)
     if outputs:
         options = options.merge(pulumi.ResourceOptions(depends_on=outputs))
     options = options.merge(announce_permanent(config, scope.parent))
     args: Any = {
-        **arguments.identity(config, profiles),
+        **resource_args.identity(config, profiles),
         "pools_so_far": cluster.pools_so_far,
         "history": "" if _has_own_check(cluster) else first_history(config),
         "unmet_needs": "" if _has_own_check(cluster) else unmet_needs(config),
@@ -59,7 +59,7 @@ def declare_settings_check(cluster: Assembly) -> pulumi.Resource:
     props = ConfigCheckProps(
         cluster_name=config.cluster_name,
         node_name=server_name(config.cluster_name, CONTROL_PLANE_POOL, 1),
-        node_profiles=cast_input(arguments.profiles(config)),
+        node_profiles=cast_input(resource_args.profiles(config)),
         talos_version=cast_input(cluster.identity.talos_version),
         contract=cast_input(cluster.identity.contract),
         history=cast_input(first_history(config)),

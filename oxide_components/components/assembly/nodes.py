@@ -4,15 +4,15 @@ from collections.abc import Sequence
 
 import pulumi
 
-from oxide_components.components.parts.order import DeferredConfigs, declare_node_updates
+from oxide_components.components.machine_config.patch_preview import preview_patches
+from oxide_components.components.rolling_update import DeferredConfigs, declare_node_updates
 from oxide_components.components.servers.join import JoinArgs
-from oxide_components.components.servers.patch_preview import preview_patches
 from oxide_components.components.servers.workers import PlannedPool
 from oxide_components.components.standalone.updates import ends_of_pools
 from oxide_components.engine.dependencies import waits_for
 from oxide_components.settings.cluster_config import ClusterConfig
 
-from . import arguments
+from . import resource_args
 from .autoscaling import declare_autoscaled_pools
 from .context import Assembly
 from .destroy_steps import declare_cloud_cleanup
@@ -21,7 +21,7 @@ from .destroy_steps import declare_cloud_cleanup
 def preview_config_patches(cluster: Assembly) -> None:
     def preview(validated: ClusterConfig) -> None:
         preview_patches(
-            arguments.patches_to_preview(validated),
+            resource_args.patches_to_preview(validated),
             machine_secrets=cluster.secrets.machine_secrets,
             config_contract=cluster.identity.contract,
             kubernetes_version=cluster.identity.kubernetes_version,
@@ -35,13 +35,13 @@ def declare_control_planes(
     cluster: Assembly, configs: pulumi.Output[Sequence[pulumi.Resource]]
 ) -> None:
     cluster.control_plane.declare(
-        arguments.control_plane(cluster),
-        arguments.rollout(cluster),
+        resource_args.control_plane(cluster),
+        resource_args.rollout(cluster),
         configs,
         protect=cluster.config.deletion_protection,
         after=[declare_cloud_cleanup(cluster)],
         unused_addresses=cluster.config.unused_addresses,
-        upgrade_held=arguments.held(cluster.config),
+        upgrade_held=resource_args.held(cluster.config),
     )
 
 
@@ -55,7 +55,7 @@ def declare_workers(cluster: Assembly) -> None:
     for pool, settings in cluster.pools:
         plan = PlannedPool(
             join=_join_before_upgrade(cluster),
-            pool=arguments.with_all_patches(cluster.config, settings),
+            pool=resource_args.with_all_patches(cluster.config, settings),
             rdns=network.rdns if network.public_workers else None,
             roster=cluster.control_plane.roster,
             ordered_after=[node["server"] for node in earlier_nodes],
@@ -67,7 +67,7 @@ def declare_workers(cluster: Assembly) -> None:
 
 
 def declare_node_configs(cluster: Assembly, configs: DeferredConfigs) -> None:
-    system = arguments.wanted_system(cluster)
+    system = resource_args.wanted_system(cluster)
     configs.declare(cluster.nodes, cluster.config.cluster_name, system, cluster.scope)
 
 
@@ -84,13 +84,13 @@ def declare_rolling_update(cluster: Assembly, after: pulumi.Resource) -> list[pu
         [component.nodes for component in cluster.with_nodes],
         plane.rollout,
         plane.roster,
-        arguments.wanted_system(cluster),
+        resource_args.wanted_system(cluster),
         after=prerequisites,
         scope=cluster.scope,
     )
     # The autoscaler is updated after the Kubernetes upgrade, so its nodes get the desired version.
     # While the upgrade is paused, they get the running version.
-    join = _join_before_upgrade(cluster) if arguments.held(cluster.config) else cluster.join
+    join = _join_before_upgrade(cluster) if resource_args.held(cluster.config) else cluster.join
     return declare_autoscaled_pools(cluster, join, updated)
 
 

@@ -14,7 +14,7 @@ from oxide_components.provider.identity.temporary_address import temporary_cidrs
 from oxide_components.provider.nodes.node_info import node_table
 from oxide_components.settings.outputs import pending_paths
 
-from . import arguments
+from . import resource_args
 from .context import Assembly
 from .summary import print_summary, what_next, with_removals
 
@@ -25,7 +25,7 @@ def set_outputs(
     """Set `join` and `outputs` of the `ControlPlane`, and log the summary at the end of the run."""
     config = cluster.config
     plane = cluster.control_plane
-    plane.join = arguments.join_of_others(cluster)
+    plane.join = resource_args.join_of_others(cluster)
     if cluster.rotation:
         plane.join["machine_secrets"] = cluster.rotation.secrets_after(after)
     unknown_settings = config.once_validated(pending_paths)
@@ -38,7 +38,7 @@ def set_outputs(
         # Make the whole value secret: YAML programs do not keep nested values secret, and the value
         # is too long to display.
         "join": pulumi.Output.secret(for_export(plane.join, unknown_settings)),
-        "versions": versions.after(after, is_held=bool(arguments.held(config))),
+        "versions": versions.after(after, is_held=bool(resource_args.held(config))),
         # Pulumi sorts the outputs by name, so this one is shown last.
         "whatNext": with_removals(what_next(plane.kubeconfig), plane.roster.to_remove),
     }

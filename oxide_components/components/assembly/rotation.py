@@ -10,7 +10,7 @@ from typing import Any
 import pulumi
 
 from oxide_components.common.facts.rotation import Stage
-from oxide_components.components.servers.provider_functions import (
+from oxide_components.components.machine_config.provider_functions import (
     ClientConfiguration,
     MachineSecrets,
 )

@@ -10,11 +10,11 @@ import pulumi
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.hetzner.api import SERVER
 from oxide_components.common.facts.naming import DEFAULT_WORKER_POOL
+from oxide_components.components.base.part import Part
 from oxide_components.components.control_plane import ControlPlane
 from oxide_components.components.firewall import Firewall
 from oxide_components.components.image import Image
 from oxide_components.components.network import Network
-from oxide_components.components.parts.part import Part
 from oxide_components.components.standalone.worker_pool import ONLY_WITH_JOIN
 from oxide_components.components.talos_secrets import TalosSecrets
 from oxide_components.engine.argument_keys import unknown_arguments
@@ -31,7 +31,7 @@ from oxide_components.settings.component_arguments import (
 from oxide_components.settings.schema.declaration import from_program, key_of, settings_of
 from oxide_components.settings.schema.settings import WorkerPoolConfig
 
-from .arguments import talos_problems
+from .resource_args import talos_problems
 
 LINKS: Final[Mapping[str, type[Part]]] = {
     "network": Network,

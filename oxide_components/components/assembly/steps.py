@@ -9,9 +9,9 @@ from collections.abc import Callable
 
 import pulumi
 
-from oxide_components.components.parts.order import deferred_configs
+from oxide_components.components.rolling_update import deferred_configs
 
-from . import arguments, foundation, identity, in_cluster, nodes
+from . import foundation, identity, in_cluster, nodes, resource_args
 from .context import Assembly
 from .destroy_steps import declare_destroy_guard
 from .outputs import set_outputs
@@ -34,8 +34,8 @@ def declare_cluster(
     cluster.ssh_key = foundation.declare_ssh_key(cluster)
     cluster.snapshots = foundation.declare_talos_snapshots(cluster)
     cluster.images = foundation.select_images(cluster)
-    cluster.shared = arguments.cluster_args(cluster)
-    cluster.join = arguments.join(cluster)
+    cluster.shared = resource_args.cluster_args(cluster)
+    cluster.join = resource_args.join(cluster)
 
     # The servers boot with their machine configs. `ControlPlane` also bootstraps etcd.
     nodes.preview_config_patches(cluster)

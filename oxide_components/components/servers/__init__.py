@@ -1,1 +1,1 @@
-"""Declare the servers of control planes and workers, with their machine configs."""
+"""Declare the servers of control planes and workers."""

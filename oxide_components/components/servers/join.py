@@ -6,10 +6,10 @@ from typing import Any, Final, NotRequired, cast
 
 import pulumi
 
+from oxide_components.components.machine_config.cluster_args import ClusterArgs
 from oxide_components.engine.component import computed, none_if_skipped
 from oxide_components.errors import listed
 
-from .cluster_args import ClusterArgs
 from .image_selection import Images
 
 _CREDENTIALS: Final = frozenset({"machine_secrets", "kubeconfig", "talosconfig", "config_patches"})

@@ -13,9 +13,10 @@ import pulumi
 import pulumi_hcloud as hcloud
 
 from oxide_components.common.facts.nodes import PlannedNode
-from oxide_components.engine.component import apply_all, computed
-from oxide_components.engine.properties import dump, load
-from oxide_components.provider.machine_config.documents import (
+from oxide_components.components.machine_config import dry_run, provider_functions
+from oxide_components.components.machine_config.cluster_args import ClusterArgs
+from oxide_components.components.machine_config.config_report import reported
+from oxide_components.components.machine_config.documents import (
     ClusterFacts,
     NodeFacts,
     cluster_endpoint,
@@ -23,12 +24,11 @@ from oxide_components.provider.machine_config.documents import (
     to_patch,
     worker_documents,
 )
+from oxide_components.components.machine_config.given_patches import GivenPatches, patch_texts
+from oxide_components.engine.component import apply_all, computed
+from oxide_components.engine.properties import dump, load
 from oxide_components.provider.nodes.node_info import NodeInfo
 
-from . import dry_run, provider_functions
-from .cluster_args import ClusterArgs
-from .config_report import reported
-from .given_patches import GivenPatches, patch_texts
 from .server import ServerPool
 
 

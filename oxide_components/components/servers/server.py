@@ -15,7 +15,10 @@ import pulumi_hcloud as hcloud
 from oxide_components.clients.hetzner.error_causes import is_missing_server
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.nodes import PlannedNode
-from oxide_components.components.parts.part import Part
+from oxide_components.components.base.part import Part
+from oxide_components.components.guards.moved import refuse_if_moved
+from oxide_components.components.guards.replaced_servers import replacement_types
+from oxide_components.components.machine_config.cluster_args import ClusterArgs
 from oxide_components.engine.component import (
     apply_all,
     child_options,
@@ -31,9 +34,6 @@ from oxide_components.provider.hetzner.ownership import with_stack_label, with_u
 from oxide_components.provider.hetzner.server_types import ServerTypes, ServerTypesProps
 from oxide_components.provider.hetzner.user_data import user_data
 
-from .cluster_args import ClusterArgs
-from .moved import refuse_if_moved
-from .replaced_servers import replacement_types
 from .retention import retention
 from .transformations import TransformedGroup, TransformedServer
 

@@ -7,13 +7,13 @@ import pulumi
 
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.nodes import PlannedNode
+from oxide_components.components.machine_config.documents import NodeFacts
+from oxide_components.components.machine_config.given_patches import GivenPatches, patch_entries
 from oxide_components.engine.component import computed
 from oxide_components.engine.properties import cast_input
-from oxide_components.provider.machine_config.documents import NodeFacts
 from oxide_components.settings.outputs import input_of
 from oxide_components.settings.schema.settings import WorkerPoolConfig
 
-from .given_patches import GivenPatches, patch_entries
 from .join import JoinArgs
 
 

@@ -6,20 +6,20 @@ from typing import Any
 import pulumi
 
 from oxide_components.common.facts.naming import CONTROL_PLANE_POOL
-from oxide_components.components.parts.part import Part
-from oxide_components.components.servers.cluster_args import ClusterArgs
-from oxide_components.components.servers.given_patches import GivenPatches, patch_texts
-from oxide_components.components.servers.secret_patch_gate import generate_after
+from oxide_components.components.base.part import Part
+from oxide_components.components.machine_config.cluster_args import ClusterArgs
+from oxide_components.components.machine_config.documents import (
+    ClusterFacts,
+    NodeFacts,
+    with_own_patch,
+)
+from oxide_components.components.machine_config.given_patches import GivenPatches, patch_texts
+from oxide_components.components.machine_config.secret_patch_gate import generate_after
 from oxide_components.engine.component import apply_all
 from oxide_components.engine.own_process import exit_on_interrupt
 from oxide_components.engine.properties import cast_input, dump, load
 from oxide_components.provider.machine_config.config_check import ConfigCheck, ConfigCheckProps
 from oxide_components.provider.machine_config.config_validation import packed_profiles
-from oxide_components.provider.machine_config.documents import (
-    ClusterFacts,
-    NodeFacts,
-    with_own_patch,
-)
 from oxide_components.settings.checks.node_profiles import NodeProfile, named_patches
 
 

@@ -8,23 +8,23 @@ import pulumi
 import pulumi_hcloud as hcloud
 
 from oxide_components.common.facts import naming
-from oxide_components.components.parts.control_plane_args import ControlPlaneArgs
-from oxide_components.components.parts.new_secrets import refuse_in_preview
-from oxide_components.components.parts.operations import Operations
-from oxide_components.components.parts.order import (
+from oxide_components.components.arguments.control_plane_args import ControlPlaneArgs
+from oxide_components.components.base.operations import Operations
+from oxide_components.components.base.part import Part
+from oxide_components.components.guards.new_secrets import refuse_in_preview
+from oxide_components.components.machine_config.cluster_args import ClusterArgs
+from oxide_components.components.machine_config.documents import NodeFacts
+from oxide_components.components.machine_config.given_patches import patch_entries
+from oxide_components.components.rolling_update import (
     declare_node_updates,
     deferred_configs,
     kubernetes_upgrade,
 )
-from oxide_components.components.parts.part import Part
-from oxide_components.components.servers.cluster_args import ClusterArgs
-from oxide_components.components.servers.given_patches import patch_entries
 from oxide_components.engine.argument_keys import missing_arguments
 from oxide_components.engine.dependencies import waits_for
 from oxide_components.engine.properties import cast_input, load
 from oxide_components.errors import Problem
 from oxide_components.provider.bootstrap.api_gate import ApiGate
-from oxide_components.provider.machine_config.documents import NodeFacts
 from oxide_components.provider.nodes.actions.cluster_node import DRAIN_TIMEOUT
 from oxide_components.provider.nodes.inputs import ChangeInputs
 from oxide_components.provider.nodes.node_info import NodeInfo

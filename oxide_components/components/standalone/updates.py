@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 
 import pulumi
 
-from oxide_components.components.servers.cluster_args import ClusterArgs
+from oxide_components.components.machine_config.cluster_args import ClusterArgs
 from oxide_components.engine.program_data import program_data
 from oxide_components.engine.program_end import at_program_end
 from oxide_components.engine.properties import cast_input

@@ -7,9 +7,9 @@ from typing import Any, Final
 import pulumi
 
 from oxide_components.common.facts.nodes import Endpoint
-from oxide_components.components.parts.order import declare_node_updates, deferred_configs
-from oxide_components.components.parts.part import Part
-from oxide_components.components.parts.update_warnings import with_update_warnings
+from oxide_components.components.base.part import Part
+from oxide_components.components.guards.update_warnings import with_update_warnings
+from oxide_components.components.rolling_update import declare_node_updates, deferred_configs
 from oxide_components.components.servers.join import JoinArgs, separate_fields
 from oxide_components.components.servers.workers import PlannedPool, worker_facts, worker_patches
 from oxide_components.engine.argument_keys import missing_arguments

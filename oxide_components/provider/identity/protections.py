@@ -3,7 +3,7 @@ The protections of a cluster, and the warning for an update that turns one off.
 
 Each is read from the old and new inputs of a resource that already records it, so the warnings also
 work for stacks of earlier releases. The plugin compares the inputs of Oxide's resources, and
-`components/parts/update_warnings` those of other providers.
+`components/guards/update_warnings` those of other providers.
 """
 
 import json

@@ -1,1 +1,1 @@
-"""The contents of machine configs, and their validation and comparison."""
+"""The validation and comparison of machine configs."""

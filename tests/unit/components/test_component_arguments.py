@@ -15,7 +15,7 @@ from oxide_components import (
     OxideError,
     WorkerPool,
 )
-from oxide_components.components.parts.firewall_args import finished_rules
+from oxide_components.components.arguments.firewall_args import finished_rules
 from tests.support.recording import JOIN, prepare, record
 
 FIREWALL = {"cluster_name": "demo", "admin_cidrs": ["203.0.113.7/32"]}

@@ -17,8 +17,8 @@ import pytest
 
 import oxide_components as oxide
 from oxide_components import testing
-from oxide_components.components.parts.provider_modules import LAZY_MODULES
-from oxide_components.components.servers import secret_patch_gate
+from oxide_components.components.base.provider_modules import LAZY_MODULES
+from oxide_components.components.machine_config import secret_patch_gate
 from oxide_components.programs.program import cluster_of_stack
 from tests.support import ROOT
 from tests.support.composed_cluster import compose

@@ -17,7 +17,7 @@ from oxide_components.common.facts import naming
 from oxide_components.components.servers.server import _tell_group
 from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
-from oxide_components.provider.bootstrap import refusals as bootstrap_refusals
+from oxide_components.provider.bootstrap import bootstrap_props
 from oxide_components.provider.bootstrap.bootstrap import BootstrapLifeCycle
 from oxide_components.provider.bootstrap.bootstrap_props import BootstrapNode, BootstrapProps
 from oxide_components.provider.hetzner import attachment, ownership
@@ -215,7 +215,7 @@ def test_renamed_servers_and_load_balancers_are_known_by_record_and_labels(cloud
 
 def test_nothing_is_known_while_hetzner_is_silent(monkeypatch: pytest.MonkeyPatch) -> None:
     this_run().account = Account(token=TOKEN, endpoint="http://127.0.0.1:9/v1")
-    monkeypatch.setattr(bootstrap_refusals, "ANSWER_TIMEOUT", 0)
+    monkeypatch.setattr(bootstrap_props, "ANSWER_TIMEOUT", 0)
 
     assert _recorded("192.0.2.1").list_servers() is None
     assert _recorded("192.0.2.1").has_leftovers()

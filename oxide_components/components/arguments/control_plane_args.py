@@ -7,8 +7,8 @@ import pulumi
 
 from oxide_components.common.facts.nodes import PlannedNode
 from oxide_components.components.api_load_balancer import LoadBalancerAccess
-from oxide_components.components.servers.cluster_args import ClusterArgs
-from oxide_components.components.servers.provider_functions import ClientConfiguration
+from oxide_components.components.machine_config.cluster_args import ClusterArgs
+from oxide_components.components.machine_config.provider_functions import ClientConfiguration
 from oxide_components.provider.nodes.node_info import RosterNode
 
 

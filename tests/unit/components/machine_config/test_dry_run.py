@@ -6,7 +6,7 @@ import pulumi
 import pytest
 
 from oxide_components import Cluster, WorkerPool
-from oxide_components.components.servers import dry_run
+from oxide_components.components.machine_config import dry_run
 from tests.support.planted_patches import STORED_AS_SECRET
 from tests.support.recording import record, resolve
 

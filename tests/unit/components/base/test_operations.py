@@ -6,8 +6,8 @@ from typing import Any
 import pulumi
 import pytest
 
-from oxide_components.components.parts import operations
-from oxide_components.components.parts.part import Part
+from oxide_components.components.base import operations
+from oxide_components.components.base.part import Part
 from tests.support.recording import Recorder, record
 
 OLD = "urn:pulumi:test::oxide::own:index:Platform$oxide:index:{}::old"

@@ -11,8 +11,14 @@ from oxide_components.common.facts import naming
 from oxide_components.common.facts.firewall_rules import CURRENT
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
 from oxide_components.components.addons.wiring import guarded_addons
-from oxide_components.components.parts.control_plane_args import ControlPlaneArgs
-from oxide_components.components.servers.cluster_args import ClusterArgs
+from oxide_components.components.arguments.control_plane_args import ControlPlaneArgs
+from oxide_components.components.machine_config.cluster_args import ClusterArgs
+from oxide_components.components.machine_config.documents import (
+    NodeFacts,
+    etcd_backup_patch,
+    facts_of,
+    with_own_patch,
+)
 from oxide_components.components.servers.image_selection import image_for
 from oxide_components.components.servers.join import JoinArgs
 from oxide_components.components.servers.workers import planned_workers, worker_facts
@@ -25,12 +31,6 @@ from oxide_components.provider.identity.cluster_identity import ClusterIdentityA
 from oxide_components.provider.machine_config.config_validation import (
     packed_profiles,
     remaining_problems,
-)
-from oxide_components.provider.machine_config.documents import (
-    NodeFacts,
-    etcd_backup_patch,
-    facts_of,
-    with_own_patch,
 )
 from oxide_components.provider.nodes.inputs import ChangeInputs, WantedSystem
 from oxide_components.settings.checks.exposure import NO_LOAD_BALANCER

@@ -8,10 +8,10 @@ import pulumi
 
 from oxide_components.common.formats.secret_patches import SecretPatch
 from oxide_components.engine.properties import dump
-from oxide_components.provider.machine_config.documents import NodeFacts
 from oxide_components.provider.machine_config.throwaway_secrets import throwaway_secrets
 
 from . import dry_run
+from .documents import NodeFacts
 from .given_patches import GivenPatches, patch_entries, patch_texts
 
 Generate = Callable[[Any, NodeFacts, Sequence[GivenPatches]], pulumi.Output[str]]

@@ -8,12 +8,13 @@ import pulumiverse_talos as talos
 from oxide_components.clients.hetzner.api import SERVER
 from oxide_components.common.facts.naming import LABEL_CLUSTER
 from oxide_components.common.facts.rotation import PAGE
-from oxide_components.components.servers.cluster_args import ClusterArgs
-from oxide_components.components.servers.moved import existing
+from oxide_components.components.machine_config.cluster_args import ClusterArgs
 from oxide_components.engine.component import title_of
 from oxide_components.engine.recorded_state import State, alias_advice, recorded_state
 from oxide_components.provider.bootstrap.bootstrap import Bootstrap
 from oxide_components.provider.hetzner.ownership import belongs
+
+from .moved import existing
 
 _SECRETS: Final = "talos:machine/secrets:Secrets"
 

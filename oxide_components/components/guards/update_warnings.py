@@ -14,7 +14,6 @@ import pulumi
 
 from oxide_components.clients.hetzner.api import KINDS, SERVER
 from oxide_components.common.facts.naming import LABEL_CLUSTER, LABEL_UID
-from oxide_components.components.servers.moved import existing
 from oxide_components.engine.program_data import program_data
 from oxide_components.engine.properties import is_fully_known
 from oxide_components.engine.wording import worded
@@ -23,6 +22,8 @@ from oxide_components.provider.hetzner.manual_changes import Addition, is_genera
 from oxide_components.provider.hetzner.ownership import belongs
 from oxide_components.provider.identity import protections
 from oxide_components.settings.policy import only_warns
+
+from .moved import existing
 
 _OVERWRITTEN: Final = KINDS.keys() - {SERVER}
 """The types whose labels Pulumi replaces. A server keeps the labels that a user has added."""

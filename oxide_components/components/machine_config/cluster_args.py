@@ -5,10 +5,7 @@ from typing import NotRequired
 
 import pulumi
 
-from oxide_components.provider.machine_config.documents import (
-    ClusterFacts,
-)
-
+from .documents import ClusterFacts
 from .provider_functions import MachineSecrets
 
 

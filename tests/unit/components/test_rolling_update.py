@@ -5,7 +5,7 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from oxide_components.components.parts.order import _turns
+from oxide_components.components.rolling_update import _turns
 
 sizes = st.tuples(
     st.sampled_from([1, 3, 5]), st.lists(st.integers(0, 7), max_size=4), st.integers(1, 3)

@@ -13,7 +13,6 @@ import pulumiverse_talos as talos
 from oxide_components.clients.kubernetes.kubeconfig import external_kubeconfig, server_url
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.nodes import Endpoint
-from oxide_components.components.api_load_balancer import LoadBalancerAccess
 from oxide_components.engine.component import (
     apply_all,
     computed,
@@ -31,7 +30,8 @@ from oxide_components.provider.bootstrap.bootstrap import Bootstrap
 from oxide_components.provider.nodes.node_info import NodeInfo
 from oxide_components.provider.rotation.keyring import rotated_kubeconfig, without_rotation
 
-from .control_plane_args import ControlPlaneArgs
+from .api_load_balancer import LoadBalancerAccess
+from .arguments.control_plane_args import ControlPlaneArgs
 
 
 class ApiAccess:

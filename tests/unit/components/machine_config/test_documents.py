@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 import yaml
 
-from oxide_components.provider.machine_config.documents import (
+from oxide_components.components.machine_config.documents import (
     ClusterFacts,
     NodeFacts,
     api_certificate_patch,

@@ -1,0 +1,1 @@
+"""Generates machine configs. `documents` has Oxide's own values in them."""

@@ -1,1 +1,0 @@
-"""The base class, argument types and helpers of the public components."""
