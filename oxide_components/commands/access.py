@@ -10,8 +10,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from oxide_components.clients.pulumi_errors import PulumiError
 from oxide_components.clients.talos.talosctl import write_private
-from oxide_components.commands.state.pulumi_errors import PulumiError
 from oxide_components.common.facts.certificates import expiry_notice, has_expired, renewal_advice
 from oxide_components.common.formats import go_yaml
 from oxide_components.common.process.private_files import scratch_directory

@@ -4,11 +4,10 @@ import argparse
 import sys
 
 from oxide_components.clients.hetzner.client import ERRORS, suggested_fix
-from oxide_components.commands.state.pulumi_errors import PulumiError
+from oxide_components.clients.pulumi_errors import PulumiError, explanation
 from oxide_components.errors import OxideError
 
 from .output.streams import unfiltered_stdout
-from .state.pulumi_errors import explanation
 from .state.stack import PulumiCli, for_stack
 
 

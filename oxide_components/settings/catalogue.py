@@ -27,7 +27,7 @@ from oxide_components.common.facts.hetzner_limits import (
 )
 from oxide_components.common.facts.naming import LABEL_CLUSTER, LABEL_POOL, PLAN_DATA, node_name
 
-from .groups import groups, server_names
+from .pool_layout import groups, server_names
 from .schema.invalid_values import known
 
 if TYPE_CHECKING:

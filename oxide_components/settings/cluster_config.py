@@ -32,13 +32,13 @@ from oxide_components.errors import (
 
 from .argument_messages import for_program
 from .catalogue import Catalogue, Hetzner
-from .checks.rules import problems, with_defaults
+from .checks.all_checks import problems, with_defaults
 from .cost import MonthlyCost, announcement, monthly_cost, worker_prices
-from .groups import server_names
 from .parsing.misplaced_keys import Misplaced, misplaced_keys
 from .parsing.reader import Reader
 from .parsing.stack_file import StackFile, project_in_working_directory
 from .permanent import for_running_cluster
+from .pool_layout import server_names
 from .schema.charts import OFFICIAL
 from .schema.declaration import SECRET, from_program, outputs_in
 from .schema.invalid_values import INVALID, Resolved, known

@@ -11,7 +11,7 @@ from oxide_components.clients.hetzner.billing import BilledServer, Billing
 from oxide_components.common.facts.naming import PLAN_DATA
 
 from .catalogue import Catalogue
-from .groups import Group, groups
+from .pool_layout import Group, groups
 from .schema.settings import Settings
 
 

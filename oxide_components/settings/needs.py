@@ -9,8 +9,8 @@ from collections.abc import Iterator
 
 from oxide_components.common.facts.naming import CONTROL_PLANE_POOL
 
-from .groups import Group, groups
 from .policy import SERVER_NEED, need
+from .pool_layout import Group, groups
 from .schema.settings import Settings
 
 

@@ -30,7 +30,7 @@ from oxide_components.common.facts.versions import (
 )
 from oxide_components.engine.compression import PACKED
 from oxide_components.engine.shared_credentials import CREDENTIALS
-from oxide_components.provider.nodes.reaching import issued_kubeconfig
+from oxide_components.provider.nodes.connection import issued_kubeconfig
 from tests.support import ROOT, recipes, vault
 from tests.support.documented_commands import position, runnable
 

@@ -18,8 +18,8 @@ from oxide_components.provider.nodes.actions import (
     etcd_membership,
     executor,
     machine_config,
-    removal,
-    waits,
+    readiness,
+    removed_node,
 )
 from oxide_components.provider.nodes.actions.cluster_node import ClusterNode
 from oxide_components.provider.nodes.actions.managed_node import ManagedNode
@@ -116,7 +116,7 @@ BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
         "took etcd's quorum",
     ),
     "a removed node keeps its Node object": (
-        lambda patch: patch.setattr(removal.RemovedNode, "remove", _nothing),
+        lambda patch: patch.setattr(removed_node.RemovedNode, "remove", _nothing),
         _FEWER_WORKERS,
         "Node objects|does not converge",
     ),
@@ -169,7 +169,7 @@ BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
     "the next control plane does not wait for the API": (
         lambda patch: [
             patch.setattr(gate, "_control_plane_refusal", _nothing),
-            patch.setattr(waits, "finish", _nothing),
+            patch.setattr(readiness, "finish", _nothing),
             patch.setattr(world, "API_SECONDS", 100),
         ],
         (_step("api_argument", 1),),
@@ -258,7 +258,7 @@ Mistake = Callable[[Life], object]
 
 BUGS_AFTER_A_KILL: dict[str, tuple[Plant, Mistake, Trouble]] = {
     "a removal cordons without a journal entry": (
-        lambda patch: patch.setattr(removal.RemovedNode, "cordon", ClusterNode.cordon),
+        lambda patch: patch.setattr(removed_node.RemovedNode, "cordon", ClusterNode.cordon),
         lambda life: life.up(replace(_GOOD, pools={"worker": Pool(count=0)})),
         Trouble(),
     ),

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from oxide_components.errors import OxideError
-from oxide_components.provider.nodes.actions.removal import RemovedNode
+from oxide_components.provider.nodes.actions.removed_node import RemovedNode
 
 from .fake_kubernetes import FakeKubernetesApi
 from .life import Life

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from oxide_components.provider.nodes.actions import waits
+from oxide_components.provider.nodes.actions import readiness
 
 from .advice import advice_in
 from .cloud import GROUP
@@ -465,7 +465,7 @@ def test_recover_finishes_a_change_although_its_refresh_cannot_see_the_node(
         raise KilledError
 
     with monkeypatch.context() as patched:
-        patched.setattr(waits, "finish", killed)
+        patched.setattr(readiness, "finish", killed)
         assert life.up(changed).killed
     life.world.api_refusals = 1000
     assert life.engine.refresh().ok

@@ -15,8 +15,8 @@ from oxide_components.common.facts.nodes import WantedNode
 from oxide_components.engine.life_cycle import UnfinishedError
 from oxide_components.engine.properties import Properties, dump
 from oxide_components.provider import cluster_access
-from oxide_components.provider.nodes import loop, reaching
-from oxide_components.provider.nodes.actions import etcd_membership, executor, removal
+from oxide_components.provider.nodes import connection, loop
+from oxide_components.provider.nodes.actions import etcd_membership, executor, removed_node
 from oxide_components.provider.nodes.actions.managed_node import ManagedNode
 from oxide_components.provider.nodes.journal import Do
 from oxide_components.provider.nodes.preview import removals as foresight
@@ -113,7 +113,7 @@ def leaving_cluster(
     cluster = LeavingCluster(control_planes=control_planes, workers=workers)
     # Use a private lock directory, so that concurrent test runs do not block each other.
     monkeypatch.setattr("tempfile.tempdir", str(directory))
-    monkeypatch.setattr(removal, "DEAD_AFTER", 0.0)
+    monkeypatch.setattr(removed_node, "DEAD_AFTER", 0.0)
     monkeypatch.setattr(etcd_membership, "ETCD_TIMEOUT", 0.0)
     monkeypatch.setattr("time.sleep", lambda _seconds: None)
     monkeypatch.setattr(cluster_access, "Talosctl", lambda _talosconfig: cluster)
@@ -126,8 +126,8 @@ def leaving_cluster(
     monkeypatch.setattr(roster, "UnfinishedError", unfinished)
     for module in (foresight, roster_repairs):
         monkeypatch.setattr(module, "Talosctl", lambda _talosconfig: cluster)
-    monkeypatch.setattr(reaching, "external_kubeconfig", lambda *_: "kubeconfig")
-    for module in (reaching, foresight, loop, restarts, roster_repairs):
+    monkeypatch.setattr(connection, "external_kubeconfig", lambda *_: "kubeconfig")
+    for module in (connection, foresight, loop, restarts, roster_repairs):
         monkeypatch.setattr(module, "KubernetesApi", lambda *_: cluster)
     return cluster
 

@@ -8,7 +8,7 @@ from ipaddress import ip_network
 from typing import Final
 
 from oxide_components.clients.kubernetes.kubeconfig import credentials, server_url
-from oxide_components.commands.state.pulumi_errors import PulumiError
+from oxide_components.clients.pulumi_errors import PulumiError
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.errors import listed, set_command

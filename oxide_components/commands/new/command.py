@@ -13,7 +13,7 @@ from contextlib import chdir, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from oxide_components.commands.state.pulumi_errors import PulumiError
+from oxide_components.clients.pulumi_errors import PulumiError
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.errors import OxideError, set_command, without_credentials
 from oxide_components.settings.parsing.unknown_keys import TOKEN

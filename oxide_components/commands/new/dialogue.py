@@ -4,7 +4,7 @@ import os
 from contextlib import suppress
 from typing import Final
 
-from oxide_components.commands.state.pulumi_errors import PASSPHRASE
+from oxide_components.clients.pulumi_errors import PASSPHRASE
 from oxide_components.commands.terminal import wrapped
 from oxide_components.errors import OxideError
 from oxide_components.settings.catalogue import Catalogue

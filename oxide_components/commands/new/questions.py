@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from getpass import getpass
 from typing import Final
 
-from oxide_components.commands.state.pulumi_errors import PASSPHRASE, PulumiError
+from oxide_components.clients.pulumi_errors import PASSPHRASE, PulumiError
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.common.facts.hetzner_limits import ZONES
 from oxide_components.errors import OxideError

@@ -7,7 +7,7 @@ from typing import Final
 
 from oxide_components.common.facts.hetzner_limits import alternatives
 from oxide_components.settings.catalogue import Catalogue
-from oxide_components.settings.groups import Group, groups
+from oxide_components.settings.pool_layout import Group, groups
 from oxide_components.settings.schema.settings import Settings
 
 from .draft import Draft

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from oxide_components.errors import WARNING, ConfigError, Problem, without_credentials
 from oxide_components.settings.catalogue import Catalogue
-from oxide_components.settings.checks.rules import problems, with_defaults
+from oxide_components.settings.checks.all_checks import problems, with_defaults
 from oxide_components.settings.parsing.misplaced_keys import misplaced_keys
 from oxide_components.settings.parsing.reader import Reader
 from oxide_components.settings.parsing.stack_file import StackFile

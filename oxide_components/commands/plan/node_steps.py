@@ -14,8 +14,8 @@ from oxide_components.provider.autoscaling.autoscaled_pool import (
     AutoscaledPoolProps,
 )
 from oxide_components.provider.nodes.inputs import NodeInputs
-from oxide_components.provider.nodes.leaving import leaving_order
 from oxide_components.provider.nodes.preview.announcement import MAY_RESTART, Effect
+from oxide_components.provider.nodes.removal import leaving_order
 from oxide_components.provider.nodes.resources.kubernetes_version import (
     KubernetesVersion,
     KubernetesVersionProps,

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final, TypeVar
 
 from oxide_components.clients.hetzner.api import FIREWALL, SERVER
-from oxide_components.commands.state.pulumi_errors import PulumiError, with_size_advice
+from oxide_components.clients.pulumi_errors import PulumiError, with_size_advice
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.commands.state.stack_secrets import allow_plain_values
 from oxide_components.common.facts.firewall_rules import FOR_CURRENT

@@ -25,8 +25,8 @@ from oxide_components.clients.hetzner import api
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.hetzner.api import KINDS, PRIMARY_IP, SERVER, noun
 from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.pulumi_errors import PulumiError
 from oxide_components.commands.state.accounts import Accounts, token_fix, token_source
-from oxide_components.commands.state.pulumi_errors import PulumiError
 from oxide_components.commands.state.stack import (
     PulumiCli,
     apis_of,

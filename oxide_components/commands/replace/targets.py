@@ -24,13 +24,13 @@ from oxide_components.engine.properties import load
 from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError, listed
 from oxide_components.provider.hetzner.project import Project
-from oxide_components.provider.nodes.inputs import inputs_of_server
-from oxide_components.provider.nodes.reaching import (
+from oxide_components.provider.nodes.connection import (
     DESTROY,
     RESTORE,
     fetched_kubeconfig,
     issued_kubeconfig,
 )
+from oxide_components.provider.nodes.inputs import inputs_of_server
 from oxide_components.provider.nodes.replacement import Target
 from oxide_components.provider.nodes.resources.node_config import NodeConfigProps
 from oxide_components.provider.nodes.resources.node_props import NodeProps

@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 from typing import Any
 
+from oxide_components.clients.pulumi_errors import is_cancellation
 from oxide_components.engine.life_cycle import INTERRUPTED
 
-from .pulumi_errors import is_cancellation
 from .stack import TYPE_PREFIX, Resource, of_type, unwrapped
 
 

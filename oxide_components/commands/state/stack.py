@@ -16,12 +16,11 @@ from getpass import getpass
 from typing import Any, Final
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.pulumi_errors import PASSPHRASE, NoPassphraseError, error_of
 from oxide_components.commands.output.relay import run_relayed
 from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
 from oxide_components.errors import OxideError
 from oxide_components.own_command import spelled
-
-from .pulumi_errors import PASSPHRASE, NoPassphraseError, error_of
 
 Resource = Mapping[str, Any]
 """A resource in an exported state."""

@@ -9,11 +9,11 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Final
 
+from oxide_components.clients.pulumi_errors import PASSPHRASE, PulumiError
 from oxide_components.commands.output.streams import allow, hide
 from oxide_components.common.formats.patch_text import patch_text
 from oxide_components.components.machine_config.dry_run import strings_in
 
-from .pulumi_errors import PASSPHRASE, PulumiError
 from .recorded_secrets import recorded_plain_values, recorded_secrets
 from .secret_strings import parts_of, random_words
 from .stack import PulumiCli, initial_state, stack_config

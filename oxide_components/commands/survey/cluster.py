@@ -25,9 +25,9 @@ from oxide_components.commands.state.recorded_cluster import RecordedCluster, Re
 from oxide_components.commands.verify import leftovers
 from oxide_components.errors import OxideError, listed
 from oxide_components.provider.identity.admin_address import stranger_address
+from oxide_components.provider.nodes.condition_status import unmet_conditions
 from oxide_components.provider.nodes.health import Health
 from oxide_components.provider.nodes.view import NodeView
-from oxide_components.provider.nodes.wait_conditions import unmet_conditions
 from oxide_components.settings.catalogue import Catalogue
 
 from .deadlines import TimedApi, TimedTalosctl

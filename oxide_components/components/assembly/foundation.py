@@ -28,8 +28,8 @@ from oxide_components.provider.identity.admin_address import current_cidr
 from oxide_components.provider.identity.temporary_address import lasting_cidr
 from oxide_components.settings.checks.exposure import NO_LOAD_BALANCER, PUBLIC
 from oxide_components.settings.cluster_config import ClusterConfig
-from oxide_components.settings.groups import groups
 from oxide_components.settings.outputs import hetzner_labels, input_of
+from oxide_components.settings.pool_layout import groups
 
 from . import resource_args
 from .context import Assembly

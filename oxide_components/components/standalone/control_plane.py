@@ -29,7 +29,7 @@ from oxide_components.provider.nodes.actions.cluster_node import DRAIN_TIMEOUT
 from oxide_components.provider.nodes.inputs import ChangeInputs
 from oxide_components.provider.nodes.node_info import NodeInfo
 from oxide_components.provider.nodes.resources.roster import Roster
-from oxide_components.settings.checks.rules import parity_problems
+from oxide_components.settings.checks.all_checks import parity_problems
 from oxide_components.settings.schema.settings import BackupSettings
 from oxide_components.settings.schema.wait_conditions import WaitCondition
 

@@ -45,13 +45,7 @@ from oxide_components.provider.hetzner.project import (
 )
 from oxide_components.provider.nodes import journal
 from oxide_components.provider.nodes.actions.cluster_node import ClusterNode, undo_on_failure
-from oxide_components.provider.nodes.actions.waits import DOWN_AFTER
-from oxide_components.provider.nodes.conditions import (
-    OF_REMOVED_POOL,
-    UnmetConditionError,
-    wait_for_conditions,
-    warn_of_conditions,
-)
+from oxide_components.provider.nodes.actions.readiness import DOWN_AFTER
 from oxide_components.provider.nodes.inputs import ChangeInputs
 from oxide_components.provider.nodes.loop import await_others
 from oxide_components.provider.nodes.rescheduling import (
@@ -62,6 +56,12 @@ from oxide_components.provider.nodes.rescheduling import (
     placement,
     refuse_left_behind,
     wait_for_removal,
+)
+from oxide_components.provider.nodes.user_conditions import (
+    OF_REMOVED_POOL,
+    UnmetConditionError,
+    wait_for_conditions,
+    warn_of_conditions,
 )
 from oxide_components.provider.teardown.stack_objects import destroys_cluster
 

@@ -6,7 +6,7 @@ from typing import Any, Final
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.drain import is_finished
 from oxide_components.common.facts.naming import CLUSTER_AUTOSCALER
-from oxide_components.provider.nodes.waiting import wait_for
+from oxide_components.provider.nodes.polling import wait_for
 
 _STOP_TIMEOUT: Final = 120.0
 """Seconds to wait for the autoscaler's pod to terminate."""

@@ -8,8 +8,8 @@ from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.clients.kubernetes.scheduling import Place
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError, listed
+from oxide_components.provider.nodes.polling import wait_for
 from oxide_components.provider.nodes.rescheduling import Answer, Change, placement
-from oxide_components.provider.nodes.waiting import wait_for
 
 from .expected_node import ExpectedNode
 

@@ -20,7 +20,7 @@ from oxide_components.engine.properties import is_known
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.provider.addons.addon_guard import switch_off_refusals
-from oxide_components.provider.nodes.waiting import no_server_reason, wait_for
+from oxide_components.provider.nodes.polling import no_server_reason, wait_for
 
 from .api_gate_props import ApiGateProps
 from .fail_over import ELECTION_TIMEOUT, first_ready, needs_selection, with_selection

@@ -38,8 +38,8 @@ from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner.attachment import attached
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.nodes import journal
-from oxide_components.provider.nodes.reaching import DESTROY
-from oxide_components.provider.nodes.waiting import revive_kubelet, wait_for
+from oxide_components.provider.nodes.connection import DESTROY
+from oxide_components.provider.nodes.polling import revive_kubelet, wait_for
 from oxide_components.provider.run_data.handovers import Handovers
 from oxide_components.provider.teardown.stack_objects import destroys_cluster
 from oxide_components.settings.etcd_snapshots import is_copied

@@ -8,8 +8,8 @@ from oxide_components.clients.kubernetes.objects import not_ready_reason
 from oxide_components.errors import listed
 
 from .config_keys import can_cut_off_etcd
+from .connection import RESTORE
 from .journal import Do, digest
-from .reaching import RESTORE
 from .steps import config_changes
 from .view import REPLACEMENTS, ClusterView, Goal, NodeView, Power
 

@@ -30,10 +30,10 @@ from .gate import Refusal
 from .inputs import ChangeInputs, inputs_of, inputs_of_server
 from .journal import Do
 from .observer import Observer, Turn
+from .polling import GATE_TIMEOUT, wait_for
 from .rescheduling import Change
 from .servers import Servers
 from .view import REPAIRS, RESTARTS, ClusterView, Goal, NodeView
-from .waiting import GATE_TIMEOUT, wait_for
 
 _MAX_ROUNDS = 60
 """Per node. A node needs about 12 rounds, unless something keeps undoing the actions."""

@@ -13,14 +13,14 @@ from oxide_components.provider.hetzner.deletion_refusals import is_protected
 from oxide_components.provider.hetzner.project import public_address
 
 from . import journal
-from .actions import waits
+from .actions import readiness
 from .actions.managed_node import ManagedNode
 from .actions.public_address import swap_of
 from .loop import Loop
 from .observer import Turn
+from .polling import is_api_down
 from .replacement import Target, refuse_running_worker
 from .view import Goal, NodeView
-from .waiting import is_api_down
 
 PROBE_TIMEOUT = 120.0
 """Seconds for a node that has just booted to get an answer from the registry."""
@@ -93,7 +93,7 @@ class NewAddress:
                 "that Hetzner does not hand it out again"
             )
         if self._target.is_bootstrapped:
-            waits.recover(node)
+            readiness.recover(node)
         return public_address(server)
 
     def _is_blocked(self) -> bool:

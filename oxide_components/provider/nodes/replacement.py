@@ -16,16 +16,16 @@ from oxide_components.errors import OxideError, UntouchedError
 
 from .actions import rebuild
 from .actions.managed_node import ManagedNode
+from .connection import RESTORE
 from .inputs import NodeInputs
 from .journal import Do, Entry, digest
 from .loop import Loop
 from .observer import Turn
-from .reaching import RESTORE
+from .polling import is_api_down, wait_for
 from .rescheduling import placement
 from .resources.node_props import NodeProps
 from .servers import Servers
 from .view import Goal
-from .waiting import is_api_down, wait_for
 
 QUORUM_TIMEOUT = 60.0
 """Seconds to wait for the other etcd members to be healthy, for example after an election."""

@@ -20,11 +20,11 @@ from oxide_components.provider.run_data.activity import Activity
 from oxide_components.provider.run_data.handovers import Handovers
 
 from . import journal
+from .connection import DESTROY, RESTORE, answering
 from .health import Health
 from .inputs import ChangeInputs, private_address
-from .reaching import DESTROY, RESTORE, answering
+from .polling import no_server_reason
 from .view import NodeView
-from .waiting import no_server_reason
 
 _REVERT: Final = (
     "If a setting is the cause and you have not reverted it yet, revert it and run `pulumi up`"

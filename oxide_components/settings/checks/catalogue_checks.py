@@ -17,9 +17,9 @@ from oxide_components.common.facts.hetzner_limits import MIN_CONTROL_PLANE, MIN_
 from oxide_components.common.facts.naming import CONTROL_PLANE_POOL
 from oxide_components.errors import ATTENTION, WARNING, Correction, Level, Problem, listed, show
 from oxide_components.settings.catalogue import Catalogue, ExistingNetwork
-from oxide_components.settings.groups import Group, groups
 from oxide_components.settings.needs import order_needs, type_need
 from oxide_components.settings.policy import need
+from oxide_components.settings.pool_layout import Group, groups
 from oxide_components.settings.schema.invalid_values import InvalidSettingError, check
 from oxide_components.settings.schema.settings import Settings
 

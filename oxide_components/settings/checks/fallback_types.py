@@ -5,8 +5,8 @@ from collections.abc import Iterator, Sequence
 from oxide_components.common.facts.hetzner_limits import server_type_architecture
 from oxide_components.errors import ATTENTION, WARNING, Problem, listed
 from oxide_components.settings.catalogue import Catalogue
-from oxide_components.settings.groups import Group, groups
 from oxide_components.settings.policy import need
+from oxide_components.settings.pool_layout import Group, groups
 from oxide_components.settings.schema.settings import Settings
 
 

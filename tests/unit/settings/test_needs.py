@@ -23,7 +23,7 @@ from oxide_components.provider.machine_config.config_validation import (
 )
 from oxide_components.settings.catalogue import Hetzner
 from oxide_components.settings.cluster_config import ClusterConfig
-from oxide_components.settings.groups import groups
+from oxide_components.settings.pool_layout import groups
 from tests.support.etcd_files import SNAPSHOT
 from tests.support.hetzner_steps import client, finish, new_network, talos
 from tests.support.stack_values import pool, raw

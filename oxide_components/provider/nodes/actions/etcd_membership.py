@@ -11,7 +11,7 @@ from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.common.process.progress import log_warning, stop_if_interrupted
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.nodes.inputs import NodeInputs
-from oxide_components.provider.nodes.waiting import wait_for
+from oxide_components.provider.nodes.polling import wait_for
 
 ETCD_TIMEOUT = 120.0
 """Seconds to retry a member's removal, which etcd rejects while another member is unhealthy."""

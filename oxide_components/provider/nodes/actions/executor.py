@@ -1,7 +1,8 @@
 """
 The executor: records an action in the journal, and carries it out. It decides nothing.
 
-`_ACTIONS` maps each action to its function. The actions of a node that leaves are in `removal`.
+`_ACTIONS` maps each action to its function. The actions of a node that leaves are in
+`removed_node`.
 """
 
 from collections.abc import Callable, Mapping
@@ -25,15 +26,15 @@ from . import (
     etcd_membership,
     machine_config,
     public_address,
+    readiness,
     rebuild,
     server_type,
     talos_upgrade,
-    waits,
 )
 from .cluster_node import undo_or_warn
 from .managed_node import ManagedNode
 from .new_authorities import follow_up
-from .removal import RemovedNode
+from .removed_node import RemovedNode
 
 CHANGES: Final = (Do.APPLY, Do.INSTALL, *RESTARTS)
 
@@ -100,7 +101,7 @@ def _prepare(node: ManagedNode) -> None:
             machine_config.checked(node)
         if Do.INSTALL in todo:
             talos_upgrade.prepare(node)
-    waits.for_conditions(node)
+    readiness.for_conditions(node)
 
 
 def _cordon(node: ManagedNode) -> None:
@@ -141,7 +142,7 @@ def _resume(node: ManagedNode) -> None:
 
 
 def _revive(node: ManagedNode) -> None:
-    waits.revive(node)
+    readiness.revive(node)
     if node.view.is_voting is False and node.view.is_registered:
         etcd_membership.clear_stale_member(node.talosctl, node.props)
 
@@ -149,7 +150,7 @@ def _revive(node: ManagedNode) -> None:
 def _finish(node: ManagedNode) -> None:
     machine_config.set_taints(node)
     follow_up(node)
-    waits.finish(node)
+    readiness.finish(node)
 
 
 def _keep(node: ManagedNode) -> None:
@@ -159,7 +160,7 @@ def _keep(node: ManagedNode) -> None:
 
 
 _ACTIONS: Final[Mapping[Do, Callable[[ManagedNode], None]]] = {
-    Do.AWAIT: waits.give_time,
+    Do.AWAIT: readiness.give_time,
     Do.START: _start,
     Do.RESUME: _resume,
     Do.REVIVE: _revive,
@@ -175,7 +176,7 @@ _ACTIONS: Final[Mapping[Do, Callable[[ManagedNode], None]]] = {
     Do.CHANGE_TYPE: _change_type,
     Do.CHANGE_ADDRESS: public_address.change,
     Do.UNCORDON: ManagedNode.put_back,
-    Do.RECOVER: waits.recover,
+    Do.RECOVER: readiness.recover,
     Do.FINISH: _finish,
     Do.KEEP: _keep,
     Do.REBUILD: rebuild.rebuild,

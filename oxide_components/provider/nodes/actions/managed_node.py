@@ -17,9 +17,9 @@ from oxide_components.provider.nodes.decision import gone_reason
 from oxide_components.provider.nodes.health import Health
 from oxide_components.provider.nodes.inputs import NodeInputs
 from oxide_components.provider.nodes.journal import ANY_BOOT, Do, Entry
+from oxide_components.provider.nodes.polling import wait_for
 from oxide_components.provider.nodes.servers import Servers
 from oxide_components.provider.nodes.view import NodeView
-from oxide_components.provider.nodes.waiting import wait_for
 from oxide_components.provider.run_data.activity import Activity
 
 from .cluster_node import ClusterNode

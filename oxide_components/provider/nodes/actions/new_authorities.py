@@ -11,7 +11,7 @@ from oxide_components.common.formats.paths import value_at
 from oxide_components.common.process.progress import log_warning
 from oxide_components.provider.machine_config.config_diff import documents_by_name, load_documents
 from oxide_components.provider.machine_config.secret_drift import stage_of
-from oxide_components.provider.nodes.waiting import wait_for
+from oxide_components.provider.nodes.polling import wait_for
 
 from .managed_node import ManagedNode
 

@@ -5,7 +5,7 @@ from oxide_components.provider.hetzner.address_swap import AddressSwap
 from oxide_components.provider.nodes.journal import Do
 from oxide_components.provider.nodes.view import Power
 
-from . import server_type, waits
+from . import readiness, server_type
 from .cluster_node import undo_on_failure
 from .managed_node import ManagedNode
 
@@ -36,4 +36,4 @@ def _back_in_service(node: ManagedNode) -> None:
         node.record(Do.START)
         node.put_back()
     else:
-        waits.recover(node)
+        readiness.recover(node)

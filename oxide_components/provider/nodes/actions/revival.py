@@ -12,7 +12,7 @@ from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.common.process.progress import log_warning
-from oxide_components.provider.nodes.waiting import is_api_down, revive_kubelet
+from oxide_components.provider.nodes.polling import is_api_down, revive_kubelet
 
 REGISTRATION_TIMEOUT = 20.0
 """Seconds for which a Node object can be missing before Oxide restarts the kubelet."""

@@ -24,7 +24,7 @@ from oxide_components.provider.machine_config.volume_changes import encrypted_vo
 from oxide_components.provider.nodes.journal import Do
 from oxide_components.provider.nodes.server_type_checks import obstacles
 
-from . import waits
+from . import readiness
 from .cluster_node import undo_on_failure, undo_or_warn
 from .managed_node import ManagedNode
 from .talos_upgrade import STEP_TIMEOUT
@@ -116,4 +116,4 @@ def start(node: ManagedNode) -> None:
 
 def _back_in_service(node: ManagedNode) -> None:
     start(node)
-    waits.recover(node)
+    readiness.recover(node)

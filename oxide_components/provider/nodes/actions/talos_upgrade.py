@@ -20,8 +20,8 @@ from oxide_components.common.process.progress import stop_if_interrupted, wait_u
 from oxide_components.errors import OxideError
 from oxide_components.provider.backups import etcd_snapshot
 from oxide_components.provider.nodes.journal import Do, boot_tag
+from oxide_components.provider.nodes.polling import GATE_TIMEOUT, wait_for
 from oxide_components.provider.nodes.steps import needs_system
-from oxide_components.provider.nodes.waiting import GATE_TIMEOUT, wait_for
 from oxide_components.settings.checks.upgrade_steps import etcd_fix, talos_step_problem
 
 from . import machine_config

@@ -14,8 +14,7 @@ from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError, listed
 from oxide_components.provider.cluster_access import ClusterAccess
 from oxide_components.provider.nodes.actions.cluster_node import DrainInputs
-from oxide_components.provider.nodes.conditions import warn_of_conditions
-from oxide_components.provider.nodes.reaching import fresh_kubeconfig
+from oxide_components.provider.nodes.connection import fresh_kubeconfig
 from oxide_components.provider.nodes.rescheduling import (
     Change,
     LeftBehindError,
@@ -23,6 +22,7 @@ from oxide_components.provider.nodes.rescheduling import (
     maybe_local_warning,
     placement,
 )
+from oxide_components.provider.nodes.user_conditions import warn_of_conditions
 
 
 def foresee(

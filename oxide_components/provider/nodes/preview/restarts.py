@@ -9,11 +9,11 @@ from oxide_components.clients.kubernetes.scheduling import CORDON
 from oxide_components.common.process.progress import log_info, log_warning
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError
-from oxide_components.provider.nodes.conditions import warn_of_conditions
 from oxide_components.provider.nodes.inputs import ChangeInputs, NodeInputs
 from oxide_components.provider.nodes.rescheduling import Answer, Change, placement
 from oxide_components.provider.nodes.servers import Servers
 from oxide_components.provider.nodes.staying import are_staying_known, staying_nodes
+from oxide_components.provider.nodes.user_conditions import warn_of_conditions
 from oxide_components.provider.nodes.view import NodeView
 from oxide_components.provider.run_data.caches import Outages, Reported
 from oxide_components.provider.run_data.handovers import Handovers, PreviewedHealth

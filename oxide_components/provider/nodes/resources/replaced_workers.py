@@ -13,10 +13,10 @@ from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, UntouchedError
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.nodes.actions.cluster_node import DrainInputs
-from oxide_components.provider.nodes.conditions import OF_REMOVED_POOL, UnmetConditionError
-from oxide_components.provider.nodes.leaving import ProtectedError, remove_nodes
 from oxide_components.provider.nodes.preview.removals import foresee
+from oxide_components.provider.nodes.removal import ProtectedError, remove_nodes
 from oxide_components.provider.nodes.rescheduling import LeftBehindError
+from oxide_components.provider.nodes.user_conditions import OF_REMOVED_POOL, UnmetConditionError
 from oxide_components.provider.run_data import deletion_blocks
 
 

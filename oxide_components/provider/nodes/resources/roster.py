@@ -6,7 +6,7 @@ that are no longer listed. For example, if `workers` goes from 5 to 2:
 
 1. The program lists only workers 1 and 2, so `nodes_to_remove` returns workers 3 to 5.
 2. `diff` announces their removal in the preview, and blocks the deletion of their servers.
-3. `update` calls `remove_nodes` in `nodes/leaving`, which drains and wipes them, worker 5 first,
+3. `update` calls `remove_nodes` in `nodes/removal`, which drains and wipes them, worker 5 first,
    and lifts the block.
 4. Pulumi deletes their servers at the end of the run, because the program no longer declares them.
    Each server's `Deletion` resource sends that request.
@@ -28,10 +28,10 @@ from oxide_components.engine.properties import is_known
 from oxide_components.engine.resource import Resource
 from oxide_components.engine.update_plans import may_use_update_plan
 from oxide_components.errors import OxideError, UntouchedError
+from oxide_components.provider.nodes.connection import answering, working_api
 from oxide_components.provider.nodes.journal import Do
-from oxide_components.provider.nodes.leaving import leaving_order, remove_nodes
 from oxide_components.provider.nodes.preview.removals import foresee
-from oxide_components.provider.nodes.reaching import answering, working_api
+from oxide_components.provider.nodes.removal import leaving_order, remove_nodes
 from oxide_components.provider.nodes.servers import Servers
 from oxide_components.provider.run_data import deletion_blocks
 from oxide_components.provider.run_data.handovers import Handovers

@@ -19,10 +19,10 @@ from oxide_components.common.process.progress import is_interrupted, log_warning
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes import journal, older_releases, unreachable
+from oxide_components.provider.nodes.connection import fetched_kubeconfig, issued_kubeconfig
 from oxide_components.provider.nodes.inputs import ChangeInputs
 from oxide_components.provider.nodes.loop import repair
 from oxide_components.provider.nodes.preview.restarts import foresee_repairs
-from oxide_components.provider.nodes.reaching import fetched_kubeconfig, issued_kubeconfig
 from oxide_components.provider.nodes.servers import Servers, may_replace_servers
 from oxide_components.provider.run_data.handovers import Handovers
 

@@ -17,7 +17,7 @@ from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.talos import talosctl
 from oxide_components.common.process import progress
 from oxide_components.errors import OxideError
-from oxide_components.provider.nodes.waiting import wait_for
+from oxide_components.provider.nodes.polling import wait_for
 from tests.support.certificates import kubeconfig
 from tests.support.clock import Clock
 

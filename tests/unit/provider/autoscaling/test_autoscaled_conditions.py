@@ -6,7 +6,7 @@ import pytest
 
 from oxide_components.errors import OxideError
 from oxide_components.provider.autoscaling.autoscaled_pool import AutoscaledPoolLifeCycle
-from oxide_components.provider.nodes.wait_conditions import ConditionCheck
+from oxide_components.provider.nodes.condition_status import ConditionCheck
 from tests.support.by_text import ByText
 from tests.support.fake_autoscaled_pool import GROUP, Pool
 from tests.support.living import Living, set_not_ready

@@ -21,7 +21,7 @@ from oxide_components.provider.bootstrap import refusals as bootstrap_refusals
 from oxide_components.provider.bootstrap.bootstrap import BootstrapLifeCycle
 from oxide_components.provider.bootstrap.bootstrap_props import BootstrapProps
 from oxide_components.provider.hetzner.project import Project
-from oxide_components.provider.nodes import waiting
+from oxide_components.provider.nodes import polling
 from oxide_components.provider.run_data.activity import Activity
 from tests.support.by_text import ByText, this_run
 from tests.support.fake_cluster import service_text
@@ -311,7 +311,7 @@ def patient(monkeypatch: pytest.MonkeyPatch) -> None:
     """Use longer timeouts, and check for failed Talos services on every poll."""
     monkeypatch.setattr(bootstrap, "ETCD_TIMEOUT", 30.0)
     monkeypatch.setattr(bootstrap, "BOOT_TIMEOUT", 30.0)
-    monkeypatch.setattr(waiting, "REVIVAL_INTERVAL", 0.0)
+    monkeypatch.setattr(polling, "REVIVAL_INTERVAL", 0.0)
     monkeypatch.setattr(
         "oxide_components.common.process.progress.time.sleep", lambda _seconds: None
     )

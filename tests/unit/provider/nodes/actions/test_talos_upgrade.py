@@ -10,7 +10,7 @@ from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION, Minor
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes import loop
 from oxide_components.provider.nodes.actions import talos_upgrade
-from oxide_components.provider.nodes.waiting import is_api_down
+from oxide_components.provider.nodes.polling import is_api_down
 from tests.support.fake_hetzner import FakeServer
 from tests.support.living import LABELS, Living, Owner, config
 

@@ -16,8 +16,8 @@ from oxide_components.engine import update_plans
 from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError, UntouchedError
 from oxide_components.provider.hetzner.project import Project
-from oxide_components.provider.nodes import leaving
-from oxide_components.provider.nodes.actions import cluster_node, etcd_membership, removal
+from oxide_components.provider.nodes import removal
+from oxide_components.provider.nodes.actions import cluster_node, etcd_membership, removed_node
 from oxide_components.provider.nodes.resources import roster
 from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
 from oxide_components.provider.nodes.resources.roster_props import RosterProps
@@ -36,7 +36,7 @@ from tests.support.leaving_cluster import (
 @pytest.fixture
 def warnings(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     said: list[str] = []
-    for module in (removal, cluster_node):
+    for module in (removed_node, cluster_node):
         monkeypatch.setattr(module, "log_warning", lambda _urn, text: said.append(text))
     return said
 
@@ -113,7 +113,7 @@ def test_a_failed_removal_records_no_bucket_that_the_settings_no_longer_have(
 def test_after_ctrl_c_no_further_node_leaves(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for module in (progress, leaving):
+    for module in (progress, removal):
         monkeypatch.setattr(module, "is_interrupted", lambda: "demo-worker-3" not in cluster.nodes)
 
     with pytest.raises(OxideError) as caught:
@@ -290,7 +290,7 @@ def _lose(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, answers: int) -
             left.pop()
             raise TalosError("talosctl read on node: connection reset by peer")
 
-    monkeypatch.setattr(removal, "DEAD_AFTER", 5.0)
+    monkeypatch.setattr(removed_node, "DEAD_AFTER", 5.0)
     cluster.during["read"] = lose
 
 
@@ -308,7 +308,7 @@ def test_a_worker_that_answers_no_more_may_be_itself_and_stays(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     _lose(cluster, monkeypatch, 10**6)
-    monkeypatch.setattr(removal, "DEAD_AFTER", 0.01)
+    monkeypatch.setattr(removed_node, "DEAD_AFTER", 0.01)
 
     with pytest.raises(
         OxideError, match=r"demo-worker-3: its IP address answered, but the check .* timed out"
@@ -655,7 +655,7 @@ def test_a_node_that_its_reset_leaves_running_loses_its_power(
         return "" if args[0] == "reset" else run(*args, **options)
 
     monkeypatch.setattr(cluster, "run", without_reset)
-    monkeypatch.setattr(removal, "RESET_TIMEOUT", 0.0)
+    monkeypatch.setattr(removed_node, "RESET_TIMEOUT", 0.0)
 
     update_roster(roster_props(3, 3), roster_props(3, 2))
 

@@ -4,7 +4,7 @@ Remove nodes from a cluster, before Pulumi deletes their servers.
 `remove_nodes` first checks what could fail later: delete protection at Hetzner, the remaining
 control planes, local volumes and room for the pods. Then it runs the node loop, which cordons all
 the nodes, and drains and removes them one at a time in `leaving_order`, except that an unhealthy
-etcd member precedes the healthy ones. Those three actions are in `actions/removal`.
+etcd member precedes the healthy ones. Those three actions are in `actions/removed_node`.
 """
 
 from collections.abc import Iterable, Sequence
@@ -23,15 +23,15 @@ from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.run_data import deletion_blocks
 from oxide_components.provider.run_data.activity import Activity
 
-from .actions import removal
+from .actions import removed_node
 from .actions.cluster_node import ClusterNode, DrainInputs
-from .conditions import UnmetConditionError, wait_for_conditions
+from .connection import NEVER_UP, answering, working_api
 from .inputs import inputs_of
 from .journal import Do
 from .loop import Loop
 from .observer import Turn
-from .reaching import NEVER_UP, answering, working_api
 from .rescheduling import Change, refuse_left_behind
+from .user_conditions import UnmetConditionError, wait_for_conditions
 from .view import Goal
 
 
@@ -104,7 +104,7 @@ def _remove(
         trial_turns = [replace(turn, agreed_volumes=None) for turn in turns]
         trial = Loop(talosctl, first_member.props, trial_turns, api=api)
         try:
-            trial.await_gate(first_member.name, Do.REMOVE, removal.DEAD_AFTER)
+            trial.await_gate(first_member.name, Do.REMOVE, removed_node.DEAD_AFTER)
         except OxideError as error:
             raise UntouchedError(
                 f"{', '.join(node.name for node in members)} cannot be removed: {error}. Nothing "

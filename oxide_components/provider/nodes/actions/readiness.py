@@ -12,14 +12,14 @@ from oxide_components.clients.talos.talosctl import TalosError
 from oxide_components.common.process.progress import comes_true
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes import gate, older_releases
-from oxide_components.provider.nodes.conditions import wait_for_conditions
 from oxide_components.provider.nodes.journal import Do
 from oxide_components.provider.nodes.observer import Observer, Turn
+from oxide_components.provider.nodes.polling import wait_for
+from oxide_components.provider.nodes.user_conditions import wait_for_conditions
 from oxide_components.provider.nodes.view import NodeView, Power
-from oxide_components.provider.nodes.waiting import wait_for
 
 from .managed_node import ManagedNode
-from .removal import RESET_TIMEOUT
+from .removed_node import RESET_TIMEOUT
 from .revival import Revival
 
 ANSWER_TIMEOUT = 60.0

@@ -5,7 +5,7 @@ from functools import partial
 
 from oxide_components.common.facts.image_factory import schematic_id, schematic_of
 from oxide_components.errors import Problem
-from oxide_components.settings import groups
+from oxide_components.settings import pool_layout
 from oxide_components.settings.catalogue import Catalogue
 from oxide_components.settings.etcd_snapshots import snapshot_source
 from oxide_components.settings.schema.invalid_values import check, known
@@ -47,8 +47,8 @@ def problems(
         lambda settings: parity_problems("controlPlanes", settings.control_planes),
         worker_pools.pool_problems,
         lambda settings: hetzner_label_problems("hetznerLabels", settings.hetzner_labels),
-        partial(groups.location_problems, offered=catalogue.locations if catalogue else None),
-        groups.quorum_warning,
+        partial(pool_layout.location_problems, offered=catalogue.locations if catalogue else None),
+        pool_layout.quorum_warning,
         partial(fallback_problems, catalogue=catalogue),
         ranges.address_problems,
         version_skew.version_problems,
@@ -70,12 +70,12 @@ def problems(
         talos.encryption_problems,
         node_problems,
         addons.scheduling_problems,
-        groups.long_name_problems,
-        groups.size_problems,
+        pool_layout.long_name_problems,
+        pool_layout.size_problems,
         talos.pod_problems,
-        groups.generation_problems,
+        pool_layout.generation_problems,
         talos.user_data_problems,
-        groups.node_name_problems,
+        pool_layout.node_name_problems,
         lambda settings: condition_problems(
             settings.rollout.wait_for, settings.rollout.max_unavailable
         ),

@@ -8,7 +8,7 @@ import pytest
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.common.formats.json_path import normalised, values_at
 from oxide_components.errors import ConfigError
-from oxide_components.provider.nodes.wait_conditions import unmet_conditions
+from oxide_components.provider.nodes.condition_status import unmet_conditions
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support.stack_values import raw
 

@@ -24,10 +24,10 @@ from oxide_components.common.process.progress import (
 )
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes import journal
-from oxide_components.provider.nodes.conditions import wait_for_conditions
 from oxide_components.provider.nodes.inputs import NodeInputs
 from oxide_components.provider.nodes.rescheduling import Change, wait_for_removal
 from oxide_components.provider.nodes.servers import Servers
+from oxide_components.provider.nodes.user_conditions import wait_for_conditions
 
 from .cluster_node import ClusterNode, undo_on_failure
 from .etcd_membership import Membership, power_off

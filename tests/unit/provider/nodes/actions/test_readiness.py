@@ -12,17 +12,17 @@ from oxide_components.clients.talos.node_api import Service, TalosNode
 from oxide_components.common.facts.versions import Minor
 from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
-from oxide_components.provider.nodes.actions import waits
+from oxide_components.provider.nodes.actions import readiness
 from oxide_components.provider.nodes.actions.managed_node import ManagedNode
 from oxide_components.provider.nodes.inputs import NodeInputs
 from oxide_components.provider.nodes.journal import Do
 from oxide_components.provider.nodes.loop import Loop
 from oxide_components.provider.nodes.observer import Turn
+from oxide_components.provider.nodes.polling import GATE_TIMEOUT
 from oxide_components.provider.nodes.resources.node_config import NodeConfigLifeCycle
 from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
 from oxide_components.provider.nodes.servers import Servers
 from oxide_components.provider.nodes.view import NodeView
-from oxide_components.provider.nodes.waiting import GATE_TIMEOUT
 from tests.support.by_text import ByText
 from tests.support.leaving_cluster import roster_props
 from tests.support.living import LABELS, NEEDS_REBOOT, Living, Owner, config, set_not_ready, update
@@ -41,13 +41,13 @@ def _managed(living, name, timeout, **seen):
 
 
 def _finish(living, name, timeout, boot_id="", *, is_new=False):
-    waits.finish(_managed(living, name, timeout, boot_id=boot_id, is_new=is_new))
+    readiness.finish(_managed(living, name, timeout, boot_id=boot_id, is_new=is_new))
 
 
 def _kubelet_restarts(living, name, timeout):
     node = _managed(living, name, timeout)
     node.sign_of_life = node.health.sign_of_life(name, living.cluster.node(name).reported_at)
-    waits.finish(node)
+    readiness.finish(node)
 
 
 def _change_first_control_plane(living: Living, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -304,7 +304,7 @@ def test_a_new_node_registers_again_if_its_node_object_is_deleted(
     name = "demo-worker-1"
     restarted = _delete_node(living, name, monkeypatch)
 
-    waits.finish(_managed(living, name, 600, is_new=True))
+    readiness.finish(_managed(living, name, 600, is_new=True))
 
     assert restarted == [name]
     assert living.cluster.clock.now < 120
