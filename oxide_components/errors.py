@@ -313,10 +313,10 @@ def without_values(text: str, values: Collection[str] = ()) -> str:
     Otherwise, this function can only recognize the values that Talos' YAML decoder quotes in its
     error.
     """
-    said = _UNKNOWN_KEYS.split(text.partition("diff:")[0], maxsplit=1)[0]
-    said = _QUOTED_VALUE.sub(rf"\1 {SECRET_TEXT}", said)
-    said = without_credentials(redacted(said, [*values, *_UNPARSED_URL.findall(said)]))
-    line = " ".join(said.split())
+    message = _UNKNOWN_KEYS.split(text.partition("diff:")[0], maxsplit=1)[0]
+    message = _QUOTED_VALUE.sub(rf"\1 {SECRET_TEXT}", message)
+    message = without_credentials(redacted(message, [*values, *_UNPARSED_URL.findall(message)]))
+    line = " ".join(message.split())
     # Hide the name of a key that has no value. YAML splits an unquoted secret at a comma, so the
     # "key" may be the second half of a secret.
     keys = {

@@ -112,7 +112,7 @@ class Store:
         self._owners.pop((kind, key), None)
 
     def require_free_name(self, kind: str, name: str | None, but: int = 0) -> None:
-        """Raise `uniqueness_error` if an object other than `but` has the name."""
+        """Raise `uniqueness_error` if an object other than `with_values` has the name."""
         for record in self.all(kind):
             if name is not None and record["name"] == name and record["id"] != but:
                 raise not_unique(kind, "name")

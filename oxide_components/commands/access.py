@@ -63,8 +63,8 @@ def access(pulumi: PulumiCli) -> str:
     files = {**{name: outputs[name] for name in _FILES}, _BACKEND: _backend(pulumi)}
     for folder in (stack, own):
         folder.mkdir(parents=True, exist_ok=True, mode=0o700)
-    with scratch_directory(stack) as passing:
-        new = passing / "new"
+    with scratch_directory(stack) as scratch:
+        new = scratch / "new"
         for name, text in files.items():
             write_private(new, text)
             # Replace the file atomically, because other terminals may be using it.

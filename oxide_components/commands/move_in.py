@@ -166,10 +166,10 @@ def _keep_secrets(secrets: str) -> None:
 
 def _keep_snapshot(talosctl: Talosctl, endpoint: Endpoint, name: str) -> str:
     file = f"{name}-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}.db"
-    with scratch_directory(".") as passing:
-        take_snapshot(talosctl, [endpoint], passing / file)
+    with scratch_directory(".") as scratch:
+        take_snapshot(talosctl, [endpoint], scratch / file)
         # Link instead of rename, so that an existing file is never overwritten.
-        os.link(passing / file, file)
+        os.link(scratch / file, file)
     return file
 
 

@@ -27,7 +27,11 @@ from oxide_components.engine.scope import Scope
 from oxide_components.engine.stack_traces import without_stack_traces
 from oxide_components.provider.bootstrap.api_gate import ApiGate
 from oxide_components.provider.bootstrap.bootstrap import Bootstrap
-from oxide_components.provider.bootstrap.bootstrap_props import BootstrapNode, BootstrapProps, Way
+from oxide_components.provider.bootstrap.bootstrap_props import (
+    Addresses,
+    BootstrapNode,
+    BootstrapProps,
+)
 from oxide_components.provider.nodes.inputs import ChangeInputs
 from oxide_components.provider.nodes.node_info import NodeInfo
 from oxide_components.provider.nodes.resources.roster import Roster
@@ -321,8 +325,8 @@ class ControlPlane(Part):
     def _declare_bootstrap(self, args: ControlPlaneArgs) -> Bootstrap:
         nodes = self._nodes_by_name
         server_of = {name: cast_input(node["server"].id) for name, node in nodes.items()}
-        lacks = pulumi.Output.all(**{name: node["lacks"] for name, node in nodes.items()})
-        outside = lacks.apply(lambda drift: [name for name in drift if drift[name].subnet_id])
+        drifts = pulumi.Output.all(**{name: node["lacks"] for name, node in nodes.items()})
+        outside = drifts.apply(lambda drift: [name for name in drift if drift[name].subnet_id])
         props = BootstrapProps(
             cluster_name=args["cluster"]["name"],
             talosconfig=cast_input(self.talosconfig),
@@ -332,7 +336,7 @@ class ControlPlane(Part):
             ],
             server_of=server_of,
             way_to={
-                node.name: Way(
+                node.name: Addresses(
                     private_address=node.private_address, public_address=node.public_address
                 )
                 for node in self.endpoints

@@ -41,7 +41,7 @@ class LifeCycle(Generic[P]):
     Whether to omit the cluster's credentials from this resource's state. See `shared_credentials`.
     """
 
-    tells_changes: ClassVar[bool] = False
+    logs_own_diff: ClassVar[bool] = False
     """
     Whether `diff` logs its own description of a change. If so, Pulumi's list of changed properties
     is hidden, so that the description and the progress messages stay on the screen.
@@ -68,7 +68,7 @@ class LifeCycle(Generic[P]):
             if get_origin(base) is LifeCycle:
                 (cls.kind,) = get_args(base)
 
-    def filled(self, _olds: P | None, news: P) -> P:
+    def with_defaults(self, _olds: P | None, news: P) -> P:
         """
         Return the new inputs with defaults filled in, before they are validated. `_olds` holds the
         previous inputs, or None for a new resource.

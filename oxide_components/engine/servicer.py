@@ -178,7 +178,7 @@ class Servicer(ProviderServicer):
             ) from None
         if isinstance(olds, HistoryProps):
             record_history(olds)
-        news = life_cycle.filled(olds, given)
+        news = life_cycle.with_defaults(olds, given)
         if life_cycle.shares_credentials:
             self._credentials.keep(news)
         if reasons := [*life_cycle.check(olds, news)]:
@@ -194,7 +194,7 @@ class Servicer(ProviderServicer):
         has_changed = life_cycle.diff(*self._both(life_cycle, request))
         changes = proto.DiffResponse.DIFF_SOME if has_changed else proto.DiffResponse.DIFF_NONE
         # An empty detailed diff hides Pulumi's list of changed properties.
-        return proto.DiffResponse(changes=changes, hasDetailedDiff=life_cycle.tells_changes)
+        return proto.DiffResponse(changes=changes, hasDetailedDiff=life_cycle.logs_own_diff)
 
     @_in_thread
     def Create(self, life_cycle: LifeCycle[P], request: Any) -> Any:

@@ -195,7 +195,7 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         title = f"Cluster {name}"
         is_python = secret_keys is None and all(key.islower() for key in args)
         form: Form = "cluster" if is_python else "schema"
-        told = told or partial(for_program, form=form)
+        reword = told or partial(for_program, form=form)
         arguments = from_program(title, args)
         has_outputs = bool(outputs_in(arguments))
         hetzner = _hetzner(account)
@@ -212,13 +212,13 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
                 stack=name,
                 namespace=title,
                 hetzner=hetzner,
-                told=told,
+                told=reword,
                 had_outputs=had_outputs,
                 earlier=earlier,
                 talos_check=None if has_outputs else talos_check,
             )
             stored_as_secrets = _MAY_BE_SECRET if secret_keys is None else config.secret_keys
-            return config.but(secret_keys=stored_as_secrets, form=form)
+            return config.with_values(secret_keys=stored_as_secrets, form=form)
 
         config: Self = validate(arguments, had_outputs={}, earlier=None)
         if not has_outputs:
@@ -226,7 +226,7 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         from .outputs import validated_later
 
         validate_again = partial(validate, earlier=config.catalogue)
-        return config.but(late=validated_later(config, arguments, validate_again, title))
+        return config.with_values(late=validated_later(config, arguments, validate_again, title))
 
     @classmethod
     def parse(

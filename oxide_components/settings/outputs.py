@@ -187,7 +187,7 @@ def _replaced(value: Any, values: Mapping[Any, Any]) -> Any:
     if isinstance(value, Unresolved | Pending):
         return values.get(value, value)
     if isinstance(value, SettingsGroup):
-        return value.but(**_replaced(vars(value), values))
+        return value.with_values(**_replaced(vars(value), values))
     if isinstance(value, dict):
         return {key: _replaced(one, values) for key, one in value.items()}
     if type(value) in (list, tuple):

@@ -122,13 +122,13 @@ def node_name_problems(settings: "Settings") -> Iterator[Problem]:
     """Yield problems for unknown names in `rollout.skipNodes` and `rollout.canary`."""
     nodes = sorted(server_names(settings))
     pools = [CONTROL_PLANE_POOL, *(pool.name for pool in settings.pools)]
-    for key, names, there, noun in (
+    for key, names, known_names, noun in (
         ("rollout.skipNodes", settings.rollout.skip_nodes, nodes, "node"),
         ("rollout.canary", settings.rollout.canary, [*nodes, *pools], "node or pool"),
     ):
         for index, name in enumerate(names):
-            if name not in there:
-                near = difflib.get_close_matches(name, there, n=1)
+            if name not in known_names:
+                near = difflib.get_close_matches(name, known_names, n=1)
                 fix = f"did you mean {near[0]}? If not, remove it" if near else "remove it"
                 reason = f"is not a {noun} of this cluster"
                 problem = Problem(f"{key}[{index}]", show(name), reason, fix, level=WARNING)
@@ -148,11 +148,11 @@ def location_problems(settings: "Settings", offered: Mapping[str, str] | None) -
         locations[f"workerPools[{index}].location"] = pool.location or settings.location
     zones = hetzner_limits.ZONES if offered is None else offered
     cluster_zone = zones.get(settings.location)
-    told: set[str] = set()
+    reported: set[str] = set()
     for path, location in locations.items():
         zone = zones.get(location)
-        if zone is None and location not in told:
-            told.add(location)
+        if zone is None and location not in reported:
+            reported.add(location)
             reason = "is not a location that this release of Oxide knows"
             if offered is not None:
                 reason = "does not exist at Hetzner"

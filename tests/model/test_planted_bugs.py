@@ -208,7 +208,9 @@ BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
         "does not converge",
     ),
     "reboots are not announced": (
-        lambda patch: [patch.setattr(node, name, _nothing) for name in ("announce", "_foresee")],
+        lambda patch: [
+            patch.setattr(node, name, _nothing) for name in ("announce", "_preview_effects")
+        ],
         _REBOOT,
         "not in the preview",
     ),

@@ -59,7 +59,7 @@ class ByText:
 
     def check(self, olds: Mapping[str, Any], news: Mapping[str, Any]) -> Any:
         before = self._typed(olds) if olds else None
-        after = self._life_cycle.filled(before, given := self._typed(news))
+        after = self._life_cycle.with_defaults(before, given := self._typed(news))
         failures = [
             SimpleNamespace(property="", reason=reason)
             for reason in self._life_cycle.check(before, after)

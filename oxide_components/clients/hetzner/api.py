@@ -24,7 +24,7 @@ such as the server that builds a Talos image.
 LOOKUP_TIMEOUT = 10.0
 """
 The short timeout in seconds for read-only queries in a preview or a refresh. With a client from
-`look`, it limits all requests together.
+`lookup_client`, it limits all requests together.
 """
 
 Kind = Literal[

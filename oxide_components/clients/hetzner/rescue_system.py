@@ -95,11 +95,11 @@ def _failure(ssh: paramiko.SSHClient, script: str) -> str | None:
         stdin.channel.shutdown_write()
         if not comes_true(stdout.channel.exit_status_ready, _WRITE_TIMEOUT):
             return f"not finished after {_WRITE_TIMEOUT:.0f} s"
-        said = stderr.read().decode(errors="replace").strip().splitlines()
+        printed = stderr.read().decode(errors="replace").strip().splitlines()
         code = stdout.channel.recv_exit_status()
     except _ERRORS as error:
         return str(error)
     if code == _OTHER_SYSTEM:
         raise NoRescueSystemError("the server booted its base image instead of the rescue system")
     # Keep several lines: each command of the pipeline may have printed an error.
-    return None if code == 0 else "; ".join(said[-3:]) or f"exit {code}"
+    return None if code == 0 else "; ".join(printed[-3:]) or f"exit {code}"

@@ -21,7 +21,7 @@ from oxide_components.errors import OxideError, listed
 from .kubeconfig import credentials
 from .objects import CORDONED, KubeNode, claims_of
 
-LOOK_UP_TIMEOUT = 5.0
+QUICK_API_TIMEOUT = 5.0
 """
 Timeout in seconds for a request to one API server. It is short, for requests that would otherwise
 delay a preview while the cluster is down.

@@ -95,7 +95,7 @@ def drain(
     def remaining() -> str | None:
         nonlocal moving, volumes
         pods = pods_to_move(api, node, comes_back=comes_back, stays=stays)
-        pods = _still_there(api, node, pods, due)
+        pods = _remaining(api, node, pods, due)
         if moving is None:
             volumes, moving = api.volumes_of(pods), set(map(_uid, pods))
         # A pod that appears during the drain may have been scheduled just before the cordon, so
@@ -121,7 +121,7 @@ def drain(
         comes_true(are_free, VOLUME_TIMEOUT)
 
 
-def _still_there(
+def _remaining(
     api: KubernetesApi, node: str, pods: Sequence[dict[str, Any]], due: dict[str, float]
 ) -> list[dict[str, Any]]:
     """

@@ -133,8 +133,8 @@ class TalosNode:
                 if not staged and _NEEDS_REBOOT.search(str(error) + error.output):
                     return False
                 # Remove values from the error: Talos may quote the config.
-                said = without_values(error.output or str(error), go_yaml.values(config))
-                reason = _REFUSED.sub("", said)[:300]
+                printed = without_values(error.output or str(error), go_yaml.values(config))
+                reason = _REFUSED.sub("", printed)[:300]
                 raise type(error)(f"talosctl apply-config on {self._address}: {reason}") from None
         return True
 

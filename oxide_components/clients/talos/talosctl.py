@@ -143,8 +143,8 @@ class Talosctl:
             # Remove the node's address, which talosctl 1.14 adds and the message already has.
             address = re.compile(rf"(error [a-z ]*(from|on|to) node )?{re.escape(node)}: ")
             output, errors = address.sub("", output), address.sub("", errors)
-            said = errors.strip() or output.strip() or f"exit code {code}"
-            reason = said.splitlines()[-1].strip().removeprefix("error: ")
+            printed = errors.strip() or output.strip() or f"exit code {code}"
+            reason = printed.splitlines()[-1].strip().removeprefix("error: ")
             raise TalosError(failed_request(f"{what}: {reason}"), output + errors)
         return output
 
@@ -242,18 +242,18 @@ def _followed(
     process: subprocess.Popen[str], timeout: float, progress: Callable[[str], None]
 ) -> tuple[str, str]:
     """Wait for a process, passing each line to `progress`. Return its stdout and stderr."""
-    said: dict[str, list[str]] = {"stdout": [], "stderr": []}
+    printed: dict[str, list[str]] = {"stdout": [], "stderr": []}
 
     def follow(name: str) -> None:
         for line in getattr(process, name):
-            said[name].append(line)
+            printed[name].append(line)
             if line.strip():
                 progress(line.strip())
 
-    threads = [threading.Thread(target=follow, args=(name,), daemon=True) for name in said]
+    threads = [threading.Thread(target=follow, args=(name,), daemon=True) for name in printed]
     for thread in threads:
         thread.start()
     _awaited(process.wait, timeout)
     for thread in threads:
         thread.join(timeout=5)
-    return "".join(said["stdout"]), "".join(said["stderr"])
+    return "".join(printed["stdout"]), "".join(printed["stderr"])

@@ -264,15 +264,15 @@ def _cheaper(
     earlier = types[: types.index(has)] if has in types else ()
     better = next((one for one in earlier if catalogue.is_offered(one, location)), "")
     if catalogue.prices.get((better, location), inf) < catalogue.prices.get((has, location), 0):
-        ways = []
+        options = []
         if better == types[0] and fits_disk(survey, report, better):
-            ways.append(
+            options.append(
                 f"remove {has} from fallbackServerTypes and run `pulumi up`, which restarts the "
                 "nodes of that type"
             )
         if is_replaceable(survey, report):
-            ways.append(f"run `oxide replace {report.name} --new-server`, which erases the disk")
-        step = f"to switch back, {', or '.join(ways)}" if ways else f"keep it: {NEEDS_OTHERS}"
+            options.append(f"run `oxide replace {report.name} --new-server`, which erases the disk")
+        step = f"to switch back, {', or '.join(options)}" if options else f"keep it: {NEEDS_OTHERS}"
         state = "available"
         if not catalogue.is_available(better, location):
             state = "unavailable, but orders often succeed anyway"

@@ -61,8 +61,8 @@ class Request:
 
     @property
     def may_ask(self) -> bool:
-        is_told = self.yes or self.generate_only or "--non-interactive" in self.others
-        return sys.stdin.isatty() and not (is_told or os.getenv("PULUMI_SKIP_CONFIRMATIONS"))
+        is_unattended = self.yes or self.generate_only or "--non-interactive" in self.others
+        return sys.stdin.isatty() and not (is_unattended or os.getenv("PULUMI_SKIP_CONFIRMATIONS"))
 
 
 def new(request: Request) -> None:

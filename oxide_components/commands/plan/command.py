@@ -7,7 +7,7 @@ from functools import cache
 from itertools import groupby
 from typing import Any, Final
 
-from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT
+from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT
 from oxide_components.commands.report_blocks import Block, Line, Styled, Table, Tone
 from oxide_components.commands.state.recorded_cluster import recorded_clusters
 from oxide_components.commands.state.stack import (
@@ -152,7 +152,7 @@ def _is_change(step: Step) -> bool:
 def _notes(preview: Preview, steps: Sequence[NodeStep]) -> Iterator[str]:
     """Yield the preview's messages, except those that the node table already shows."""
     in_rows = " ".join(one.change for one in steps)
-    for urn, text in preview.said:
+    for urn, text in preview.messages:
         is_of_node = urn in preview.steps and preview.steps[urn].kind in READERS
         if not is_of_node or (text in preview.warnings and text not in in_rows):
             tone = Tone.WARNING if text in preview.warnings else Tone.PLAIN
@@ -359,7 +359,7 @@ def _obstacles(pulumi: PulumiCli, steps: Sequence[NodeStep]) -> Iterator[str]:
     if names := [one["resource"]["urn"].rpartition("::")[2] for one in begun]:
         fix = for_stack("wait for it, or finish it with `oxide recover`", pulumi.stack)
         yield f"Another run is changing {listed(names)}, or was killed: {fix}"
-    for name, api in apis_of(state, LOOK_UP_TIMEOUT):
+    for name, api in apis_of(state, QUICK_API_TIMEOUT):
         # Cache list requests, which are the same for every node.
         api.items = cache(api.items)  # type: ignore[method-assign]
         try:

@@ -182,8 +182,8 @@ def _node(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
 def _kubernetes(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
     olds, news = step.both(KubernetesVersionProps)
     for one in preview.of(Node.type_token):
-        had, node = one.both(NodeProps)
-        if olds and news and had and node and node.cluster_name == news.cluster_name:
+        previous, node = one.both(NodeProps)
+        if olds and news and previous and node and node.cluster_name == news.cluster_name:
             yield from _announced(preview, urn, node)
 
 

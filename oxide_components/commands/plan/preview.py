@@ -53,7 +53,7 @@ class Preview:
     """The steps by URN, in dependency order, without components and providers."""
     refusals: Sequence[str]
     """The preview's errors. If there are any, `steps` is incomplete."""
-    said: Sequence[tuple[str, str]]
+    messages: Sequence[tuple[str, str]]
     """The diagnostics that are not errors, as (URN, text). The URN may be empty."""
     warnings: Collection[str]
     """The texts of the diagnostics that are warnings."""
@@ -86,7 +86,7 @@ def next_run(pulumi: PulumiCli, *, refresh: bool = False) -> Preview:
 def read(text: str) -> Preview:
     """Parse the output of `pulumi preview --json`."""
     digest = json.loads(text)
-    steps, refusals, said, warnings, facts = {}, [], [], set(), {}
+    steps, refusals, messages, warnings, facts = {}, [], [], set(), {}
     # A replaced resource has a delete step and a create step with the same URN. Process deletions
     # first, so that the create step is the one that stays in `steps`.
     for one in sorted(digest.get("steps") or (), key=lambda one: "newState" in one):
@@ -104,10 +104,10 @@ def read(text: str) -> Preview:
         elif one["severity"] == "error":
             refusals.append(with_size_advice(_FRAME.sub("", text)))
         else:
-            said.append((urn, text))
+            messages.append((urn, text))
             if one["severity"] == "warning":
                 warnings.add(text)
-    return Preview(steps, refusals, said, warnings, facts)
+    return Preview(steps, refusals, messages, warnings, facts)
 
 
 def _moves_current(step: Step) -> bool:

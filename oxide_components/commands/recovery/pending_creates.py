@@ -81,8 +81,8 @@ def existing_ids(
         label = LABEL_UID if one.labels.get(LABEL_UID) else LABEL_CLUSTER
         if one.type in KINDS and (value := one.labels.get(label)):
             wholes.append(one)
-            there = listing(client, KINDS[one.type]).get_all(label_selector=f"{label}={value}")
-            found |= {(one.type, str(it.id)): it for it in there}
+            existing = listing(client, KINDS[one.type]).get_all(label_selector=f"{label}={value}")
+            found |= {(one.type, str(it.id)): it for it in existing}
     for key in recorded:
         found.pop(key, None)
     return {urn: id_ for urn, id_ in parts.items() if id_} | matched(wholes, found)

@@ -117,8 +117,8 @@ def recover(pulumi: PulumiCli, *, confirmed: bool) -> int:
     _find_lost(pulumi, accounts, deployment)
     left_out = [] if wait_for_api(deployment) else ["--exclude", KUBERNETES_OBJECTS]
     yes = ["--yes"] if confirmed else []
-    unseen = ["--skip-preview"] if confirmed else []
-    code = pulumi.show("refresh", *yes, *unseen, "--clear-pending-creates", *left_out)
+    no_preview = ["--skip-preview"] if confirmed else []
+    code = pulumi.show("refresh", *yes, *no_preview, "--clear-pending-creates", *left_out)
     # Never skip the preview of this update. It rejects unsafe changes, such as adding control
     # planes while etcd has no quorum.
     code = code or pulumi.show("up", *yes)

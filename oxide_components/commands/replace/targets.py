@@ -154,8 +154,10 @@ class _TargetFinder:
         # After a failed run, the outputs also list the control planes that have yet to leave.
         before = load(RosterProps, unwrapped(roster["outputs"])).control_planes
         running = [x for x in before if x.name in servers and servers[x.name].status != "off"]
-        ways = {one.name: one for one in (*running, *cluster.control_planes)}
-        cluster = replace(cluster, run=run, control_planes=[ways[one] for one in sorted(ways)])
+        endpoints = {one.name: one for one in (*running, *cluster.control_planes)}
+        cluster = replace(
+            cluster, run=run, control_planes=[endpoints[one] for one in sorted(endpoints)]
+        )
         with cluster.locked() as talosctl:
             kubeconfig = fetched_kubeconfig(talosctl, cluster, servers)
         return replace(cluster, kubeconfig=kubeconfig), servers

@@ -102,7 +102,11 @@ class RecordedCluster:
     @property
     def control_planes(self) -> list[Endpoint]:
         """A stack that has only a `WorkerPool` gets its control planes from the pool's `join`."""
-        joined = (way for one in self.inputs("Roster") for way in one.get("control_planes") or ())
+        joined = (
+            endpoint
+            for one in self.inputs("Roster")
+            for endpoint in one.get("control_planes") or ()
+        )
         return [
             Endpoint(
                 name=node.name,
@@ -111,7 +115,7 @@ class RecordedCluster:
             )
             for node in self.nodes
             if node.is_control_plane and node.private_address
-        ] or [Endpoint(**way) for way in joined]
+        ] or [Endpoint(**endpoint) for endpoint in joined]
 
     @property
     def leaving_nodes(self) -> list[str]:
@@ -194,7 +198,9 @@ class RecordedCluster:
         shown = {one["name"]: one for one in self.outputs["nodes"]}
         rosters = self.inputs("Roster")
         planned = [node for one in rosters for node in one.get("nodes") or ()] or shown.values()
-        ways = {node["name"]: node for one in rosters for node in one.get("control_planes") or ()}
+        endpoints = {
+            node["name"]: node for one in rosters for node in one.get("control_planes") or ()
+        }
         turns, configs = self._by_node("Node", "inputs"), self._by_node("NodeConfig", "inputs")
         reached = self._by_node("Node", "outputs")
         upgrade = {"Kubernetes": next(iter(self.inputs("KubernetesVersion")), {}).get("held")}
@@ -205,7 +211,7 @@ class RecordedCluster:
         for node in planned:
             name = node["name"]
             given = {**turns.get(name, {}), **configs.get(name, {})}
-            where, output = {**given, **ways.get(name, {})}, shown.get(name, {})
+            where, output = {**given, **endpoints.get(name, {})}, shown.get(name, {})
             held = {"Talos": given.get("held"), "extensions": given.get("held"), **upgrade}
             if name in (given.get("skip_nodes") or ()):
                 held = dict.fromkeys([*held, "type", "config", "unfinished"], "rollout.skipNodes")

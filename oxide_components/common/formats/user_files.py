@@ -173,8 +173,8 @@ def secrets_problem(file: str) -> tuple[str, str] | None:
     secrets = next(iter(go_yaml.load_all(text)), None)
     if not isinstance(secrets, dict):
         return "contains no machine secrets", ""
-    known = [said for key, said in _OTHER_SECRETS.items() if key in secrets]
-    return next(iter(known), None) or next(((said, "") for said in _damage(secrets)), None)
+    known = [message for key, message in _OTHER_SECRETS.items() if key in secrets]
+    return next(iter(known), None) or next(((message, "") for message in _damage(secrets)), None)
 
 
 def _damage(secrets: Mapping[str, Any]) -> Iterator[str]:

@@ -46,7 +46,7 @@ def etcd_backup(
         "AWS_SECRET_ACCESS_KEY": input_of(settings, lambda own: own.secret_key),
     }
     # Without the keys, which are usually secret, a preview can show the changes of the pod.
-    public = settings.but(access_key="", secret_key="")
+    public = settings.with_values(access_key="", secret_key="")
     bucket = input_of(public, lambda own: bucket_of(own, config.cluster_name))
     keys = fixed_secret(f"{name}-bucket", named(_BUCKET_SECRET), texts, opts)
     defined = once_defined(

@@ -10,7 +10,7 @@ from typing import Any
 import pulumi
 import pulumi_kubernetes as kubernetes
 
-from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.helm_history import NAMESPACE, HelmHistory, KnowsReleases
 from oxide_components.common.process.orphans import end_orphans
 from oxide_components.engine.component import with_run_error
@@ -152,7 +152,7 @@ def _refuse_new_weaknesses(
     enabled.
     """
     try:
-        api = KubernetesApi(kubeconfig, timeout=LOOK_UP_TIMEOUT)
+        api = KubernetesApi(kubeconfig, timeout=QUICK_API_TIMEOUT)
         recorded = HelmHistory(api, release).values()
     except OxideError:
         # Accept the values: the settings validation has already warned about them, and an

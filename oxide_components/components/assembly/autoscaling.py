@@ -111,7 +111,7 @@ def _node_group(cluster: Assembly, pool: WorkerPoolConfig, join: JoinArgs) -> No
     config = cluster.config
     group = naming.node_group(config.cluster_name, pool.name)
     labels = input_of(pool, lambda resolved: {**resolved.labels, naming.NODE_GROUP_LABEL: group})
-    as_node = with_all_patches(config, pool).but(labels=labels)
+    as_node = with_all_patches(config, pool).with_values(labels=labels)
     # The autoscaler names the servers.
     facts = worker_facts(as_node, "", join.get("public", True))
     machine_config = without_dependencies(

@@ -158,7 +158,7 @@ def cluster_args(cluster: Assembly) -> ClusterArgs:
     identity = cluster.identity
     hostname = input_of(config, lambda resolved: resolved.api_hostname)
     return ClusterArgs(
-        **facts_of(config.but(api_hostname=hostname), identity.talos_version),
+        **facts_of(config.with_values(api_hostname=hostname), identity.talos_version),
         kubernetes_version=identity.kubernetes_version,
         config_contract=identity.contract,
         machine_secrets=cluster.secrets.machine_secrets,
@@ -283,7 +283,9 @@ def with_all_patches(config: ClusterConfig, pool: WorkerPoolConfig) -> WorkerPoo
     """Return a copy of a pool whose patches begin with those for all workers."""
     shared = input_of(config.talos.patches, lambda patches: patches.workers)
     of_pool = input_of(pool, lambda resolved: resolved.config_patches)
-    return pool.but(config_patches=computed(lambda first, last: (*first, *last), shared, of_pool))
+    return pool.with_values(
+        config_patches=computed(lambda first, last: (*first, *last), shared, of_pool)
+    )
 
 
 def held(config: ClusterConfig, *names: pulumi.Input[str]) -> str:

@@ -12,7 +12,7 @@ import pulumi
 
 from oxide_components.provider.machine_config.throwaway_secrets import throwaway_secrets
 
-from .provider_functions import MachineSecrets, machine_configuration
+from .provider_functions import MachineSecrets, generate_config
 
 
 def preview_patches(
@@ -35,7 +35,7 @@ def preview_patches(
     async def read(machine_type: str, texts: Sequence[str]) -> str | None:
         if await machine_secrets.is_known():
             return None
-        return await machine_configuration(
+        return await generate_config(
             machine_type=machine_type,
             cluster_name="preview",
             cluster_endpoint="https://preview:6443",

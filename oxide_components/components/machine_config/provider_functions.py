@@ -40,7 +40,7 @@ The Talos client credentials, in the format in which the `TalosSecrets` componen
 """
 
 
-def machine_configuration(
+def generate_config(
     *,
     machine_type: str,
     cluster_name: pulumi.Input[str],

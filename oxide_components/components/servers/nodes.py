@@ -72,7 +72,7 @@ def _generated(
         ]
 
     cluster_patches = cluster.get("config_patches", [])
-    return provider_functions.machine_configuration(
+    return provider_functions.generate_config(
         machine_type=machine_type,
         cluster_name=cluster["name"],
         cluster_endpoint=computed(cluster_endpoint, cluster["name"]),
@@ -96,7 +96,7 @@ def declare_node(
     """Declare a node's server and reverse DNS entries, with the dependencies in `opts`."""
     server = servers.server(node, config, primary_ip, opts)
     private = servers.private_address(node, server)
-    lacks = servers.lacks(node, server, private)
+    drift = servers.drift(node, server, private)
     if node.private_address:
         # Use the fixed addresses, so that they are known before the server exists.
         private = pulumi.Output.from_input(node.private_address)
@@ -115,7 +115,7 @@ def declare_node(
         address=apply_all(lambda preferred, other: preferred or other, public, private),
         server=server,
         names=servers.reverse_dns(node, server, primary_ip, opts),
-        lacks=lacks,
+        lacks=drift,
         hetzner_labels=servers.custom_labels(node),
         server_type=servers.server_type,
         fallback_types=servers.fallback_types,

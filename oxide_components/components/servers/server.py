@@ -249,7 +249,7 @@ class ServerPool:
             delete_before_replace=True,
             additional_secret_outputs=["userData"],
         )
-        apply_all(_tell_group, server, node.name, server.id, server.placement_group_id, group_id)
+        apply_all(_report_group, server, node.name, server.id, server.placement_group_id, group_id)
         transformed.warn_of_ignored(server)
         transformed_group.warn_of_transforms(group.labels, server.labels)
         self._custom_labels[node.index] = transformed.custom_labels
@@ -278,7 +278,7 @@ class ServerPool:
 
         return apply_all(address, server.networks, self.subnet_id, server.id)
 
-    def lacks(
+    def drift(
         self, node: PlannedNode, server: hcloud.Server, address: pulumi.Output[str]
     ) -> pulumi.Output[ServerDrift]:
         """
@@ -290,7 +290,7 @@ class ServerPool:
         """
         wanted = (self.subnet_id, self._firewalls(), self._all_labels(node), node.name)
         return apply_all(
-            _lacking, address, server.firewall_ids, server.labels, server.name, *wanted
+            _drift_of, address, server.firewall_ids, server.labels, server.name, *wanted
         )
 
     def reverse_dns(
@@ -439,8 +439,8 @@ def _id_by_name(name: str, id_: str) -> dict[str, str]:
     return {name: id_}
 
 
-def _tell_group(
-    server: hcloud.Server, name: str, id_: str, there: int | None, own: int | None
+def _report_group(
+    server: hcloud.Server, name: str, id_: str, existing: int | None, own: int | None
 ) -> None:
     """
     If a server is no longer in its placement group, log instructions for adding it again.
@@ -448,7 +448,7 @@ def _tell_group(
     Oxide does not add the server itself: that requires powering it off, and a user may have removed
     it from the group on purpose, so that Hetzner can place it on any host with free capacity.
     """
-    if own and there != own:
+    if own and existing != own:
         pulumi.log.info(
             f"{name} is no longer in its placement group, so it may share a host with other "
             "nodes. To put it back, drain it, shut it down, run `hcloud server "
@@ -476,7 +476,7 @@ def _address_in(networks: Sequence[Any], subnet_id: str) -> str:
     return ""
 
 
-def _lacking(
+def _drift_of(
     address: str,
     firewall_ids: Sequence[int] | None,
     labels: Mapping[str, str] | None,
@@ -486,10 +486,10 @@ def _lacking(
     own_labels: Mapping[str, str],
     own_name: str,
 ) -> ServerDrift:
-    there = labels or {}
+    existing = labels or {}
     return ServerDrift(
         subnet_id="" if address else subnet_id,
         firewall_ids=[id_ for id_ in own_firewalls if id_ not in (firewall_ids or ())],
-        labels={key: value for key, value in own_labels.items() if there.get(key) != value},
+        labels={key: value for key, value in own_labels.items() if existing.get(key) != value},
         name="" if name == own_name else own_name,
     )

@@ -72,7 +72,7 @@ class TransformedServer:
             else:
                 # Unlike `apply_all`, `from_input` resolves the outputs inside argument classes.
                 given = pulumi.Output.from_input(value)
-                apply_all(partial(self._warn_of_lacking, key), given, getattr(server, key, None))
+                apply_all(partial(self._warn_of_missing, key), given, getattr(server, key, None))
 
     def _finish(
         self, args: pulumi.ResourceTransformationArgs
@@ -111,7 +111,7 @@ class TransformedServer:
             )
 
     @never_failing()
-    def _warn_of_lacking(self, key: str, value: object, recorded: object) -> None:
+    def _warn_of_missing(self, key: str, value: object, recorded: object) -> None:
         if not _contains(recorded, value):
             self._warn(
                 f"a transformation sets `{key}` of servers, which only new servers get. Change the "

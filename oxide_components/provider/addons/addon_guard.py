@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.errors import OxideError, listed
 from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES
@@ -74,7 +74,7 @@ def switch_off_refusals(before: Sequence[str], after: Sequence[str], kubeconfig:
         users = _USERS[name]
         path = f"/api/v1/{users.kind.lower()}s"
         try:
-            found = KubernetesApi(kubeconfig, timeout=LOOK_UP_TIMEOUT).items(path)
+            found = KubernetesApi(kubeconfig, timeout=QUICK_API_TIMEOUT).items(path)
         except OxideError as error:
             refusals.append(
                 f"oxide:addons.{name} cannot be disabled: Oxide cannot check whether it is in "

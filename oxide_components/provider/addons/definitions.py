@@ -39,7 +39,7 @@ def once_defined(
     async def wait(_args: pulumi.ResourceHookArgs) -> None:
         api = KubernetesApi(str(await pulumi.Output.from_input(kubeconfig).future()))
         end = time.monotonic() + timeout
-        told = None
+        reported = None
         while reason := await asyncio.to_thread(missing_reason, api, definition):
             if is_interrupted():
                 raise OxideError(f"interrupted while waiting for {source}: {reason}")
@@ -48,9 +48,9 @@ def once_defined(
                     f"{source} has not created its CRDs within {timeout:.0f} s: {reason}; check "
                     "the logs of its pods, then run `pulumi up` again"
                 )
-            if reason != told:
+            if reason != reported:
                 pulumi.log.info(f"waiting for {source}: {reason}", ephemeral=True)
-                told = reason
+                reported = reason
             # Sleep in the event loop: a sleeping thread would keep running after Ctrl-C.
             await asyncio.sleep(_INTERVAL)
 

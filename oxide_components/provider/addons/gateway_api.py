@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any, BinaryIO, Final
 
 from oxide_components.clients.kubernetes.api import (
-    LOOK_UP_TIMEOUT,
+    QUICK_API_TIMEOUT,
     AdmissionPolicyError,
     KubernetesApi,
 )
@@ -256,7 +256,7 @@ class _DeniedError(OxideError):
 def _denied_reason(props: GatewayApiProps) -> str | None:
     """Apply the CRDs as a dry run. Other errors may be temporary, so the update reports them."""
     try:
-        api = KubernetesApi(props.kubeconfig, LOOK_UP_TIMEOUT)
+        api = KubernetesApi(props.kubeconfig, QUICK_API_TIMEOUT)
         for definition in definitions(props.version, props.manifest, props.urn):
             _apply_or_keep(api, definition, "&dryRun=All")
     except OxideError as error:
@@ -292,8 +292,14 @@ def _apply_or_keep(
 
 
 def _kept_reason(present: Mapping[str, str], wanted: Mapping[str, str]) -> str:
-    here, there = (parse(one.get(_VERSION, "").removeprefix("v")) for one in (present, wanted))
-    if here is not None and there is not None and here.numbers > there.numbers:
+    present_version, wanted_version = (
+        parse(one.get(_VERSION, "").removeprefix("v")) for one in (present, wanted)
+    )
+    if (
+        present_version is not None
+        and wanted_version is not None
+        and present_version.numbers > wanted_version.numbers
+    ):
         return (
             f"the cluster has version {present[_VERSION]}, which is newer than {wanted[_VERSION]}"
         )

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.helm_history import HelmHistory
 from oxide_components.clients.kubernetes.release_objects import (
     WORKLOADS,
@@ -60,7 +60,7 @@ class ReleaseDriftLifeCycle(LifeCycle[ReleaseDriftProps]):
     missing from the cluster, and the next update recreates them.
     """
 
-    tells_changes = True
+    logs_own_diff = True
     reads_inputs = True
 
     def check(self, olds: ReleaseDriftProps | None, news: ReleaseDriftProps) -> Iterable[str]:
@@ -75,14 +75,14 @@ class ReleaseDriftLifeCycle(LifeCycle[ReleaseDriftProps]):
         elif crds or objects:
             # An unreachable cluster must not block the update that repairs it.
             with suppress(OxideError):
-                api = KubernetesApi(kubeconfig, LOOK_UP_TIMEOUT)
+                api = KubernetesApi(kubeconfig, QUICK_API_TIMEOUT)
                 _warn_of_missing(api, crds, news.urn)
                 return _conflicts(api, objects, is_first_check=olds is None)
         return []
 
     def read(self, props: ReleaseDriftProps) -> ReleaseDriftProps:
         try:
-            missing = _missing(KubernetesApi(props.kubeconfig, LOOK_UP_TIMEOUT), props)
+            missing = _missing(KubernetesApi(props.kubeconfig, QUICK_API_TIMEOUT), props)
         except OxideError as error:
             log_warning(props.urn, f"the objects of the Helm releases were not checked: {error}")
             return props

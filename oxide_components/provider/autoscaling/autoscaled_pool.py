@@ -15,7 +15,7 @@ from hcloud.servers import BoundServer
 
 from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT, explained, unless_gone
 from oxide_components.clients.kubernetes.api import (
-    LOOK_UP_TIMEOUT,
+    QUICK_API_TIMEOUT,
     ApiUnavailableError,
     KubernetesApi,
 )
@@ -242,7 +242,7 @@ class AutoscaledNode(ClusterNode):
 class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
     """Replaces a pool's outdated nodes, with the same safety checks as any rolling update."""
 
-    tells_changes = True
+    logs_own_diff = True
 
     def diff(self, olds: AutoscaledPoolProps, news: AutoscaledPoolProps) -> bool:
         """Report each outdated node in the preview, and return whether an update is needed."""
@@ -266,7 +266,7 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
         for server in found:
             log_info(news.urn, f"{waits}{server.name} is drained and deleted")
         if found and not news.held:
-            _foresee(olds.kubeconfig, found, news)
+            _preview_effects(olds.kubeconfig, found, news)
         if relabels := _changes_labels(servers, olds.hetzner_labels, news.hetzner_labels):
             log_info(news.urn, "changes the Hetzner labels of the pool's servers")
         log_facts(news.urn, outdated=[server.name for server in found])
@@ -396,10 +396,12 @@ def _relabel(props: AutoscaledPoolProps, recorded: Labels | None) -> None:
                 relabel(server, recorded, props.hetzner_labels)
 
 
-def _foresee(kubeconfig: str, outdated: Sequence[BoundServer], props: AutoscaledPoolProps) -> None:
+def _preview_effects(
+    kubeconfig: str, outdated: Sequence[BoundServer], props: AutoscaledPoolProps
+) -> None:
     """In a preview, raise if local volumes would be lost, and warn of unschedulable pods."""
     try:
-        api = KubernetesApi(kubeconfig, LOOK_UP_TIMEOUT)
+        api = KubernetesApi(kubeconfig, QUICK_API_TIMEOUT)
         names = [AutoscaledNode(api, props, server).name for server in outdated]
         found = placement(api, names)
         unschedulable = unschedulable_reason(api, names, props.pool, props.expected)

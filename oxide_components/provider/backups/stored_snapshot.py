@@ -91,8 +91,8 @@ def _latest(folder: str, bucket: Bucket) -> str:
 
 
 def _fetch(source: str, bucket: Bucket | None, key_file: str | None, file: Path) -> None:
-    with scratch_directory(file.parent) as passing:
-        fetched = passing / "fetched"
+    with scratch_directory(file.parent) as scratch:
+        fetched = scratch / "fetched"
         if bucket and source.startswith(IN_STORAGE):
             _download(source, bucket, fetched)
         else:

@@ -7,7 +7,7 @@ from functools import partial
 
 import pulumi
 
-from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.helm_history import KnowsReleases, incomplete_releases
 from oxide_components.clients.talos.blocked_address import blocked_reason
 from oxide_components.clients.talos.node_api import TalosNode
@@ -79,7 +79,7 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
             return props
         # A refresh must succeed even with invalid credentials.
         with suppress(OxideError, OSError):
-            api = KubernetesApi(props.kubeconfig, LOOK_UP_TIMEOUT)
+            api = KubernetesApi(props.kubeconfig, QUICK_API_TIMEOUT)
             if why := api.not_ready_reason(server := props.serving or api.servers[0]):
                 if not (props.can_fail_over and props.serving):
                     log_warning(props.urn, _CANNOT_REFRESH.format(server=server, why=why))

@@ -94,7 +94,7 @@ class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
             log_info(news.urn, f"etcd was restored from {news.restore_from}; {_CLEAN_UP}")
         return news
 
-    def filled(self, olds: BootstrapProps | None, news: BootstrapProps) -> BootstrapProps:
+    def with_defaults(self, olds: BootstrapProps | None, news: BootstrapProps) -> BootstrapProps:
         """Keep `contact` unless its server is off or deleted; then choose the first running one."""
         if olds is None or not olds.control_planes:
             return news

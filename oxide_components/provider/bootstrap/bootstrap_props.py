@@ -34,7 +34,7 @@ class BootstrapNode(Endpoint):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Way:
+class Addresses:
     """The IP addresses of a control plane."""
 
     private_address: str
@@ -48,7 +48,7 @@ class BootstrapProps(ClusterAccess):
     control_planes: Sequence[BootstrapNode] = ()
     server_of: Mapping[str, str] = flattened()
     """Server IDs by node name. Flattened, so that `diff` sees only a replaced server as unknown."""
-    way_to: Mapping[str, Way] = flattened()
+    way_to: Mapping[str, Addresses] = flattened()
     """IP addresses by node name, for `diff`: before a replacement, `control_planes` is unknown."""
     subnet_id: str = ""
     outside: Sequence[str] = ()

@@ -9,7 +9,7 @@ updates silently. Oxide therefore sets it only in runs in which `ApiGate` found 
 from collections.abc import Sequence
 from dataclasses import replace
 
-from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.common.process.progress import comes_true, log_info
 from oxide_components.engine.properties import is_known
 
@@ -27,7 +27,7 @@ def needs_selection(olds: ApiGateProps, news: ApiGateProps) -> bool:
         return True
     if not news.can_fail_over or not is_known(news.kubeconfig):
         return False
-    api = KubernetesApi(news.kubeconfig, LOOK_UP_TIMEOUT)
+    api = KubernetesApi(news.kubeconfig, QUICK_API_TIMEOUT)
     if not olds.serving:
         return bool(first_ready(api, api.servers))
     is_usable = olds.serving in api.servers and not olds.was_down
@@ -38,7 +38,7 @@ def with_selection(olds: ApiGateProps, news: ApiGateProps, timeout: float) -> Ap
     """Select a ready control plane for the Kubernetes provider, preferring the current one."""
     if not news.can_fail_over:
         return news
-    api = KubernetesApi(news.kubeconfig, LOOK_UP_TIMEOUT)
+    api = KubernetesApi(news.kubeconfig, QUICK_API_TIMEOUT)
     servers = sorted(api.servers, key=lambda one: one != olds.serving)
     if olds.was_down and olds.can_fail_over and olds.serving in servers:
         # Select a different control plane even if the current one has recovered. In

@@ -56,7 +56,11 @@ class ServerDrift:
 
 
 def restore_missing(
-    project: Project, server_id: str, lacks: ServerDrift, address: str, say: Callable[[str], None]
+    project: Project,
+    server_id: str,
+    drift: ServerDrift,
+    address: str,
+    report: Callable[[str], None],
 ) -> str:
     """
     Restore a server's missing network attachment, firewalls, labels and name.
@@ -67,25 +71,27 @@ def restore_missing(
     """
     with explained(f"server {server_id}"):
         server = project.client.servers.get_by_id(int(server_id))
-        if lacks.subnet_id:
-            address = attached(server, lacks.subnet_id, address, say)
-        for id_ in lacks.firewall_ids:
+        if drift.subnet_id:
+            address = attached(server, drift.subnet_id, address, report)
+        for id_ in drift.firewall_ids:
             if all(one.firewall.id != id_ for one in server.public_net.firewalls or ()):
-                say(f"reapplying firewall {id_}")
+                report(f"reapplying firewall {id_}")
                 target = FirewallResource(type="server", server=Server(id=server.id))
                 for action in project.client.firewalls.apply_to_resources(
                     Firewall(id=id_), [target]
                 ):
                     action.wait_until_finished()
-        labels = {**server.labels, **lacks.labels}
-        if lacks.labels:
+        labels = {**server.labels, **drift.labels}
+        if drift.labels:
             server.update(labels=labels)
-        if lacks.name and lacks.name != server.name:
-            _rename(project, server, lacks.name, say)
+        if drift.name and drift.name != server.name:
+            _rename(project, server, drift.name, report)
     return address
 
 
-def _rename(project: Project, server: BoundServer, name: str, say: Callable[[str], None]) -> None:
+def _rename(
+    project: Project, server: BoundServer, name: str, report: Callable[[str], None]
+) -> None:
     """Rename a server. A failure is logged and does not fail the run."""
     try:
         with _renaming:
@@ -96,10 +102,14 @@ def _rename(project: Project, server: BoundServer, name: str, say: Callable[[str
                 holder.update(name=f"{name}-{holder.id}")
             server.update(name=name)
     except ERRORS as error:
-        say(f"the server could not be renamed and is still named {server.name} at Hetzner: {error}")
+        report(
+            f"the server could not be renamed and is still named {server.name} at Hetzner: {error}"
+        )
 
 
-def attached(server: BoundServer, subnet_id: str, address: str, say: Callable[[str], None]) -> str:
+def attached(
+    server: BoundServer, subnet_id: str, address: str, report: Callable[[str], None]
+) -> str:
     """
     Attach a server to the cluster's network if needed, and return its private IP address.
 
@@ -113,7 +123,7 @@ def attached(server: BoundServer, subnet_id: str, address: str, say: Callable[[s
 
     if found():
         return found()
-    say(
+    report(
         f"{server.name} is not in the cluster's network, perhaps because its creation failed "
         "partway; attaching it"
     )

@@ -96,18 +96,18 @@ def deletion_refusal(
 
     all_servers = project.all("server")
     servers = project.own_among(all_servers, nodes)
-    going = {one.id: one for one in servers if is_of_nodes(one) or is_of_pools(one)}
-    staying = {one.id for one in servers} - going.keys()
+    to_delete = {one.id: one for one in servers if is_of_nodes(one) or is_of_pools(one)}
+    staying = {one.id for one in servers} - to_delete.keys()
     others = project.own("load balancer") if load_balancer else []
     others += [thing for thing in project.own("primary IP") if is_of_nodes(thing[1])]
     for kind, group in project.own("placement group"):
         members = {*(group.servers or ())}
         # A placement group is deleted with its last server.
-        if members & going.keys() and not members & staying:
+        if members & to_delete.keys() and not members & staying:
             others.append((kind, group))
-    if refusal := protection_refusal(going.values(), others):
+    if refusal := protection_refusal(to_delete.values(), others):
         return refusal
-    if used := used_by_others(others, [one for one in all_servers if one.id not in going]):
+    if used := used_by_others(others, [one for one in all_servers if one.id not in to_delete]):
         head = f"{', '.join(sorted(nodes))} cannot be removed yet. Nothing was changed:"
         return "\n  ".join([head, *used])
     return None

@@ -136,7 +136,7 @@ class DeletionLifeCycle(LifeCycle[DeletionProps]):
                 # A refresh must succeed even if Hetzner is unreachable.
                 with suppress(OxideError):
                     project = Project.for_preview(props.run, props.cluster_name)
-                    cache.is_cluster_missing = _is_unseen(project, props)
+                    cache.is_cluster_missing = _is_cluster_missing(project, props)
         return replace(props, is_gone=cache.is_cluster_missing or None)
 
     def delete(self, props: DeletionProps) -> None:
@@ -152,10 +152,12 @@ class DeletionLifeCycle(LifeCycle[DeletionProps]):
         project = Project.of(props.run, props.cluster_name, REMOVAL_TIMEOUT)
         with _advised(props, _AGAIN):
             found = _find(project, props)
-            is_unseen = not (found or props.is_gone) and _is_unseen(project, props)
+            is_cluster_missing = not (found or props.is_gone) and _is_cluster_missing(
+                project, props
+            )
         with _advised(props):
-            if is_unseen:
-                raise OxideError(_unseen_refusal(props))
+            if is_cluster_missing:
+                raise OxideError(_missing_cluster_refusal(props))
             if found and props.kind == "server":
                 # Workers that join without credentials have no `Roster`.
                 role = props.labels.get(naming.LABEL_ROLE)
@@ -189,7 +191,7 @@ def _is_declared(props: DeletionProps, name: str) -> bool:
     return declared is not None and (props.kind, name) in declared
 
 
-def _is_unseen(project: Project, props: DeletionProps) -> bool:
+def _is_cluster_missing(project: Project, props: DeletionProps) -> bool:
     """Return whether the project has no object of a server's cluster, as with a foreign token."""
     if props.kind != "server" or project.network(_network_id(props)):
         return False
@@ -197,7 +199,7 @@ def _is_unseen(project: Project, props: DeletionProps) -> bool:
     return not any(belongs(one.labels, props.cluster_name, _uid(props)) for one in things)
 
 
-def _unseen_refusal(props: DeletionProps) -> str:
+def _missing_cluster_refusal(props: DeletionProps) -> str:
     return (
         f"server {props.name} was not deleted: Hetzner lists no resources of the cluster "
         f"{props.cluster_name}, so the token may belong to a different project. Check "

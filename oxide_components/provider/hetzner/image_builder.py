@@ -147,17 +147,17 @@ def talos_snapshot(source: TalosSource, location: str, recorded: str | None = No
     project = Project(cluster, hetzner, source.uid)
     with explained(f"no Talos image for {source.architecture}"):
         _remove_helpers(source.run.account, cluster, source.architecture, source.uid)
-        there = hetzner.images.get_all(label_selector=owned_by(cluster, source.architecture))
-        if recorded and not there and not project.namesakes():
+        existing = hetzner.images.get_all(label_selector=owned_by(cluster, source.architecture))
+        if recorded and not existing and not project.namesakes():
             raise OxideError(
                 f"no Talos image for {source.architecture} was built, because the Hetzner project "
                 f"has no resources of the cluster {cluster}. Check that the token belongs to the "
                 f"right project ({source.run.account.token_setting})"
             )
         # Look for a snapshot that an interrupted run created but did not record.
-        ours = project.certain(there)
+        ours = project.certain(existing)
         # Snapshots from earlier releases have no uid, so only the recorded ID proves ownership.
-        unmarked = [one for one in there if naming.LABEL_UID not in one.labels]
+        unmarked = [one for one in existing if naming.LABEL_UID not in one.labels]
         candidates = [*ours, *(one for one in unmarked if str(one.id) == recorded)]
         found = next((one for one in candidates if _is_from(one, source)), None)
         image = found or _create(hetzner, source, location)
@@ -208,8 +208,8 @@ def remove_snapshots(
         with explained(f"Talos images of {cluster_name}"):
             _remove_helpers(account, cluster_name, architecture, uid)
             hetzner = client(account)
-            there = hetzner.images.get_all(label_selector=owned_by(cluster_name, architecture))
-            _remove_images(Project(cluster_name, hetzner, uid).certain(there), urn)
+            existing = hetzner.images.get_all(label_selector=owned_by(cluster_name, architecture))
+            _remove_images(Project(cluster_name, hetzner, uid).certain(existing), urn)
     except HetznerError as error:
         raise OxideError(f"{error}; run the same command again") from None
 
@@ -250,8 +250,8 @@ def _remove_helpers(
     hetzner = cleanup_client(account, _SNAPSHOT_TIMEOUT)
     selector = owned_by(cluster_name, architecture)
     kinds = (hetzner.servers, hetzner.ssh_keys)
-    there = [one for kind in kinds for one in kind.get_all(label_selector=selector)]
-    delete_all(Project(cluster_name, hetzner, uid).certain(there), _SNAPSHOT_TIMEOUT)
+    existing = [one for kind in kinds for one in kind.get_all(label_selector=selector)]
+    delete_all(Project(cluster_name, hetzner, uid).certain(existing), _SNAPSHOT_TIMEOUT)
 
 
 def _create(hetzner: Client, source: TalosSource, location: str) -> BoundImage:

@@ -117,10 +117,10 @@ def by_node(
     IDs in the Pulumi state. A server with such an ID is included even if its labels were removed.
     All other servers are identified by their labels.
     """
-    there = {str(one.id): one for one in servers}
-    found = {node: there[id_] for node, id_ in recorded.items() if id_ in there}
+    existing = {str(one.id): one for one in servers}
+    found = {node: existing[id_] for node, id_ in recorded.items() if id_ in existing}
     known = {str(one.id) for one in found.values()}
-    others = [one for id_, one in there.items() if id_ not in known]
+    others = [one for id_, one in existing.items() if id_ not in known]
     # If two servers map to the same node, prefer the one with a node index label. A server without
     # that label is identified only by its current name.
     for one in sorted(others, key=lambda one: LABEL_INDEX not in (one.labels or {})):

@@ -119,7 +119,7 @@ class ServerTypesLifeCycle(LifeCycle[ServerTypesProps]):
     no server. It never changes the type of an existing server.
     """
 
-    tells_changes = True
+    logs_own_diff = True
 
     def diff(self, olds: ServerTypesProps, news: ServerTypesProps) -> bool:
         """

@@ -124,7 +124,7 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
     therefore name it in `deleted_with` to skip their own deletion in a destroy.
     """
 
-    def filled(self, olds: IdentityProps | None, news: IdentityProps) -> IdentityProps:
+    def with_defaults(self, olds: IdentityProps | None, news: IdentityProps) -> IdentityProps:
         """Fill in each unset version from the state, or with the default for a new cluster."""
         recorded = olds.versions if olds else ("", "", "")
         at_creation = DEFAULT_TALOS_VERSION, DEFAULT_CILIUM_VERSION, DEFAULT_KUBERNETES_VERSION

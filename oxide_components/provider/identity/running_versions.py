@@ -61,11 +61,11 @@ class RunningVersionsLifeCycle(LifeCycle[RunningVersionsProps]):
     def __init__(self) -> None:
         self._checked: dict[str | None, Versions] = {}
         """
-        The versions that were running before this update, by resource URN. The method `filled`
-        writes them when Pulumi checks the resource's inputs, and the method `call` reads them.
+        The versions that were running before this update, by resource URN. `with_defaults`
+        writes them when Pulumi checks the resource's inputs, and `call` reads them.
         """
 
-    def filled(
+    def with_defaults(
         self, olds: RunningVersionsProps | None, news: RunningVersionsProps
     ) -> RunningVersionsProps:
         news = replace(news, running=olds.running if olds else None)

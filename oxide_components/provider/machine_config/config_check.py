@@ -32,7 +32,9 @@ class ConfigCheckProps(ValidatedProps):
 class ConfigCheckLifeCycle(LifeCycle[ConfigCheckProps]):
     """Validates in `check`. No diff is needed: Pulumi saves changed inputs without an update."""
 
-    def filled(self, olds: ConfigCheckProps | None, news: ConfigCheckProps) -> ConfigCheckProps:
+    def with_defaults(
+        self, olds: ConfigCheckProps | None, news: ConfigCheckProps
+    ) -> ConfigCheckProps:
         return with_validation_state(olds, news)
 
     def check(self, olds: ConfigCheckProps | None, news: ConfigCheckProps) -> Iterable[str]:

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
-from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.common.formats.newer_documents import unreadable_parts
@@ -59,7 +59,7 @@ def refuse_fixed_changes(node: NodeInputs, before: str, after: str) -> None:
         )
 
 
-def foresee_secrets(node: NodeInputs, recorded: NodeInputs, config: str) -> None:
+def preview_secrets(node: NodeInputs, recorded: NodeInputs, config: str) -> None:
     """In a preview, raise if a control plane runs with different secrets than `config` has."""
     outages = Outages.of(node)
     has_access = node.talosconfig and is_known(node.talosconfig) and recorded.control_planes
@@ -69,7 +69,7 @@ def foresee_secrets(node: NodeInputs, recorded: NodeInputs, config: str) -> None
     try:
         with Talosctl(node.talosconfig) as talosctl:
             live = TalosNode(talosctl, me[0].name, me[0].private_address, me).config(
-                LOOK_UP_TIMEOUT
+                QUICK_API_TIMEOUT
             )
     except OxideError:
         # Skip the check. The update repeats it before it applies the config.
@@ -118,7 +118,7 @@ def _config_of_pool(node: NodeInputs) -> str | None:
     """Return the config of a node in the same pool: "" if it has no nodes, None if unknown."""
     names = re.compile(rf"{re.escape(node.cluster_name)}-{re.escape(node.pool)}(-g\d+)?-\d+")
     try:
-        for one in KubernetesApi(node.kubeconfig, LOOK_UP_TIMEOUT).list_nodes():
+        for one in KubernetesApi(node.kubeconfig, QUICK_API_TIMEOUT).list_nodes():
             if names.fullmatch(one.name):
                 with Talosctl(node.talosconfig) as talosctl:
                     address = one.internal_address

@@ -6,7 +6,7 @@ from contextlib import suppress
 from hcloud.servers import BoundServer
 
 from oxide_components.clients.kubernetes.api import (
-    LOOK_UP_TIMEOUT,
+    QUICK_API_TIMEOUT,
     ApiUnavailableError,
     KubernetesApi,
 )
@@ -48,12 +48,12 @@ def fetched_kubeconfig(
     talosctl: Talosctl, cluster: ClusterAccess, servers: Mapping[str, BoundServer]
 ) -> str:
     """Fetch a kubeconfig from any running control plane. Return "" if none answers."""
-    ways = [one for one in cluster.control_planes if one.name in servers]
-    for index, way in enumerate(ways):
+    endpoints = [one for one in cluster.control_planes if one.name in servers]
+    for index, endpoint in enumerate(endpoints):
         with suppress(TalosError):
-            if servers[way.name].status != "off":
-                ordered = [*ways[index:], *ways[:index]]
-                return fresh_kubeconfig(talosctl, ordered, cluster.cluster_name, LOOK_UP_TIMEOUT)
+            if servers[endpoint.name].status != "off":
+                ordered = [*endpoints[index:], *endpoints[:index]]
+                return fresh_kubeconfig(talosctl, ordered, cluster.cluster_name, QUICK_API_TIMEOUT)
     return ""
 
 

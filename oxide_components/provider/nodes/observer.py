@@ -168,8 +168,8 @@ class Observer:
         )
 
     def _asked(self, node: NodeView, turn: Turn) -> NodeView:
-        address, ways = turn.props.private_address, self._cluster.control_planes
-        machine = TalosNode(self._talosctl, node.name, address, ways)
+        address, endpoints = turn.props.private_address, self._cluster.control_planes
+        machine = TalosNode(self._talosctl, node.name, address, endpoints)
         reads_schematic = turn.reads_schematic or (node.journal and node.journal.replaces_talos)
         try:
             boot_id = machine.boot_id()
@@ -206,11 +206,11 @@ class Observer:
             return view
         for node in view.control_planes:
             view = _with(view, self._health.added_to(node))
-        ways = self._cluster.control_planes
+        endpoints = self._cluster.control_planes
         with suppress(TalosError):
-            voting = [one for one in ways if view.node(one.name).is_voting]
+            voting = [one for one in endpoints if view.node(one.name).is_voting]
             members = etcd.members_of_any(self._talosctl, voting)
-            names = {etcd.member_of(members, one): one.name for one in ways}
+            names = {etcd.member_of(members, one): one.name for one in endpoints}
             named = [replace(one, name=names.get(one) or one.name or one.id) for one in members]
             return replace(view, members=named)
         return view

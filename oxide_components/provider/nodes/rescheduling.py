@@ -394,12 +394,14 @@ def _verdict(
     could create. It is not certain that the autoscaler creates a node, so `scalable` is used only
     if the pod fits no node in `others`.
     """
-    bonds = [(f"PVC {one[1]}", affinity[one]) for one in sorted(claims_of(pod) & affinity.keys())]
+    constraints = [
+        (f"PVC {one[1]}", affinity[one]) for one in sorted(claims_of(pod) & affinity.keys())
+    ]
     if terms := selector_terms(pod):
-        bonds.append(("it", terms))
+        constraints.append(("it", terms))
 
     def fits(place: Place) -> bool:
-        return all(place.suits(terms) for _, terms in bonds)
+        return all(place.suits(terms) for _, terms in constraints)
 
     tolerated = [place for place in others if place.is_tolerated_by(pod)]
     verdict = Verdict(pod=qualified_name(pod), node=node, answer=Answer.YES, stays=not tolerated)
@@ -412,7 +414,9 @@ def _verdict(
     # without its taints.
     places = [*(tolerated or others), *scalable]
     # List all requirements if each matches some node, but no node matches them all.
-    unmet = [one for one in bonds if not any(place.suits(one[1]) for place in places)] or bonds
+    unmet = [
+        one for one in constraints if not any(place.suits(one[1]) for place in places)
+    ] or constraints
     needs = ", ".join(f"{what} needs {terms_text(terms)}" for what, terms in unmet)
     return replace(verdict, answer=Answer.NEVER, needs="" if any(map(fits, places)) else needs)
 

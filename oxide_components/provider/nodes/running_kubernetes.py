@@ -16,7 +16,7 @@ import pulumi
 from hcloud.servers import BoundServer
 
 from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT, explained
-from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT
+from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.common.facts.naming import (
@@ -53,9 +53,9 @@ class RunningKubernetesLifeCycle(LifeCycle[RunningKubernetesProps]):
 
     def __init__(self) -> None:
         self._checked: dict[str | None, str] = {}
-        """The version for new servers, by URN. `filled` stores it, and `call` returns it."""
+        """The version for new servers, by URN. `with_defaults` stores it, and `call` returns it."""
 
-    def filled(
+    def with_defaults(
         self, olds: RunningKubernetesProps | None, news: RunningKubernetesProps
     ) -> RunningKubernetesProps:
         running = olds.running if olds else ""
@@ -110,7 +110,7 @@ def _oldest_api_server(props: RunningKubernetesProps, *, is_new: bool) -> str | 
         for one in (one for one in props.control_planes if one.name in names):
             with suppress(OxideError):
                 node = TalosNode(talosctl, one.name, one.private_address, [one])
-                tags.append(api_server_tag(node.config(LOOK_UP_TIMEOUT)))
+                tags.append(api_server_tag(node.config(QUICK_API_TIMEOUT)))
     return _oldest(tags)
 
 

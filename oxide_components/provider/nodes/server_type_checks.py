@@ -61,15 +61,15 @@ def preview(client: Client, node: NodeInputs, wanted: str) -> None:
         return
     try:
         server = client.servers.get_by_id(int(node.server_id))
-        lasting, passing = obstacles(client, server, wanted, node)
+        permanent, temporary = obstacles(client, server, wanted, node)
     except ERRORS as error:
         if not is_permanent(error):
             outages.skip_type_checks_until = time.monotonic() + _SKIP_CHECKS_FOR
         return
-    if lasting:
-        raise OxideError(f"{node.node_name}: {lasting}")
-    if passing:
-        log_warning(node.urn, f"{node.node_name}: {passing}")
+    if permanent:
+        raise OxideError(f"{node.node_name}: {permanent}")
+    if temporary:
+        log_warning(node.urn, f"{node.node_name}: {temporary}")
 
 
 @never_failing()

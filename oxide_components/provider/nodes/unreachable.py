@@ -34,7 +34,7 @@ _MAYBE_LOCKED_OUT: Final = (
     "your IP address is in adminCidrs, or run `oxide firewall open` (docs/troubleshooting.md, "
     "'Locked out')"
 )
-_NO_WAY: Final = (
+_NO_ENDPOINT: Final = (
     "Oxide reaches workers through the control planes, and no control plane is healthy. Repair "
     "them first: `oxide diagnose` shows the problem"
 )
@@ -65,9 +65,11 @@ def hint(
     gone = no_server_reason(cluster.run, cluster.cluster_name, [*names, *voters])
     if fix := gone or advice(talosctl, api, cluster):
         return fix
-    ways, health = cluster.control_planes, Health(talosctl, api, cluster.control_planes)
+    endpoints, health = cluster.control_planes, Health(talosctl, api, cluster.control_planes)
     machines = (
-        TalosNode(talosctl, x.name, x.private_address, ways) for x in ways if x.name in names
+        TalosNode(talosctl, x.name, x.private_address, endpoints)
+        for x in endpoints
+        if x.name in names
     )
     if cause := next(filter(None, map(health.cause, machines)), ""):
         return cause
@@ -100,13 +102,15 @@ def advice(
         servers |= Project.of(cluster.run, cluster.cluster_name, LOOKUP_TIMEOUT).by_node()
     running = {name: one for name, one in servers.items() if one.status != "off"}
     off = servers.keys() - running.keys()
-    ways, _ = answering(talosctl, [one for one in cluster.control_planes if one.name not in off])
+    endpoints, _ = answering(
+        talosctl, [one for one in cluster.control_planes if one.name not in off]
+    )
     ready: set[str] | None = None
     with suppress(ApiUnavailableError):
         ready = {node.name for node in api.list_nodes() if node.is_ready}
         if failed and failed.was_restarted:
             ready.discard(failed.name)
-    survey = _Survey(talosctl, api, cluster, running, ways, ready)
+    survey = _Survey(talosctl, api, cluster, running, endpoints, ready)
     return ". ".join(survey.sentences(failed.name if failed else ""))
 
 
@@ -116,26 +120,26 @@ class _Survey:
     api: KubernetesApi
     cluster: ChangeInputs
     running: Mapping[str, BoundServer]
-    ways: Sequence[Endpoint]
+    endpoints: Sequence[Endpoint]
     """The control planes whose Talos API responds."""
     ready: set[str] | None
     """The names of the Ready nodes. None if the Kubernetes API is unreachable."""
 
     def sentences(self, failed: str) -> Iterator[str]:
         health = Health(self.talosctl, self.api, self.cluster.control_planes)
-        has_quorum = any(not health.etcd_reason(one.name) for one in self.ways)
+        has_quorum = any(not health.etcd_reason(one.name) for one in self.endpoints)
         control_planes = [one.name for one in self.cluster.control_planes]
         silent = self._silent(control_planes, failed)
         alive = [name for name in silent if not health.api_reason(name)]
         if has_quorum:
             silent += self._silent_workers(control_planes, failed)
         elif failed and failed not in control_planes:
-            yield _NO_WAY
+            yield _NO_ENDPOINT
         alive += [name for name in silent if name in (self.ready or ()) and name not in alive]
         if alive:
             yield self._for_alive(alive)
         if down := [name for name in silent if name not in alive]:
-            if not self.ways:
+            if not self.endpoints:
                 yield _MAYBE_LOCKED_OUT
             yield self._for_down(down, has_quorum=has_quorum)
 
@@ -159,10 +163,12 @@ class _Survey:
         return self._silent(sorted({*suspects, failed} - set(control_planes)), failed)
 
     def _is_silent(self, name: str) -> bool:
-        if any(one.name == name for one in self.ways):
+        if any(one.name == name for one in self.endpoints):
             return False
         address = private_address(self.cluster, name, self.running[name])
-        return TalosNode(self.talosctl, name, address, self.ways[:1]).silent_reason() is not None
+        return (
+            TalosNode(self.talosctl, name, address, self.endpoints[:1]).silent_reason() is not None
+        )
 
     def _for_alive(self, names: Sequence[str]) -> str:
         return (

@@ -22,7 +22,7 @@ from typing import Final
 import pulumi
 
 from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT
-from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.kubeconfig import external_kubeconfig
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.rotation import PAGE, Pass
@@ -78,7 +78,7 @@ class AuthoritiesLifeCycle(LifeCycle[AuthoritiesProps]):
     A rotation never returns to an earlier step.
     """
 
-    tells_changes = True
+    logs_own_diff = True
     secret_outputs = ("keyring",)
 
     def __init__(self) -> None:
@@ -188,7 +188,9 @@ def _api(keyring: Keyring, props: AuthoritiesProps) -> KubernetesApi:
     if not hosts:
         raise OxideError("no control plane has a server")
     raw = rotated_kubeconfig(_EMPTY_KUBECONFIG, keyring.client_configuration())
-    return KubernetesApi(external_kubeconfig(raw, props.cluster_name, hosts, None), LOOK_UP_TIMEOUT)
+    return KubernetesApi(
+        external_kubeconfig(raw, props.cluster_name, hosts, None), QUICK_API_TIMEOUT
+    )
 
 
 def _announce(props: AuthoritiesProps, generation: int, next_pass: Pass) -> None:

@@ -64,7 +64,7 @@ class RotationPassLifeCycle(LifeCycle[RotationPassProps]):
     Reports the progress of a CA rotation at the end of every run, until the rotation is complete.
     """
 
-    tells_changes = True
+    logs_own_diff = True
 
     def diff(self, olds: RotationPassProps, news: RotationPassProps) -> bool:
         return news.run.has_program and (not olds.is_complete or olds.stage != news.stage)

@@ -225,7 +225,7 @@ class Leftovers:
                 with _noted(failures, f"volume {_volume(volume)}"):
                     self._delete_volume(volume)
         if self._kept:
-            self._tell_kept()
+            self._report_kept()
         return failures
 
     def _clear_balancer(self, balancer: BoundLoadBalancer) -> None:
@@ -256,7 +256,7 @@ class Leftovers:
             and props.has_address(one.gateway)
         ]
         if props.route_prefix_length is None and routes and not self._project.owns(self._network):
-            self._tell_kept_routes(routes)
+            self._report_kept_routes(routes)
         # A prefix length of 0 or None matches no route, so nothing is deleted.
         size = props.route_prefix_length
         routes = [one for one in routes if IPv4Network(one.destination).prefixlen == size]
@@ -269,7 +269,7 @@ class Leftovers:
             log_info(self._urn, f"deleted {len(routes)} routes to pods")
         return failures
 
-    def _tell_kept_routes(self, routes: Sequence[NetworkRoute]) -> None:
+    def _report_kept_routes(self, routes: Sequence[NetworkRoute]) -> None:
         commands = (
             f"hcloud network remove-route --destination {one.destination} --gateway {one.gateway} "
             f"{self._props.network_id}"
@@ -291,7 +291,7 @@ class Leftovers:
         volume.delete()
         log_info(self._urn, f"deleted volume {_volume(volume)}")
 
-    def _tell_kept(self) -> None:
+    def _report_kept(self) -> None:
         names = ", ".join(map(_volume, self._kept))
         ids = " ".join(str(volume.id) for volume in self._kept)
         log_warning(

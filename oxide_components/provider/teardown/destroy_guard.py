@@ -158,8 +158,10 @@ def _obstacles(project: Project, props: DestroyGuardProps, stack: StackObjects) 
     if props.delete_volumes:
         # Protected volumes are kept, so they block nothing.
         things += [("volume", one) for one in project.volumes(network_id) if not is_protected(one)]
-    going = {one.id for one in (*inside, *nodes)}
-    staying = [one for one in servers if not (one.id in going or stack.will_leave("server", one))]
+    to_delete = {one.id for one in (*inside, *nodes)}
+    staying = [
+        one for one in servers if not (one.id in to_delete or stack.will_leave("server", one))
+    ]
     return found + used_by_others(things, staying)
 
 
@@ -178,7 +180,7 @@ def _stranded_servers(nodes: Sequence[BoundServer]) -> list[str]:
     ]
 
 
-def _is_unseen(project: Project, props: DestroyGuardProps) -> bool:
+def _is_cluster_missing(project: Project, props: DestroyGuardProps) -> bool:
     """
     Return whether the Hetzner project contains none of the cluster's objects.
 
@@ -215,7 +217,7 @@ class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
             found = obstacles(project, props, is_forecast=True)
             for line in () if is_update() else found:
                 log_info(props.urn, f"a destroy would be refused: {line}")
-            return replace(props, is_gone=_is_unseen(project, props) or None)
+            return replace(props, is_gone=_is_cluster_missing(project, props) or None)
         return props
 
     def delete(self, props: DestroyGuardProps) -> None:
@@ -223,13 +225,13 @@ class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
         project = Project.of(props.run, props.cluster_name)
         try:
             found = obstacles(project, props) + missing_objects(project.client, props.urn)
-            is_unseen = not props.is_gone and _is_unseen(project, props)
+            is_cluster_missing = not props.is_gone and _is_cluster_missing(project, props)
         except OxideError as error:
             raise OxideError(
                 f"Nothing was deleted, because a request failed: {error}. Check the connection and "
                 f"the token ({props.run.account.token_setting}), then run the same command again"
             ) from None
-        if is_unseen:
+        if is_cluster_missing:
             raise OxideError(
                 f"Hetzner lists no resources of the cluster {props.cluster_name}, so the token may "
                 "belong to a different project. Nothing was deleted. Check "

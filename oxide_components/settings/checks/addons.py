@@ -166,8 +166,8 @@ def _are_open(settings: Settings, *, default: bool) -> bool:
     return `default`.
     """
     patches = (*settings.talos.patches.all, *settings.talos.patches.control_planes)
-    said = [value_at(one, _SCHEDULING) for patch in patches for one in documents(patch)]
-    return next((value for value in reversed(said) if isinstance(value, bool)), default)
+    patched_values = [value_at(one, _SCHEDULING) for patch in patches for one in documents(patch)]
+    return next((value for value in reversed(patched_values) if isinstance(value, bool)), default)
 
 
 def scheduling_problems(settings: Settings) -> Iterator[Problem]:

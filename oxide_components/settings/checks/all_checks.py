@@ -111,15 +111,15 @@ def with_defaults(settings: Settings) -> Settings:
     def with_schematic() -> TalosSettings:
         own = settings.talos
         id_ = known(lambda: own.schematic_id or schematic_id(schematic_of(own.extensions)))
-        return own.but(schematic_id=id_)
+        return own.with_values(schematic_id=id_)
 
     def with_source() -> BackupSettings:
         own = settings.backup
         given = own.given("restore_from")
         source = known(lambda: given and snapshot_source(own.restore_from or "", own.bucket), given)
-        return own.but(restore_from=source)
+        return own.with_values(restore_from=source)
 
     locations = known(lambda: settings.control_plane_locations or (settings.location,))
-    return settings.but(
+    return settings.with_values(
         control_plane_locations=locations, talos=known(with_schematic), backup=known(with_source)
     )

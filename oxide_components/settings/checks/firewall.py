@@ -236,7 +236,7 @@ def _exposed_services(
 ) -> Iterator[Problem]:
     """Yield problems for rules that open a TCP port of a cluster service to the internet."""
     inbound = [key for key, one in opened.items() if (one.direction, one.protocol) == ("in", "tcp")]
-    told: set[str] = set()
+    reported: set[str] = set()
     wide: dict[str, str] = {}
     for port, service in (firewall_rules.CLUSTER_PORTS | firewall_rules.METRICS_PORTS).items():
         is_api = port in (TALOS_API_PORT, KUBERNETES_API_PORT)
@@ -247,9 +247,9 @@ def _exposed_services(
         if not is_open or port in firewall_rules.METRICS_PORTS:
             if is_wide(sources):
                 wide.setdefault(keys[0], f"opens port {port}, {service}, to much of the internet")
-        elif keys and keys[0] not in told:
+        elif keys and keys[0] not in reported:
             first = keys[0]
-            told.add(first)
+            reported.add(first)
             fix = "leave the port out, or list only the CIDRs that need it"
             if first in ports:
                 fix = "remove it; adminCidrs controls access to the APIs"
@@ -257,7 +257,7 @@ def _exposed_services(
                 fix = "list only the CIDRs that need it, or set api.allowPublic to true"
             reason = f"opens port {port}, {service}, to the whole internet"
             yield Problem(first, opened[first].port, reason, fix)
-    for key in (key for key in wide if key not in told):
+    for key in (key for key in wide if key not in reported):
         fix = "leave the port out, or list only the CIDRs that need it"
         yield Problem(
             key, opened[key].port, wide[key], fix, level=WARNING, evidence=str(opened[key].traffic)

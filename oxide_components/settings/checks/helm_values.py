@@ -190,10 +190,10 @@ def contradictions(values: Mapping[str, Any], modes: CiliumModes) -> Iterator[Pr
     Yield an error for each of the user's Cilium Helm values that overrides a value which Oxide must
     control, or whose key has a dot instead of being nested.
     """
-    told = set()
+    reported = set()
     for key in values:
         if isinstance(key, str) and "." in key:
-            told.add(key)
+            reported.add(key)
             first, rest = key.split(".", 1)
             reason = "is set for a key with a dot in its name, which Helm does not read as a path"
             yield Problem(
@@ -207,7 +207,7 @@ def contradictions(values: Mapping[str, Any], modes: CiliumModes) -> Iterator[Pr
         found = find(values, path)
         # Report each value once, even if it replaces a mapping that contains several of these
         # paths.
-        if found is None or found[0] in told:
+        if found is None or found[0] in reported:
             continue
         at, value = found
         reason = harm.reason
@@ -217,7 +217,7 @@ def contradictions(values: Mapping[str, Any], modes: CiliumModes) -> Iterator[Pr
             reason = f"is not a mapping, but Oxide must set {path} inside it"
         elif not harm.is_done_by(value):
             continue
-        told.add(at)
+        reported.add(at)
         yield Problem(at, show(value), reason, harm.fix)
 
 

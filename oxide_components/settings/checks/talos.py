@@ -146,13 +146,13 @@ def needs_newer_talos(settings: Settings) -> bool:
 def pod_problems(settings: Settings) -> Iterator[Problem]:
     """Yield problems if a kubelet's `maxPods` exceeds the number of pod IP addresses per node."""
     mask, addresses = settings.network.node_cidr_mask_size, settings.address_plan.pods_per_node
-    said = [
+    patched_values = [
         (f"{key}[{index}] {path}", pods)
         for key, texts in _patches(settings).items()
         for index, text in enumerate(texts)
         for path, pods in max_pods(text)
     ]
-    for path, pods in said:
+    for path, pods in patched_values:
         if pods > addresses:
             reason = (
                 f"is more than the {addresses} pod addresses that a node has with "

@@ -72,18 +72,18 @@ def kubernetes_step_problem(current: str, wanted: str) -> str | None:
     Any patch release of the same or the next minor version is allowed. talosctl has the same rule
     (kubernetes/upgrade/path.go in siderolabs/go-kubernetes).
     """
-    here, there = version_of(current), version_of(wanted)
-    if here.major == there.major and there.minor in (here.minor, here.minor + 1):
+    source, target = version_of(current), version_of(wanted)
+    if source.major == target.major and target.minor in (source.minor, source.minor + 1):
         return None
-    if there.series < here.series:
+    if target.series < source.series:
         return (
             f"Kubernetes {current} cannot be downgraded to {wanted}, an older minor version; run "
-            f"{set_command('kubernetesVersion', current)} to stay at {here.series}, or restore a "
+            f"{set_command('kubernetesVersion', current)} to stay at {source.series}, or restore a "
             "snapshot into a new cluster"
         )
     return (
         f"Kubernetes {current} cannot go directly to {wanted}, only one minor version at a time; "
-        f"set kubernetesVersion to each of {minor_path(here.series, there.series)}, and run "
+        f"set kubernetesVersion to each of {minor_path(source.series, target.series)}, and run "
         "`pulumi up` after each"
     )
 
@@ -120,17 +120,17 @@ def talos_step_problem(current: str, wanted: str, *, runs_etcd: bool = True) -> 
     a control plane (`runs_etcd`), the running etcd must also be new enough for an upgrade to the
     etcd of `wanted`.
     """
-    here, there = version_of(current, "v"), version_of(wanted, "v")
-    if here.major == there.major and abs(here.minor - there.minor) <= 1:
+    source, target = version_of(current, "v"), version_of(wanted, "v")
+    if source.major == target.major and abs(source.minor - target.minor) <= 1:
         etcd = versions.etcd_of(wanted)
         oldest = _READY_FOR_ETCD.get(etcd) if etcd else None
         verb = "is"
         newest = max(TALOS_RELEASES)
-        if there.series == newest.successor:
+        if target.series == newest.successor:
             # What the next etcd requires is unknown, so require the newest known patch release.
             oldest = version_of(TALOS_RELEASES[newest])
             verb = "may be"
-        if not runs_etcd or oldest is None or here.numbers >= oldest.numbers:
+        if not runs_etcd or oldest is None or source.numbers >= oldest.numbers:
             return None
         return (
             f"Talos {current} cannot go directly to {wanted}: its etcd {verb} too old to upgrade to "
@@ -139,7 +139,7 @@ def talos_step_problem(current: str, wanted: str, *, runs_etcd: bool = True) -> 
         )
     return (
         f"Talos {current} cannot go directly to {wanted}, only one minor version at a time; set "
-        f"talosVersion to each of {minor_path(here.series, there.series)}, and run `pulumi up` "
+        f"talosVersion to each of {minor_path(source.series, target.series)}, and run `pulumi up` "
         "after each"
     )
 
@@ -150,12 +150,14 @@ def cilium_step_problem(current: str, wanted: str) -> str | None:
 
     Cilium supports upgrades and rollbacks only between consecutive minor versions.
     """
-    here, there = parse(current), parse(wanted)
-    if not (here and there) or (here.major == there.major and abs(here.minor - there.minor) <= 1):
+    source, target = parse(current), parse(wanted)
+    if not (source and target) or (
+        source.major == target.major and abs(source.minor - target.minor) <= 1
+    ):
         return None
     return (
         f"Cilium {current} cannot go directly to {wanted}, only one minor version at a time; set "
-        f"cilium.version to each of {minor_path(here.series, there.series)}, and run `pulumi up` "
+        f"cilium.version to each of {minor_path(source.series, target.series)}, and run `pulumi up` "
         "after each"
     )
 
@@ -168,33 +170,33 @@ def order_problem(running: str, talos: str, cilium: str) -> str | None:
     Talos and Cilium are upgraded before Kubernetes, so they must support the old Kubernetes version
     as well as the new one.
     """
-    here = version_of(running)
+    source = version_of(running)
     for name, setting, version, prefix, table in (
         ("Talos", "talosVersion", talos, "v", versions.TALOS_KUBERNETES),
         ("Cilium", "cilium.version", cilium, "", versions.CILIUM_KUBERNETES),
     ):
         # Skip the check if the version is empty, which means that it is unknown.
         series = version_of(version, prefix).series if version else None
-        takes = versions.with_successor(table).get(series) if series else None
-        if takes is None or here.series in takes:
+        supported = versions.with_successor(table).get(series) if series else None
+        if supported is None or source.series in supported:
             continue
         # Accept Kubernetes one minor version newer than Cilium is tested with. An earlier run may
         # have upgraded the cluster to it with rollout.untestedVersions.
-        if name == "Cilium" and here.series == takes[-1].successor:
+        if name == "Cilium" and source.series == supported[-1].successor:
             continue
         verb = "supports" if series in table else "is assumed to support"
         reason = (
-            f"{name} {version} {verb} Kubernetes {versions.span_text(takes)}, but the cluster "
+            f"{name} {version} {verb} Kubernetes {versions.span_text(supported)}, but the cluster "
             f"runs {running}"
         )
-        if here.series > takes[-1]:
+        if source.series > supported[-1]:
             return (
                 f"{reason}, and Kubernetes cannot be downgraded; keep a {setting} that supports "
                 f"{running}"
             )
         return (
             f"{reason}, so Kubernetes must be upgraded first; keep {setting}, set "
-            f"kubernetesVersion to each of {minor_path(here.series, takes[0])}, run `pulumi up` "
+            f"kubernetesVersion to each of {minor_path(source.series, supported[0])}, run `pulumi up` "
             f"after each, and then change {setting}"
         )
     return None
@@ -213,17 +215,19 @@ def is_accepted(before: _Versions, after: _Versions, *, untested: bool = False) 
     )
 
 
-def _steps_to_next_minor(here: _Versions, setting: str, *, untested: bool) -> list[tuple[str, str]]:
+def _steps_to_next_minor(
+    source: _Versions, setting: str, *, untested: bool
+) -> list[tuple[str, str]]:
     """
     Return the shortest list of setting changes that reaches the next minor version of `setting`.
 
     Each change needs its own `pulumi up`. The list is empty if no upgrade path is known.
     """
     goal = VERSION_SETTINGS.index(setting)
-    seen = {here}
-    paths: list[tuple[_Versions, list[tuple[str, str]]]] = [(here, [])]
+    seen = {source}
+    paths: list[tuple[_Versions, list[tuple[str, str]]]] = [(source, [])]
     for now, steps in paths:
-        if _numbers(now[goal])[:2] > _numbers(here[goal])[:2]:
+        if _numbers(now[goal])[:2] > _numbers(source[goal])[:2]:
             return steps
         for index, releases in enumerate(_UNTESTED_RELEASES if untested else _RELEASES):
             for release in releases:
@@ -235,11 +239,11 @@ def _steps_to_next_minor(here: _Versions, setting: str, *, untested: bool) -> li
     return []
 
 
-def upgrade_advice(here: _Versions, setting: str) -> str:
+def upgrade_advice(source: _Versions, setting: str) -> str:
     """Say how this release of Oxide reaches the next minor version of Talos or Kubernetes."""
-    if steps := _steps_to_next_minor(here, setting, untested=False):
+    if steps := _steps_to_next_minor(source, setting, untested=False):
         return f"Run {_commands(steps)}"
-    if steps := _steps_to_next_minor(here, setting, untested=True):
+    if steps := _steps_to_next_minor(source, setting, untested=True):
         allow = set_command(UNTESTED, "true")
         text = (
             "This release of Oxide is not tested with the next version. Update Oxide "
@@ -248,7 +252,7 @@ def upgrade_advice(here: _Versions, setting: str) -> str:
         if any(release.endswith(".0") for _, release in steps):
             text += ". Instead of a version that ends in .0, prefer its newest patch release"
         return text
-    series = version_of(here[VERSION_SETTINGS.index(setting)].removeprefix("v")).series
+    series = version_of(source[VERSION_SETTINGS.index(setting)].removeprefix("v")).series
     return (
         f"Set {setting} to the newest patch release of {series} ({_RELEASE_PAGES[setting]}), and "
         f"run `pulumi up`. For {series.successor}, update Oxide first (docs/upgrades.md)"
@@ -268,20 +272,20 @@ def _commands(steps: Sequence[tuple[str, str]]) -> str:
 
 def deadline(kubernetes: str, today: date) -> str | None:
     """Return a warning if the Kubernetes version is near or past its end of life."""
-    here = version_of(kubernetes).series
-    end = versions.KUBERNETES_ENDS.get(here)
+    source = version_of(kubernetes).series
+    end = versions.KUBERNETES_ENDS.get(source)
     if end is None:
-        if here > min(versions.KUBERNETES_ENDS):
+        if source > min(versions.KUBERNETES_ENDS):
             return None
-        said = "has reached its end of life and gets no more security fixes"
+        message = "has reached its end of life and gets no more security fixes"
     elif today < end - DEADLINE_NOTICE:
         return None
     else:
         verb = "reached" if today > end else "reaches"
-        said = (
+        message = (
             f"{verb} its end of life on {end.day} {end:%b %Y} and gets no security fixes after that"
         )
-    return f"Kubernetes {here} {said}"
+    return f"Kubernetes {source} {message}"
 
 
 def volumes_deadline(csi_chart: str, today: date) -> str | None:
@@ -305,19 +309,19 @@ def newer_versions(
 
     The message suggests no version newer than the defaults for new clusters.
     """
-    here = talos, cilium, kubernetes
+    source = talos, cilium, kubernetes
     if not (versions.parse_talos(talos) and parse(cilium) and parse(kubernetes)):
         return None
     choices = [
         [old, *(one for one in releases if _numbers(old) < _numbers(one) <= _numbers(newest))]
-        for old, releases, newest in zip(here, _RELEASES, _DEFAULTS, strict=True)
+        for old, releases, newest in zip(source, _RELEASES, _DEFAULTS, strict=True)
     ]
-    fitting = [one for one in product(*choices) if is_accepted(here, one, untested=untested)]
+    fitting = [one for one in product(*choices) if is_accepted(source, one, untested=untested)]
     # Prefer the newest Kubernetes version.
-    best = max(fitting, key=lambda one: [*map(_numbers, reversed(one))], default=here)
-    if best == here:
+    best = max(fitting, key=lambda one: [*map(_numbers, reversed(one))], default=source)
+    if best == source:
         return None
-    changes = zip(VERSION_SETTINGS, here, best, strict=True)
+    changes = zip(VERSION_SETTINGS, source, best, strict=True)
     found = [f"{key} {new}" for key, old, new in changes if new != old]
     return f"newer versions are tested together: {', '.join(found)} (docs/upgrades.md)"
 

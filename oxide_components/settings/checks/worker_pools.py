@@ -44,7 +44,7 @@ def read_pool(name: str, args: Mapping[str, Any], join: Mapping[str, Any]) -> Wo
         # The Pulumi state is not available here, so assume that the pool exists already. Problems
         # of level `ONLY_NEW` are then not errors.
         refuse(title, reader.problems(may_exist=True)[0])
-        return pool.but(server_type=pool.server_type or Settings.worker_server_type)
+        return pool.with_values(server_type=pool.server_type or Settings.worker_server_type)
 
     given = from_program(title, args)
     pool = read(given, {})

@@ -73,13 +73,16 @@ class SettingsGroup:
         """
         return vars(self)[name]
 
-    def but(self, **changes: Any) -> Self:
+    def with_values(self, **changes: Any) -> Self:
         """
         Return a copy with some fields changed.
 
         Unlike `dataclasses.replace`, this also works if a field holds a placeholder.
         """
         return type(self)(**{**vars(self), **changes})
+
+    # The name that released versions export.
+    but = with_values
 
 
 def known(value: Callable[[], _T], otherwise: _T = INVALID) -> _T:

@@ -479,7 +479,7 @@ class Settings(SettingsGroup):
             generation=self.rollout.given("workers_generation"),
         )
         others = (
-            pool.but(
+            pool.with_values(
                 server_type=pool.given("server_type") or server_type,
                 location=pool.given("location") or location,
             )
@@ -487,7 +487,7 @@ class Settings(SettingsGroup):
         )
         shared = self.given("fallback_server_types")
         return tuple(
-            pool.but(fallback_server_types=shared)
+            pool.with_values(fallback_server_types=shared)
             if pool.given("fallback_server_types") is None
             else pool
             for pool in (default, *others)

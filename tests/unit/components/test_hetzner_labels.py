@@ -62,9 +62,12 @@ def _with_outputs() -> None:
     pool = {"name": "db", "count": 1}
     args = {"api": {"load_balancer": "private"}, "worker_pools": [pool]}
     config = ClusterConfig.of("demo", SMALL | args)
-    own = config.worker_pools[0].but(hetzner_labels=pulumi.Output.from_input({"team": "data"}))
+    own = config.worker_pools[0].with_values(
+        hetzner_labels=pulumi.Output.from_input({"team": "data"})
+    )
     oxide.Cluster(
-        "demo", config.but(hetzner_labels=pulumi.Output.from_input(SHOP), worker_pools=(own,))
+        "demo",
+        config.with_values(hetzner_labels=pulumi.Output.from_input(SHOP), worker_pools=(own,)),
     )
 
 

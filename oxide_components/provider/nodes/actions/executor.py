@@ -116,7 +116,7 @@ def _drain(node: ManagedNode) -> None:
 
 def _reboot(node: ManagedNode) -> None:
     machine_config.stage(node)
-    node.say("rebooting")
+    node.report("rebooting")
     node.machine.reboot()
     node.went_down = True
     node.wait_booted()

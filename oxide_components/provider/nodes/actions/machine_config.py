@@ -35,7 +35,7 @@ def set_installer(node: ManagedNode) -> None:
 def apply(node: ManagedNode) -> None:
     """Apply the config without a reboot. If Talos asks for one, nothing changes."""
     config, keys = checked(node), config_changes(node.view, node.wanted)
-    node.say(f"applying {summary(keys) or 'its config'}")
+    node.report(f"applying {summary(keys) or 'its config'}")
     node.record(Do.APPLY, is_configured=True)
     set_taints(node)
     if config_keys.restarts_api_server(keys):

@@ -84,11 +84,11 @@ class ManagedNode(ClusterNode):
             super().put_back()
         finally:
             if self.endpoint and self.set_balancer_target(on=True):
-                self.say(f"adding it to load balancer {self.props.load_balancer}")
+                self.report(f"adding it to load balancer {self.props.load_balancer}")
 
     def leave_load_balancer(self) -> None:
         if self.endpoint and self.set_balancer_target(on=False):
-            self.say(f"removing it from load balancer {self.props.load_balancer}")
+            self.report(f"removing it from load balancer {self.props.load_balancer}")
 
     def wait_booted(self) -> None:
         """Wait until the node reports a boot ID that differs from the last known one."""
@@ -116,5 +116,5 @@ class ManagedNode(ClusterNode):
             fix = unreachable.advice(self.talosctl, self.api, self.props, me)
         return OxideError(f"{reason}. {fix or '`oxide diagnose` shows the problem'}")
 
-    def say(self, text: str) -> None:
+    def report(self, text: str) -> None:
         log_progress(self.urn, text)

@@ -43,7 +43,7 @@ def _request_certificate(node: ManagedNode) -> None:
     A new or repaired worker is updated before the control planes, and caches their answer from the
     previous step for 12 hours. Talos asks again only after a config change, hence the dummy SAN.
     """
-    node.say("renews its Talos certificate")
+    node.report("renews its Talos certificate")
     live, extra = node.machine.config(), "renewal.invalid"
     documents = load_documents(live)
     machine = next(one for one in documents if one and "kind" not in one)["machine"]

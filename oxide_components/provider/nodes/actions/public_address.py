@@ -21,7 +21,7 @@ def change(node: ManagedNode) -> None:
         node.leave_load_balancer()
         server_type.shut_down(node, node.server())
     node.went_down = True
-    node.say(f"changing the IP address of {node.name}")
+    node.report(f"changing the IP address of {node.name}")
     with undo_on_failure(node.urn, node.name, lambda: _back_in_service(node), (OxideError,)):
         swap_of(node).exchange(node.server())
     node.project.power(node.name, on=True)

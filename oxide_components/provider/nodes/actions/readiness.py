@@ -50,7 +50,7 @@ def _answers(node: ManagedNode) -> bool:
 
     def answers() -> bool:
         if is_silent := node.machine.silent_reason() is not None:
-            node.say(f"waiting for {node.name} to respond")
+            node.report(f"waiting for {node.name} to respond")
         return not is_silent
 
     if view.journal and view.journal.action == Do.REMOVE:
@@ -82,8 +82,8 @@ def _await_recovery(node: ManagedNode, seconds: float) -> None:
 
     if Do.APPLY in node.view.tried and comes_true(has_recovered, seconds):
         return
-    is_unseen = node.endpoint is not None and node.view.is_registered is None
-    container = running_api_server(node.machine) if is_unseen else ""
+    is_api_silent = node.endpoint is not None and node.view.is_registered is None
+    container = running_api_server(node.machine) if is_api_silent else ""
     if not comes_true(has_recovered, DOWN_AFTER, interval=2) and _is_cut_off(node, container):
         raise OxideError(
             f"the Kubernetes API does not answer this machine, although Talos shows that etcd "

@@ -47,7 +47,7 @@ def rebuild(node: ManagedNode) -> None:
     image, packed = checked(node)
     server = _take_down(node, Do.REBUILD)
     stop_if_interrupted(f"rebuilding {node.name}")
-    node.say(f"rebuilding the server of {node.name}")
+    node.report(f"rebuilding the server of {node.name}")
     with explained(f"{node.name} cannot be rebuilt"):
         with _started_if_refused(node):
             action = server.rebuild(image, user_data=packed).action
@@ -71,7 +71,7 @@ def checked(node: ManagedNode) -> tuple[BoundImage, str]:
 def delete_server(node: ManagedNode) -> None:
     server = _take_down(node, Do.DELETE)
     stop_if_interrupted(f"deleting the server of {node.name}")
-    node.say(f"deleting the server of {node.name}")
+    node.report(f"deleting the server of {node.name}")
     with _started_if_refused(node):
         remove_server(server)
     # Wait until Hetzner no longer lists the server, so that a refresh sees the deletion.

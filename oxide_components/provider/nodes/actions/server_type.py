@@ -62,7 +62,7 @@ def shut_down(node: ManagedNode, server: BoundServer) -> None:
         return bool(server.status == "off")
 
     stop_if_interrupted(f"shutting down {node.name}")
-    node.say("shutting down")
+    node.report("shutting down")
     with explained(node.name):
         server.shutdown()
         node.went_down = True
@@ -75,7 +75,7 @@ def shut_down(node: ManagedNode, server: BoundServer) -> None:
 def change_and_start(node: ManagedNode, server: BoundServer) -> None:
     """Change the type of a server that is off. The disk keeps its size, so a revert is possible."""
     refused = (APIException, ActionFailedException, HetznerError)
-    node.say(f"{server.server_type.name} -> {node.wanted.server_type}")
+    node.report(f"{server.server_type.name} -> {node.wanted.server_type}")
     with (
         explained(node.name),
         undo_on_failure(node.urn, node.name, lambda: _back_in_service(node), refused),
@@ -106,7 +106,7 @@ def start(node: ManagedNode) -> None:
     """Power on the server if it is off, and wait until it has booted."""
     # Hetzner starts the server by itself after a type change.
     if (server := node.server()).status == "off":
-        node.say("starting the server")
+        node.report("starting the server")
         with explained(node.name):
             server.power_on().wait_until_finished()
         node.server()

@@ -37,22 +37,24 @@ def prepare(node: ManagedNode) -> None:
     _refuse_version(node)
     if problem := talosctl_problem(node.talosctl.client_version(), version):
         raise OxideError(problem)
-    node.say(f"pulling Talos {version}")
+    node.report(f"pulling Talos {version}")
     image = installer_image(node.wanted.schematic_id, version)
     try:
         node.machine.run_once("image", "pull", "--namespace=system", image, timeout=STEP_TIMEOUT)
     except TalosError as error:
         raise OxideError(f"{node.name} keeps Talos {node.view.talos_version}: {error}") from None
-    ways = node.props.control_planes
+    endpoints = node.props.control_planes
     is_down = node.view.is_down
-    if not node.endpoint or (is_down and all(node.health.etcd_reason(one.name) for one in ways)):
+    if not node.endpoint or (
+        is_down and all(node.health.etcd_reason(one.name) for one in endpoints)
+    ):
         return
     # A downgrade converts etcd's data first, so that both etcd versions can restore the snapshot.
     node.record(Do.PREPARE)
     what = f"etcd to be ready for Talos {version}"
     wait_for(what, node.urn, GATE_TIMEOUT, partial(_prepare_etcd, node))
     # Prefer the other control planes, which are known to be healthy.
-    others_first = sorted(ways, key=lambda one: one.name == node.name)
+    others_first = sorted(endpoints, key=lambda one: one.name == node.name)
     etcd_snapshot.take_once(node.talosctl, replace(node.props, control_planes=others_first))
 
 
@@ -65,7 +67,7 @@ def install(node: ManagedNode) -> None:
     if view.has_unbooted_talos:
         # The installation would overwrite the slot of the running Talos, which is the fallback.
         reinstall(node)
-    node.say(f"installing Talos {wanted.talos_version} over {view.talos_version}")
+    node.report(f"installing Talos {wanted.talos_version} over {view.talos_version}")
     before = (view.journal and view.journal.replaces_talos) or view.talos_version or ""
     node.record(Do.INSTALL, installed_in=boot_tag(node.boot_id), replaces_talos=before)
     try:
@@ -142,8 +144,8 @@ def _install(node: ManagedNode, version: str, schematic: str) -> None:
 def _prepare_etcd(node: ManagedNode) -> str | None:
     """Return why etcd does not accept a member of the desired Talos yet, or None."""
     minor = etcd_of(node.wanted.talos_version)
-    ways = node.props.control_planes
-    return etcd.prepare_for_minor(node.talosctl, ways, minor) if minor else None
+    endpoints = node.props.control_planes
+    return etcd.prepare_for_minor(node.talosctl, endpoints, minor) if minor else None
 
 
 def _refuse_old_etcd(node: ManagedNode) -> None:

@@ -4,7 +4,7 @@ import time
 from collections.abc import Collection, Iterable
 
 from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT
-from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.scheduling import Place
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.common.facts import naming
@@ -25,7 +25,7 @@ from oxide_components.provider.nodes.rescheduling import (
 from oxide_components.provider.nodes.user_conditions import warn_of_conditions
 
 
-def foresee(
+def preview_removals(
     recorded: ClusterAccess,
     leaving: Collection[str],
     wanted: DrainInputs,
@@ -62,13 +62,13 @@ def foresee(
             break
         try:
             with Talosctl(recorded.talosconfig) as talosctl:
-                kubeconfig = fresh_kubeconfig(talosctl, [node], cluster, LOOK_UP_TIMEOUT)
-            api = KubernetesApi(kubeconfig, LOOK_UP_TIMEOUT)
+                kubeconfig = fresh_kubeconfig(talosctl, [node], cluster, QUICK_API_TIMEOUT)
+            api = KubernetesApi(kubeconfig, QUICK_API_TIMEOUT)
             found = placement(api, leaving, change)
         except OxideError as error:
             reason = str(error)
         else:
-            _tell(urn, found, after_repairs=after_repairs)
+            _report(urn, found, after_repairs=after_repairs)
             warn_of_conditions(api, wanted)
             return
     log_info(
@@ -78,7 +78,7 @@ def foresee(
     )
 
 
-def _tell(urn: str | None, found: Placement, *, after_repairs: bool) -> None:
+def _report(urn: str | None, found: Placement, *, after_repairs: bool) -> None:
     if reason := found.never_reason() or found.not_now_reason():
         # Only warn if the replacement workers may not exist yet. Data loss is always an error.
         if found.erased or not after_repairs:

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection
 
-from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.kubeconfig import server_url
 from oxide_components.clients.kubernetes.objects import KubeNode
 from oxide_components.clients.kubernetes.scheduling import CORDON
@@ -21,7 +21,7 @@ from oxide_components.provider.run_data.handovers import Handovers, PreviewedHea
 from .announcement import MAY_RESTART
 
 
-def foresee_repairs(cluster: ChangeInputs, names: Collection[str]) -> None:
+def announce_repairs(cluster: ChangeInputs, names: Collection[str]) -> None:
     """Name, once in a run, the nodes that may restart although their settings are unchanged."""
     reported = Reported.of(cluster)
     if not (names := sorted({*names} - reported.repairs - {*cluster.skip_nodes})):
@@ -58,16 +58,18 @@ def _nodes_and_failing_apis(cluster: ChangeInputs) -> tuple[dict[str, KubeNode],
     if not (cluster.kubeconfig and is_known(cluster.kubeconfig)) or outages.is_kubernetes_silent:
         return None
     try:
-        api = KubernetesApi(cluster.kubeconfig, LOOK_UP_TIMEOUT)
+        api = KubernetesApi(cluster.kubeconfig, QUICK_API_TIMEOUT)
         nodes = {node.name: node for node in api.list_nodes()}
     except OxideError:
         outages.is_kubernetes_silent = True
         return None
-    ways = (one for one in cluster.control_planes if is_known(one.public_address))
-    return nodes, {one.name for one in ways if api.not_ready_reason(server_url(one.public_address))}
+    endpoints = (one for one in cluster.control_planes if is_known(one.public_address))
+    return nodes, {
+        one.name for one in endpoints if api.not_ready_reason(server_url(one.public_address))
+    }
 
 
-def foresee_restart(node: NodeInputs) -> None:
+def preview_restart(node: NodeInputs) -> None:
     """
     Warn of pods that fit only on nodes that are unavailable now.
 
@@ -79,7 +81,7 @@ def foresee_restart(node: NodeInputs) -> None:
     # Without them, the preview can only miss a warning. The update lists them, or fails.
     staying = staying_nodes(node) if are_staying_known(node) else ()
     try:
-        api = KubernetesApi(node.kubeconfig, LOOK_UP_TIMEOUT)
+        api = KubernetesApi(node.kubeconfig, QUICK_API_TIMEOUT)
         found = placement(api, [node.node_name], Change(staying=staying), comes_back=True)
         warn_of_conditions(api, node)
         if not (reason := found.not_now_reason()):
@@ -89,12 +91,12 @@ def foresee_restart(node: NodeInputs) -> None:
         # Skip the check. The update repeats it before it cordons the node.
         outages.is_kubernetes_silent = True
         return
-    lasting = {*node.skip_nodes}
-    lasting |= {
+    withheld = {*node.skip_nodes}
+    withheld |= {
         name for name, one in others.items() if one.is_cordoned and not one.has_cordon_annotation
     }
     pods = found.pods(Answer.NOT_NOW)
-    if any(pod.blocked_by.keys() <= lasting for pod in pods):
+    if any(pod.blocked_by.keys() <= withheld for pod in pods):
         raise OxideError(f"{node.node_name} cannot be drained. {reason}")
     returning = {
         name for name, one in others.items() if one.is_cordoned_by_oxide or _was_uncordoned(one)

@@ -5,7 +5,7 @@ from contextlib import suppress
 from dataclasses import replace
 from urllib.parse import quote
 
-from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.kubeconfig import server_url
 from oxide_components.clients.kubernetes.objects import KubeNode
 from oxide_components.clients.kubernetes.talos_manifests import coredns_reset_warning
@@ -61,7 +61,7 @@ class KubernetesVersionProps(ChangeInputs):
 class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
     """Runs `talosctl upgrade-k8s` if any Kubernetes component has a different version."""
 
-    tells_changes = True
+    logs_own_diff = True
 
     def diff(self, olds: KubernetesVersionProps, news: KubernetesVersionProps) -> bool:
         """Report a pending upgrade in the preview. Raise if the upgrade path is not supported."""
@@ -80,7 +80,7 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
             announce(news.urn, what, Effect.SERVING)
             # Ignore errors: a preview must work while the API is unreachable.
             with suppress(OxideError):
-                api = KubernetesApi(olds.kubeconfig, timeout=LOOK_UP_TIMEOUT)
+                api = KubernetesApi(olds.kubeconfig, timeout=QUICK_API_TIMEOUT)
                 if warning := coredns_reset_warning(api):
                     log_warning(news.urn, warning)
         return not news.held

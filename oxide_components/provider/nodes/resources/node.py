@@ -8,7 +8,7 @@ import pulumi
 
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.clients.hetzner.client import by_id
-from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.common.process.progress import log_info, log_warning
@@ -33,7 +33,7 @@ from oxide_components.provider.nodes.preview.announcement import (
     PlannedChange,
     announce,
 )
-from oxide_components.provider.nodes.preview.restarts import foresee_repairs, foresee_restart
+from oxide_components.provider.nodes.preview.restarts import announce_repairs, preview_restart
 from oxide_components.provider.nodes.servers import Servers, may_replace_servers
 from oxide_components.provider.nodes.steps import config_changes, needs_type
 from oxide_components.provider.nodes.view import NodeView
@@ -53,7 +53,7 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
     """Updates a node when its settings change or its server is replaced."""
 
     shares_credentials = True
-    tells_changes = True
+    logs_own_diff = True
     secret_outputs = ("machine_configuration",)
 
     def check(self, olds: NodeProps | None, news: NodeProps) -> Iterable[str]:
@@ -98,7 +98,7 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
             return effect != Effect.WAITING or needs_record
         announce(news.urn, what, effect)
         if touches_node and effect != Effect.CREATED:
-            _foresee(news, effect)
+            _preview_effects(news, effect)
         return True
 
     def create(self, props: NodeProps) -> NodeProps:
@@ -166,7 +166,7 @@ class Node(
         system: WantedSystem,
         opts: pulumi.ResourceOptions,
     ) -> "Node":
-        lacks = node.get("lacks", pulumi.Output.from_input(ServerDrift()))
+        drift = node.get("lacks", pulumi.Output.from_input(ServerDrift()))
         properties = NodeProps(
             **vars(node_inputs(node, rollout)),
             server_type=cast_input(node["server_type"]),
@@ -175,7 +175,7 @@ class Node(
             made_from=cast_input(node["server"].image),
             server_urn=cast_input(node["server"].urn),
             has_deletion=True,
-            lacks=cast_input(lacks.apply(dump)),
+            lacks=cast_input(drift.apply(dump)),
             hetzner_labels=cast_input(node.get("hetzner_labels")),
             talos_version=system.talos_version,
             schematic_id=system.schematic_id,
@@ -198,7 +198,7 @@ def _resumption(effects: Set[Effect]) -> list[PlannedChange]:
     return [PlannedChange(Effect.UNCERTAIN, f"{_RESUMES}, so {MAY_RESTART}")]
 
 
-def _foresee(props: NodeProps, effect: Effect) -> None:
+def _preview_effects(props: NodeProps, effect: Effect) -> None:
     if not (props.kubeconfig and is_known(props.cluster_name)):
         return
     handovers = Handovers.of(props)
@@ -208,10 +208,10 @@ def _foresee(props: NodeProps, effect: Effect) -> None:
         peers &= listing.nodes
     elif Servers(props).are_known():
         peers &= Servers(props).by_node().keys()
-    foresee_repairs(props, {props.node_name, *peers})
+    announce_repairs(props, {props.node_name, *peers})
     health = handovers.previewed_health(props.node_name)
     if effect.takes_out and (health is None or not health.looks_down):
-        foresee_restart(props)
+        preview_restart(props)
 
 
 def _announce_first_update(props: NodeProps) -> None:
@@ -279,17 +279,19 @@ def _observe(props: NodeProps) -> NodeView:
     """Query a node for a refresh. Ignore errors, so that it succeeds on a broken cluster."""
     found = NodeView(name=props.node_name, is_control_plane=props.is_control_plane)
     with suppress(Exception):
-        found = found.with_node(KubernetesApi(props.kubeconfig, LOOK_UP_TIMEOUT).node(found.name))
+        found = found.with_node(KubernetesApi(props.kubeconfig, QUICK_API_TIMEOUT).node(found.name))
     with suppress(Exception):
         client = hetzner_api.client(props.run.account, server_type_checks.PREVIEW_TIMEOUT)
         found = found.with_server(client.servers.get_by_id(int(props.server_id)))
     # A request to a node that is not Ready would time out through each control plane.
-    ways = props.control_planes if found.is_ready else []
+    endpoints = props.control_planes if found.is_ready else []
     # Always ask a control plane: its config may be the reason why the Kubernetes API is down.
-    if ways := ways or [one for one in props.control_planes if one.name == props.node_name]:
+    if endpoints := endpoints or [
+        one for one in props.control_planes if one.name == props.node_name
+    ]:
         with suppress(Exception), Talosctl(props.talosconfig) as talosctl:
-            machine = TalosNode(talosctl, props.node_name, props.private_address, ways)
-            found = replace(found, config=machine.config(LOOK_UP_TIMEOUT))
+            machine = TalosNode(talosctl, props.node_name, props.private_address, endpoints)
+            found = replace(found, config=machine.config(QUICK_API_TIMEOUT))
     return found
 
 
@@ -307,7 +309,7 @@ def _refuse(olds: NodeProps, news: NodeProps, *, has_changes: bool) -> None:
     before, after = unpack(olds.machine_configuration), news.wanted.config
     if has_changes and before and after:
         # If the new config is unknown, check the recorded one, which has the same secrets.
-        config_change.foresee_secrets(news, olds, after if is_known(after) else before)
+        config_change.preview_secrets(news, olds, after if is_known(after) else before)
         if is_known(after) and before != after:
             config_change.refuse_fixed_changes(news, before, after)
             if news.held and is_known(news.held):

@@ -69,7 +69,7 @@ class NodeConfigProps(Properties):
 class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
     """Validates a node's config, and shares its desired state with the run's other resources."""
 
-    tells_changes = True
+    logs_own_diff = True
 
     def check(self, olds: NodeConfigProps | None, news: NodeConfigProps) -> Iterable[str]:
         """Reject new fields that an existing node would ignore. `Node` checks new nodes."""
@@ -136,7 +136,7 @@ class NodeConfig(Resource[NodeConfigProps], life_cycle=NodeConfigLifeCycle):
         return cls(node["resource_name"], properties, opts)
 
 
-def is_whole(wanted: WantedNode) -> bool:
+def is_resolved(wanted: WantedNode) -> bool:
     """Return whether the whole desired state is known, which it need not be in a preview."""
     values = wanted.config, wanted.server_type, wanted.talos_version, wanted.schematic_id
     return all(map(is_known, values))

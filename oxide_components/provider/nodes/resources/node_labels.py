@@ -28,9 +28,9 @@ def label_changes(olds: NodeProps, news: NodeProps) -> Iterator[str]:
             yield "restores the Hetzner labels of its server"
 
 
-def apply_labels(news: NodeProps, had: NodeProps | None) -> None:
-    """`had` is the record of the same server, if there is one."""
-    recorded, desired = had.hetzner_labels if had else None, news.hetzner_labels
+def apply_labels(news: NodeProps, previous: NodeProps | None) -> None:
+    """`previous` is the record of the same server, if there is one."""
+    recorded, desired = previous.hetzner_labels if previous else None, news.hetzner_labels
     if not (recorded or desired):
         return
     servers = Servers(news)

@@ -27,49 +27,52 @@ from .node_props import NodeProps
 
 
 def take_turn(news: NodeProps, olds: NodeProps | None) -> NodeProps:
-    had = olds if olds and olds.server_id == news.server_id else None
+    previous = olds if olds and olds.server_id == news.server_id else None
     if news.is_skipped:
-        return replace(_unfinished(news, olds), hetzner_labels=(had or news).hetzner_labels)
+        return replace(_unfinished(news, olds), hetzner_labels=(previous or news).hetzner_labels)
     # A failure here must leave the state as it is: an unfinished change may restart the node.
-    apply_labels(news, had)
+    apply_labels(news, previous)
     try:
         if news.lacks:
-            project, say = Project.of(news.run, news.cluster_name), partial(log_warning, news.urn)
+            project, report = (
+                Project.of(news.run, news.cluster_name),
+                partial(log_warning, news.urn),
+            )
             with journal_locked(news):
                 address = restore_missing(
-                    project, news.server_id, news.lacks, news.private_address, say
+                    project, news.server_id, news.lacks, news.private_address, report
                 )
             news = replace(news, private_address=address)
-        if had and not _concerns_node(had, news):
-            return _recorded(news, had, None)
+        if previous and not _concerns_node(previous, news):
+            return _recorded(news, previous, None)
         servers = Servers(news)
-        if had:
+        if previous:
             servers.fetched(news.node_name, news.server_id)
         elif news.server_id not in servers.by_id():
             # One list serves all new nodes.
             servers.listed()
         with news.locked() as talosctl:
-            loop = Loop(talosctl, news, [_turn(news, olds, had)])
+            loop = Loop(talosctl, news, [_turn(news, olds, previous)])
             loop.run()
         servers.close_journal(news.node_name, news.server_id)
     except OxideError as error:
         raise UnfinishedError(failure(error), _unfinished(news, olds)) from None
-    return _recorded(news, had, loop.view.node(news.node_name))
+    return _recorded(news, previous, loop.view.node(news.node_name))
 
 
-def _concerns_node(had: NodeProps, news: NodeProps) -> bool:
+def _concerns_node(previous: NodeProps, news: NodeProps) -> bool:
     """Return False if only the state, or the server's labels, name or firewalls change."""
-    if had.pending or (news.lacks and news.lacks.subnet_id):
+    if previous.pending or (news.lacks and news.lacks.subnet_id):
         return True
-    is_unrecorded = bool(news.wanted.config) and not had.machine_configuration
-    return is_unrecorded or bool(steps(had.view, news.wanted))
+    is_unrecorded = bool(news.wanted.config) and not previous.machine_configuration
+    return is_unrecorded or bool(steps(previous.view, news.wanted))
 
 
-def _turn(news: NodeProps, olds: NodeProps | None, had: NodeProps | None) -> Turn:
-    if had:
-        recorded: NodeView | None = had.view
-        reads_schematic = had.schematic_id != news.schematic_id
-        reads_schematic |= bool(had.pending) and news.wanted.pins_schematic
+def _turn(news: NodeProps, olds: NodeProps | None, previous: NodeProps | None) -> Turn:
+    if previous:
+        recorded: NodeView | None = previous.view
+        reads_schematic = previous.schematic_id != news.schematic_id
+        reads_schematic |= bool(previous.pending) and news.wanted.pins_schematic
     else:
         # The Node object keeps the taints of the previous server's config.
         recorded = replace(olds.view, journal=Entry()) if olds else None
@@ -77,9 +80,9 @@ def _turn(news: NodeProps, olds: NodeProps | None, had: NodeProps | None) -> Tur
     return Turn(
         props=news,
         goal=Goal.UPDATE,
-        wanted=replace(news.wanted, is_held=bool(had and news.held)),
+        wanted=replace(news.wanted, is_held=bool(previous and news.held)),
         recorded=recorded,
-        is_new=had is None,
+        is_new=previous is None,
         reads_schematic=reads_schematic,
     )
 
@@ -95,9 +98,9 @@ def _may_have_older_image(news: NodeProps) -> bool:
     return wanted.pins_schematic if is_current is None else not is_current
 
 
-def _recorded(news: NodeProps, had: NodeProps | None, seen: NodeView | None) -> NodeProps:
+def _recorded(news: NodeProps, previous: NodeProps | None, seen: NodeView | None) -> NodeProps:
     """Return the properties after a successful update. A paused upgrade stays to be done."""
-    before, config = had or news, news.wanted.config
+    before, config = previous or news, news.wanted.config
     is_held = seen is None or announced_state(seen).is_held
     if seen:
         _warn_of_changes_by_hand(news, seen)
@@ -128,7 +131,7 @@ def _warn_of_changes_by_hand(news: NodeProps, seen: NodeView) -> None:
 
 def _unfinished(news: NodeProps, olds: NodeProps | None) -> NodeProps:
     """Return the properties to record for a node whose update failed or was skipped."""
-    had = olds if olds and olds.server_id == news.server_id else news
+    previous = olds if olds and olds.server_id == news.server_id else news
     # Keep the old config until the node is changed: it shows which taints are Oxide's.
     config = olds.machine_configuration if olds else ""
     tried = Activity.of(news).attempts(news.node_name).tried
@@ -136,9 +139,11 @@ def _unfinished(news: NodeProps, olds: NodeProps | None) -> NodeProps:
         config = pack(news.wanted.config)
     return replace(
         news,
-        server_type=had.server_type,
-        talos_version=had.talos_version,
-        schematic_id="" if had is news and _may_have_older_image(news) else had.schematic_id,
+        server_type=previous.server_type,
+        talos_version=previous.talos_version,
+        schematic_id=""
+        if previous is news and _may_have_older_image(news)
+        else previous.schematic_id,
         machine_configuration=config,
         pending=True,
     )

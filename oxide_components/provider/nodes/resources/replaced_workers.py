@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 
-from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL, POOL_NODE_LABEL, ROLE_WORKER
 from oxide_components.common.facts.nodes import PlannedNode
 from oxide_components.common.process.progress import log_info, log_warning
@@ -13,7 +13,7 @@ from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, UntouchedError
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.nodes.actions.cluster_node import DrainInputs
-from oxide_components.provider.nodes.preview.removals import foresee
+from oxide_components.provider.nodes.preview.removals import preview_removals
 from oxide_components.provider.nodes.removal import ProtectedError, remove_nodes
 from oxide_components.provider.nodes.rescheduling import LeftBehindError
 from oxide_components.provider.nodes.user_conditions import OF_REMOVED_POOL, UnmetConditionError
@@ -31,7 +31,7 @@ class ReplacedWorkersProps(DrainInputs):
 
 
 class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
-    tells_changes = True
+    logs_own_diff = True
 
     def check(
         self, _olds: ReplacedWorkersProps | None, news: ReplacedWorkersProps
@@ -51,7 +51,7 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
             deletion_blocks.allow_deletion(news.run, names)
             return olds.pool != news.pool
         if names:
-            foresee(olds, names, news, after_repairs=True)
+            preview_removals(olds, names, news, after_repairs=True)
         return True
 
     def create(self, props: ReplacedWorkersProps) -> ReplacedWorkersProps:
@@ -92,7 +92,7 @@ def _whole_pool(props: ReplacedWorkersProps) -> list[PlannedNode]:
     found, pools = {node.name: node for node in props.pool}, {node.pool for node in props.pool}
     # If the API is unreachable, use only the workers in the state.
     with suppress(OxideError):
-        for node in KubernetesApi(props.kubeconfig, LOOK_UP_TIMEOUT).list_nodes():
+        for node in KubernetesApi(props.kubeconfig, QUICK_API_TIMEOUT).list_nodes():
             pool = node.labels.get(POOL_NODE_LABEL, "")
             if pool in pools and NODE_GROUP_LABEL not in node.labels:
                 worker = PlannedNode(name=node.name, role=ROLE_WORKER, pool=pool, index=0)

@@ -30,7 +30,7 @@ from oxide_components.engine.update_plans import may_use_update_plan
 from oxide_components.errors import OxideError, UntouchedError
 from oxide_components.provider.nodes.connection import answering, working_api
 from oxide_components.provider.nodes.journal import Do
-from oxide_components.provider.nodes.preview.removals import foresee
+from oxide_components.provider.nodes.preview.removals import preview_removals
 from oxide_components.provider.nodes.removal import leaving_order, remove_nodes
 from oxide_components.provider.nodes.servers import Servers
 from oxide_components.provider.run_data import deletion_blocks
@@ -53,9 +53,9 @@ _LAST_STEPS = "reset and removed from Kubernetes. Then its server is deleted"
 
 
 class RosterLifeCycle(LifeCycle[RosterProps]):
-    tells_changes = True
+    logs_own_diff = True
 
-    def filled(self, _olds: RosterProps | None, news: RosterProps) -> RosterProps:
+    def with_defaults(self, _olds: RosterProps | None, news: RosterProps) -> RosterProps:
         return replace(news, wanted=roster_repairs.wanted_digest(news, news.names))
 
     def check(self, olds: RosterProps | None, news: RosterProps) -> Iterable[str]:
@@ -100,7 +100,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             olds = olds.without_deleted(LOOKUP_TIMEOUT)
         _announce(olds, news)
         if news.run.has_program:
-            roster_repairs.foresee(olds, news, news.names)
+            roster_repairs.preview(olds, news, news.names)
         return True
 
     def previewed(self, olds: RosterProps, news: RosterProps) -> RosterProps:
@@ -272,7 +272,7 @@ def _announce(olds: RosterProps, news: RosterProps) -> None:
     leaving = _names([*removed, *superseded])
     ended_pools = set(olds.autoscaled_pools) - set(news.autoscaled_pools)
     if leaving or ended_pools:
-        foresee(
+        preview_removals(
             olds,
             leaving,
             news,

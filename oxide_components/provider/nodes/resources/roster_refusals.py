@@ -62,11 +62,11 @@ def quorum_refusal(olds: RosterProps, news: RosterProps) -> str | None:
     removed = [node for node in olds.planned if node.name in gone]
     if len(gone) > _MOST_AT_ONCE and len(olds.with_server(removed)) == len(removed):
         steps = range(len(before), len(after), -_MOST_AT_ONCE)
-        way = " -> ".join(str(step) for step in [*steps, len(after)])
+        endpoint = " -> ".join(str(step) for step in [*steps, len(after)])
         return (
             f"{len(gone)} of {len(before)} control planes would be removed at once "
             f"({', '.join(sorted(gone))}), which risks etcd's quorum. Scale down in steps "
-            f"({way}), with one `pulumi up` for each step."
+            f"({endpoint}), with one `pulumi up` for each step."
         )
     return None
 
@@ -75,15 +75,20 @@ def move_refusal(olds: RosterProps, news: RosterProps) -> str | None:
     """Reject a new location for a node that is bound to its old location."""
     before = {node.name: node.location for node in _bound_to_location(olds, news)}
     for node in news.planned:
-        here, there = before.get(node.name), node.location
-        if not (here and there and is_known(here) and is_known(there)) or here == there:
+        old_location, new_location = before.get(node.name), node.location
+        if (
+            not (
+                old_location and new_location and is_known(old_location) and is_known(new_location)
+            )
+            or old_location == new_location
+        ):
             continue
         if node.role == naming.ROLE_CONTROL_PLANE:
             control_planes = (one for one in news.planned if one.role == node.role)
             kept = ",".join(str(before.get(one.name) or one.location) for one in control_planes)
             return (
-                f"Control plane {node.name} has its server or primary IP in {here} and cannot "
-                f"move to {there}. Revert the location, or move only the nodes that have no "
+                f"Control plane {node.name} has its server or primary IP in {old_location} and cannot "
+                f"move to {new_location}. Revert the location, or move only the nodes that have no "
                 f"server yet: {set_command('controlPlaneLocations', kept)}. To move the whole "
                 "cluster, create a new one there."
             )
@@ -93,9 +98,9 @@ def move_refusal(olds: RosterProps, news: RosterProps) -> str | None:
             else f"the generation of pool {node.pool}"
         )
         return (
-            f"The workers of pool {node.pool} run in {here}, and a server cannot move to {there}. "
+            f"The workers of pool {node.pool} run in {old_location}, and a server cannot move to {new_location}. "
             f"To replace the workers, also increase {setting} by one: new workers are created in "
-            f"{there} first, then the old ones are removed. Otherwise, revert the location."
+            f"{new_location} first, then the old ones are removed. Otherwise, revert the location."
         )
     return None
 

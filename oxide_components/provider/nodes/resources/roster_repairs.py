@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT
-from oxide_components.clients.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.talos import etcd
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.common.facts.nodes import Endpoint
@@ -22,11 +22,11 @@ from oxide_components.provider.nodes import journal, older_releases, unreachable
 from oxide_components.provider.nodes.connection import fetched_kubeconfig, issued_kubeconfig
 from oxide_components.provider.nodes.inputs import ChangeInputs
 from oxide_components.provider.nodes.loop import repair
-from oxide_components.provider.nodes.preview.restarts import foresee_repairs
+from oxide_components.provider.nodes.preview.restarts import announce_repairs
 from oxide_components.provider.nodes.servers import Servers, may_replace_servers
 from oxide_components.provider.run_data.handovers import Handovers
 
-from .node_config import is_whole
+from .node_config import is_resolved
 
 
 def wanted_digest(cluster: ChangeInputs, names: Collection[str]) -> str:
@@ -35,7 +35,7 @@ def wanted_digest(cluster: ChangeInputs, names: Collection[str]) -> str:
         return ""
     declared = Handovers.of(cluster).known_wanted()
     wanted = [declared[name] for name in sorted(names) if name in declared]
-    if not all(map(is_whole, wanted)):
+    if not all(map(is_resolved, wanted)):
         return ""
     text = " ".join(f"{one.name} {one.server_type} {journal.digest(one)}" for one in wanted)
     return hashlib.sha256(text.encode()).hexdigest()[:16]
@@ -52,7 +52,7 @@ def unfinished(cluster: ChangeInputs, names: Collection[str]) -> dict[str, journ
     }
 
 
-def foresee(recorded: ChangeInputs, news: ChangeInputs, names: Collection[str]) -> None:
+def preview(recorded: ChangeInputs, news: ChangeInputs, names: Collection[str]) -> None:
     if not Servers(recorded).are_known():
         return
     servers = Servers(recorded).by_node()
@@ -62,7 +62,7 @@ def foresee(recorded: ChangeInputs, news: ChangeInputs, names: Collection[str]) 
                 kubeconfig = fetched_kubeconfig(talosctl, recorded, servers)
             skipped = news.skip_nodes if is_known(news.skip_nodes) else ()
             cluster = replace(recorded, kubeconfig=kubeconfig, skip_nodes=skipped, urn=news.urn)
-            foresee_repairs(cluster, names)
+            announce_repairs(cluster, names)
 
 
 def keep(cluster: ChangeInputs, names: Collection[str]) -> None:
@@ -83,11 +83,13 @@ def repair_first(
         # A control plane that is about to be removed still votes.
         leaving = [one for one in recorded if one.name not in names and one.name in servers]
         leaving = [one for one in leaving if servers[one.name].status not in ("off", "deleting")]
-        ways = {one.name: one for one in (*leaving, *cluster.control_planes) if one.name in servers}
-        if not ways or servers.keys().isdisjoint(names):
+        endpoints = {
+            one.name: one for one in (*leaving, *cluster.control_planes) if one.name in servers
+        }
+        if not endpoints or servers.keys().isdisjoint(names):
             return True
         is_resized = len(recorded) != len(cluster.control_planes)
-        cluster = replace(cluster, control_planes=[ways[name] for name in sorted(ways)])
+        cluster = replace(cluster, control_planes=[endpoints[name] for name in sorted(endpoints)])
         with cluster.locked() as talosctl:
             # Another number of control planes changes every config. The nodes of a cluster that
             # has never started look down, but need no restart for that.
@@ -104,20 +106,20 @@ def repair_first(
 def _repair(talosctl: Talosctl, cluster: ChangeInputs, names: Collection[str]) -> bool:
     kubeconfig = fetched_kubeconfig(talosctl, cluster, Servers(cluster).by_node())
     wanted = Handovers.of(cluster).known_wanted()
-    ways = cluster.control_planes
+    endpoints = cluster.control_planes
     if not kubeconfig:
         # For example, after a change to a server type that does not boot.
         if not (
-            config := next((wanted[one.name].config for one in ways if one.name in wanted), "")
+            config := next((wanted[one.name].config for one in endpoints if one.name in wanted), "")
         ):
             return True
-        kubeconfig = issued_kubeconfig(config, ways, cluster.cluster_name)
+        kubeconfig = issued_kubeconfig(config, endpoints, cluster.cluster_name)
     cluster = replace(cluster, kubeconfig=kubeconfig)
     view = repair(talosctl, cluster, sorted(names))
     left = [one for one in view.nodes if one.goal and (one.looks_down or one.is_registered is None)]
     # Give the advice now: the run may fail because of these nodes before it reaches them. With
     # `--replace`, it could name a server that this run deletes.
-    api = KubernetesApi(kubeconfig, LOOK_UP_TIMEOUT)
+    api = KubernetesApi(kubeconfig, QUICK_API_TIMEOUT)
     if left and not may_replace_servers() and (fix := unreachable.advice(talosctl, api, cluster)):
         log_warning(cluster.urn, fix)
     # A journal entry already causes another try, and may be closed later in this run.

@@ -889,7 +889,7 @@ def test_the_kubeconfig_is_renewed_through_a_control_plane_whose_server_runs(
     life_cycle, recorded, contacts = BootstrapLifeCycle(), wanted, []
     for there in (ALL, None, {2: "1002", 3: "1003"}, ALL):
         _sees(monkeypatch, there)
-        checked = life_cycle.filled(recorded, wanted)
+        checked = life_cycle.with_defaults(recorded, wanted)
         contacts.append((checked.contact, life_cycle.diff(recorded, checked)))
         recorded = checked
 

@@ -14,7 +14,7 @@ from lab.hetzner.testing import TOKEN, running
 from oxide_components.clients.hetzner import api
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.common.facts import naming
-from oxide_components.components.servers.server import _tell_group
+from oxide_components.components.servers.server import _report_group
 from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
 from oxide_components.provider.bootstrap import bootstrap_props
@@ -296,7 +296,7 @@ def test_a_server_outside_of_its_placement_group_is_named(monkeypatch: pytest.Mo
     monkeypatch.setattr("pulumi.log.info", lambda text, _resource: said.append(text))
     resource: Any = None
     for there in (7, None):
-        _tell_group(resource, "demo-worker-1", "11", there, 7)
+        _report_group(resource, "demo-worker-1", "11", there, 7)
 
     (text,) = said
     assert text.startswith("demo-worker-1 is no longer in its placement group")

@@ -33,7 +33,7 @@ class Runs:
         self._props = RunningVersionsProps(
             desired=desired, nodes=["a", "b"], kubeconfig=kubeconfig(99)
         )
-        self._recorded = self._plugin.filled(self._recorded, self._props)
+        self._recorded = self._plugin.with_defaults(self._recorded, self._props)
         return self._plugin.call(RunningVersionsProps(desired={}))
 
     def end(self) -> dict[str, Any]:

@@ -16,7 +16,7 @@ def _warnings(monkeypatch, other):
     monkeypatch.setattr(foresight, "KubernetesApi", lambda *_: Api([pod_object()], [other]))
     monkeypatch.setattr(foresight, "log_warning", lambda _urn, text: warnings.append(text))
     names = {"cluster_name": "demo", "node_name": OLD, "role": "worker", "pool": "db"}
-    foresight.foresee_restart(NodeInputs(**names, kubeconfig="known", run=Run()))
+    foresight.preview_restart(NodeInputs(**names, kubeconfig="known", run=Run()))
     return warnings
 
 
