@@ -61,7 +61,11 @@ def _wrapped(text: Text, width: int, indent: int = 0) -> Iterator[Text]:
 
 
 def _table(table: Table, width: int) -> Iterator[Text]:
-    """Columns that do not fit continue in another table below, which repeats the first column."""
+    """
+    Yield the lines of a table.
+
+    Columns that do not fit continue in another table below, which repeats the first column.
+    """
     names, *others = (
         [_text(Styled(title, bold=True)), *map(_text, cells)]
         for title, *cells in zip(*table.rows, strict=True)

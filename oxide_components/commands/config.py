@@ -235,7 +235,11 @@ def _order(one: DesiredConfig) -> tuple[object, ...]:
 
 
 def _print_yaml(*lines: str, end: str = "\n") -> None:
-    """`Masks` hides whole values by their place in the config, which keeps the YAML valid."""
+    """
+    Print YAML that is already masked, past the output filter.
+
+    `Masks` hides whole values by their place in the config, which keeps the YAML valid.
+    """
     with unfiltered_stdout():
         print(*lines, sep="\n", end=end)
 

@@ -49,7 +49,11 @@ def schema_of_project(directory: Path) -> str:
 
 
 def stack_schema(project: str, declared: Iterable[str] = ()) -> Schema:
-    """`declared` are the config keys of Pulumi.yaml, which may include the program's own."""
+    """
+    Return the JSON Schema of a stack file.
+
+    `declared` are the config keys of Pulumi.yaml, which may include the program's own.
+    """
     definitions = _shared_forms()
     settings = _members(Settings, definitions)
     definitions |= settings
@@ -164,7 +168,11 @@ def _forms(setting: Setting, definitions: Schema) -> list[Schema]:
 
 
 def _list_forms(entry: Setting, definitions: Schema) -> list[Schema]:
-    """One entry may stand for a list, and entries with names may be a mapping by name."""
+    """
+    Return the schemas of a list's accepted forms.
+
+    One entry may stand for a list, and entries with names may be a mapping by name.
+    """
     forms: list[Schema] = [{"type": "array", "items": _value(entry, definitions)}, _STRING]
     if not entry.members:
         return [*forms, *_scalar_forms(entry)]
@@ -221,7 +229,7 @@ def _whole(words: Iterable[str], end: str = "") -> str:
 
 
 def _any_case(word: str) -> str:
-    """Patterns in JSON Schema have no flag to ignore case."""
+    """Return a case-insensitive pattern. Patterns in JSON Schema have no flag to ignore case."""
     return "".join(f"[{char}{char.upper()}]" if char.isalpha() else char for char in word)
 
 

@@ -41,7 +41,11 @@ def _publishable_block(block: Block) -> Block:
 
 
 def _publishable_part(part: str) -> str:
-    """Also remove newlines, with which text from the cluster could forge a line of a CI log."""
+    """
+    Mask the secrets in a part of a report.
+
+    Also remove newlines, with which text from the cluster could forge a line of a CI log.
+    """
     text = publishable(part.replace("\n", " ").replace("\t", " "))
     return Styled(text, part.tone, bold=part.bold) if isinstance(part, Styled) else text
 

@@ -35,14 +35,22 @@ class DeferredConfigs:
     def declare(
         self, nodes: Sequence[NodeInfo], cluster_name: str, system: WantedSystem, scope: Scope
     ) -> None:
-        """The resources must not depend on a server, because every server depends on `Roster`."""
+        """
+        Declare a `NodeConfig` for each node.
+
+        The resources must not depend on a server, because every server depends on `Roster`.
+        """
         options = scope.options()
         self.declared += [NodeConfig.of(node, cluster_name, system, options) for node in nodes]
 
 
 @contextmanager
 def deferred_configs() -> Iterator[DeferredConfigs]:
-    """The output resolves even if the block raises, or Pulumi would wait for it forever."""
+    """
+    Yield a handle for `NodeConfig` resources that are declared after their dependents.
+
+    The output resolves even if the block raises, or Pulumi would wait for it forever.
+    """
     output: pulumi.Output[Any]
     resolve: Callable[[pulumi.Output[Any]], None]
     output, resolve = pulumi.deferred_output()

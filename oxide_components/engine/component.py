@@ -121,7 +121,11 @@ def none_if_skipped(value: Any) -> Any:
 
 
 def none_if_unknown(output: pulumi.Output[Any]) -> pulumi.Output[Any]:
-    """A preview also treats an output that its resource has not set as unknown."""
+    """
+    Replace an unknown value with None.
+
+    A preview also treats an output that its resource has not set as unknown.
+    """
     is_known: pulumi.Output[Any] = pulumi.Output.from_input(output.is_known())
     return is_known.apply(lambda known: output if known else None)
 

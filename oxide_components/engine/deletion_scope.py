@@ -43,7 +43,11 @@ def deletion_scope(command: Sequence[str], resources: Sequence[StateResource]) -
 
 
 def _with_dependents(targets: Sequence[str], resources: Sequence[StateResource]) -> frozenset[str]:
-    """Without `--target-dependents`, Pulumi deletes nothing unless all of these are targets."""
+    """
+    Add the resources that depend on the targets.
+
+    Without `--target-dependents`, Pulumi deletes nothing unless all of these are targets.
+    """
     urns = set[str]()
     for resource in resources:
         if matches_urn(targets, resource["urn"]) or urns & _dependencies(resource):

@@ -1,4 +1,4 @@
-"""What Oxide's life cycles know about one Pulumi operation (a run)."""
+"""The context of one Pulumi operation (a run), which all life cycles share."""
 
 from dataclasses import dataclass, field
 from typing import Any, TypeVar

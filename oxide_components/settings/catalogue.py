@@ -137,7 +137,11 @@ class Catalogue:
         return sorted(lasting, key=lambda other: self.prices.get((other, location), inf))
 
     def can_autoscale(self, types: Sequence[str], location: str) -> bool:
-        """The autoscaler fails in every loop if Hetzner does not know one of its types."""
+        """
+        Return whether the autoscaler can order one of these types.
+
+        The autoscaler fails in every loop if Hetzner does not know one of its types.
+        """
         are_known = self.server_types.keys() >= set(types)
         return are_known and bool(self.orderable(types[0], types[1:], location))
 

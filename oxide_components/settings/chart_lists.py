@@ -36,7 +36,7 @@ def storage_classes(driver: CsiAddon) -> list[dict[str, Any]]:
 
 
 def is_encrypted(storage_class: Mapping[str, Any]) -> bool:
-    """A user's own Secret encrypts too."""
+    """Return whether a storage class encrypts its volumes. A user's own Secret encrypts too."""
     parameters = storage_class.get("extraParameters")
     return isinstance(parameters, Mapping) and all(map(parameters.get, ENCRYPTION_PARAMETERS))
 

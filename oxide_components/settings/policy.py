@@ -56,7 +56,11 @@ def need(*parts: object) -> str:
 
 
 def is_new_need(entry: str, recorded: Sequence[str]) -> bool:
-    """Without a record, as in a restore into a new stack, only a missing server is surely new."""
+    """
+    Return whether this update adds a need.
+
+    Without a record, as in a restore into a new stack, only a missing server is surely new.
+    """
     return entry not in recorded if recorded else entry.startswith(need(SERVER_NEED, ""))
 
 

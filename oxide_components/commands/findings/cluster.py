@@ -52,7 +52,11 @@ A value of None matches any value.
 
 
 def findings(survey: Survey, selected: str | None = None) -> list[Finding]:
-    """`selected` is the value of `--cluster`, for the suggested commands."""
+    """
+    Return the problems and warnings of a cluster.
+
+    `selected` is the value of `--cluster`, for the suggested commands.
+    """
     cluster, configs = survey.cluster, credentials_of(survey.cluster)
     found = [*_expiry(configs), *_rotation(cluster), *server_findings(survey)]
     # Skip these checks if credentials have expired. They would only report that nothing responds,

@@ -38,7 +38,11 @@ def open_firewall(pulumi: PulumiCli, address: str | None, hours: float) -> None:
 
 
 def close_firewall(pulumi: PulumiCli, address: str | None) -> None:
-    """Go on after a failure in one Hetzner project, so that the others do not stay open."""
+    """
+    Remove temporary access.
+
+    Go on after a failure in one Hetzner project, so that the others do not stay open.
+    """
     failures = []
     for project in projects_of(pulumi):
         try:
@@ -83,7 +87,11 @@ def _looked_up(fix: str) -> str:
 
 
 def _remove_expired(accesses: Iterable[Access]) -> None:
-    """Only warn of a failure, so that what a dead runner has left blocks no later job."""
+    """
+    Remove the temporary access that has expired.
+
+    Only warn of a failure, so that what a dead runner has left blocks no later job.
+    """
     for access in (access for access in accesses if access.has_expired):
         print(f"Removing the expired access of {access.address}.", flush=True)
         try:

@@ -63,5 +63,9 @@ def _end(line: str, start: re.Match[str]) -> int:
 
 
 def _closes(delimiter: str, open_quote: str) -> bool:
-    """Each level of quoting doubles the backslashes, also those at the end of a string."""
+    """
+    Return whether a delimiter ends the open string.
+
+    Each level of quoting doubles the backslashes, also those at the end of a string.
+    """
     return delimiter.endswith('"') and len(delimiter) % (2 * len(open_quote)) == len(open_quote)

@@ -70,7 +70,11 @@ class SecretMask:
             self._lengths.setdefault(compared[:_SHORTEST], set()).add(len(compared))
 
     def _spans(self, text: str, layers: int = 2) -> Iterator[_Span]:
-        """A registry's password has two `layers` of Base64 in a Secret."""
+        """
+        Yield the positions of the secrets in a string.
+
+        A registry's password has two `layers` of Base64 in a Secret.
+        """
         yield from self._plain_spans(text)
         for match in _BASE64.finditer(text) if layers else ():
             digits = _LINE_BREAK_OR_PADDING.sub("", match[0])

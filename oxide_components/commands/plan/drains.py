@@ -65,7 +65,11 @@ def _blocked_drains(
 
 
 def _namespaces_that_can_block(api: KubernetesApi) -> set[str]:
-    """Kubernetes rejects an eviction if a PDB is used up, or if two PDBs select the pod."""
+    """
+    Return the namespaces whose PDBs can block a drain.
+
+    Kubernetes rejects an eviction if a PDB is used up, or if two PDBs select the pod.
+    """
     budgets = api.items("/apis/policy/v1/poddisruptionbudgets")
     counts = Counter(budget["metadata"]["namespace"] for budget in budgets)
     used_up = {

@@ -170,7 +170,11 @@ class _TargetFinder:
         return None
 
     def _is_bootstrapped(self, cluster: str) -> bool:
-        """Also True if the stack only has workers of a cluster that another stack has created."""
+        """
+        Return whether the state records a bootstrap.
+
+        Also True if the stack only has workers of a cluster that another stack has created.
+        """
         has_control_planes = any(
             (one["inputs"]["cluster_name"], one["inputs"]["role"]) == (cluster, ROLE_CONTROL_PLANE)
             for one in self._configs.values()

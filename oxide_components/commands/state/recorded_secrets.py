@@ -64,7 +64,11 @@ def recorded_plain_values(deployment: Mapping[str, Any]) -> set[str]:
 
 
 def _public_properties(resource: Resource) -> list[Any]:
-    """Errors can quote a secret, and a Helm value may have been plain in the last update."""
+    """
+    Return the properties of a resource that need no masking.
+
+    Errors can quote a secret, and a Helm value may have been plain in the last update.
+    """
     inputs = resource.get("inputs") or {}
     if resource["type"].startswith("hcloud:"):
         return [resource["urn"], inputs, resource.get("id"), resource.get("outputs")]

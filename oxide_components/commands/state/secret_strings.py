@@ -36,7 +36,11 @@ def credentials_in(line: str) -> list[str]:
 
 
 def random_words(text: str) -> list[str]:
-    """Digests and schematic IDs do not count, because they have no capital letters."""
+    """
+    Return the words that look like generated keys.
+
+    Digests and schematic IDs do not count, because they have no capital letters.
+    """
     words = _LONG_WORD.findall(text)
     return [word for word in words if re.search("[A-Z]", word) and re.search("[0-9]", word)]
 

@@ -140,7 +140,11 @@ class PulumiCli:
 
 
 def _may_ask() -> bool:
-    """Only the main thread asks, because Ctrl-C would not end a question in another one."""
+    """
+    Return whether the user can be prompted.
+
+    Only the main thread asks, because Ctrl-C would not end a question in another one.
+    """
     return sys.stdin.isatty() and threading.current_thread() is threading.main_thread()
 
 

@@ -85,7 +85,11 @@ def _hide_with_parts(secrets: Iterable[str]) -> None:
 
 
 def allow_plain_values(values: Iterable[str]) -> None:
-    """A key stays secret even if the stack also has it in plain text."""
+    """
+    Exempt values from masking.
+
+    A key stays secret even if the stack also has it in plain text.
+    """
     allow(value for value in set(values) if not random_words(value))
 
 

@@ -125,7 +125,11 @@ def _content(
 
 
 def _problem(snapshot: Path, authority: bytes) -> str:
-    """Every namespace has the CA in the ConfigMap kube-root-ca.crt, which etcd stores as it is."""
+    """
+    Return why a snapshot is unusable or belongs to another cluster, or "".
+
+    Every namespace has the CA in the ConfigMap kube-root-ca.crt, which etcd stores as it is.
+    """
     if problem := snapshot_problem(str(snapshot)):
         return problem
     with snapshot.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as data:

@@ -148,7 +148,11 @@ class _Traffic:
                 yield Finding(node, f"pods cannot reach {_REGISTRY}:443: {answer}", step)
 
     def _metadata(self, others: list[Result]) -> Result:
-        """Without a working pod network, silence does not prove that the policy blocks pods."""
+        """
+        Judge whether pods can reach the metadata service.
+
+        Without a working pod network, silence does not prove that the policy blocks pods.
+        """
         findings = [*_unblocked(self.answers), *self.gaps]
         network = next((one.status for one in others if one.check == Check.POD_NETWORK), None)
         if network is None and not findings:

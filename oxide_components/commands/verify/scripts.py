@@ -99,7 +99,11 @@ def dns(name: str, address: str) -> Probe:
 
 
 def egress(name: str, host: str, port: int) -> Probe:
-    """Only connect: BusyBox's own TLS does not work with every server."""
+    """
+    Probe a host outside the cluster.
+
+    Only connect: BusyBox's own TLS does not work with every server.
+    """
     return Probe(name, f"nc -w 1 {host} {port} </dev/null", seconds=4)
 
 

@@ -88,7 +88,11 @@ def processes() -> str:
 
 
 def _signal(pid: int, number: int) -> None:
-    """Pulumi gives each plugin a process group, which also has its children, such as talosctl."""
+    """
+    Signal a process, or the group that it leads.
+
+    Pulumi gives each plugin a process group, which also has its children, such as talosctl.
+    """
     if os.getpgid(pid) == pid:
         os.killpg(pid, number)
     else:

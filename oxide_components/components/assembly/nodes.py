@@ -46,7 +46,11 @@ def declare_control_planes(
 
 
 def declare_workers(cluster: Assembly) -> None:
-    """The control planes' servers come first, in case Hetzner's capacity or the quota runs out."""
+    """
+    Declare the servers of all worker pools.
+
+    The control planes' servers come first, in case Hetzner's capacity or the quota runs out.
+    """
     # A pool with fallback types tests which type is available by creating temporary servers. The
     # result is unreliable while another pool creates servers, so pools then go one by one.
     one_by_one = any(settings.size and settings.fallback_types for _, settings in cluster.pools)

@@ -71,7 +71,11 @@ def identity(config: ClusterConfig, profiles: pulumi.Input[str]) -> ClusterIdent
 
 
 def _allows_current(config: ClusterConfig) -> bool:
-    """The identity cannot wait for `admin_cidrs`, so only a plain entry `current` counts."""
+    """
+    Return whether `adminCidrs` has the entry `current`.
+
+    The identity cannot wait for `admin_cidrs`, so only a plain entry `current` counts.
+    """
     if isinstance(cidrs := config.given("admin_cidrs"), Pending):
         return isinstance(cidrs.given, list) and CURRENT in cidrs.given
     return config.allows_current

@@ -85,7 +85,11 @@ def log_warnings(cluster: Assembly, last: pulumi.Resource) -> None:
 
 
 def _untested_versions(cluster: Assembly) -> pulumi.Output[frozenset[Problem]]:
-    """Only the identity knows the versions that the settings leave open."""
+    """
+    Return the warnings about untested versions.
+
+    Only the identity knows the versions that the settings leave open.
+    """
     if not cluster.config.rollout.untested_versions:
         return pulumi.Output.from_input(frozenset[Problem]())
     return apply_all(

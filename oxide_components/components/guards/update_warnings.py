@@ -129,7 +129,7 @@ def _recorded_losses(
 
 
 async def _plain(inputs: Mapping[str, Any] | None) -> dict[str, Any]:
-    """A hook gets each secret input as an Output."""
+    """Resolve a hook's inputs. A hook gets each secret input as an Output."""
     return {
         key: await value.future(with_unknowns=True) if isinstance(value, pulumi.Output) else value
         for key, value in (inputs or {}).items()

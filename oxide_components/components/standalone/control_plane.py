@@ -78,7 +78,11 @@ def declare_control_plane(component: Part, args: ControlPlaneArgs, declare: _Dec
 
 
 def _rollout(args: ControlPlaneArgs) -> ChangeInputs:
-    """Rollout settings that `ControlPlaneArgs` does not have keep their defaults."""
+    """
+    Return the settings of the rolling update.
+
+    Rollout settings that `ControlPlaneArgs` does not have keep their defaults.
+    """
     name = args["cluster"]["name"]
     return ChangeInputs(
         cluster_name=name,

@@ -72,7 +72,11 @@ def declare_pool(pool: Part, plan: PlannedPool, declare_servers: _DeclareServers
 
 
 def _declare_with_updates(pool: Part, plan: PlannedPool, declare_servers: _DeclareServers) -> None:
-    """The pool gets its own `Roster`, which removes the workers that are no longer desired."""
+    """
+    Declare the workers and their rolling update.
+
+    The pool gets its own `Roster`, which removes the workers that are no longer desired.
+    """
     join = plan.join
     scope = Scope(pool, f"{pool.pulumi_resource_name}-")
     rollout = replace(_pool_rollout(join), skip_nodes=plan.skip_nodes)

@@ -40,7 +40,11 @@ class NeededCrd:
 
 @only_warns
 def needed_crds(path: str, values: Mapping[str, Any]) -> Iterator[NeededCrd]:
-    """`path` is the setting that holds `values`, such as `cilium.values`."""
+    """
+    Yield the CRDs that Helm values require.
+
+    `path` is the setting that holds `values`, such as `cilium.values`.
+    """
     if as_text(values.get("enabled")) == "false":
         return
     parent = path.rpartition(".")[2]

@@ -132,7 +132,7 @@ def _new_objects(olds: ReleaseDriftProps | None, news: ReleaseDriftProps) -> lis
 
 
 def _warn_of_missing(api: KubernetesApi, crds: Sequence[NeededCrd], urn: str | None) -> None:
-    """Only warn, because the same program may install the CRD."""
+    """Report the CRDs that are missing. Only warn, because the same program may install the CRD."""
     for crd in crds:
         if api.call("GET", f"{DEFINITIONS}/{crd.name}") is None:
             log_warning(urn, crd.warning(is_new_cluster=False))

@@ -62,7 +62,11 @@ def needed_actions(cluster: ClusterView) -> Iterator[Action]:
 
 
 def _turn_order(node: NodeView) -> tuple[bool, bool]:
-    """Control planes come first. A voting member can restart only once the others are back."""
+    """
+    Return the sort key of a node's turn.
+
+    Control planes come first. A voting member can restart only once the others are back.
+    """
     return not node.is_control_plane, bool(node.is_voting)
 
 
@@ -172,7 +176,11 @@ def _should_start(cluster: ClusterView, node: NodeView) -> bool:
 
 
 def _fixes_controller_manager(node: NodeView, wanted: WantedNode) -> bool:
-    """The Helm releases need the controller manager before any node has its turn."""
+    """
+    Return whether the config may repair a crashing controller manager without a restart.
+
+    The Helm releases need the controller manager before any node has its turn.
+    """
     if not node.has_crashing_controller_manager or Do.APPLY in node.tried:
         return False
     keys = config_changes(node, wanted)
@@ -281,7 +289,11 @@ def _reads_config_at_boot(node: NodeView) -> bool:
 
 
 def _may_be_broken_by_config(node: NodeView) -> bool:
-    """A reboot is a guess. It needs a reason that the preview has seen and announced too."""
+    """
+    Return whether a reboot may be tried on a node that is down.
+
+    A reboot is a guess. It needs a reason that the preview has seen and announced too.
+    """
     if node.previewed is None or node.previewed.has_unfinished_change:
         return True
     has_reported = node.node is not None and node.node.boot_id == node.boot_id
@@ -290,7 +302,11 @@ def _may_be_broken_by_config(node: NodeView) -> bool:
 
 
 def _alarm_reason(node: NodeView, wanted: WantedNode) -> str | None:
-    """No restart clears an alarm. Only a change of etcd's settings, such as its quota, can help."""
+    """
+    Return the reason to stop if etcd has an alarm.
+
+    No restart clears an alarm. Only a change of etcd's settings, such as its quota, can help.
+    """
     if not (node.member and node.has_etcd_alarm) or node.was_restarted:
         return None
     if any(key.startswith("cluster.etcd") for key in config_changes(node, wanted)):
@@ -345,6 +361,10 @@ def _first_untried(node: NodeView, todo: Sequence[Do]) -> Do | None:
 
 
 def _can_be_cordoned(node: NodeView) -> bool:
-    """A node that is down is restarted even if the Kubernetes API is silent or accepts no write."""
+    """
+    Return whether a restart begins with a cordon and a drain.
+
+    A node that is down is restarted even if the Kubernetes API is silent or accepts no write.
+    """
     is_full = node.member is not None and node.member.is_full
     return not node.is_down or (node.node is not None and not is_full)

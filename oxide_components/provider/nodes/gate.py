@@ -129,7 +129,11 @@ def _control_plane_refusal(cluster: ClusterView, node: NodeView, *, stops: bool)
 
 
 def _cordoned_reason(control_planes: Sequence[NodeView]) -> str | None:
-    """A run on another machine may be about to stop a control plane that Oxide has cordoned."""
+    """
+    Return the reason to wait if Oxide has cordoned one of these nodes.
+
+    A run on another machine may be about to stop a control plane that Oxide has cordoned.
+    """
     if not (names := [node.name for node in control_planes if node.is_cordoned_by_oxide]):
         return None
     return (
@@ -139,7 +143,11 @@ def _cordoned_reason(control_planes: Sequence[NodeView]) -> str | None:
 
 
 def _vote_refusal(cluster: ClusterView, node: NodeView) -> Refusal | None:
-    """A control plane that is down may still vote, for example if only its kubelet has failed."""
+    """
+    Hold a node that is down if etcd's quorum needs its vote.
+
+    A control plane that is down may still vote, for example if only its kubelet has failed.
+    """
     if not (node.is_control_plane and (others := _others(cluster, node))):
         return None
     if any(peer.is_voting for peer in others):
@@ -161,7 +169,11 @@ def _vote_refusal(cluster: ClusterView, node: NodeView) -> Refusal | None:
 
 
 def _risks_vote(node: NodeView) -> bool:
-    """The revert of the node's own unfinished change stays possible while another one is down."""
+    """
+    Return whether the new config could cut off the node's etcd member.
+
+    The revert of the node's own unfinished change stays possible while another one is down.
+    """
     if not (node.is_voting and node.wanted):
         return False
     if node.journal and node.journal.goal != digest(node.wanted):

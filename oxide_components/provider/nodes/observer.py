@@ -185,7 +185,11 @@ class Observer:
             return replace(node, talos_error=str(error))
 
     def _has_crashed(self, node: NodeView, component: str) -> bool:
-        """Readiness would not do: a component can be Ready for many seconds before each crash."""
+        """
+        Return whether a control plane's static pod has restarted.
+
+        Readiness would not do: a component can be Ready for many seconds before each crash.
+        """
         if not node.is_ready:
             return False
         with suppress(ApiUnavailableError):

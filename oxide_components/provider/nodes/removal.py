@@ -55,7 +55,11 @@ def remove_nodes(
     recorded: Sequence[Endpoint],
     staying: Sequence[PlannedNode] = (),
 ) -> None:
-    """`recorded` are the control planes in the state, and `staying` the nodes that remain."""
+    """
+    Drain and wipe nodes, then allow the deletion of their servers.
+
+    `recorded` are the control planes in the state, and `staying` the nodes that remain.
+    """
     if not (names := [node.name for node in removed]):
         return
     deletion_blocks.block_deletion(cluster.run, names)

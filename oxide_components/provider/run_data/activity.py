@@ -1,4 +1,4 @@
-"""What a run has done to a cluster so far. Here, empty means that nothing was done."""
+"""A run's actions on a cluster so far. Here, empty means that nothing was done."""
 
 import threading
 from dataclasses import dataclass, field

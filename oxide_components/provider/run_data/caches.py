@@ -31,7 +31,7 @@ class Outages(ClusterData):
 
 @dataclass
 class Reported(ClusterData):
-    """What a preview has already checked and reported."""
+    """The subjects that a preview has already checked and reported."""
 
     has_wait_conditions: bool = False
     repairs: set[str] = field(default_factory=set)

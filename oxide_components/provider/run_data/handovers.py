@@ -40,7 +40,7 @@ from .cluster_data import ClusterData
 
 @dataclass(frozen=True, kw_only=True)
 class OlderRecord:
-    """What Oxide 0.3 and older recorded in `NodeConfig` instead of `Node`."""
+    """The outputs that Oxide 0.3 and older recorded in `NodeConfig` instead of `Node`."""
 
     packed_config: str = field(repr=False)
     is_pending: bool

@@ -17,7 +17,11 @@ def balancer_name(cluster: str, network_id: str) -> str:
 
 
 def is_test_balancer(balancer: BoundLoadBalancer, cluster: str, network_id: str) -> bool:
-    """Also true for a load balancer that was never attached to the cluster's network."""
+    """
+    Return whether `oxide verify` has created a load balancer.
+
+    Also true for a load balancer that was never attached to the cluster's network.
+    """
     return SERVICE_LABEL in balancer.labels and balancer.name == balancer_name(cluster, network_id)
 
 

@@ -51,7 +51,11 @@ def _new_orders(settings: Settings, catalogue: Catalogue, of: Iterable[Group]) -
 
 @check
 def _offer_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Problem]:
-    """Settings that have the same type, location and fix share one message."""
+    """
+    Yield the problems of server types that a location does not offer.
+
+    Settings that have the same type, location and fix share one message.
+    """
     alike: dict[object, list[Group]] = {}
     for group in groups(settings):
         with suppress(InvalidSettingError):
@@ -68,7 +72,11 @@ def _offer_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Proble
 
 
 def _type_path(group: Group, settings: Settings) -> str:
-    """A pool without its own `serverType` has that of `workerServerType`."""
+    """
+    Return the setting that decides a pool's server type.
+
+    A pool without its own `serverType` has that of `workerServerType`.
+    """
     entries = (one for one in settings.worker_pools if one.name == group.pool.name)
     is_inherited = any(not one.server_type for one in entries)
     return "workerServerType" if is_inherited else group.type_path

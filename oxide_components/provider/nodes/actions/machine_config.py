@@ -75,7 +75,11 @@ def stage(node: ManagedNode) -> None:
 
 
 def evict(node: ManagedNode) -> None:
-    """Also evict pods that fit nowhere else: the taints would delete them regardless of PDBs."""
+    """
+    Evict the pods that do not tolerate the new NoExecute taints.
+
+    Also evict pods that fit nowhere else: the taints would delete them regardless of PDBs.
+    """
     stays = partial(taints.survives, taints=new_evicting_taints(node.view, node.wanted))
     drain(node.api, node.name, node.props.drain_timeout, node.urn, stays=stays)
 

@@ -105,7 +105,11 @@ def resume(node: ManagedNode) -> None:
 
 
 def _refuse_version(node: ManagedNode) -> None:
-    """The preview has the same check, but only knows the recorded version."""
+    """
+    Raise if the running Talos cannot change to the desired version.
+
+    The preview has the same check, but only knows the recorded version.
+    """
     view, version = node.view, node.wanted.talos_version
     came_from = (
         view.journal and view.journal.replaces_talos,

@@ -106,6 +106,10 @@ def preview_restart(node: NodeInputs) -> None:
 
 
 def _was_uncordoned(node: KubeNode) -> bool:
-    """Kubernetes removes the taint of a cordon a moment after the cordon itself."""
+    """
+    Return whether a node was uncordoned just now.
+
+    Kubernetes removes the taint of a cordon a moment after the cordon itself.
+    """
     has_taint = any(taint["key"] == CORDON["key"] for taint in node.taints)
     return has_taint and node.is_ready and not node.is_cordoned

@@ -257,7 +257,11 @@ def _is_gone(props: NodeProps) -> bool:
 
 
 def _with_older_record(olds: NodeProps) -> NodeProps:
-    """Oxide 0.3 and older recorded the applied machine config in the `NodeConfig` resource."""
+    """
+    Fill in an applied config that is missing.
+
+    Oxide 0.3 and older recorded the applied machine config in the `NodeConfig` resource.
+    """
     older = Handovers.of(olds).older_record(olds.node_name)
     if olds.machine_configuration or older is None:
         return olds
@@ -266,7 +270,11 @@ def _with_older_record(olds: NodeProps) -> NodeProps:
 
 
 def _with_journal(olds: NodeProps) -> NodeProps:
-    """An entry shows that a repair, `oxide replace` or a killed run may have changed the node."""
+    """
+    Mark the outputs as pending if the server has a journal entry.
+
+    An entry shows that a repair, `oxide replace` or a killed run may have changed the node.
+    """
     servers = Servers(olds)
     # While the servers are unknown, `Roster` is updated, and fails unless it can list them.
     if not (olds.run.has_program and servers.are_known()):

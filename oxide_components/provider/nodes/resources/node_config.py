@@ -106,7 +106,11 @@ class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
         return replace(props, machine_configuration="")
 
     def update(self, olds: NodeConfigProps, _news: NodeConfigProps) -> NodeConfigProps:
-        """Pulumi calls this only to retry an update that failed under an older version of Oxide."""
+        """
+        Keep the recorded outputs.
+
+        Pulumi calls this only to retry an update that failed under an older version of Oxide.
+        """
         return olds
 
 

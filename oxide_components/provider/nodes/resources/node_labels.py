@@ -29,7 +29,11 @@ def label_changes(olds: NodeProps, news: NodeProps) -> Iterator[str]:
 
 
 def apply_labels(news: NodeProps, previous: NodeProps | None) -> None:
-    """`previous` is the record of the same server, if there is one."""
+    """
+    Set a server's custom labels.
+
+    `previous` is the record of the same server, if there is one.
+    """
     recorded, desired = previous.hetzner_labels if previous else None, news.hetzner_labels
     if not (recorded or desired):
         return

@@ -88,7 +88,11 @@ def _has_running_control_plane(props: ReplacedWorkersProps) -> bool:
 
 
 def _whole_pool(props: ReplacedWorkersProps) -> list[PlannedNode]:
-    """Also return the nodes that only have the pool's label: a failed run records none."""
+    """
+    Return the recorded workers of a pool.
+
+    Also return the nodes that only have the pool's label: a failed run records none.
+    """
     found, pools = {node.name: node for node in props.pool}, {node.pool for node in props.pool}
     # If the API is unreachable, use only the workers in the state.
     with suppress(OxideError):

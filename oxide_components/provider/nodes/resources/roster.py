@@ -75,7 +75,11 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         return [refusal] if refusal else []
 
     def diff(self, olds: RosterProps, news: RosterProps) -> bool:
-        """Also announce the removals, and block the deletion of those servers."""
+        """
+        Return whether nodes are added, removed or repaired.
+
+        Also announce the removals, and block the deletion of those servers.
+        """
         if not all(is_known(node.name) for node in news.planned):
             # Node names are unknown if the preview does not know the cluster's name. That does not
             # mean that any node is removed.
@@ -104,7 +108,11 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         return True
 
     def previewed(self, olds: RosterProps, news: RosterProps) -> RosterProps:
-        """An unknown `superseded` would show `ReplacedWorkers` as changed with every node."""
+        """
+        Predict the outputs where that is possible.
+
+        An unknown `superseded` would show `ReplacedWorkers` as changed with every node.
+        """
         if olds.names == news.names and not olds.superseded:
             return replace(news, superseded=())
         are_known = is_known(news.nodes) and all(is_known(node.name) for node in news.planned)
@@ -198,7 +206,11 @@ def _needs_update(olds: RosterProps, news: RosterProps) -> bool:
 
 
 def _require_servers(props: RosterProps) -> None:
-    """Without the list of servers, the `Node` resources would not see their journal entries."""
+    """
+    Raise unless Hetzner lists the servers.
+
+    Without the list of servers, the `Node` resources would not see their journal entries.
+    """
     try:
         Servers(props).by_id()
     except OxideError as error:
