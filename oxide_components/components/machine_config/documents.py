@@ -184,11 +184,7 @@ def worker_documents(cluster: ClusterFacts, node: NodeFacts) -> list[Document]:
     Return the config documents that Oxide adds to a worker's machine config. The first is the main
     (v1alpha1) document.
     """
-    machine = _machine(cluster, node)
-    if node.taints:
-        # A worker's kubelet may set taints only while it registers (NodeRestriction).
-        machine["kubelet"]["extraConfig"] = {"registerWithTaints": list(map(dict, node.taints))}
-    return _documents(cluster, node, machine)
+    return _documents(cluster, node, _machine(cluster, node))
 
 
 def to_patch(documents: Sequence[Document]) -> str:
@@ -215,12 +211,10 @@ def with_own_patch(profile: NodeProfile, cluster: ClusterFacts, node: NodeFacts)
 
 def _machine(cluster: ClusterFacts, node: NodeFacts) -> dict[str, Any]:
     image = installer_image(cluster["schematic_id"], cast_input(cluster["talos_version"]))
-    subnets = [cluster["control_subnet_cidr"], cluster["worker_subnet_cidr"]]
     machine: dict[str, Any] = {
         "certSANs": _certificate_names(cluster),
         "install": {"image": image},
-        # Without nodeIP, a kubelet may register its public IP address, which peers cannot reach.
-        "kubelet": {"nodeIP": {"validSubnets": subnets}},
+        "kubelet": _kubelet(cluster, node),
         "nodeLabels": {POOL_NODE_LABEL: node.pool, **node.labels},
         "features": {
             "kubePrism": {"enabled": True, "port": KUBEPRISM_PORT},
@@ -228,11 +222,24 @@ def _machine(cluster: ClusterFacts, node: NodeFacts) -> dict[str, Any]:
             "hostDNS": {"enabled": True, "forwardKubeDNSToHost": False},
         },
     }
-    if cluster.get("kubelet_serving_certificates"):
-        machine["kubelet"]["extraArgs"] = {"rotate-server-certificates": "true"}
     if node.annotations:
         machine["nodeAnnotations"] = dict(node.annotations)
     return machine
+
+
+def _kubelet(cluster: ClusterFacts, node: NodeFacts) -> dict[str, Any]:
+    """Return the whole section `machine.kubelet`, for control planes and workers."""
+    flags: dict[str, str] = {}
+    config: dict[str, Any] = {}
+    if cluster.get("kubelet_serving_certificates"):
+        flags["rotate-server-certificates"] = "true"
+    if node.taints:
+        # A worker's kubelet may set taints only while it registers (NodeRestriction).
+        config["registerWithTaints"] = [dict(taint) for taint in node.taints]
+    # Without nodeIP, a kubelet may register its public IP address, which peers cannot reach.
+    subnets = [cluster["control_subnet_cidr"], cluster["worker_subnet_cidr"]]
+    kubelet = {"nodeIP": {"validSubnets": subnets}, "extraArgs": flags, "extraConfig": config}
+    return {key: value for key, value in kubelet.items() if value}
 
 
 def _certificate_names(cluster: ClusterFacts) -> list[str]:

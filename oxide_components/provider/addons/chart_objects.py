@@ -1,7 +1,7 @@
 """The objects that the add-ons' charts create, and their conflicts with a cluster's objects."""
 
 import json
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import field
 from typing import Any, Final
 
@@ -27,7 +27,9 @@ _COLLECTIONS: Final = {
     "StorageClass": "/apis/storage.k8s.io/v1/storageclasses",
 }
 
-_OBJECTS: Final = {
+_OBJECTS: Final[Mapping[str, Sequence[tuple[str, str, str]]]] = {
+    # Oxide installs Cilium before a user can create any object.
+    "cilium": [],
     "hcloud-cloud-controller-manager": [
         ("Deployment", "hcloud-cloud-controller-manager", ""),
         ("DaemonSet", "hcloud-cloud-controller-manager", ""),
@@ -80,7 +82,7 @@ class ChartObject:
 def chart_objects(
     release: str, values: Mapping[str, Any], *, is_secret: bool = False
 ) -> Iterator[ChartObject]:
-    for kind, name, switch in _OBJECTS.get(release, ()):
+    for kind, name, switch in _OBJECTS[release]:
         if not switch or value_at(values, switch) is not False:
             yield ChartObject(release=release, kind=kind, name=name)
     for index, entry in enumerate(mappings_in(values.get("storageClasses"))):
