@@ -14,8 +14,8 @@ from hcloud.locations import Location
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.commands.__main__ import main
+from oxide_components.commands.survey.verify_leftovers import NAMESPACE_PATH
 from oxide_components.commands.verify import billed, scripts
-from oxide_components.commands.verify.leftovers import NAMESPACE_PATH
 
 from .surveyed_cluster import SurveyedCluster
 

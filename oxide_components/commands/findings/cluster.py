@@ -5,7 +5,7 @@ a cluster. This module sends no requests.
 Problems that are likely causes are listed before their consequences.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any, Final
@@ -14,7 +14,6 @@ from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.commands.survey.cluster import Survey, Topic
 from oxide_components.commands.survey.workloads import RELEASE, Component
-from oxide_components.commands.verify.leftovers import leftover_findings
 from oxide_components.common.facts import versions
 from oxide_components.common.facts.certificates import (
     NOTICE,
@@ -88,7 +87,7 @@ def findings(survey: Survey, selected: str | None = None) -> list[Finding]:
         *firewall_findings(survey),
         *_conditions(survey),
         *stock_findings(survey),
-        *leftover_findings(survey.verify_leftovers),
+        *_leftover_findings(survey.verify_leftovers),
         *support_findings(cluster, versions.today()),
         *csi_findings(cluster, versions.today()),
     ]
@@ -265,3 +264,11 @@ def _unchecked(survey: Survey) -> list[Finding]:
         )
         for topic, reason in survey.unknown.items()
     ]
+
+
+def _leftover_findings(names: Sequence[str]) -> Iterator[Finding]:
+    """Warn of the objects that `oxide verify` has not deleted."""
+    if names:
+        problem = f"is running, or has left objects behind: {', '.join(sorted(names))}"
+        step = "unless it is running, run `oxide verify`, which deletes them"
+        yield Finding("oxide verify", problem, step, Severity.WARNING)

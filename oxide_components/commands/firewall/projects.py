@@ -7,7 +7,6 @@ from typing import Any
 from oxide_components.clients.hetzner import api
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.pulumi_errors import PulumiError
-from oxide_components.commands.recovery.lost_objects import View
 from oxide_components.commands.state.accounts import (
     Accounts,
     recorded_account,
@@ -15,6 +14,7 @@ from oxide_components.commands.state.accounts import (
     token_fix,
     token_source,
 )
+from oxide_components.commands.state.lost_objects import View
 from oxide_components.commands.state.stack import (
     PulumiCli,
     initial_state,

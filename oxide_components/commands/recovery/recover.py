@@ -27,6 +27,13 @@ from oxide_components.clients.hetzner.api import KINDS, PRIMARY_IP, SERVER, noun
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.pulumi_errors import PulumiError
 from oxide_components.commands.state.accounts import Accounts, token_fix, token_source
+from oxide_components.commands.state.lost_objects import View
+from oxide_components.commands.state.pending_creates import (
+    SAFE_TO_RECREATE,
+    PendingCreate,
+    existing_ids,
+    pending_resources,
+)
 from oxide_components.commands.state.stack import (
     PulumiCli,
     apis_of,
@@ -47,8 +54,6 @@ from oxide_components.provider.hetzner.server_types import (
 )
 
 from .leftovers import remove_leftovers
-from .lost_objects import View
-from .pending_creates import SAFE_TO_RECREATE, PendingCreate, existing_ids, pending_resources
 
 RESTART_TIMEOUT = 600.0
 """

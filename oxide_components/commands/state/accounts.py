@@ -10,10 +10,10 @@ from hcloud import Client
 
 from oxide_components.clients.hetzner import api
 from oxide_components.clients.hetzner.account import Account
-from oxide_components.commands.recovery.lost_objects import View
 from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
 from oxide_components.engine.resource import HCLOUD_PROVIDER, PACKAGE, TOKEN
 
+from .lost_objects import View
 from .stack import PulumiCli, Resource, of_type, resources_of, secret_value, stack_config
 
 _HCLOUD: Final = "pulumi:providers:hcloud"

@@ -22,7 +22,6 @@ from oxide_components.clients.kubernetes.objects import KubeNode
 from oxide_components.clients.talos import etcd
 from oxide_components.clients.talos.etcd import MemberStatus
 from oxide_components.commands.state.recorded_cluster import RecordedCluster, RecordedNode
-from oxide_components.commands.verify import leftovers
 from oxide_components.errors import OxideError, listed
 from oxide_components.provider.identity.admin_address import stranger_address
 from oxide_components.provider.nodes.condition_status import unmet_conditions
@@ -30,6 +29,7 @@ from oxide_components.provider.nodes.health import Health
 from oxide_components.provider.nodes.view import NodeView
 from oxide_components.settings.catalogue import Catalogue
 
+from . import verify_leftovers
 from .deadlines import TimedApi, TimedTalosctl
 from .hetzner import Servers, prices_of, servers_of
 from .nodes import NodeReport, NodeSurvey, check_health
@@ -222,7 +222,7 @@ class Survey:
         def ask_prices(servers: Servers) -> None:
             if found := self._try(Topic.PRICES, lambda: prices_of(cluster, client(), servers)):
                 self.catalogue, self.disk_sizes = found
-            billed = self._try(Topic.PRICES, lambda: leftovers.at_hetzner(cluster, client()))
+            billed = self._try(Topic.PRICES, lambda: verify_leftovers.at_hetzner(cluster, client()))
             self.verify_leftovers.extend(billed or ())
 
         servers = self._try(Topic.SERVERS, lambda: servers_of(cluster, client()))
@@ -263,7 +263,7 @@ class Survey:
         self.budgets = self._try(Topic.BUDGETS, lambda: api.items(_BUDGETS))
         self.backups = self._try(Topic.BACKUPS, lambda: backups_of(api))
         self.components = self._try(Topic.COMPONENTS, lambda: [*components_of(self.cluster, api)])
-        left = self._try(Topic.COMPONENTS, lambda: leftovers.in_kubernetes(api))
+        left = self._try(Topic.COMPONENTS, lambda: verify_leftovers.in_kubernetes(api))
         self.verify_leftovers.extend(left or ())
         self.incomplete_releases = self._try(Topic.COMPONENTS, lambda: incomplete_releases(api))
         if any(map(_requests_certificate, self.cluster.nodes)):

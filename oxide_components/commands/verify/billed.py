@@ -11,6 +11,7 @@ from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.clients.kubernetes.objects import KubeNode
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
+from oxide_components.commands.survey.verify_leftovers import NAMESPACE_PATH, network_id
 from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 from oxide_components.common.process.progress import WaitTimeoutError, wait_until
 from oxide_components.errors import listed
@@ -18,7 +19,6 @@ from oxide_components.provider.teardown.verify_objects import NAME, balancer_nam
 
 from . import scripts
 from .checks import Check, Result, judged, skipped
-from .leftovers import NAMESPACE_PATH, network_id
 from .servers import SERVICE_SPEC, Servers
 
 CHECKS: Final = (Check.VOLUME, Check.LOAD_BALANCER)

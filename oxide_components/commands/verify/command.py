@@ -9,6 +9,7 @@ from oxide_components.clients.kubernetes.api import ApiUnavailableError, Kuberne
 from oxide_components.clients.kubernetes.objects import KubeNode
 from oxide_components.commands.state.recorded_cluster import RecordedCluster, recorded_cluster
 from oxide_components.commands.state.stack import PulumiCli
+from oxide_components.commands.survey import verify_leftovers
 from oxide_components.commands.survey.deadlines import TimedTalosctl
 from oxide_components.commands.terminal import print_report
 from oxide_components.common.formats.user_files import private_keys
@@ -16,7 +17,7 @@ from oxide_components.common.process.progress import is_interrupted, log_progres
 from oxide_components.errors import OxideError, without_credentials
 from oxide_components.provider.teardown.verify_objects import NAME
 
-from . import backup, billed, leftovers, machines, network
+from . import backup, billed, machines, network
 from .checks import IMAGE, Check, Result, skipped
 from .pods import Namespace
 from .report import Report
@@ -42,7 +43,7 @@ def verify(pulumi: PulumiCli, request: Request, *, as_json: bool) -> int:
     api = KubernetesApi(cluster.outputs["kubeconfig"])
     with on_terminal():
         nodes = _nodes(api)
-        leftovers.remove(cluster, api)
+        verify_leftovers.remove(cluster, api)
         try:
             _run(cluster, api, nodes, request.image, keys, report)
         except OxideError:
@@ -52,7 +53,7 @@ def verify(pulumi: PulumiCli, request: Request, *, as_json: bool) -> int:
             if not is_interrupted():
                 _print(report, as_json=as_json)
         finally:
-            leftovers.remove(cluster, api)
+            verify_leftovers.remove(cluster, api)
     if is_interrupted():
         raise KeyboardInterrupt
     return int(report.verdict != "passed")
@@ -77,7 +78,7 @@ def _not_requested(cluster: RecordedCluster, request: Request) -> Iterator[Resul
     yield from (skipped(check, "--skip") for check in request.skip)
     if not request.billed:
         yield from (skipped(check, "needs --billed") for check in billed.CHECKS)
-    elif not leftovers.network_id(cluster):
+    elif not verify_leftovers.network_id(cluster):
         yield from (skipped(check, "needs the stack of the `Cluster`") for check in billed.CHECKS)
 
 
@@ -90,7 +91,7 @@ def _nodes(api: KubernetesApi) -> list[KubeNode]:
         ) from None
     if not nodes:
         raise OxideError("no node has joined the cluster; run `oxide diagnose`")
-    if api.call("GET", leftovers.NAMESPACE_PATH) and not leftovers.in_kubernetes(api):
+    if api.call("GET", verify_leftovers.NAMESPACE_PATH) and not verify_leftovers.in_kubernetes(api):
         raise OxideError(
             f"the namespace {NAME} exists, but Oxide has not created it. Move your objects to "
             f"another namespace, and run `kubectl delete namespace {NAME}`"

@@ -25,8 +25,7 @@ from oxide_components.engine.dependencies import waits_for
 from oxide_components.engine.properties import cast_input, load
 from oxide_components.errors import Problem
 from oxide_components.provider.bootstrap.api_gate import ApiGate
-from oxide_components.provider.nodes.actions.cluster_node import DRAIN_TIMEOUT
-from oxide_components.provider.nodes.inputs import ChangeInputs
+from oxide_components.provider.nodes.inputs import DRAIN_TIMEOUT, ChangeInputs
 from oxide_components.provider.nodes.node_info import NodeInfo
 from oxide_components.provider.nodes.resources.roster import Roster
 from oxide_components.settings.checks.all_checks import parity_problems

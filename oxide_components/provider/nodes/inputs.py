@@ -13,10 +13,23 @@ from oxide_components.common.process.progress import is_interrupted
 from oxide_components.engine.properties import cast_input, record
 from oxide_components.errors import OxideError
 from oxide_components.provider.backups.etcd_snapshot import SnapshotInputs
+from oxide_components.provider.cluster_access import ClusterAccess
 from oxide_components.provider.hetzner.project import public_address
+from oxide_components.settings.schema.wait_conditions import WaitCondition
 
-from .actions.cluster_node import DrainInputs
 from .node_info import NodeInfo
+
+DRAIN_TIMEOUT = 600
+
+
+@record
+class DrainInputs(ClusterAccess):
+    drain_timeout: float = DRAIN_TIMEOUT
+    """Seconds for each node."""
+    wait_for: Sequence[WaitCondition] = ()
+    """The `rollout.waitFor` conditions that must hold before each drain."""
+    load_balancer: str = ""
+    """The name of the API load balancer, or empty if there is none."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -24,9 +24,9 @@ from oxide_components.provider.run_data import deletion_blocks
 from oxide_components.provider.run_data.activity import Activity
 
 from .actions import removed_node
-from .actions.cluster_node import ClusterNode, DrainInputs
+from .actions.cluster_node import ClusterNode
 from .connection import NEVER_UP, answering, working_api
-from .inputs import inputs_of
+from .inputs import DrainInputs, inputs_of
 from .journal import Do
 from .loop import Loop
 from .observer import Turn

@@ -10,8 +10,8 @@ from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError
 from oxide_components.provider.run_data.caches import Reported
 
-from .actions.cluster_node import DrainInputs
 from .condition_status import ConditionCheck, NoMatchError, unmet_conditions
+from .inputs import DrainInputs
 
 NO_MATCH_TIMEOUT = 120.0
 """Seconds after which a condition that matches no object fails, because it probably has a typo."""

@@ -1,6 +1,6 @@
 """Cordon, drain and uncordon a node. Shared by rolling updates, removals and autoscaled pools."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
@@ -8,24 +8,10 @@ from oxide_components.clients.kubernetes.drain import drain
 from oxide_components.clients.kubernetes.objects import BY_OXIDE, KubeNode
 from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 from oxide_components.common.process.progress import log_warning, stop_if_interrupted
-from oxide_components.engine.properties import record
 from oxide_components.errors import listed
-from oxide_components.provider.cluster_access import ClusterAccess
 from oxide_components.provider.hetzner.project import Project
+from oxide_components.provider.nodes.inputs import DrainInputs
 from oxide_components.provider.nodes.rescheduling import Placement
-from oxide_components.settings.schema.wait_conditions import WaitCondition
-
-DRAIN_TIMEOUT = 600
-
-
-@record
-class DrainInputs(ClusterAccess):
-    drain_timeout: float = DRAIN_TIMEOUT
-    """Seconds for each node."""
-    wait_for: Sequence[WaitCondition] = ()
-    """The `rollout.waitFor` conditions that must hold before each drain."""
-    load_balancer: str = ""
-    """The name of the API load balancer, or empty if there is none."""
 
 
 class ClusterNode:

@@ -13,8 +13,8 @@ from oxide_components.common.process.progress import log_info, log_warning
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError, listed
 from oxide_components.provider.cluster_access import ClusterAccess
-from oxide_components.provider.nodes.actions.cluster_node import DrainInputs
 from oxide_components.provider.nodes.connection import fresh_kubeconfig
+from oxide_components.provider.nodes.inputs import DrainInputs
 from oxide_components.provider.nodes.rescheduling import (
     Change,
     LeftBehindError,

@@ -12,7 +12,7 @@ from oxide_components.engine.properties import is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, UntouchedError
 from oxide_components.provider.hetzner.project import Project
-from oxide_components.provider.nodes.actions.cluster_node import DrainInputs
+from oxide_components.provider.nodes.inputs import DrainInputs
 from oxide_components.provider.nodes.preview.removals import preview_removals
 from oxide_components.provider.nodes.removal import ProtectedError, remove_nodes
 from oxide_components.provider.nodes.rescheduling import LeftBehindError

@@ -16,9 +16,10 @@ from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
 from oxide_components.clients.kubernetes.kubeconfig import credentials
 from oxide_components.clients.talos.node_api import TalosNode
-from oxide_components.commands.verify import billed, leftovers
+from oxide_components.commands.survey import verify_leftovers
+from oxide_components.commands.survey.verify_leftovers import NAMESPACE_PATH
+from oxide_components.commands.verify import billed
 from oxide_components.commands.verify.checks import Check
-from oxide_components.commands.verify.leftovers import NAMESPACE_PATH
 from oxide_components.common.process import progress
 from oxide_components.provider.backups.schedule import last_due
 from tests.support.etcd_files import etcd_data, etcd_snapshot
@@ -374,7 +375,7 @@ def test_only_its_own_leftovers_are_deleted(demo: VerifiedCluster) -> None:
 def test_a_cleanup_that_hangs_names_what_is_billed(
     demo: VerifiedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(leftovers, "TIMEOUT", 0)
+    monkeypatch.setattr(verify_leftovers, "TIMEOUT", 0)
     demo.add_volume("pvc-1", "oxide-verify")
     claim = {"namespace": "oxide-verify", "name": "oxide-verify"}
     spec = {"claimRef": claim, "persistentVolumeReclaimPolicy": "Delete"}
@@ -399,7 +400,7 @@ def test_a_users_namespace_is_left_alone(demo: VerifiedCluster) -> None:
 def test_diagnose_warns_of_leftovers(demo: VerifiedCluster) -> None:
     assert "oxide verify" not in demo.findings()
 
-    namespace = {"metadata": {"name": "oxide-verify", "labels": {leftovers.LABEL: "true"}}}
+    namespace = {"metadata": {"name": "oxide-verify", "labels": {verify_leftovers.LABEL: "true"}}}
     demo.kubernetes.add("/api/v1/namespaces", namespace)
     demo.add_volume("pvc-1", "oxide-verify")
     warning = demo.findings("--stack=prod")["oxide verify"]

@@ -10,11 +10,8 @@ from oxide_components.clients.kubernetes.objects import CORDONED, KubeNode
 from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes.actions import cluster_node
-from oxide_components.provider.nodes.actions.cluster_node import (
-    ClusterNode,
-    DrainInputs,
-    undo_on_failure,
-)
+from oxide_components.provider.nodes.actions.cluster_node import ClusterNode, undo_on_failure
+from oxide_components.provider.nodes.inputs import DrainInputs
 from oxide_components.provider.nodes.rescheduling import Answer, Placement, Verdict
 
 

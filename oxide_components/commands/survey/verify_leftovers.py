@@ -1,7 +1,6 @@
 """Find and delete the objects of `oxide verify`, also those of a run that was killed."""
 
 import time
-from collections.abc import Iterator, Sequence
 from typing import Final
 
 from hcloud import Client
@@ -9,7 +8,6 @@ from hcloud import Client
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.clients.hetzner.api import HetznerObject
 from oxide_components.clients.kubernetes.api import MERGE_PATCH, KubernetesApi
-from oxide_components.commands.findings.finding import Finding, Severity
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.common.process.progress import log_progress
 from oxide_components.errors import OxideError
@@ -36,14 +34,6 @@ def in_kubernetes(api: KubernetesApi) -> list[str]:
 
 def at_hetzner(cluster: RecordedCluster, client: Client) -> list[str]:
     return [f"{kind} {one.name} (billed)" for kind, one in _billed(cluster, client)]
-
-
-def leftover_findings(names: Sequence[str]) -> Iterator[Finding]:
-    """Warn of the objects that `in_kubernetes` and `at_hetzner` have named."""
-    if names:
-        problem = f"is running, or has left objects behind: {', '.join(sorted(names))}"
-        step = "unless it is running, run `oxide verify`, which deletes them"
-        yield Finding("oxide verify", problem, step, Severity.WARNING)
 
 
 def remove(cluster: RecordedCluster, api: KubernetesApi) -> None:
