@@ -3,9 +3,11 @@ PYTHON := .venv/bin/python
 QUICK_TESTS := tests/unit tests/repo
 # The main job from the first `up` to the last `destroy`, and what goes wrong on the way.
 MAIN_JOB := tests/lab/test_life.py tests/lab/test_errors.py
+# The lives that notice a missing drain or journal entry, or a fact that is taken for granted.
+CORE_MODEL := tests/model/test_core_lives.py tests/model/test_skipped_writers.py
 # What `make test` runs. Its lab files use only the tools that `make up` installs.
-DEFAULT_TESTS := $(MAIN_JOB) tests/lab/test_day_two.py $(QUICK_TESTS)
-OTHER_TESTS := $(filter-out $(DEFAULT_TESTS),$(sort $(wildcard tests/lab/test_*.py))) tests/model lab/tests
+DEFAULT_TESTS := $(MAIN_JOB) tests/lab/test_day_two.py $(CORE_MODEL) $(QUICK_TESTS)
+OTHER_TESTS := $(filter-out $(DEFAULT_TESTS),$(sort $(wildcard tests/lab/test_*.py tests/model/test_*.py))) lab/tests
 # More processes than cores, because lab tests mostly wait.
 # On a busy machine, Go programs take an eighth less time with GOMAXPROCS=1.
 PYTEST := GOMAXPROCS=1 $(PYTHON) -m pytest -n 4 --durations=15 --summary
@@ -63,7 +65,7 @@ check: venv lint ## Run the linters and the quick tests that need no lab (also w
 smoke: install lint ## Run check, and test one cluster from creation to deletion in the lab (minutes)
 	@$(PYTEST) $(MAIN_JOB) $(QUICK_TESTS)
 
-test: install lint ## Run smoke and the day-two tests (minutes)
+test: install lint ## Run smoke, the day-two tests and a few lives of the model (minutes)
 	@LAB_INSTALL=never $(PYTEST) $(DEFAULT_TESTS)
 
 test-all: install-emulated lint collect-soak ## Run test, the model, all other tests with emulated nodes, and the lab's own tests

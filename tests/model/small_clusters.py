@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from .flaws import Flaw
-from .life import Life
+from .life import Life, Trouble, kill_at
 from .wish import Pool, Wish
 
 SINGLE = Wish(control_planes=1, pools={"worker": Pool(count=1)})
@@ -30,3 +30,15 @@ def assert_reverts(life: Life, good: Wish) -> None:
     assert run.ok, run.failures
     life.check_agreement()
     life.check_repeated()
+
+
+def revert_after_a_kill(monkeypatch, mistake, trouble: Trouble) -> Life:
+    """Kill `mistake(life)` after it has cordoned the worker of `SINGLE`, and run `up` again."""
+    life = Life(seed=1)
+    life.skips_recovery = True
+    assert life.up(SINGLE).ok
+    kill_at(life, monkeypatch, "demo-worker-1", "cordoned")
+    mistake(life)
+    assert life.world.nodes["demo-worker-1"].cordoned
+    life.up(SINGLE, trouble)
+    return life

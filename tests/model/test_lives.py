@@ -15,7 +15,7 @@ from .lives import Story, story
 from .regressions import REGRESSIONS
 
 _COUNT = int(os.environ.get("OXIDE_LIVES", "500"))
-_FEW = (1, 2, 3, 11, 12, 13, 21, 22, 23, 31, 32, 33)
+_FEW = (11, 12, 13, 21, 22, 23, 31, 32, 33)
 
 
 @pytest.mark.parametrize("number", range(SEED, SEED + _COUNT) if SOAK else _FEW)

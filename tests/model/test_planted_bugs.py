@@ -30,9 +30,10 @@ from oxide_components.provider.nodes.servers import Servers
 
 from . import program, world
 from .cloud import Cloud
-from .life import Life, Trouble, kill_at
+from .life import Life, Trouble
+from .small_clusters import SINGLE, revert_after_a_kill
 from .steps import Step
-from .wish import Pool, Wish
+from .wish import Pool
 
 Plant = Callable[[pytest.MonkeyPatch], Any]
 
@@ -254,14 +255,12 @@ def test_the_same_life_passes_without_a_bug(
     _live(_nothing, monkeypatch, steps)
 
 
-_GOOD = Wish(control_planes=1, pools={"worker": Pool(count=1)})
-
 Mistake = Callable[[Life], object]
 
 BUGS_AFTER_A_KILL: dict[str, tuple[Plant, Mistake, Trouble]] = {
     "a removal cordons without a journal entry": (
         lambda patch: patch.setattr(removed_node.RemovedNode, "cordon", ClusterNode.cordon),
-        lambda life: life.up(replace(_GOOD, pools={"worker": Pool(count=0)})),
+        lambda life: life.up(replace(SINGLE, pools={"worker": Pool(count=0)})),
         Trouble(),
     ),
     "other changes cordon without a journal entry": (
@@ -277,21 +276,11 @@ BUGS_AFTER_A_KILL: dict[str, tuple[Plant, Mistake, Trouble]] = {
 }
 
 
-def _revert_after_a_kill(patch: pytest.MonkeyPatch, mistake: Mistake, trouble: Trouble) -> None:
-    life = Life(seed=1)
-    life.skips_recovery = True
-    assert life.up(_GOOD).ok
-    kill_at(life, patch, "demo-worker-1", "cordoned")
-    mistake(life)
-    assert life.world.nodes["demo-worker-1"].cordoned
-    life.up(_GOOD, trouble)
-
-
 @pytest.mark.parametrize("bug", BUGS_AFTER_A_KILL)
 def test_a_planted_bug_is_found_after_a_kill(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """`test_core_lives` runs the same steps without the bug."""
     plant, mistake, trouble = BUGS_AFTER_A_KILL[bug]
-    _revert_after_a_kill(monkeypatch, mistake, trouble)
     plant(monkeypatch)
 
     with pytest.raises(AssertionError, match="demo-worker-1 is still cordoned"):
-        _revert_after_a_kill(monkeypatch, mistake, trouble)
+        revert_after_a_kill(monkeypatch, mistake, trouble)
