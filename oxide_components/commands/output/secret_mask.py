@@ -143,9 +143,10 @@ def _escaped_forms(secret: str) -> set[str]:
 
 def _decoded(digits: str) -> str:
     """Decode Base64 from each of four offsets, because its beginning may be missing."""
-    tails = (digits[offset:] for offset in range(4))
+    standard = digits.replace("-", "+").replace("_", "/")
+    tails = (standard[offset:] for offset in range(4))
     padded = (tail + "A" * (-len(tail) % 4) for tail in tails)
-    return b"\xff".join(map(base64.urlsafe_b64decode, padded)).decode(errors="replace")
+    return b"\xff".join(map(base64.b64decode, padded)).decode(errors="replace")
 
 
 def _with_single_spaces(text: str) -> str:

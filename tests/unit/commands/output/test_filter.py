@@ -43,6 +43,7 @@ FORMS = {
     "shell": shlex.quote,
     "URL": quote_plus,
     "Base64": _base64,
+    "URL-safe Base64": lambda text: base64.urlsafe_b64encode(text.encode()).decode(),
     "Base64 at offset 1": lambda text: _base64(f"abc:{text}\n"),
     "Base64 at offset 2": lambda text: _base64(f"user:{text}"),
     "Base64 of JSON": lambda text: _base64(json.dumps({"auth": text})),
