@@ -55,7 +55,7 @@ def _run(settings: dict[str, str], folder: Path = ROOT) -> Recorder:
     _configure(settings)
 
     def build() -> None:
-        runpy.run_path(str(folder / "__main__.py"))
+        runpy.run_path(str(folder / "__main__.py"), run_name="__main__")
 
     return record(build)
 
@@ -187,7 +187,7 @@ def test_a_bad_configuration_ends_the_program_before_any_resource(monkeypatch) -
     _configure({"controlPlanes": "2", "podCidr": "10.0.0.0/16", "wrokers": "3"})
 
     with pytest.raises(SystemExit) as ended:
-        runpy.run_path(str(ROOT / "__main__.py"))
+        runpy.run_path(str(ROOT / "__main__.py"), run_name="__main__")
 
     # This exit code tells Pulumi's host that the error was already reported.
     assert ended.value.code == 32
@@ -268,7 +268,7 @@ def _with_addons() -> Recorder:
     pulumi.runtime.set_all_config(
         {"hcloud:token": "planted", **{f"oxide:{key}": value for key, value in values.items()}}
     )
-    return record(lambda: runpy.run_path(str(ROOT / "__main__.py")) and None)
+    return record(lambda: runpy.run_path(str(ROOT / "__main__.py"), run_name="__main__") and None)
 
 
 def _waits_for(recorder: Recorder, name: str) -> set[str]:

@@ -195,7 +195,8 @@ def test_the_mocks_of_pulumis_guide_get_advice_that_works(
 
 def test_own_resources_get_outputs_beside_a_composed_cluster() -> None:
     def program() -> None:
-        plane = runpy.run_path(str(ROOT / "examples/from-components/__main__.py"))["plane"]
+        example = ROOT / "examples/from-components/__main__.py"
+        plane = runpy.run_path(str(example), run_name="__main__")["plane"]
         networks = [hcloud.ServerNetworkArgs(subnet_id=plane.join["subnet_id"])]
         bastion = hcloud.Server("bastion", server_type="cx23", networks=networks)
         inside = kubernetes.Provider("apps", kubeconfig=plane.kubeconfig)

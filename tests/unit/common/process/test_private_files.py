@@ -54,7 +54,7 @@ with scratch_directory() as directory:
     (directory / "etcd.db").write_text("hush")"""
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="other systems have no files without a name")
+@pytest.mark.skipif(not hasattr(os, "memfd_create"), reason="this Python has no memfd_create")
 def test_talos_credentials_never_have_a_name(temporary: Path) -> None:
     block = """
 from oxide_components.clients.talos.talosctl import Talosctl
