@@ -9,8 +9,7 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-import yaml
-
+from oxide_components.common.formats import go_yaml
 from oxide_components.errors import OxideError, without_credentials
 
 from .wheel import repack
@@ -39,7 +38,7 @@ def installation() -> Path:
 
 def project_template() -> Any:
     """Return the content of the template's Pulumi.yaml."""
-    return yaml.safe_load((FILES / "template" / "Pulumi.yaml").read_text())
+    return go_yaml.load((FILES / "template" / "Pulumi.yaml").read_text())
 
 
 def check_dependency(project: Path) -> None:
