@@ -7,12 +7,14 @@ from collections.abc import Callable
 import pulumi
 import pytest
 
+from oxide_components.engine.stack_traces import limited_stack_traces
 from tests.support import recording
 
 # As in Pulumi's host: after a program has failed, each of its outputs would log the error.
 logging.getLogger("asyncio").setLevel(logging.CRITICAL)
 
 
+@limited_stack_traces()
 def program_failure(program: Callable[[], object]) -> tuple[list[str], list[str]]:
     """Return the lines of the program's error, and the resources that it has created."""
     recorder = recording.prepare()

@@ -16,6 +16,7 @@ import pytest
 from pulumi.runtime import mocks, test
 
 from oxide_components import testing
+from oxide_components.engine.stack_traces import limited_stack_traces
 from oxide_components.testing import Registration
 from oxide_components.testing.values import (
     CLIENT_CONFIGURATION,
@@ -91,6 +92,12 @@ def prepare() -> Recorder:
 
 def record(build: Callable[[], None]) -> Recorder:
     """Run `build` as a Pulumi program under mocks and return what it registered."""
+    # The SDK would spend a third of the time on the call stack of each resource.
+    with limited_stack_traces():
+        return record_with_stack_traces(build)
+
+
+def record_with_stack_traces(build: Callable[[], None]) -> Recorder:
     recorder = prepare()
 
     @test

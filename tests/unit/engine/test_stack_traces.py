@@ -9,7 +9,7 @@ import pytest
 import oxide_components as oxide
 from oxide_components.engine import own_process
 from tests.support.composed_cluster import ADMINS, compose
-from tests.support.recording import JOIN, Recorder, record
+from tests.support.recording import JOIN, Recorder, record_with_stack_traces
 
 pytestmark = pytest.mark.usefixtures("offline")
 
@@ -56,7 +56,7 @@ def test_only_the_programs_own_resources_have_frames(traced, declare):
         declare()
         Own()
 
-    assert record(program).of_type("hcloud:index/server:Server")
+    assert record_with_stack_traces(program).of_type("hcloud:index/server:Server")
     assert traced == ["own"]
     assert not hasattr(sys, "tracebacklimit")
 
@@ -74,7 +74,7 @@ def test_an_exception_of_the_program_keeps_its_traceback_and_its_limit(monkeypat
             oxide.Network("network", {}, options)
         assert "in faulty_transformation" in "".join(traceback.format_exception(failure.value))
 
-    record(program)
+    record_with_stack_traces(program)
     assert sys.tracebacklimit == 500
 
 
@@ -85,6 +85,6 @@ def test_the_process_of_an_inline_program_never_gets_a_limit():
         limits.add(getattr(sys, "tracebacklimit", None))
 
     options = pulumi.ResourceOptions(transformations=[observe])
-    record(lambda: oxide.Cluster("c", {"admin_cidrs": ADMINS}, options) and None)
+    record_with_stack_traces(lambda: oxide.Cluster("c", {"admin_cidrs": ADMINS}, options) and None)
 
     assert limits == {None}
