@@ -1,8 +1,6 @@
 """A healthy cluster for the command `oxide`: Hetzner's emulator, stored objects and two scripts."""
 
 import json
-import shlex
-import sys
 from datetime import date
 from pathlib import Path
 from typing import Any
@@ -21,6 +19,7 @@ from oxide_components.provider.machine_config.secret_drift import secrets_patch
 from tests.support.certificates import kubeconfig, talosconfig
 from tests.support.hetzner_steps import client, talos
 from tests.support.recording import FACTS
+from tests.support.scripted_talosctl import HANG, failure, output, write_talosctl
 from tests.support.stored_objects import StoredObjects
 
 TALOS, KUBERNETES = "v1.14.8", "1.36.8"
@@ -44,35 +43,6 @@ case "$*" in
     *config*) cat config.json ;;
     *) exit 1 ;;
 esac
-"""
-
-_TALOSCTL = """
-import json, os, sys, time
-
-folder = os.path.dirname(sys.argv[0])
-known = json.load(open(f"{folder}/talos.json"))
-addresses, words = sys.argv[2].partition("=")[2].split(","), sys.argv[4:]
-print(*words, file=open(f"{folder}/calls", "a"))
-nodes = {address: known[address] for address in addresses}
-if any(node.get("hangs") for node in nodes.values()):
-    time.sleep(60)
-for address, node in nodes.items():
-    if node.get("refuses") or (words[0] == "etcd" and "etcd" in node):
-        sys.exit("rpc error: connection refused" if node.get("refuses") else "no such file")
-    elif words[0] == "etcd":
-        row = {"NODE": address, "MEMBER": f"{int(address[-2:]):016x}", "DB SIZE": "20 MB"}
-        row |= {"IN USE": "10 MB (50.00%)", "LEADER": "a1", "LEARNER": "false", "ERRORS": ""}
-        for cells in (row, (row | node.get("status", {})).values()):
-            print("".join(f"{cell:20}" for cell in cells))
-    elif words[0] == "service":
-        state, event = ("Failed", node[words[1]]) if words[1] in node else ("Running", "ok")
-        print(f"STATE    {state}\\nEVENTS   [{state}]: {event} (2m ago)")
-    elif words[1] == "volumestatus":
-        for volume in node["volumes"]:
-            print(json.dumps({"node": address, **volume}, indent=4))
-    elif words[1] in ("version", "machineconfig"):
-        spec = {"version": node["version"]} if words[1] == "version" else node["config"]
-        print(json.dumps({"node": address, "spec": spec}, indent=4))
 """
 
 
@@ -115,10 +85,9 @@ class SurveyedCluster:
             "talosconfig": talosconfig(300),
         }
         self.record("ApiGate", "api", **{key: self.outputs[key] for key in CREDENTIALS})
-        python = f'#!/bin/sh\nexec {shlex.quote(sys.executable)} -IS {folder}/talos.py "$@"\n'
-        for name, text in {"pulumi": _PULUMI, "talosctl": python, "talos.py": _TALOSCTL}.items():
-            (folder / name).write_text(text)
-            (folder / name).chmod(0o755)
+        (folder / "pulumi").write_text(_PULUMI)
+        (folder / "pulumi").chmod(0o755)
+        self._write_talosctl()
         monkeypatch.setenv("PATH", str(folder), prepend=":")
         monkeypatch.setenv("HCLOUD_TOKEN", TOKEN)
         monkeypatch.setenv("HCLOUD_ENDPOINT", f"{root}/v1")
@@ -188,7 +157,7 @@ class SurveyedCluster:
         stack = {"urn": "stack", "type": "pulumi:pulumi:Stack", "outputs": outputs}
         state = {"resources": [stack, *self.resources], "pending_operations": self.pending}
         (self._folder / "state.json").write_text(json.dumps({"deployment": state}))
-        (self._folder / "talos.json").write_text(json.dumps(self.talos))
+        self._write_talosctl()
         (self._folder / "whoami.json").write_text(json.dumps({"url": self.backend}))
         (self._folder / "config.json").write_text(json.dumps(self.config))
         (self._folder / "preview.json").write_text(json.dumps(self.preview))
@@ -219,6 +188,42 @@ class SurveyedCluster:
     @property
     def talos_calls(self) -> list[str]:
         return (self._folder / "calls").read_text().splitlines()
+
+    def _write_talosctl(self) -> None:
+        responses = {}
+        for address, machine in self.talos.items():
+            if machine.get("hangs"):
+                responses[address] = {"": HANG}
+            elif machine.get("refuses"):
+                responses[address] = {"": failure("rpc error: connection refused")}
+            else:
+                responses[address] = self._talos_responses(address, machine)
+        write_talosctl(self._folder, responses)
+
+    def _talos_responses(self, address: str, machine: dict[str, Any]) -> dict[str, str]:
+        def resources(*documents: dict[str, Any]) -> str:
+            return output(*(json.dumps({"node": address, **one}, indent=4) for one in documents))
+
+        failed = {"etcd", "kubelet"} & machine.keys()
+        return {
+            "etcd": failure("no such file") if "etcd" in failed else _etcd_status(address, machine),
+            **{f"service {name}": _service("Failed", machine[name]) for name in failed},
+            "service": _service("Running", "ok"),
+            "get volumestatus": resources(*machine.get("volumes", ())),
+            "get version": resources({"spec": {"version": machine["version"]}}),
+            "get machineconfig": resources({"spec": machine["config"]}),
+        }
+
+
+def _etcd_status(address: str, machine: dict[str, Any]) -> str:
+    row = {"NODE": address, "MEMBER": f"{int(address[-2:]):016x}", "DB SIZE": "20 MB"}
+    row |= {"IN USE": "10 MB (50.00%)", "LEADER": "a1", "LEARNER": "false", "ERRORS": ""}
+    row |= machine.get("status", {})
+    return output(*("".join(f"{cell:20}" for cell in cells) for cells in (row, row.values())))
+
+
+def _service(state: str, event: str) -> str:
+    return output(f"STATE    {state}", f"EVENTS   [{state}]: {event} (2m ago)")
 
 
 def set_date(monkeypatch: pytest.MonkeyPatch, today: date) -> None:

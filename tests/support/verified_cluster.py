@@ -5,6 +5,7 @@ import json
 import re
 from collections.abc import Callable
 from http import HTTPStatus
+from itertools import starmap
 from pathlib import Path
 from typing import Any
 
@@ -17,23 +18,11 @@ from oxide_components.commands.__main__ import main
 from oxide_components.commands.survey.verify_leftovers import NAMESPACE_PATH
 from oxide_components.commands.verify import billed, scripts
 
+from .scripted_talosctl import output
 from .surveyed_cluster import SurveyedCluster
 
 PODS = f"{NAMESPACE_PATH}/pods"
 NO_RESPONSE = "137"
-
-_TALOSCTL = """
-import json, os, sys
-
-node = json.load(open(f"{os.path.dirname(sys.argv[0])}/talos.json"))[sys.argv[2].partition("=")[2]]
-if node.get("refuses"):
-    sys.exit("rpc error: connection refused")
-if sys.argv[4] == "list":
-    print(*node["firmware"], sep="\\n")
-for name, spec in node.get(sys.argv[5], {}).items():
-    labels = {"talos.dev/user-volume": ""} if name.startswith("u-") else {}
-    print("---", json.dumps({"metadata": {"id": name, "labels": labels}, "spec": spec}))
-"""
 
 
 class VerifiedCluster(SurveyedCluster):
@@ -110,7 +99,6 @@ class VerifiedCluster(SurveyedCluster):
     def verify_text(self, *options: str) -> tuple[int, str, str]:
         # Let the base class write the state and the responses of Talos.
         self.run("--help")
-        (self._folder / "talos.py").write_text(_TALOSCTL)
         code = main(["verify", *options])
         printed = self._capsys.readouterr()
         assert "planted" not in printed.out + printed.err
@@ -131,6 +119,14 @@ class VerifiedCluster(SurveyedCluster):
             for one in results
             if one["check"] in checks
         }
+
+    def _talos_responses(self, address: str, machine: dict[str, Any]) -> dict[str, str]:
+        responses = super()._talos_responses(address, machine)
+        responses["list"] = output(*machine.get("firmware", ()))
+        for kind, specs in machine.items():
+            if isinstance(specs, dict):
+                responses[f"get {kind}"] = output(*starmap(_resource, specs.items()))
+        return responses
 
     def _fetch(self, url: str, timeout: float) -> Any:
         assert url == "http://192.0.2.31/small"
@@ -168,6 +164,11 @@ class VerifiedCluster(SurveyedCluster):
         ended = {"terminated": {"exitCode": 0, "message": message}}
         state = self.states.get(name, {"running": {}} if role == "server" else ended)
         return {"podIP": "192.0.2.20", "containerStatuses": [{"state": state}]}
+
+
+def _resource(name: str, spec: dict[str, Any]) -> str:
+    labels = {"talos.dev/user-volume": ""} if name.startswith("u-") else {}
+    return "--- " + json.dumps({"metadata": {"id": name, "labels": labels}, "spec": spec})
 
 
 def _healthy(probe: str) -> str:

@@ -7,6 +7,7 @@ import shlex
 import shutil
 import subprocess
 import sys
+from ast import literal_eval
 from base64 import urlsafe_b64encode
 from collections.abc import Iterator
 from hashlib import sha256
@@ -31,29 +32,31 @@ COMMIT = "c0ffee" * 6 + "c0ff"
 GIT = {"vcs_info": {"vcs": "git", "commit_id": COMMIT, "requested_revision": "main"}}
 UNLISTED = {"kind": "listed_unavailable", "server_type": "cx*,cax*", "location": "nbg1,hel1"}
 
+# Importing json or shutil would triple the time of each call.
 PULUMI = """
-import json, os, shutil, sys
+import os, sys
 words = [one for one in sys.argv[1:] if one != "--non-interactive"]
 with open(sys.argv[0] + ".calls", "a") as calls:
-    print(json.dumps(words), file=calls)
+    print(words, file=calls)
 if " ".join(words).startswith(os.environ.get("FAILS", "nothing")):
     sys.exit("error: planted")
-file = "config.json"
-config = json.load(open(file)) if os.path.exists(file) else {}
+file = "config.txt"
+config = eval(open(file).read()) if os.path.exists(file) else {}
 match words:
     case ["whoami", *_]:
-        print(json.dumps({"url": os.environ.get("BACKEND", "file://~")}))
+        print('{"url": "%s"}' % os.environ.get("BACKEND", "file://~"))
     case ["new", "--help", *flags]:
         sys.exit("error: unknown flag: --typo" if "--typo" in flags else 0)
     case ["new", template, *_]:
+        import shutil
         project = shutil.copytree(template, words[words.index("--dir") + 1], dirs_exist_ok=True)
         text = open(f"{project}/Pulumi.yaml").read()
         text = text.replace("${PROJECT}", words[words.index("--name") + 1])
         open(f"{project}/Pulumi.yaml", "w").write(text)
     case ["config", "set-all", "--path", *pairs, "--stack", _]:
-        json.dump(dict(one.split("=", 2)[1:] for one in pairs), open(file, "w"))
+        print(dict(one.split("=", 2)[1:] for one in pairs), file=open(file, "w"))
     case ["config", "set", "--secret", "--path", key, *_]:
-        json.dump(config | {key: sys.stdin.read()}, open(file, "w"))
+        print(config | {key: sys.stdin.read()}, file=open(file, "w"))
 """
 
 UV = """
@@ -98,11 +101,11 @@ class User:
     @property
     def calls(self) -> list[str]:
         lines = (self.folder / "pulumi.py.calls").read_text().splitlines()
-        return [" ".join(json.loads(line)) for line in lines]
+        return [" ".join(literal_eval(line)) for line in lines]
 
     @property
     def config(self) -> dict[str, str]:
-        return json.loads((self.project / "config.json").read_text())
+        return literal_eval((self.project / "config.txt").read_text())
 
     @property
     def chosen(self) -> dict[str, str]:

@@ -1,6 +1,5 @@
 """The guarded bootstrap, tested with a fake talosctl that responds from a table."""
 
-import json
 import stat
 import sys
 import time
@@ -26,10 +25,10 @@ from oxide_components.provider.run_data.activity import Activity
 from tests.support.by_text import ByText, this_run
 from tests.support.fake_cluster import service_text
 
-# Without the packages of the virtualenv it starts in half the time.
+# Importing site, json or pathlib would multiply the time of each call.
 _FAKE = """#!{python} -IS
-import json, os, pathlib, sys
-table = json.loads(pathlib.Path({table!r}).read_text())
+import sys
+table = eval(open({table!r}).read())
 flags = [a for a in sys.argv[1:] if a.startswith("--")]
 words = [a for a in sys.argv[1:] if not a.startswith("--")]
 node = next(f for f in flags if f.startswith("--nodes=")).split("=")[1]
@@ -42,14 +41,14 @@ if answer is None:
     sys.exit(1)
 if words[-1] == "start":
     table["answers"][" ".join([node, *words[:-1]])] = {running!r}
-    pathlib.Path({table!r}).write_text(json.dumps(table))
+    print(table, file=open({table!r}, "w"))
 if "bootstrap" in words and not answer.startswith("error"):
     lacks_image = table["pulls_that_fail"] > 0
     table["pulls_that_fail"] -= 1
     for key in table["answers"]:
         if key.endswith("etcd members") and not lacks_image:
             table["answers"][key] = "member"
-    pathlib.Path({table!r}).write_text(json.dumps(table))
+    print(table, file=open({table!r}, "w"))
 if answer.startswith("error"):
     print(answer, file=sys.stderr)
     sys.exit(1)
@@ -61,7 +60,7 @@ class FakeTalos:
     """A talosctl on PATH with scripted responses and a log of its calls."""
 
     def __init__(self, directory: Path) -> None:
-        self._table = directory / "table.json"
+        self._table = directory / "table.txt"
         self._log = directory / "calls.log"
         self._log.touch()
         script = directory / "talosctl"
@@ -80,7 +79,7 @@ class FakeTalos:
         Set the answers by node and words. After a bootstrap etcd runs, unless it lacks its image.
         """
         table = {"answers": answers, "pulls_that_fail": pulls_that_fail}
-        self._table.write_text(json.dumps(table))
+        self._table.write_text(repr(table))
 
     def calls(self, word: str) -> list[str]:
         return [line for line in self._log.read_text().splitlines() if word in line.split()]
