@@ -195,32 +195,6 @@ def test_protected_resources_reject_a_destroy_before_anything_is_touched(stack: 
     stack.up()
 
 
-def test_no_command_prints_the_secrets_that_a_helm_error_quotes(stack: Stack) -> None:
-    variables = "cilium.values.extraEnv"
-    stack.set_all({f"{variables}[{index}].name": f"VAR{index}" for index in range(3)})
-    for index, secret in enumerate(["zqmarkoneline", "zqmarkfirstline\nzqmarksecondline"]):
-        stack.ok("config", "set", "--secret", "--path", f"{variables}[{index}].value", secret)
-    # For a number, the API server quotes the whole DaemonSet.
-    stack.ok("config", "set", "--path", f"{variables}[2].value", "8080")
-
-    update = stack.recover()
-
-    assert update.code != 0
-    assert "zqmarkfirstline" in stack.state(), "SECURITY.md says that Pulumi stores the error"
-    patch = "machine: {nodeLabels: {zqmarkkey: zqmarkvalue}}"
-    stack.ok("config", "set", "--secret", "--path", "talos.patches.all[0]", patch)
-    plan = stack.oxide("plan", "--markdown").stdout
-    assert "| faulty-cp-1 | machine.nodeLabels.[secret]" in plan
-    assert "zqmark" not in plan
-    stack.unset("talos.patches")
-    stack.unset(variables)
-    for text in (update.text, stack.diagnose().stdout, stack.oxide("status", "--json").stdout):
-        assert "[object omitted]: json: cannot unmarshal number" in text
-        assert "zqmark" not in text
-    stack.up()
-    assert "zqmark" not in stack.state()
-
-
 def test_a_protected_cluster_whose_api_hangs_is_destroyed_without_asking_it(stack: Stack) -> None:
     stack.ok("state", "protect", "--all", "--yes")
     server = stack.cloud.servers.get_by_name("faulty-cp-1")

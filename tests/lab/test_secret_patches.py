@@ -1,4 +1,8 @@
-"""The Talos provider prints what it cannot decode, so it gets only secret patches that decode."""
+"""
+Secret patches and Helm values stay out of error messages.
+
+The Talos provider prints what it cannot decode, so it gets only secret patches that decode.
+"""
 
 import os
 from collections.abc import Callable, Iterator
@@ -86,6 +90,32 @@ def test_a_targeted_run_that_skips_the_validation_shows_no_secret(stack: Stack) 
 
     said = f"{ENTRY} line 1 (a secret, not shown) has an unknown key"
     _assert_rejected(stack, said, "--target", stack.server_urn("quiet-cp-1"))
+
+
+def test_no_command_prints_the_secrets_that_a_helm_error_quotes(stack: Stack) -> None:
+    variables = "cilium.values.extraEnv"
+    stack.set_all({f"{variables}[{index}].name": f"VAR{index}" for index in range(3)})
+    for index, secret in enumerate(["zqmarkoneline", "zqmarkfirstline\nzqmarksecondline"]):
+        stack.ok("config", "set", "--secret", "--path", f"{variables}[{index}].value", secret)
+    # For a number, the API server quotes the whole DaemonSet.
+    stack.ok("config", "set", "--path", f"{variables}[2].value", "8080")
+
+    update = stack.recover()
+
+    assert update.code != 0
+    assert "zqmarkfirstline" in stack.state(), "SECURITY.md says that Pulumi stores the error"
+    patch = "machine: {nodeLabels: {zqmarkkey: zqmarkvalue}}"
+    stack.ok("config", "set", "--secret", "--path", "talos.patches.all[1]", patch)
+    plan = stack.oxide("plan", "--markdown").stdout
+    assert "| quiet-cp-1 | machine.nodeLabels.[secret]" in plan
+    assert "zqmark" not in plan
+    stack.unset("talos.patches.all[1]")
+    stack.unset(variables)
+    for text in (update.text, stack.diagnose().stdout, stack.oxide("status", "--json").stdout):
+        assert "[object omitted]: json: cannot unmarshal number" in text
+        assert "zqmark" not in text
+    stack.up()
+    assert "zqmark" not in stack.state()
 
 
 @pytest.mark.parametrize("has_talosctl", [True, False])

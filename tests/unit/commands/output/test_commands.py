@@ -1,4 +1,4 @@
-"""What the commands print after a failure. tests/lab/test_errors.py has the real API server."""
+"""What commands print after a failure. tests/lab/test_secret_patches.py has a real API server."""
 
 import json
 import re
