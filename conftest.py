@@ -1,8 +1,10 @@
 """Common setup of tests/ and lab/tests: network isolation, file order and the summary."""
 
+import gc
 import os
 import signal
 import socket
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +18,9 @@ from tests.support.summary import Summary
 # A background job ignores SIGINT. Restore the handler, or the processes that tests interrupt would
 # inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)
+
+# As in the plugin. Collecting the tests creates many objects and little garbage.
+gc.set_threshold(200_000)
 
 # After `make env`, code that reads settings would query that lab, and hang if it has stopped.
 for _name in ("HCLOUD_TOKEN", "HCLOUD_ENDPOINT"):
@@ -75,6 +80,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     items.sort(key=lambda item: _rank(item.path))
 
 
+@cache
 def _rank(file: Path) -> tuple[int, int]:
     names = LONGEST.split()
     place = names.index(file.stem) if file.stem in names else len(names)

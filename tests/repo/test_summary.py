@@ -29,8 +29,10 @@ def test_skips(): pytest.skip("no printer")
 @pytest.mark.parametrize("workers", ["0", "2"])
 def test_a_run_ends_with_one_count_of_its_tests(tmp_path: Path, workers: str) -> None:
     (tmp_path / "test_sample.py").write_text(SAMPLE)
+    # Without its own directory, this run would delete the files of earlier runs, which takes long.
+    options = ["--summary", "-n", workers, "--basetemp", str(tmp_path / "temp")]
     done = subprocess.run(
-        [sys.executable, "-m", "pytest", "-p", "conftest", "--summary", "-n", workers],
+        [sys.executable, "-m", "pytest", "-p", "conftest", *options],
         cwd=tmp_path,
         env={**os.environ, "PYTHONPATH": str(ROOT), COUNTS_FILE: str(tmp_path / "counts")},
         capture_output=True,

@@ -4,10 +4,10 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-import yaml
 
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.common.facts.nodes import Endpoint
+from oxide_components.common.formats import go_yaml
 from oxide_components.common.process import progress
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.properties import Properties, dump, load
@@ -164,7 +164,7 @@ def config_of(name: str, *, kubernetes: str = "v1.35.4", **machine: Any) -> str:
         "cluster": {"clusterName": "demo", "secret": "planted-value"},
     }
     hostname = {"apiVersion": "v1alpha1", "kind": "HostnameConfig", "auto": "off", "hostname": name}
-    return str(yaml.safe_dump_all([main, hostname], sort_keys=False))
+    return go_yaml.dump_all([main, hostname])
 
 
 def update(living: Living, name: str, **changes: Any) -> dict[str, Any]:

@@ -12,7 +12,7 @@ Server = TypeVar("Server", bound=HTTPServer)
 @contextmanager
 def serving(server: Server) -> Iterator[Server]:
     """Run the server while the block runs."""
-    thread = Thread(target=server.serve_forever, args=(0.05,), daemon=True)
+    thread = Thread(target=server.serve_forever, args=(0.01,), daemon=True)
     thread.start()
     try:
         yield server

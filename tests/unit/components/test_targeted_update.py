@@ -3,6 +3,7 @@
 engine or the SDK is older.
 """
 
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -43,13 +44,18 @@ def _program(arguments: dict[str, Any]) -> Cluster:
     return cluster
 
 
+@cache
+def _small_cluster() -> Recorder:
+    return record(lambda: _program(SMALL) and None)
+
+
 @pytest.mark.parametrize("as_unknown", [True, False], ids=["unknown", "None"])
 @pytest.mark.parametrize("addition", [*ADDITIONS, "the whole cluster"])
 @pytest.mark.usefixtures("offline")
 def test_the_program_ends_if_the_engine_skips_new_resources(
     addition: str, as_unknown: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    before = record(lambda: _program(SMALL) and None).registrations
+    before = _small_cluster().registrations
     existing = {one.urn for one in before if addition in ADDITIONS or "Firewall" in one.type}
     register, skipped = Recorder.RegisterResource, []
 

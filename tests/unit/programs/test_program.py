@@ -6,6 +6,7 @@ import asyncio
 import json
 import re
 import runpy
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -60,6 +61,11 @@ def _run(settings: dict[str, str], folder: Path = ROOT) -> Recorder:
     return record(build)
 
 
+@cache
+def _default_stack() -> Recorder:
+    return _run({})
+
+
 @pytest.fixture(autouse=True)
 def _leave_no_traces(monkeypatch: pytest.MonkeyPatch, no_hetzner: None) -> None:
     monkeypatch.setattr("signal.signal", lambda *_: None)
@@ -82,13 +88,13 @@ def test_a_stack_consists_of_these_resources(topology: str) -> None:
 
 
 def test_a_project_of_the_template_can_take_a_stack_of_this_one_over() -> None:
-    ours, theirs = _run({}), _run({}, ROOT / "template")
+    ours, theirs = _default_stack(), _run({}, ROOT / "template")
 
     assert {r.urn for r in theirs.registrations} == {r.urn for r in ours.registrations}
 
 
 def test_without_placement_groups_servers_join_none_and_no_resource_goes() -> None:
-    spread, free = _run({}), _run({"placementGroups": "false"})
+    spread, free = _default_stack(), _run({"placementGroups": "false"})
 
     assert {r.urn for r in free.registrations} == {r.urn for r in spread.registrations}
     for made, has_group in ((spread, True), (free, False)):
@@ -114,7 +120,7 @@ def test_scaling_workers_adds_resources_and_changes_only_the_roster() -> None:
 
 def test_only_what_its_owner_takes_along_is_not_deleted_by_itself() -> None:
     """`deleted_with` on anything that Hetzner bills would leave it behind after a destroy."""
-    registrations = _run({}).registrations
+    registrations = _default_stack().registrations
     own = {r.type for r in registrations if r.deleted_with == f"{r.name}-deletion"}
     carriers = {
         r.type: r.deleted_with
@@ -141,7 +147,7 @@ def test_subnets_in_a_network_of_another_user_are_deleted_by_themselves() -> Non
 
 
 def test_deletion_protection_covers_what_neither_scaling_nor_replacing_removes() -> None:
-    protected = {r.name for r in _run({}).registrations if r.protect and r.custom}
+    protected = {r.name for r in _default_stack().registrations if r.protect and r.custom}
 
     assert protected == {
         "cluster-identity",
@@ -171,7 +177,7 @@ def test_the_identity_records_how_pods_are_routed(monkeypatch: pytest.MonkeyPatc
 
 
 def test_everything_waits_for_the_identity_so_that_its_rejection_comes_first() -> None:
-    recorder = _run({})
+    recorder = _default_stack()
     first = next(r.type for r in recorder.registrations if r.custom and "provider" not in r.type)
 
     assert first == "oxide:index:ClusterIdentity"
@@ -263,6 +269,7 @@ def test_a_pool_of_another_program_joins_with_what_the_stack_exports() -> None:
 ADDONS = {"addons": '{"cloudController": true, "csi": true, "metricsServer": true}'}
 
 
+@cache
 def _with_addons() -> Recorder:
     values = {"clusterName": "demo", "adminCidrs": '["203.0.113.7/32"]', **ADDONS}
     pulumi.runtime.set_all_config(
@@ -318,7 +325,7 @@ def test_a_destroy_deletes_all_servers_at_once() -> None:
     """
     steps: dict[str, int] = {}
     servers = set()
-    for one in _run({}).registrations:
+    for one in _default_stack().registrations:
         needed = {one.parent, *one.dependencies} - {one.name}
         step = 1 + max((steps.get(name, 0) for name in needed), default=0)
         steps[one.name] = max(step, steps.get(one.name, 0))

@@ -5,7 +5,6 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from threading import Thread
 from typing import Any
 
 import pytest
@@ -14,6 +13,7 @@ from requests import RequestException
 
 from oxide_components.clients.hetzner import client as module
 from oxide_components.clients.hetzner.client import hetzner_client
+from tests.support.serving import serving
 
 TOKEN = "planted"
 
@@ -52,12 +52,8 @@ def asked(hetzner: Hetzner, token: str = TOKEN, **options: Any) -> Iterator[Clie
         def log_message(self, *_: object) -> None:
             pass
 
-    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        Thread(target=server.serve_forever, daemon=True).start()
-        try:
-            yield hetzner_client(token, f"http://127.0.0.1:{server.server_port}", **options)
-        finally:
-            server.shutdown()
+    with serving(ThreadingHTTPServer(("127.0.0.1", 0), Handler)) as server:
+        yield hetzner_client(token, f"http://127.0.0.1:{server.server_port}", **options)
 
 
 def refused(code: str) -> dict[str, Any]:

@@ -6,6 +6,8 @@ change at Hetzner. Each test declares a cluster twice, and compares the inputs a
 import json
 import re
 from collections.abc import Iterator
+from copy import deepcopy
+from functools import cache
 from types import SimpleNamespace
 from typing import Any
 
@@ -62,6 +64,16 @@ class Program:
             resolve(pulumi.Output.from_input(hook(args)))
 
 
+def _state(settings: dict[str, Any]) -> dict[tuple[str, str], Any]:
+    """The inputs that an update with these settings has stored."""
+    return deepcopy(_inputs(json.dumps(settings)))
+
+
+@cache
+def _inputs(settings: str) -> dict[tuple[str, str], Any]:
+    return Program(json.loads(settings)).inputs
+
+
 class Preview:
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.said: list[str] = []
@@ -72,7 +84,7 @@ class Preview:
         monkeypatch.setattr(hooks, "existing", self._existing)
 
     def of_change(self, before: dict[str, Any], after: dict[str, Any]) -> list[str]:
-        return self.of_update(Program(before).inputs, Program(after))
+        return self.of_update(_state(before), Program(after))
 
     def of_update(self, state: dict[tuple[str, str], Any], program: Program) -> list[str]:
         self.said.clear()
@@ -155,7 +167,7 @@ def test_a_different_kind_of_encryption_is_no_warning(preview: Preview) -> None:
 
 
 def test_secret_admin_cidrs_are_not_shown(preview: Preview) -> None:
-    state, program = Program({}).inputs, Program({"adminCidrs": ["198.51.100.7"]})
+    state, program = _state({}), Program({"adminCidrs": ["198.51.100.7"]})
     for inputs in (one for (kind, _), one in program.inputs.items() if kind == FIREWALL):
         inputs["rules"] = pulumi.Output.secret(inputs["rules"])
 
@@ -212,7 +224,7 @@ def _firewall(state: dict[tuple[str, str], Any], *added: FirewallRule) -> Any:
 def test_a_rule_from_the_console_is_named_and_the_fix_keeps_it(
     preview: Preview, rule: FirewallRule
 ) -> None:
-    state, narrower = Program({}).inputs, {"adminCidrs": ["203.0.113.7"]}
+    state, narrower = _state({}), {"adminCidrs": ["203.0.113.7"]}
     preview.at_hetzner["firewall"] = [_firewall(state, rule)]
 
     (warning,) = preview.of_update(state, Program(narrower))
@@ -227,7 +239,7 @@ def test_a_rule_from_the_console_is_named_and_the_fix_keeps_it(
 
 
 def test_an_address_that_was_added_to_an_api_belongs_in_admin_cidrs(preview: Preview) -> None:
-    state = Program({}).inputs
+    state = _state({})
     rule = FirewallRule("in", "tcp", ["198.51.100.7/32"], "6443")
     preview.at_hetzner["firewall"] = [_firewall(state, rule)]
 
@@ -317,7 +329,7 @@ def test_a_users_rule_is_not_taken_for_oxides_by_its_description(
 def test_an_unusual_input_neither_fails_the_update_nor_hides_another_warning(
     preview: Preview, odd: Any
 ) -> None:
-    state = Program({}).inputs
+    state = _state({})
     program = Program({"deletionProtection": False})
     preview.at_hetzner["firewall"] = [_firewall(state)]
     for key, inputs in program.inputs.items():
