@@ -1,6 +1,7 @@
 """The current code parses a release's settings as that release did."""
 
 import json
+from ipaddress import ip_network
 from typing import Any
 
 import pytest
@@ -92,4 +93,7 @@ def _read(value: Any) -> Any:
         return [_read(one) for one in value]
     if isinstance(value, str) and "machine:" in value:
         return go_yaml.load_all(value)
+    if isinstance(value, str) and value.startswith("::ffff:"):
+        # Python versions spell IPv4-mapped addresses differently.
+        return ip_network(value)
     return value.strip() if isinstance(value, str) else value

@@ -154,6 +154,7 @@ def test_a_cluster_with_everything_contacts_nothing(contacts: list[str], admin_c
 
 
 GUIDE = """
+import asyncio
 import pulumi
 from oxide_components import testing
 
@@ -163,6 +164,7 @@ class Plain(pulumi.runtime.Mocks):
     def call(self, args):
         return {{}}
 
+asyncio.set_event_loop(asyncio.new_event_loop())
 pulumi.runtime.set_mocks({mocks}(), preview={preview})
 import oxide_components as oxide
 
