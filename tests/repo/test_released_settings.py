@@ -65,14 +65,17 @@ CORRECTED: list[tuple[str, str, Any, Any]] = [
 """Values that a release misread: the reason, the setting, the value, and its current meaning."""
 
 
-@pytest.mark.parametrize(
-    ("version", "path", "given", "then"),
-    [
-        (version, path, given, *(clean or [given]))
-        for version in VERSIONS
-        for path, given, *clean in json.loads(golden(version, "settings").read_text())
-    ],
-)
+def _distinct_rows() -> list[tuple[Any, ...]]:
+    """Most rows are the same in all releases. Return each once, with the first release."""
+    rows: dict[str, tuple[Any, ...]] = {}
+    for version in VERSIONS:
+        for row in json.loads(golden(version, "settings").read_text()):
+            path, given, *clean = row
+            rows.setdefault(json.dumps(row), (version, path, given, *(clean or [given])))
+    return list(rows.values())
+
+
+@pytest.mark.parametrize(("version", "path", "given", "then"), _distinct_rows())
 def test_a_setting_means_what_it_meant(
     version: str, path: str, given: Any, then: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -2,9 +2,11 @@
 
 from collections.abc import Iterator
 from datetime import date
+from functools import cache
 from pathlib import Path
 from typing import cast
 
+import botocore.session
 import pulumi
 import pytest
 
@@ -14,6 +16,14 @@ from oxide_components import ClusterArgs, JoinArgs
 from tests.support.living import Living
 from tests.support.recording import CLIENT_CONFIGURATION, FACTS, JOIN, skip_hetzner_checks, snake
 from tests.support.surveyed_cluster import SurveyedCluster, set_date
+
+
+@pytest.fixture(autouse=True, scope="session")
+def _shared_s3_models() -> Iterator[None]:
+    """Each session of boto3 would parse the same megabytes of JSON again."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(botocore.session, "create_loader", cache(botocore.session.create_loader))
+        yield
 
 
 @pytest.fixture

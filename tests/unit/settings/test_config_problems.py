@@ -15,7 +15,7 @@ from tests.support.stack_values import raw
 
 
 @pytest.mark.parametrize("bad", BAD, ids=lambda bad: f"{bad.setting}: {bad.value}"[:70])
-def test_a_bad_setting_is_reported_with_key_value_reason_and_fix(bad: Bad) -> None:
+def test_a_bad_setting_is_one_short_line_with_key_value_reason_and_fix(bad: Bad) -> None:
     with pytest.raises(ConfigError) as raised:
         ClusterConfig.parse(raw(bad.values))
 
@@ -32,16 +32,12 @@ def test_a_bad_setting_is_reported_with_key_value_reason_and_fix(bad: Bad) -> No
     assert semicolon
     assert bad.fix in fix
 
-
-@pytest.mark.parametrize("bad", BAD, ids=lambda bad: f"{bad.setting}: {bad.value}"[:70])
-def test_every_problem_is_one_short_line(bad: Bad) -> None:
-    with pytest.raises(ConfigError) as raised:
-        ClusterConfig.parse(raw(bad.values))
-
     header, *lines = str(raised.value).splitlines()
     assert header.startswith("The configuration has ")
     assert [line.strip() for line in lines] == list(raised.value.problems)
     assert all(len(line) < 400 for line in lines)
+    # Follow-up errors would hide the helpful line. Deleting a section touches everything in it.
+    assert len(lines) == 1 or "$patch: delete" in str(bad.values)
 
 
 @pytest.mark.parametrize(
@@ -68,17 +64,6 @@ def test_a_doubtful_value_that_can_be_reverted_only_warns(
     (warning,) = ClusterConfig.parse(raw(values)).warnings
 
     assert reason in warning
-
-
-def test_one_mistake_is_one_problem() -> None:
-    """Follow-up errors would hide the one helpful line."""
-    dragging = [
-        found
-        for bad in BAD
-        # Deleting a section touches everything in it.
-        if "$patch: delete" not in str(bad.values) and len(found := _problems(bad.values)) != 1
-    ]
-    assert not dragging
 
 
 def test_a_snapshot_that_cannot_be_used_is_rejected(tmp_path: Path) -> None:

@@ -16,6 +16,7 @@ from lab.hetzner.testing import TOKEN, running
 from oxide_components import testing
 from oxide_components.clients.hetzner.api import SERVER
 from oxide_components.engine.history import PREVIOUS_HISTORY
+from oxide_components.engine.stack_traces import limited_stack_traces
 from oxide_components.programs.program import cluster_of_stack
 from oxide_components.settings.catalogue import Hetzner
 from tests.support import ROOT
@@ -34,6 +35,7 @@ class Stack:
         self._cloud = client(root)
         self._history = ""
 
+    @limited_stack_traces()
     def preview(self) -> testing.Recorder:
         mocks = testing.Mocks({PREVIOUS_HISTORY: {"history": self._history}})
         program = partial(cluster_of_stack, "cluster")
