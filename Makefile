@@ -14,6 +14,7 @@ PYTEST := GOMAXPROCS=1 $(PYTHON) -m pytest -n 4 --durations=15 --summary
 # Real nodes need most of two cores: beside other labs, Cilium compiles for longer than pods wait, or the API servers of those labs time out.
 REAL := -n 0 -m real_nodes
 EMULATED := -m "not real_nodes"
+NOT_SLOW := -m "not slow"
 SOAK_FILES := $(sort $(wildcard tests/lab/soak_*.py lab/tests/soak_*.py))
 # The soak files, and the tests that cover more cases in a soak than in `make test-all`.
 SOAK_TESTS := tests/model $(QUICK_TESTS) $(SOAK_FILES) $(sort $(wildcard lab/tests/test_hetzner_*.py)) \
@@ -60,18 +61,19 @@ down: venv ## Destroy the cluster and stop the lab
 	@$(PYTHON) -m lab down
 
 check: venv lint ## Run the linters and the quick tests that need no lab (also works on macOS)
-	@$(PYTEST) -n 2 $(QUICK_TESTS)
+	@$(PYTEST) -n 3 $(NOT_SLOW) $(QUICK_TESTS)
 
 smoke: install lint ## Run check, and test one cluster from creation to deletion in the lab (minutes)
-	@$(PYTEST) $(MAIN_JOB) $(QUICK_TESTS)
+	@$(PYTEST) $(NOT_SLOW) $(MAIN_JOB) $(QUICK_TESTS)
 
 test: install lint ## Run smoke, the day-two tests and a few lives of the model (minutes)
-	@LAB_INSTALL=never $(PYTEST) $(DEFAULT_TESTS)
+	@LAB_INSTALL=never $(PYTEST) $(NOT_SLOW) $(DEFAULT_TESTS)
 
-test-all: install-emulated lint collect-soak ## Run test, the model, all other tests with emulated nodes, and the lab's own tests
+test-all: install-emulated lint collect-soak ## Run test, the slow unit tests, the model, all other tests with emulated nodes, and the lab's own tests
 	@$(PYTEST) $(EMULATED) tests lab/tests
 
 test-rest: install-emulated collect-soak ## Run the part of test-all that test omits
+	@$(PYTEST) -n 2 -m slow $(DEFAULT_TESTS)
 	@$(PYTEST) $(EMULATED) $(OTHER_TESTS)
 
 test-releases: install-emulated ## Create a cluster with each released wheel, and update it with the current code

@@ -59,6 +59,7 @@ def test_no_new_cluster_depends_on_the_certificate_approver() -> None:
         assert not ClusterConfig.parse(settings, secret_keys=["backup"]).signs_kubelet_certificates
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("example", SERVERS)
 def test_an_example_declares_its_servers_without_a_warning(example: str) -> None:
     stack = _run(example)

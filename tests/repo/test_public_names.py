@@ -38,6 +38,7 @@ def test_the_types_of_exported_arguments_are_exported(name: str) -> None:
     assert needed <= {*oxide_components.__all__}
 
 
+@pytest.mark.slow
 def test_the_import_leaves_the_garbage_collector_alone() -> None:
     program = "import gc; gc.set_threshold(123); from oxide_components import *; print(gc.get_threshold()[0])"
 

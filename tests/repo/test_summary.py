@@ -26,6 +26,7 @@ def test_skips(): pytest.skip("no printer")
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("workers", ["0", "2"])
 def test_a_run_ends_with_one_count_of_its_tests(tmp_path: Path, workers: str) -> None:
     (tmp_path / "test_sample.py").write_text(SAMPLE)
@@ -56,20 +57,21 @@ def _test_files(*paths: Path) -> list[Path]:
     )
 
 
-def _files_of(target: str, only_loads: bool = False) -> list[Path]:
-    """The test files that a make target runs, or those that it only loads."""
+def _files_of(target: str, selection: str) -> list[Path]:
+    """The test files of the one pytest command of a make target that has this argument."""
     recipe = subprocess.check_output(["make", "--dry-run", target], cwd=ROOT, text=True)
-    commands = [line for line in recipe.splitlines() if "-m pytest" in line]
-    (command,) = (line for line in commands if ("--setup-plan" in line) == only_loads)
-    words = shlex.split(command)
+    commands = [shlex.split(line) for line in recipe.splitlines() if "-m pytest" in line]
+    (words,) = (words for words in commands if selection in words)
     return _test_files(*(ROOT / word for word in words if word.startswith(("tests", "lab/"))))
 
 
-def test_ci_runs_every_test_file_once() -> None:
+def test_ci_runs_every_test_once() -> None:
     everything = _test_files(ROOT / "tests", ROOT / "lab" / "tests")
+    default = _files_of("test", "not slow")
 
-    assert _files_of("test-all") == everything
-    assert sorted(_files_of("test") + _files_of("test-rest")) == everything
+    assert _files_of("test-all", "not real_nodes") == everything
+    assert _files_of("test-rest", "slow") == default
+    assert sorted(default + _files_of("test-rest", "not real_nodes")) == everything
 
 
 def test_ci_loads_every_soak_file() -> None:
@@ -77,4 +79,4 @@ def test_ci_loads_every_soak_file() -> None:
 
     assert soak_files
     for target in ("test-all", "test-rest"):
-        assert soak_files <= set(_files_of(target, only_loads=True))
+        assert soak_files <= set(_files_of(target, "--setup-plan"))

@@ -272,11 +272,13 @@ def test_the_plugin_responds_before_it_imports_its_handlers() -> None:
     assert {"hcloud", "oxide_components.provider.resource_types"}.isdisjoint(_imported_by("plugin"))
 
 
+@pytest.mark.slow
 def test_the_plugin_runs_without_the_sdks_that_only_programs_use() -> None:
     sdks = {"pulumi_hcloud", "pulumi_kubernetes", "pulumiverse_talos"}
     assert sdks.isdisjoint(_imported_by("provider.resource_types"))
 
 
+@pytest.mark.slow
 def test_the_plugin_runs_without_the_declarations_of_the_settings() -> None:
     assert "oxide_components.settings.schema.settings" not in _imported_by(
         "provider.resource_types"

@@ -119,6 +119,7 @@ def test_jobs_that_run_at_once_keep_their_own_access(demo: SurveyedCluster) -> N
     assert (_reached(demo), _reached(demo, OTHER)) == (set(), CONTROL_PLANES)
 
 
+@pytest.mark.slow
 def test_status_shows_access_and_warns_once_it_has_expired(demo: SurveyedCluster) -> None:
     _ok(demo, "open")
     assert f"temporary access for {RUNNER}" in demo.run("status", "--timeout=20")[1]
@@ -142,6 +143,7 @@ def test_a_later_call_removes_only_expired_access(demo: SurveyedCluster, action:
     assert OTHER not in json.dumps(_everything(demo))
 
 
+@pytest.mark.slow
 def test_a_fifth_address_is_told_how_to_make_room(demo: SurveyedCluster, failure: Failure) -> None:
     for number in range(4):
         _ok(demo, "open", "--address", f"192.0.2.{number}")

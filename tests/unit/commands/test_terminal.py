@@ -71,6 +71,7 @@ def _preview(name):
     return json.loads((FOLDER / f"{name}.json").read_text())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("width", [40, 80, 160])
 def test_status_fits_and_has_every_word(broken, monkeypatch, width):
     _, piped = broken.run("status", "--timeout=20")
@@ -212,6 +213,7 @@ def test_a_terminal_can_get_the_text_of_a_pipe(run_plan, monkeypatch, options, v
     assert "\x1b" not in piped
 
 
+@pytest.mark.slow
 def test_the_version_and_piped_reports_do_not_import_rich():
     program = """
 import sys

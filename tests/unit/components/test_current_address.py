@@ -93,6 +93,7 @@ def test_bad_settings_are_rejected(settings: dict[str, Any], message: str) -> No
         ClusterConfig.parse(raw(settings))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("before", "op"),
     [([OFFICE, "current"], "same"), ([OFFICE], "same"), (["198.51.100.1", "current"], "update")],

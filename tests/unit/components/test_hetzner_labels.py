@@ -201,6 +201,7 @@ def test_a_transformation_cannot_set_reserved_labels(warnings: list[str]) -> Non
     assert sum("reserves: managed-by, oxide/change" in text for text in warnings) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "state", "named"),
     [

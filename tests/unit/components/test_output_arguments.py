@@ -142,6 +142,7 @@ def test_the_constructor_rejects_a_bad_plain_entry_beside_an_output() -> None:
     record(program)
 
 
+@pytest.mark.slow
 def test_a_warning_about_an_output_is_logged_once(monkeypatch: pytest.MonkeyPatch) -> None:
     def warnings(wrap: Wrap) -> list[str]:
         logged: list[str] = []

@@ -87,6 +87,7 @@ def test_protected_secrets_protect_the_rotated_cas() -> None:
     assert not record(lambda: _composed("network", protect=True)).named("cp-authorities").protect
 
 
+@pytest.mark.slow
 @each_component
 def test_an_option_that_pulumi_ignores_causes_one_warning(
     name: str, declare: Callable[..., None], monkeypatch: pytest.MonkeyPatch

@@ -49,6 +49,7 @@ def _small_cluster() -> Recorder:
     return record(lambda: _program(SMALL) and None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("as_unknown", [True, False], ids=["unknown", "None"])
 @pytest.mark.parametrize("addition", [*ADDITIONS, "the whole cluster"])
 @pytest.mark.usefixtures("offline")

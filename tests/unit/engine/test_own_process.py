@@ -13,6 +13,7 @@ from tests.support.composed_cluster import compose
 from tests.support.recording import record
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("owns_process", [True, False])
 @pytest.mark.parametrize(
     "build", [compose, lambda: oxide.Cluster("c", {"admin_cidrs": ["203.0.113.7"]})]
@@ -30,6 +31,7 @@ def test_a_cluster_handles_the_signal_only_in_a_process_that_pulumi_started(
     assert handled == ([signal.SIGINT] if owns_process else [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("first", "code"), [("", 32), ("signal.signal(signal.SIGINT, lambda *_: sys.exit(7))", 7)]
 )

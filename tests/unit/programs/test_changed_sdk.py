@@ -132,6 +132,7 @@ def test_an_unobservable_end_rejects_only_composed_clusters(sdk, pattern, replac
     assert ROSTER in all_types
 
 
+@pytest.mark.slow
 def test_a_moved_urn_rejects_only_pools_that_join(sdk):
     _change(sdk, "**/*.py", r'__dict__\["urn"\]', '__dict__["_urn"]')
 

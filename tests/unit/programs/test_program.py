@@ -425,6 +425,7 @@ def test_the_sdk_finds_a_request_to_wait_for_at_the_end_of_a_program() -> None:
     assert found
 
 
+@pytest.mark.slow
 def test_a_worker_adds_few_outputs_to_a_program(monkeypatch: pytest.MonkeyPatch) -> None:
     """
     The SDK creates an output for each entry of each value in `Output.all`, which took seconds with

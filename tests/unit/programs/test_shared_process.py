@@ -47,6 +47,7 @@ with ThreadPoolExecutor() as threads:
 """
 
 
+@pytest.mark.slow
 def test_the_first_runs_of_a_process_can_be_in_two_threads():
     output = subprocess.check_output([sys.executable, "-c", IN_THREADS], cwd=ROOT, text=True)
 
@@ -97,6 +98,7 @@ def test_a_failed_run_leaves_no_provider_to_the_next(monkeypatch):
     assert testing.run(_program, config=SMALL).of_type("pulumi:providers:oxide")
 
 
+@pytest.mark.slow
 def test_a_finished_run_is_freed():
     stacks = []
 

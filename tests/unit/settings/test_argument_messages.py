@@ -96,6 +96,7 @@ def test_diagnose_names_the_arguments_of_a_composed_cluster(demo: SurveyedCluste
     assert "pulumi config" not in report
 
 
+@pytest.mark.slow
 def test_no_problem_names_a_setting_or_a_config_command() -> None:
     problems: list[Problem] = []
     for bad in BAD:

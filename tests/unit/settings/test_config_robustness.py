@@ -145,6 +145,7 @@ def test_one_value_that_cannot_be_read_is_one_problem() -> None:
             assert {one.split(": ")[0] for one in error.problems} == {f"oxide:{path}"}, error
 
 
+@pytest.mark.slow
 def test_many_wrong_values_are_told_soon() -> None:
     begin = time.thread_time()
     error = error_of(raw({"adminCidrs": [f"office-{number}" for number in range(8000)]}))

@@ -63,6 +63,7 @@ def root(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
         yield url
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", STACKS)
 def test_a_correct_stack_is_accepted_and_then_silent(name: str, root: str) -> None:
     stack = Stack(name, root)

@@ -76,6 +76,7 @@ def _plain(value: Any) -> Any:
     return value
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_whole", [True, False], ids=["whole", "parts"])
 @pytest.mark.parametrize("source", SOURCES)
 def test_each_type_gives_the_same_inputs_as_its_literal(source: str, is_whole: bool) -> None:

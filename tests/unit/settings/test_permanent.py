@@ -60,6 +60,7 @@ def test_the_fix_depends_on_whether_the_cluster_exists(
     assert if_running in running
 
 
+@pytest.mark.slow
 def test_no_fix_for_a_running_cluster_sets_a_permanent_setting() -> None:
     advice = re.compile(rf"; .*\b(set|use|choose|or) (an? \w+ )?({'|'.join(PERMANENT_PATHS)})\b")
     messages = {text for bad in BAD for text in _messages(bad.values, is_running=True)}

@@ -89,6 +89,7 @@ def _python(*arguments: str) -> subprocess.CompletedProcess[str]:
     )
 
 
+@pytest.mark.slow
 def test_the_test_of_the_manual_passes_as_printed(project: Path, contacts: list[str]) -> None:
     (project / "test_cluster.py").write_text(TEST)
 
@@ -180,6 +181,7 @@ except pulumi.RunError as error:
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("preview", [False, True])
 def test_the_mocks_of_pulumis_guide_get_advice_that_works(
     contacts: list[str], preview: bool

@@ -56,6 +56,7 @@ CAUSES: dict[str, tuple[Callable[[SurveyedCluster], object], str]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", RISKS)
 def test_each_gap_is_found_alone(ready: SurveyedCluster, name: str) -> None:
     cause, fix = CAUSES[name]

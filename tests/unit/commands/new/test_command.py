@@ -404,6 +404,7 @@ def test_a_project_without_oxide_is_left_alone(
         assert user.requirements[2].startswith("./oxide_components-9.0.0+20")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "left_out"),
     [
@@ -434,6 +435,7 @@ def test_the_first_settings_have_room_for_100_nodes() -> None:
     assert config.warnings == ()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "answers", "chosen"),
     [
@@ -460,6 +462,7 @@ def test_the_answers_set_the_location_a_different_type_and_a_fallback(
     assert user.chosen == {"location": "nbg1", **chosen}
 
 
+@pytest.mark.slow
 def test_hetzners_stock_list_changes_nothing_and_a_fallback_has_a_price(
     user: User, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -578,6 +581,7 @@ def test_what_hetzner_rejects_creates_nothing(
     assert user.calls == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "options"),
     [("My_Cluster", []), ("my cluster", []), ("pulumi", []), ("a", ["-ctalosVersion=1.14"])],
@@ -593,6 +597,7 @@ def test_the_suggested_flags_work(
     assert user.new(*options, *flags) == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "options",
     [

@@ -88,6 +88,7 @@ def test_a_plan_does_not_name_the_keys_of_a_secret_patch(demo):
     assert "changes machine.nodeLabels.[secret]" in demo.run("plan", "--markdown")[1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", REPORTS + PLANS)
 def test_ordinary_values_in_a_secret_change_nothing(demo, command):
     demo.node("demo-worker-1")["status"]["conditions"] = NOT_READY

@@ -124,6 +124,7 @@ def test_the_troubleshooting_page_passes_unchanged():
     assert _published(page, KEY, "enabled: true\nnamespace: kube-system\nport: 6443") == page
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "unit", ["a", "A1", "\\", " ", '{"spec":', "map[", "`kubectl ", "a.", "://a:", "token=", "YWFh"]
 )

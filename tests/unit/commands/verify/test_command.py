@@ -98,6 +98,7 @@ def test_dropped_large_packets_are_located(
     assert results["metadata"].startswith("skipped: could not be completed")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("probe", "answer", "check", "text"),
     [

@@ -20,6 +20,7 @@ texts = st.one_of(
 )
 
 
+@pytest.mark.slow
 @given(st.lists(texts, max_size=20))
 def test_a_string_is_read_as_the_same_string(found: list[str]) -> None:
     written = go_yaml.dump({"values": found, "keys": dict.fromkeys(found, 1)})

@@ -27,6 +27,7 @@ def _warnings(folder, program, config=SETTINGS):
     return [warning for warning in warnings if "have no effect" in warning]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "program",
     [

@@ -186,6 +186,7 @@ def test_an_unknown_input_is_not_taken_for_a_lost_protection(preview: Preview) -
     assert preview.of_update(state, program) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", [{}, {"workers": 0, "workerPools": [{"name": "a", "count": 1}]}])
 def test_the_first_worker_is_announced(preview: Preview, first: dict[str, Any]) -> None:
     (warning,) = preview.of_change({"workers": 0}, first)
@@ -213,6 +214,7 @@ def _firewall(state: dict[tuple[str, str], Any], *added: FirewallRule) -> Any:
     return SimpleNamespace(id=1, labels=inputs["labels"], rules=[*rules, *added])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "rule",
     [
@@ -325,6 +327,7 @@ def test_a_users_rule_is_not_taken_for_oxides_by_its_description(
     assert preview.of_change({}, {"firewall.rules": rules}) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("odd", ["text", 7, [None], [{"sourceIps": pulumi.UNKNOWN}], {"a": None}])
 def test_an_unusual_input_neither_fails_the_update_nor_hides_another_warning(
     preview: Preview, odd: Any

@@ -119,6 +119,7 @@ def test_an_immutable_field_of_a_storage_class_cannot_change(cluster):
     assert errors(olds, news) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("settings", "text"),
     [

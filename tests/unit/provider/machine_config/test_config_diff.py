@@ -71,6 +71,7 @@ def test_a_config_is_the_same_as_itself_however_it_is_written(config: list[Any])
         assert changed_keys(text(config), other) == []
 
 
+@pytest.mark.slow
 @given(configs, configs)
 def test_both_directions_name_the_same_paths(old: list[Any], new: list[Any]) -> None:
     paths = changed_keys(text(old), text(new))

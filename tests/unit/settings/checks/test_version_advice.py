@@ -93,6 +93,7 @@ def _follow(stack, advice):
     return stack
 
 
+@pytest.mark.slow
 def test_each_warning_names_an_upgrade_that_is_accepted():
     cases = {(stack, advice) for stack in RUNNING for day in DAYS for advice in _status(stack, day)}
 
@@ -101,6 +102,7 @@ def test_each_warning_names_an_upgrade_that_is_accepted():
         assert _follow(stack, advice).versions != stack.versions, advice
 
 
+@pytest.mark.slow
 def test_following_the_warnings_keeps_a_cluster_supported_for_over_a_year():
     for stack in RUNNING:
         for day in DAYS:

@@ -147,6 +147,7 @@ TYPED: list[tuple[str, Any, Iterator[Any]]] = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("setting", "clean", "typed"), TYPED, ids=[row[0] for row in TYPED])
 def test_a_clear_meaning_gives_the_same_as_the_clean_form(
     setting: str, clean: Any, typed: Iterator[Any]
