@@ -34,7 +34,7 @@ from oxide_components.components.machine_config.documents import (
     worker_documents,
 )
 from oxide_components.components.machine_config.provider_functions import (
-    machine_configuration,
+    generate_config,
     talosconfig,
 )
 from oxide_components.provider.addons.metadata_policy import metadata_rules
@@ -92,7 +92,7 @@ def server(
     name = naming.server_name(cluster, pool, index)
     is_control_plane = role == naming.ROLE_CONTROL_PLANE
     documents = control_plane_documents if is_control_plane else worker_documents
-    user_data = machine_configuration(
+    user_data = generate_config(
         machine_type="controlplane" if is_control_plane else "worker",
         cluster_name=cluster,
         cluster_endpoint=cluster_endpoint(cluster),
