@@ -124,7 +124,7 @@ def with_unknowns(value: Any) -> Any:
 
 @functools.lru_cache(maxsize=4096)
 def _wanted(settings: str) -> tuple[Goal, ...]:
-    recording._loop()
+    recording.shared_loop()
     values = raw(json.loads(settings))
     pulumi.runtime.set_all_config({f"oxide:{key}": value for key, value in values.items()})
     try:

@@ -21,7 +21,7 @@ def program_failure(program: Callable[[], object]) -> tuple[list[str], list[str]
     with pytest.raises(pulumi.RunError) as failure:
         pulumi.runtime.test(lambda: program() and None)()
     # Open requests must end here: they could still create resources, or fail the next test.
-    loop = recording._loop()
+    loop = recording.shared_loop()
     while tasks := asyncio.all_tasks(loop):
         assert loop.run_until_complete(asyncio.wait(tasks, timeout=30))[0]
     created = [one for one in recorder.registrations if one.custom]

@@ -84,7 +84,7 @@ def skip_hetzner_checks(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def prepare() -> Recorder:
     """Put a fresh recorder in place of the engine."""
-    _loop()
+    shared_loop()
     recorder = Recorder()
     mocks.set_mocks(recorder.mocks, project="oxide", stack="test", preview=False, monitor=recorder)
     return recorder
@@ -114,13 +114,13 @@ def resolve(output: pulumi.Output[Any]) -> tuple[Any, bool]:
     async def both() -> tuple[Any, bool]:
         return await output.future(), await output.is_secret()
 
-    return _loop().run_until_complete(both())
+    return shared_loop().run_until_complete(both())
 
 
 _LOOP: list[asyncio.AbstractEventLoop] = []
 
 
-def _loop() -> asyncio.AbstractEventLoop:
+def shared_loop() -> asyncio.AbstractEventLoop:
     # Share one event loop among all tests, because Pulumi never closes the loops that it creates.
     if not _LOOP:
         _LOOP.append(asyncio.new_event_loop())

@@ -173,6 +173,6 @@ def test_what_a_failed_resource_leaves_open_still_depends_on_it() -> None:
         )
 
     recording.record(program)
-    of_each = [recording._loop().run_until_complete(one.resources()) for one in facts]
+    of_each = [recording.shared_loop().run_until_complete(one.resources()) for one in facts]
 
     assert list(map(len, of_each)) == [0, 1]

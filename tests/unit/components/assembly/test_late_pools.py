@@ -60,14 +60,14 @@ def test_an_asynchronous_program_is_awaited() -> None:
 
     def hosted() -> None:
         settings.set_root_resource(None)
-        loop = recording._loop()
+        loop = recording.shared_loop()
         loop.run_until_complete(run_in_stack(program))
 
     recorder = recording.prepare()
     with pytest.raises(pulumi.RunError, match="declared after the CiliumRelease"):
         hosted()
-    while tasks := asyncio.all_tasks(recording._loop()):
-        recording._loop().run_until_complete(asyncio.wait(tasks, timeout=30))
+    while tasks := asyncio.all_tasks(recording.shared_loop()):
+        recording.shared_loop().run_until_complete(asyncio.wait(tasks, timeout=30))
 
     assert recorder.of_type("oxide:index:Roster") == []
 
