@@ -4,7 +4,14 @@ import ast
 from collections.abc import Iterator
 from importlib.util import resolve_name
 
+import pytest
+
 from tests.support import ROOT
+
+
+@pytest.fixture(scope="module")
+def imports() -> list[tuple[str, str]]:
+    return list(_imports("tests", "lab/tests", "bench", "scripts"))
 
 
 def _imports(*folders: str) -> Iterator[tuple[str, str]]:
@@ -20,20 +27,21 @@ def _imports(*folders: str) -> Iterator[tuple[str, str]]:
                 yield from ((str(path), f"{module}.{alias.name}") for alias in node.names)
 
 
-def test_nothing_imports_a_test_file() -> None:
+def test_nothing_imports_a_test_file(imports):
     offenders = [
         (file, name)
-        for file, name in _imports("tests", "lab/tests", "bench", "scripts")
+        for file, name in imports
         if name.startswith(("tests.", "lab.tests.")) and (".test_" in name or ".soak_" in name)
     ]
 
     assert offenders == [], "move what is shared to tests/support or to a conftest.py"
 
 
-def test_unit_tests_and_their_helpers_import_only_from_tests_support() -> None:
+def test_unit_tests_and_their_helpers_import_only_from_tests_support(imports):
     offenders = [
         (file, name)
-        for file, name in _imports("tests/unit", "tests/support")
+        for file, name in imports
+        if file.startswith(("tests/unit/", "tests/support/"))
         if name.startswith(("tests.", "lab.tests.")) and not name.startswith("tests.support.")
     ]
 

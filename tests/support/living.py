@@ -72,7 +72,7 @@ class Living:
         self.recorded: list[tuple[str, dict[str, Any], str]] = []
         # Use a private lock directory, so that concurrent test runs do not block each other.
         monkeypatch.setattr("tempfile.tempdir", str(directory))
-        monkeypatch.setattr("time.sleep", self.cluster.clock.sleep)
+        monkeypatch.setattr("time.sleep", self._sleep)
         monkeypatch.setattr("time.monotonic", lambda: self.cluster.clock.now)
         for module in (cluster_access, config_change, node):
             monkeypatch.setattr(module, "Talosctl", self._talosctl)
@@ -83,6 +83,11 @@ class Living:
         self.server = FakeServer(self.cluster, "demo-worker-1")
         """The fake server for all nodes, unless a test sets its own."""
         monkeypatch.setattr(hetzner_api, "client", lambda *_patience: self.server)
+
+    def _sleep(self, seconds: float) -> None:
+        """Oversleep by up to 2% of the elapsed time, so that a long wait takes fewer polls."""
+        clock = self.cluster.clock
+        clock.sleep(max(seconds, clock.now / 50))
 
     def _talosctl(self, talosconfig: str) -> FakeCluster:
         assert talosconfig == "planted-talosconfig"
