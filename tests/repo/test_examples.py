@@ -95,6 +95,7 @@ def test_the_gateway_and_the_dns_record_of_the_web_example_have_one_lasting_addr
     assert holders == {("dns", True), ("dns-token", True)}
 
 
+@pytest.mark.slow
 def test_the_python_blocks_of_the_manual_run() -> None:
     page = (ROOT / "docs" / "components.md").read_text()
     composed, with_outputs, joining = re.findall(r"```python\n(.*?)```", page, re.DOTALL)

@@ -48,6 +48,7 @@ def _plugin(project: Path, options: dict[str, str], **variables: str):
     return _run(project / "bin" / "pulumi-resource-oxide", project, **passed, **variables)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "lock", "place"),
     [

@@ -61,6 +61,7 @@ def test_a_cluster_that_cannot_be_told_is_rejected_with_the_fix(
     assert said in str(raised.value)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("arguments", ["access", "access --stak prod"])
 def test_a_shell_fails_with_the_access_that_it_evaluates(arguments: str, tmp_path: Path) -> None:
     script = f'eval "$("{ROOT}/bin/oxide" {arguments})"; echo "$? $KUBECONFIG $TALOSCONFIG"'

@@ -90,6 +90,7 @@ def _joined() -> None:
     oxide.WorkerPool("db", {"join": join, "count": 1, "hetzner_labels": {"team": "data"}})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("program", [_cluster, _with_outputs, _composed, _joined])
 def test_all_resources_get_the_labels_and_those_of_a_pool_win(program: Callable[[], None]) -> None:
     found = _custom(recording.record(program))

@@ -96,6 +96,7 @@ def test_only_the_identity_depends_on_the_resources_of_the_outputs() -> None:
     assert [one.name for one in found.registrations if "own" in one.dependencies] == ["c-identity"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("args", "problem"),
     [

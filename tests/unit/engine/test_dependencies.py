@@ -100,7 +100,9 @@ def full(
     pulumi.runtime.set_all_config({})
 
 
-@pytest.mark.parametrize("shape", SHAPES)
+@pytest.mark.parametrize(
+    "shape", ["one node", "usual", pytest.param("largest", marks=pytest.mark.slow)]
+)
 def test_a_rejected_destroy_ends_and_keeps_everything(shape: str, full: dict[str, Any]) -> None:
     def program() -> None:
         made = Cluster("full", full | SHAPES[shape])

@@ -50,6 +50,7 @@ def joined_pool():
     oxide.WorkerPool("pool", {"join": JOIN, "count": 1})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("declare", [cluster, cluster_in_a_callback, compose, joined_pool])
 def test_only_the_programs_own_resources_have_frames(traced, declare):
     def program():

@@ -86,6 +86,7 @@ stacks = st.dictionaries(
 )
 
 
+@pytest.mark.slow
 @given(stacks)
 @example({"workerPools": [{}]})
 @example({"workerPools": [{"name": None, "count": None, "labels": None, "taints": [None]}]})

@@ -212,6 +212,7 @@ def test_a_deleted_image_blocks_only_new_servers(stack: Stack) -> None:
     assert "is not an image" in stack.refusal({"workers": 3})
 
 
+@pytest.mark.slow
 def test_a_selector_without_an_image_blocks_only_new_servers(stack: Stack) -> None:
     stack.create(AUTOSCALED | {"talos.image": "os=talos"})
     no_images = testing.Mocks({"hcloud:index/getImages:getImages": {"images": []}})

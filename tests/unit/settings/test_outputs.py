@@ -181,6 +181,7 @@ def test_one_unknown_among_known_outputs_makes_the_setting_unknown(
     assert resolve(output(found[0].is_known()))[0] is False
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("as_unknown", [True, False], ids=["unknown", "None"])
 def test_a_skipped_source_leaves_usable_outputs_and_a_join_that_pools_reject(
     as_unknown: bool, monkeypatch: pytest.MonkeyPatch

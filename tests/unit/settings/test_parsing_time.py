@@ -48,6 +48,7 @@ LONG_VALUES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", LONG_VALUES)
 def test_a_long_value_causes_no_backtracking(name):
     assert _seconds(LONG_VALUES[name]) < 3
@@ -67,6 +68,7 @@ MANY_ITEMS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", MANY_ITEMS)
 def test_many_items_take_linear_time(name):
     few, many = (_seconds(MANY_ITEMS[name](count), ["talos"]) for count in (100, 800))

@@ -49,6 +49,7 @@ def _api_reason(answer):
     return f"its API server: {api.not_ready_reason(api.servers[0])}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("timeout", "shown_after"), [(900, 180), (60, 30)])
 @pytest.mark.parametrize(
     ("answer", "text"),

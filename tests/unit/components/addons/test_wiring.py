@@ -241,6 +241,7 @@ def test_the_nodes_of_an_autoscaled_pool_wait_for_the_autoscaler_and_go_with_the
     assert nodes.deleted_with == "x-identity"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rollout", "held"),
     [

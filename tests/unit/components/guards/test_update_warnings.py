@@ -113,6 +113,7 @@ def preview(monkeypatch: pytest.MonkeyPatch) -> Iterator[Preview]:
     pulumi.runtime.set_all_config({})
 
 
+AGAINST_DELETION = ("deletionProtection", "deleteVolumes")
 _ENCRYPTED = {"addons.csi.encryptedStorageClass": True}
 _PUBLIC = {"api.allowPublic": True}
 _WAIT = [{"resource": "statefulsets", "namespace": "a", "jsonPath": ".status.ready", "value": "3"}]
@@ -150,7 +151,13 @@ CHANGES = {
 }
 
 
-@pytest.mark.parametrize("setting", [one.setting for one in PROTECTIONS])
+@pytest.mark.parametrize(
+    "setting",
+    [
+        pytest.param(one.setting, marks=() if one.setting in AGAINST_DELETION else pytest.mark.slow)
+        for one in PROTECTIONS
+    ],
+)
 def test_only_turning_a_protection_off_is_a_warning(preview: Preview, setting: str) -> None:
     protected, unprotected = (Program(one) for one in CHANGES[setting])
 

@@ -50,6 +50,7 @@ def errors(olds, news):
     return [one.reason for one in ByText(ReleaseDriftLifeCycle()).check(olds, news).failures]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("addon", "setting", "name"),
     [

@@ -107,6 +107,7 @@ def test_values_that_parsers_read_differently_stay_what_talos_reads() -> None:
     assert changed_keys(found, wanted) == ["machine.kubelet.image"]
 
 
+@pytest.mark.slow
 @given(images, images, st.dictionaries(words, words, max_size=3))
 def test_only_versions_come_from_the_running_config(
     live: dict[str, tuple[str, str]],

@@ -65,6 +65,7 @@ def main(**sections: Any) -> str:
     return text([sections])
 
 
+@pytest.mark.slow
 @given(configs)
 def test_a_config_is_the_same_as_itself_however_it_is_written(config: list[Any]) -> None:
     for other in (text(config), go_yaml.dump_all(reversed(config))):
@@ -88,6 +89,7 @@ def test_no_value_is_ever_part_of_a_path(old: list[Any], new: list[Any]) -> None
     assert said.isprintable()
 
 
+@pytest.mark.slow
 @given(configs, st.data())
 def test_a_changed_value_is_found_and_nothing_else(config: list[Any], data: st.DataObject) -> None:
     places = [(index, path) for index, part in enumerate(config) for path in leaves(part)]
