@@ -19,8 +19,8 @@ from tests.support.summary import Summary
 # inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
-# As in the plugin. Collecting the tests creates many objects and little garbage.
-gc.set_threshold(200_000)
+# Collecting the tests creates many objects and little garbage.
+gc.set_threshold(100_000)
 
 # After `make env`, code that reads settings would query that lab, and hang if it has stopped.
 for _name in ("HCLOUD_TOKEN", "HCLOUD_ENDPOINT"):
