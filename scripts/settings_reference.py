@@ -34,7 +34,7 @@ _LATER = re.compile(
 )
 """
 Matches a description's last sentence, which states the effect of a change on a running cluster.
-Without that sentence, nothing restarts.
+Without that sentence, no pod restarts.
 """
 
 

@@ -217,7 +217,7 @@ def _worker_refusal(cluster: ClusterView, node: NodeView, *, stops: bool) -> Ref
     if node.is_registered is None:
         return Refusal(awaited, node.kubernetes_error or "")
     peers = [peer for peer in cluster.pool_peers(node) if not peer.is_skipped]
-    # A drain also waits for the workers that this run creates, because pods can move to them.
+    # A drain also waits for new and other unregistered workers, because pods can move to them.
     peers = [peer for peer in peers if peer.node or (stops and (peer.wanted or peer.stays))]
     unavailable = [peer for peer in peers if peer.is_cordoned_by_oxide or not peer.is_ready]
     if node.is_cordoned_by_oxide:

@@ -14,7 +14,12 @@ from .servers import Servers
 
 
 def staying_nodes(cluster: ClusterAccess) -> Sequence[PlannedNode]:
-    """Return the list of `Roster`. If the run skips it, ask Hetzner, and raise if that fails."""
+    """
+    Return the nodes that exist both before and after this run.
+
+    If the run skips `Roster`, ask Hetzner, and raise if that fails. The result then includes nodes
+    whose removal has not begun, and misses nodes without a server.
+    """
     staying = Handovers.of(cluster).staying()
     if staying is not None:
         return staying

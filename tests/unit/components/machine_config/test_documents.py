@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 import yaml
 
+from oxide_components import testing
 from oxide_components.components.machine_config.documents import (
     ClusterFacts,
     NodeFacts,
@@ -14,7 +15,7 @@ from oxide_components.components.machine_config.documents import (
     worker_documents,
 )
 from oxide_components.settings.checks.machine_config_patches import OWNED_PATHS
-from tests.support import GOLDEN
+from tests.support import GOLDEN, ROOT
 
 CLUSTER = ClusterFacts(
     name="demo",
@@ -155,9 +156,7 @@ def test_a_key_that_oxide_sets_is_rejected_in_patches_unless_it_is_listed_here()
                 found |= unowned(value, f"{path}.") if isinstance(value, dict) else {path}
         return found
 
-    cluster = ClusterFacts(
-        **CLUSTER, external_cloud_provider=True, kubelet_serving_certificates=True
-    )
+    cluster = {**dict.fromkeys(ClusterFacts.__optional_keys__, True), **CLUSTER}
     control_plane = control_plane_documents(cluster, CONTROL_PLANE)[0]
     worker = worker_documents(cluster, replace(WORKER, labels={}, annotations={}))[0]
 
@@ -169,9 +168,35 @@ def test_a_key_that_oxide_sets_is_rejected_in_patches_unless_it_is_listed_here()
         # These have checks of their own.
         "machine.features.hostDNS.forwardKubeDNSToHost",
         "machine.nodeLabels.oxide/pool",
+        "machine.nodeLabels.node.kubernetes.io/exclude-from-external-load-balancers.$patch",
         "cluster.allowSchedulingOnControlPlanes",
         # Users may run their own resolver, cloud controller or approver.
         "machine.features.hostDNS.enabled",
         "cluster.externalCloudProvider.enabled",
         "machine.kubelet.extraArgs.rotate-server-certificates",
     }
+
+
+def _kubelets(**settings) -> dict[str, dict]:
+    """Run the program, and return `machine.kubelet` of Oxide's patch by node name."""
+    kubelets = {}
+
+    class Mocks(testing.Mocks):
+        def call(self, args):
+            if args.token == "talos:machine/getConfiguration:getConfiguration":
+                main, host, *_ = yaml.safe_load_all(args.args["configPatches"][0])
+                kubelets[host["hostname"]] = main["machine"]["kubelet"]
+            return super().call(args)
+
+    pool = {"name": "db", "count": 1, "taints": ["dedicated=db:NoSchedule"]}
+    config = {"clusterName": "demo", "controlPlanes": 1, "workers": 1, "workerPools": [pool]}
+    testing.run(ROOT / "__main__.py", config=config | settings, mocks=Mocks())
+    return kubelets
+
+
+def test_a_setting_reaches_every_kubelet_and_a_pool_keeps_its_taints() -> None:
+    kubelets = _kubelets(talos={"signedKubeletCertificates": True})
+
+    for node in ("demo-cp-1", "demo-worker-1", "demo-db-1"):
+        assert kubelets[node]["extraArgs"] == {"rotate-server-certificates": "true"}
+    assert kubelets["demo-db-1"]["extraConfig"] == {"registerWithTaints": WORKER.taints}
