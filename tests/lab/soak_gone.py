@@ -8,9 +8,11 @@ from oxide_components.clients.kubernetes.objects import TAINTS
 from oxide_components.common.facts.naming import LABEL_KUBERNETES
 from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION
 
+from . import node_events
 from .manual_deletions import delete_firewall, refresh_as_advised
 from .released_state import released_stack, use_checkout
 from .stacks import Stack
+from .versions_seen import rebooted
 
 _UNUSED = "cilium.values.hubble.ui.replicas"
 """A value that restarts no agent. Otherwise Helm would wait for the agent on the missing node."""
@@ -92,3 +94,24 @@ def test_a_new_worker_follows_an_upgrade_and_a_server_outside_the_state_is_recov
     assert stack.planned() == {}
     stack.destroy()
     assert stack.cloud_objects() == {}
+
+
+def test_a_targeted_restart_waits_for_a_worker_without_a_node_object(new_stack) -> None:
+    stack = new_stack("aimed", controlPlanes="1", workers="2")
+    stack.up()
+    absent = stack.cloud.servers.get_by_name("aimed-worker-2")
+    absent.power_off().wait_until_finished()
+    stack.kubectl("delete", "node", absent.name)
+    stack.set("talos.patches.workers[0]", 'machine: {udev: {rules: ["SUBSYSTEM==\\"net\\""]}}')
+    targets = [f"--target=**:{kind}::cluster-worker-1" for kind in ("Node", "NodeConfig")]
+    start = node_events.last_order(stack.lab)
+
+    held = stack.run("up", "--yes", *targets)
+
+    assert held.code != 0
+    assert "aimed-worker-2 of pool worker not in service" in held.text
+    assert rebooted(stack, start) == []
+
+    absent.power_on().wait_until_finished()
+    stack.ok("up", "--yes", *targets)
+    assert "aimed-worker-1" in rebooted(stack, start)
