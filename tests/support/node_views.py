@@ -40,7 +40,7 @@ def journal(action, **fields):
 CORDON = kube_node(cordoned=True)
 NOT_READY = kube_node("Unknown")
 DOWN = NOT_READY | tried("AWAIT")
-SILENT = {"config": None, "talos_version": None, "silent": {"Talos": "timeout"}}
+SILENT = {"config": None, "talos_version": None, "talos_error": "timeout"}
 NO_API = {"is_registered": None, "node": None}
 NO_VOTE = {"member": MemberStatus(not_voting_reason="timeout")}
 ALARM = {"member": MemberStatus(leader="1", alarms=[Alarm("NOSPACE", 1)])}

@@ -5,11 +5,12 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from unittest.mock import MagicMock
 
 import pytest
 
 from oxide_components.clients.talos import etcd, talosctl
-from oxide_components.clients.talos.node_api import TalosNode
+from oxide_components.clients.talos.node_api import TalosNode, is_lost
 from oxide_components.clients.talos.talosctl import NoAnswerError, Talosctl, TalosError
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.common.process import progress
@@ -131,3 +132,14 @@ def test_a_slow_etcd_gets_its_time(
     )
 
     assert etcd.unhealthy_reasons(slow, [NODE]) == ["demo-cp-1: has no leader"]
+
+
+def test_a_timeout_leaves_an_applied_config_in_doubt_whatever_its_message() -> None:
+    client = MagicMock()
+    client.run.side_effect = ["", NoAnswerError("reworded")]
+    endpoint = Endpoint(name="cp-1", private_address="10.0.0.11", public_address="127.0.0.1")
+
+    with pytest.raises(TalosError) as caught:
+        TalosNode(client, "cp-1", "10.0.0.11", [endpoint]).apply("machine: {}")
+
+    assert is_lost(caught.value)

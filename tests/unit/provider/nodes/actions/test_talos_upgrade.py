@@ -273,7 +273,9 @@ def test_an_installation_that_a_killed_run_has_begun_is_waited_for(living: Livin
 
     def refuse() -> None:
         if living.cluster.clock.now < start + 90:
-            raise TalosError("talosctl upgrade on node: " + talos_upgrade._BUSY)
+            raise TalosError(
+                "talosctl upgrade: another installation/upgrade is already in progress"
+            )
 
     living.cluster.during["upgrade"] = refuse
     outs = _upgrade(living, "demo-cp-2", **NEW)
