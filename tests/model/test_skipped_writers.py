@@ -189,6 +189,24 @@ def test_without_the_staying_nodes_a_drain_still_waits_for_the_only_node_that_fi
     assert "demo-a-1 is not in the cluster" in str(run.failures)
 
 
+def test_without_the_staying_nodes_pods_are_evicted_if_their_place_unregisters_late(monkeypatch):
+    """Pods that fit on no node at all would stop with their node, regardless of their PDBs."""
+    life = started(TWO_POOLS)
+    _keep_pods_off_the_control_plane(life)
+    touch = life.world.touch
+
+    def unregister_at_the_cordon(name, what):
+        touch(name, what)
+        if what == "cordoned":
+            _unregister(life, "demo-a-1")
+
+    monkeypatch.setattr(life.world, "touch", unregister_at_the_cordon)
+
+    _up_with_only(life, replace(TWO_POOLS, udev=1), "NodeConfig", "Node", node=FIRST)
+
+    assert "drained" in _done(life, FIRST)
+
+
 def test_without_the_staying_nodes_an_unregistered_worker_still_counts_as_unavailable():
     life = started(TWO)
     _unregister(life, SECOND)
