@@ -272,10 +272,10 @@ def _commands(steps: Sequence[tuple[str, str]]) -> str:
 
 def deadline(kubernetes: str, today: date) -> str | None:
     """Return a warning if the Kubernetes version is near or past its end of life."""
-    source = version_of(kubernetes).series
-    end = versions.KUBERNETES_ENDS.get(source)
+    series = version_of(kubernetes).series
+    end = versions.KUBERNETES_ENDS.get(series)
     if end is None:
-        if source > min(versions.KUBERNETES_ENDS):
+        if series > min(versions.KUBERNETES_ENDS):
             return None
         message = "has reached its end of life and gets no more security fixes"
     elif today < end - DEADLINE_NOTICE:
@@ -285,7 +285,7 @@ def deadline(kubernetes: str, today: date) -> str | None:
         message = (
             f"{verb} its end of life on {end.day} {end:%b %Y} and gets no security fixes after that"
         )
-    return f"Kubernetes {source} {message}"
+    return f"Kubernetes {series} {message}"
 
 
 def volumes_deadline(csi_chart: str, today: date) -> str | None:

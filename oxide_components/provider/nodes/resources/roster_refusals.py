@@ -62,11 +62,11 @@ def quorum_refusal(olds: RosterProps, news: RosterProps) -> str | None:
     removed = [node for node in olds.planned if node.name in gone]
     if len(gone) > _MOST_AT_ONCE and len(olds.with_server(removed)) == len(removed):
         steps = range(len(before), len(after), -_MOST_AT_ONCE)
-        endpoint = " -> ".join(str(step) for step in [*steps, len(after)])
+        counts = " -> ".join(str(step) for step in [*steps, len(after)])
         return (
             f"{len(gone)} of {len(before)} control planes would be removed at once "
             f"({', '.join(sorted(gone))}), which risks etcd's quorum. Scale down in steps "
-            f"({endpoint}), with one `pulumi up` for each step."
+            f"({counts}), with one `pulumi up` for each step."
         )
     return None
 
