@@ -77,7 +77,8 @@ def _run(stack: Stack, command: str) -> str:
 
 def test_these_are_all_that_oxide_spells_out() -> None:
     pattern = r"pulumi [a-z]+ [^`]*--(target|exclude)(-protected| '[^'{]*')"
-    text = git(ROOT, "grep", "-hE", pattern, "docs", "examples", "template", "oxide_components")
+    paths = ("docs", "examples", "template", "oxide_components")
+    text = git(ROOT, "grep", "-hE", pattern, "--", *paths)
     flags = set(re.findall(r"--(?:target|exclude)(?:-protected| '[^'{]*')", text))
 
     tried = " ".join([*UPDATES, *REFRESHES, *DESTROYS])
