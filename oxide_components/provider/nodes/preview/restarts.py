@@ -78,7 +78,7 @@ def preview_restart(node: NodeInputs) -> None:
     outages = Outages.of(node)
     if not (node.kubeconfig and is_known(node.kubeconfig)) or outages.is_kubernetes_silent:
         return
-    # Without them, the preview can only miss a warning. The update lists them, or fails.
+    # An empty list can only cost the preview a warning. The update lists the servers, or fails.
     staying = staying_nodes(node) if are_staying_known(node) else ()
     try:
         api = KubernetesApi(node.kubeconfig, QUICK_API_TIMEOUT)
