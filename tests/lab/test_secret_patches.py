@@ -104,6 +104,8 @@ def test_no_command_prints_the_secrets_that_a_helm_error_quotes(stack: Stack) ->
 
     assert update.code != 0
     assert "zqmarkfirstline" in stack.state(), "SECURITY.md says that Pulumi stores the error"
+    retry = stack.run("up", "--yes", "--skip-preview")
+    assert retry.code != 0, "Helm must send the rejected object again"
     patch = "machine: {nodeLabels: {zqmarkkey: zqmarkvalue}}"
     stack.ok("config", "set", "--secret", "--path", "talos.patches.all[1]", patch)
     plan = stack.oxide("plan", "--markdown").stdout

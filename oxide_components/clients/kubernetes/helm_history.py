@@ -111,12 +111,13 @@ class HelmHistory:
     """Reads and repairs the revision history of one Helm release."""
 
     def __init__(self, api: KubernetesApi, release: str) -> None:
-        self._api, self._release = api, release
+        self.api = api
+        self._release = release
 
     def revisions(self) -> list[Revision]:
         """Return all revisions, oldest first."""
         selector = quote(f"owner=helm,name={self._release}")
-        items = self._api.items(f"{_SECRETS}?labelSelector={selector}")
+        items = self.api.items(f"{_SECRETS}?labelSelector={selector}")
         return sorted(map(Revision, items), key=lambda revision: revision.number)
 
     def values(self) -> dict[str, Any]:
@@ -136,7 +137,7 @@ class HelmHistory:
         for name, is_kept in secrets.items():
             metadata = owned_by(self._release)
             metadata["annotations"]["helm.sh/resource-policy"] = "keep" if is_kept else None
-            self._api.request("PATCH", f"{_SECRETS}/{name}", {"metadata": metadata}, MERGE_PATCH)
+            self.api.request("PATCH", f"{_SECRETS}/{name}", {"metadata": metadata}, MERGE_PATCH)
 
     def clear_for_install(self) -> list[str]:
         """
@@ -155,7 +156,11 @@ class HelmHistory:
         return done
 
     def clear_for_upgrade(
-        self, now: datetime, abandoned_after: timedelta, end_orphans: Callable[[], object]
+        self,
+        now: datetime,
+        abandoned_after: timedelta,
+        end_orphans: Callable[[], object],
+        applied_manifest: Callable[[str, str], str],
     ) -> list[str]:
         """
         Repair the release's history, so that Helm bases the next upgrade on the newest revision,
@@ -163,7 +168,8 @@ class HelmHistory:
 
         The repair solves two problems. Helm rejects every operation while a revision is pending.
         And after a failed upgrade, Helm computes its changes against the last successful revision,
-        so it never reverts what the failed upgrade has changed.
+        so it never reverts what the failed upgrade has changed. `applied_manifest` takes the
+        manifests of both revisions, and returns the one that describes the cluster.
 
         A stack has only one update at a time, so a pending revision from `pulumi up` must belong to
         a killed run. `end_orphans` is called to stop the processes that such a run has left on this
@@ -189,27 +195,28 @@ class HelmHistory:
             return []
         *before, last = revisions
         if last.status != _DEPLOYED:
-            self._make_base(last, [one for one in before if one.status == _DEPLOYED], bool(killed))
+            self._make_base(last, before, applied_manifest)
         announcement = {"annotations": {NEXT_IS_OURS: str(last.number + 1)}}
         self._change(last, "PATCH", {"metadata": announcement})
         if killed and last.status != _DEPLOYED:
             return [f"revision {killed.number} of {self._release} was killed ({killed.status})"]
         return []
 
-    def _make_base(self, last: Revision, deployed: list[Revision], killed: bool) -> None:
+    def _make_base(
+        self, last: Revision, before: list[Revision], applied_manifest: Callable[[str, str], str]
+    ) -> None:
         """
         Make Helm compute the next upgrade against the failed or pending revision `last`.
 
-        To that end, `last` is marked as deployed, and the revisions in `deployed` are marked as
+        To that end, `last` is marked as deployed, and earlier deployed revisions are marked as
         superseded. If no revision was ever deployed, Helm uses the newest one anyway, so `last` is
         only marked as failed.
         """
         release = last.release
         release["info"]["description"] = f"Was {last.status}{_MADE_BASE}"
-        if killed and deployed:
-            # Append the previous revision's manifest, so that the next upgrade deletes the objects
-            # that the killed upgrade should have deleted.
-            release["manifest"] += f"\n---\n{deployed[-1].release['manifest']}"
+        deployed = [revision for revision in before if revision.status == _DEPLOYED]
+        previous = (deployed or before)[-1].release["manifest"] if before else ""
+        release["manifest"] = applied_manifest(previous, release["manifest"])
         self._write(last, release, _DEPLOYED if deployed else _FAILED)
         for earlier in deployed:
             self._write(earlier, earlier.release, _SUPERSEDED)
@@ -230,7 +237,7 @@ class HelmHistory:
         self, revision: Revision, method: str, change: Mapping[str, Any] | None = None
     ) -> None:
         path = f"{_SECRETS}/{revision.metadata['name']}"
-        status, answer = self._api.request(method, path, change, MERGE_PATCH)
+        status, answer = self.api.request(method, path, change, MERGE_PATCH)
         if status not in (200, 202):
             reason, fix = refusal_text(status, answer), ". Run"
             if "webhook" in reason:

@@ -3,11 +3,12 @@ Find and recreate objects of a Helm release that were deleted from the cluster. 
 detect such deletions.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from http import HTTPStatus
 from typing import Any, Final
+from urllib.parse import quote
 
 from oxide_components.common.formats import go_yaml
 from oxide_components.errors import OxideError
@@ -74,19 +75,35 @@ def release_objects(api: KubernetesApi, release: str) -> list[ReleaseObject] | N
     revisions = HelmHistory(api, release).revisions()
     if not revisions:
         return None
+    manifests = parsed_manifest(release, revisions[-1].release.get("manifest") or "").values()
+    lasting = [manifest for manifest in manifests if manifest["kind"] not in _TRANSIENT]
+    return looked_up(api, release, lasting)
+
+
+def identity_of(manifest: Mapping[str, Any]) -> tuple[str, ...]:
+    metadata = manifest["metadata"]
+    return manifest["kind"], metadata.get("namespace") or NAMESPACE, metadata["name"]
+
+
+def parsed_manifest(release: str, text: str) -> dict[tuple[str, ...], Mapping[str, Any]]:
+    """Return the objects of a manifest by their identity. Of duplicates, the first one counts."""
     try:
-        documents = go_yaml.load_manifest(revisions[-1].release.get("manifest") or "")
+        documents = go_yaml.load_manifest(text)
     except go_yaml.YAMLError:
         # Omit the parser's message, which can quote a Secret.
         raise OxideError(f"the manifest of the Helm release {release} is not valid YAML") from None
-    # Remove duplicates: after a killed upgrade, a revision also contains the previous manifest.
-    unique = {
-        (one["kind"], one["metadata"].get("namespace"), one["metadata"]["name"]): one
-        for one in reversed(documents)
-        if one["kind"] not in _TRANSIENT and "metadata" in one
-    }
-    manifests = [*unique.values()][::-1]
-    versions = list({one["apiVersion"] for one in manifests})
+    manifests: dict[tuple[str, ...], Mapping[str, Any]] = {}
+    for document in documents:
+        if (document.get("metadata") or {}).get("name"):
+            manifests.setdefault(identity_of(document), document)
+    return manifests
+
+
+def looked_up(
+    api: KubernetesApi, release: str, manifests: Sequence[Mapping[str, Any]]
+) -> list[ReleaseObject]:
+    """Fetch the object of each manifest, except those of kinds that the cluster does not serve."""
+    versions = list({manifest["apiVersion"] for manifest in manifests})
 
     def look_up(manifest: Mapping[str, Any]) -> ReleaseObject | None:
         kind = served[manifest["apiVersion"]].get(manifest["kind"])
@@ -96,7 +113,9 @@ def release_objects(api: KubernetesApi, release: str) -> list[ReleaseObject] | N
         namespace = manifest["metadata"].get("namespace") or NAMESPACE
         scope = f"/namespaces/{namespace}" if kind["namespaced"] else ""
         collection = f"{_root(manifest['apiVersion'])}{scope}/{kind['name']}"
-        live = api.call("GET", f"{collection}/{manifest['metadata']['name']}")
+        # A rejected revision can have names that are not even valid in a path.
+        name = quote(str(manifest["metadata"]["name"]), safe=":")
+        live = None if "%" in name else api.call("GET", f"{collection}/{name}")
         return ReleaseObject(release=release, manifest=manifest, collection=collection, live=live)
 
     with ThreadPoolExecutor(8) as threads:

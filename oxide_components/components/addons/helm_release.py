@@ -11,6 +11,7 @@ import pulumi
 import pulumi_kubernetes as kubernetes
 
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
+from oxide_components.clients.kubernetes.applied_manifest import applied_manifest
 from oxide_components.clients.kubernetes.helm_history import NAMESPACE, HelmHistory, KnowsReleases
 from oxide_components.common.process.orphans import end_orphans
 from oxide_components.engine.component import with_run_error
@@ -75,7 +76,9 @@ def helm_release(
 
     def before_upgrade(history: HelmHistory) -> list[str]:
         history.share(shared_secrets)
-        return history.clear_for_upgrade(datetime.now(UTC), timedelta(seconds=timeout), end_orphans)
+        applied = partial(applied_manifest, history.api, name)
+        abandoned_after = timedelta(seconds=timeout)
+        return history.clear_for_upgrade(datetime.now(UTC), abandoned_after, end_orphans, applied)
 
     def hook(moment: str, clear: Callable[[HelmHistory], list[str]]) -> pulumi.ResourceHook:
         """

@@ -21,8 +21,12 @@ def history_of(storage: Storage) -> HelmHistory:
     return HelmHistory(cast(KubernetesApi, storage), "cilium")
 
 
+def _applied(previous: str, attempted: str) -> str:
+    return f"between {previous}and {attempted}"
+
+
 def _clear(storage: Storage, after: timedelta = timedelta(minutes=1)) -> list[str]:
-    return history_of(storage).clear_for_upgrade(BEGAN + after, TIMEOUT, lambda: None)
+    return history_of(storage).clear_for_upgrade(BEGAN + after, TIMEOUT, lambda: None, _applied)
 
 
 def test_a_finished_release_is_left_alone_and_the_next_revision_announced() -> None:
@@ -37,15 +41,14 @@ def test_a_killed_upgrade_of_this_stack_becomes_what_the_next_one_starts_from() 
     storage = Storage("deployed", "pending-upgrade")
     assert _clear(storage) == ["revision 2 of cilium was killed (pending-upgrade)"]
     assert storage.statuses() == ["superseded", "deployed"]
-    # Objects that only the earlier revision has may still be there.
-    assert storage.manifest(2) == "kind: Made2\n\n---\nkind: Made1\n"
+    assert storage.manifest(2) == "between kind: Made1\nand kind: Made2\n"
 
 
 def test_a_failed_upgrade_is_what_the_next_one_starts_from() -> None:
     storage = Storage("deployed", "failed")
     _clear(storage)
     assert storage.statuses() == ["superseded", "deployed"]
-    assert storage.manifest(2) == "kind: Made2\n"
+    assert storage.manifest(2) == "between kind: Made1\nand kind: Made2\n"
 
 
 @pytest.mark.parametrize("status", ["pending-install", "failed"])
@@ -91,14 +94,16 @@ def test_an_upgrade_that_ends_well_before_it_can_be_ended_stays_deployed() -> No
     def finish() -> None:
         storage.secrets.update(finished)
 
-    assert history_of(storage).clear_for_upgrade(BEGAN, TIMEOUT, finish) == []
+    assert history_of(storage).clear_for_upgrade(BEGAN, TIMEOUT, finish, _applied) == []
     assert storage.statuses() == ["superseded", "deployed"]
 
 
 def test_what_a_killed_run_left_running_is_ended_before_its_revision_is_touched() -> None:
     storage = Storage("deployed", "pending-upgrade")
     seen: list[list[str]] = []
-    history_of(storage).clear_for_upgrade(BEGAN, TIMEOUT, lambda: seen.append(storage.statuses()))
+    history_of(storage).clear_for_upgrade(
+        BEGAN, TIMEOUT, lambda: seen.append(storage.statuses()), _applied
+    )
     assert seen == [["deployed", "pending-upgrade"]]
 
 
