@@ -1,4 +1,5 @@
 replicas: 1
+podAnnotations: {}
 podDisruptionBudget:
   enabled: false
   minAvailable: 1

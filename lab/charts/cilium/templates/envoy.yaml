@@ -48,6 +48,8 @@ spec:
         - name: cilium-envoy
           image: {{ include "cilium.image" .Values.envoy.image | quote }}
           command: [/usr/bin/cilium-envoy-starter]
+          readinessProbe:
+            httpGet: {host: 127.0.0.1, path: /healthz, port: 9878}
           env:
             {{- include "cilium.apiEnvironment" . | nindent 12 }}
 {{- end }}

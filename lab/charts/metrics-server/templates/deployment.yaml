@@ -1,4 +1,4 @@
-{{- range $key, $_ := .Values }}{{ if not (has $key (list "replicas" "podDisruptionBudget" "global")) }}{{ fail (printf "the stand-in knows no value %s" $key) }}{{ end }}{{ end -}}
+{{- range $key, $_ := .Values }}{{ if not (has $key (list "replicas" "podAnnotations" "podDisruptionBudget" "global")) }}{{ fail (printf "the stand-in knows no value %s" $key) }}{{ end }}{{ end -}}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -13,6 +13,9 @@ spec:
   template:
     metadata:
       labels: *labels
+      {{- with .Values.podAnnotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
     spec:
       priorityClassName: system-cluster-critical
       containers:
@@ -24,6 +27,8 @@ spec:
             - --kubelet-preferred-address-types=InternalIP,ExternalIP,Hostname
             - --kubelet-use-node-status-port
             - --metric-resolution=15s
+          readinessProbe:
+            httpGet: {path: /readyz, port: 10250, scheme: HTTPS}
 {{- if .Values.podDisruptionBudget.enabled }}
 ---
 apiVersion: policy/v1

@@ -16,6 +16,9 @@ import (
 // AnnotationCNI marks the pods of a DaemonSet as network plugin where its name or labels do not tell.
 const AnnotationCNI = "lab.oxide/cni"
 
+// AnnotationWaiting keeps the containers of a new pod waiting with this reason, such as CrashLoopBackOff, until it is removed.
+const AnnotationWaiting = "lab.oxide/waiting"
+
 // mirrorAnnotation is on the API's image of a static pod.
 const mirrorAnnotation = "kubernetes.io/config.mirror"
 
@@ -99,6 +102,14 @@ func (k *Kubelet) syncPods(ctx context.Context) error {
 			continue
 		}
 
+		if reason := pod.Annotations[AnnotationWaiting]; wanted == corev1.ConditionTrue && reason != "" {
+			if err := k.keepWaiting(ctx, pod, reason); err != nil {
+				return err
+			}
+
+			continue
+		}
+
 		if wanted == corev1.ConditionTrue && (!k.hasVolumes(ctx, pod) || k.pullImages(pod) != nil) {
 			k.wakeIn(ctx, pullInterval)
 
@@ -111,6 +122,30 @@ func (k *Kubelet) syncPods(ctx context.Context) error {
 	}
 
 	return nil
+}
+
+// keepWaiting reports the containers of a pod as waiting. After a crash, the status has the end of the log, as with the
+// terminationMessagePolicy of Cilium's chart.
+func (k *Kubelet) keepWaiting(ctx context.Context, pod *corev1.Pod, reason string) error {
+	if len(pod.Status.ContainerStatuses) > 0 {
+		return nil
+	}
+
+	var containers []corev1.ContainerStatus
+
+	for _, container := range pod.Spec.Containers {
+		status := corev1.ContainerStatus{Name: container.Name, Image: container.Image}
+		status.State.Waiting = &corev1.ContainerStateWaiting{Reason: reason}
+
+		if reason == "CrashLoopBackOff" {
+			status.RestartCount = 1
+			status.LastTerminationState.Terminated = &corev1.ContainerStateTerminated{ExitCode: 1, Reason: "Error", Message: "the end of the log"}
+		}
+
+		containers = append(containers, status)
+	}
+
+	return k.patchStatus(ctx, pod, map[string]any{"containerStatuses": containers})
 }
 
 // restoreReady undoes what the node controller does to the pods of a node that it last saw as not Ready: it resets their Ready
