@@ -19,6 +19,7 @@ from oxide_components.common.facts import naming
 from oxide_components.common.facts.versions import gateway_api_of
 from oxide_components.components.addons.helm_release import RELEASE_TIMEOUT, helm_release
 from oxide_components.components.addons.objects import named, options_after
+from oxide_components.components.addons.wiring import Addons
 from oxide_components.engine.component import child_options, computed
 from oxide_components.engine.options import warn_of_ignored_options
 from oxide_components.engine.properties import cast_input
@@ -128,7 +129,8 @@ class CiliumRelease(pulumi.ComponentResource):
         # uninstall it when it deletes the old one. So in a composed cluster, the resource is named
         # after the cluster and has `retain_on_delete`.
         prefix = f"{cluster.config.cluster_name}-cilium" if cluster.is_composed else name
-        self._declare(prefix, _arguments(cluster), opts, retain=cluster.is_composed or None)
+        retain = cluster.is_composed or None
+        self._declare(prefix, _arguments(cluster), opts, cluster.addons, retain=retain)
         return self
 
     def _declare(
@@ -136,6 +138,7 @@ class CiliumRelease(pulumi.ComponentResource):
         prefix: str,
         args: CiliumReleaseArgs,
         opts: pulumi.ResourceOptions | None,
+        addons: Addons | None = None,
         *,
         retain: bool | None = None,
     ) -> None:
@@ -152,12 +155,16 @@ class CiliumRelease(pulumi.ComponentResource):
             timeout=args.get("timeout", RELEASE_TIMEOUT),
             # 10 is Helm's own default. The Pulumi provider would keep all revisions.
             max_history=10,
+            skip_await=addons is not None,
             shared_secrets=HUBBLE_SECRETS,
             take_ownership=args.get("take_ownership", False),
         )
-        after = child_options(self, opts, depends_on=[release])
+        running = addons.await_cilium(release) if addons else release
+        # Through the policies, whatever depends on this component also waits for Cilium's pods.
+        after = child_options(self, opts, depends_on=[running])
         self._declare_metadata_policies(prefix, args, after, retain)
-        self.status = release.status.apply(lambda status: status.status if status else "unknown")
+        reported = running.urn.apply(lambda _: release.status)
+        self.status = reported.apply(lambda status: status.status if status else "unknown")
         self.values = pulumi.Output.from_input(args["values"])
         self.register_outputs({"status": self.status, "values": self.values})
 
@@ -182,7 +189,7 @@ class CiliumRelease(pulumi.ComponentResource):
             hooks = None
             if kubeconfig:
                 # Cilium's operator creates the policy's CRD after it has won the leader election.
-                # Helm does not wait for that, so this hook does.
+                # Its pod is Ready before that, so this hook waits.
                 hooks = once_defined(policy, _POLICIES, "Cilium's operator", kubeconfig, timeout)
             # Retain only the first policy. The additional ones must be deleted when
             # `metadata_access` no longer needs them.

@@ -6,7 +6,7 @@ from oxide_components.engine.history import PREVIOUS_HISTORY, PreviousHistory
 from oxide_components.engine.life_cycle import LifeCycles
 from oxide_components.engine.resource import Resource
 
-from .addons import cloud_nodes, gateway_api, random_secrets, release_drift
+from .addons import cloud_nodes, gateway_api, random_secrets, release_drift, rollout
 from .autoscaling import autoscaled_pool
 from .bootstrap import api_gate, bootstrap
 from .hetzner import deletion_resource as deletion
@@ -47,6 +47,8 @@ RESOURCES: Final[tuple[type[Resource[Any]], ...]] = (
     retired.Repairs,
     release_drift.ReleaseDrift,
     replaced_workers.ReplacedWorkers,
+    rollout.Rollout,
+    rollout.RolloutBaseline,
     roster.Roster,
     rotation_pass.RotationPass,
     server_types.ServerTypes,

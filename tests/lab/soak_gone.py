@@ -15,7 +15,7 @@ from .stacks import Stack
 from .versions_seen import rebooted
 
 _UNUSED = "cilium.values.hubble.ui.replicas"
-"""A value that restarts no agent. Otherwise Helm would wait for the agent on the missing node."""
+"""A value that restarts no agent."""
 
 
 def _delete(stack: Stack, name: str) -> None:

@@ -9,6 +9,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable
+from contextlib import contextmanager
 from typing import Any
 
 import pytest
@@ -19,6 +20,7 @@ from tests.support.soak import only_in_soak
 
 from .cilium_agents import agent_config
 from .ended_runs import UP, killed
+from .rollouts import failed_up, temporary_settings, waiting
 from .stacks import TRACEBACK, Stack
 
 EXPECTED = {
@@ -58,10 +60,10 @@ def test_after_ctrl_c_the_next_up_finishes_the_cluster_even_a_smaller_one(halt: 
 
 def test_a_release_that_a_killed_run_left_pending_is_repaired_by_the_next_up(halt: Stack) -> None:
     halt.set("cilium.values.debug.enabled", "true")
-    killed(halt, UP, lambda stack: _release(stack)["status"] == "pending-upgrade")
-    assert _release(halt)["status"] == "pending-upgrade"
-    halt.ok("cancel", "--yes")
-    halt.up()
+    with _orphaned_helm_upgrade(halt):
+        assert _release(halt)["status"] == "pending-upgrade"
+        halt.ok("cancel", "--yes")
+        halt.up()
 
     release = _release(halt)
     assert release["status"] == "deployed"
@@ -84,12 +86,8 @@ def test_helm_can_roll_back_to_the_previous_revision(halt: Stack) -> None:
 
 def test_a_refresh_does_not_take_a_pending_release_for_applied(halt: Stack) -> None:
     halt.set("cilium.values.podAnnotations.attempt", "second")
-    # A webhook that never responds holds the upgrade before it has changed Cilium's config.
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        halt.apply(_webhook(listener.getsockname()[1]))
-        killed(halt, UP, lambda stack: _release(stack)["status"] == "pending-upgrade")
+    with _orphaned_helm_upgrade(halt):
         orphans.end(halt.lab.home)
-    halt.kubectl("delete", "validatingwebhookconfiguration", "slow")
     assert agent_config(halt)["debug"] == "false"
     pending = int(_release(halt)["revision"])
     assert f"Helm release cilium: its revision {pending} " in halt.diagnose().stdout
@@ -101,6 +99,22 @@ def test_a_refresh_does_not_take_a_pending_release_for_applied(halt: Stack) -> N
     assert agent_config(halt)["debug"] == "true"
     halt.ok("up", "--yes", "--skip-preview", "--refresh")
     assert _release(halt)["revision"] == release["revision"]
+
+
+def test_crashing_agents_fail_the_update_and_the_revert_repairs_them(halt: Stack) -> None:
+    crash = waiting("cilium.values", "CrashLoopBackOff")
+    with temporary_settings(halt, {**crash, "cilium.timeout": 20}):
+        assert re.search(r"stalled .*pod cilium-\w+ on halt-\S+: CrashLoopBackOff", failed_up(halt))
+
+    halt.up()
+    halt.kubectl(
+        "wait",
+        "-n=kube-system",
+        "pods",
+        "-l=k8s-app=cilium",
+        "--for=condition=Ready",
+        "--timeout=0",
+    )
 
 
 @only_in_soak
@@ -151,6 +165,16 @@ def test_recover_without_a_stack_says_so_in_one_line(halt: Stack) -> None:
     assert done.returncode == 1
     (line,) = done.stderr.splitlines()
     assert line.endswith("the stack nobody does not exist; `pulumi stack ls` lists the stacks")
+
+
+@contextmanager
+def _orphaned_helm_upgrade(stack: Stack):
+    # A webhook that never responds holds the upgrade before it has changed Cilium's config.
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        stack.apply(_webhook(listener.getsockname()[1]))
+        killed(stack, UP, lambda _: _release(stack)["status"] == "pending-upgrade")
+        stack.kubectl("delete", "validatingwebhookconfiguration", "slow")
+        yield
 
 
 def _webhook(port: int) -> dict[str, Any]:

@@ -28,6 +28,7 @@ from .real_nodes import (
     real_lab,
     serves,
 )
+from .rollouts import failed_up, run_advised_kubectl, temporary_settings
 from .stacks import Stack, typed
 from .talos_support import eventually
 from .verifying import ON_REAL_NODES, passed, verify
@@ -149,6 +150,19 @@ def test_a_lost_control_plane_comes_back_with_the_objects_of_a_snapshot(real: St
 
     assert real.agreed() == ["real-cp-1", "real-worker-1"]
     assert "lost" not in real.kubectl("get", "configmaps", "-o", "name")
+    assert serves(real)
+
+
+def test_a_value_that_crashes_the_agents_fails_the_update_until_it_is_reverted(real: Stack) -> None:
+    crash = {"cilium.values.extraArgs[0]": "--no-such-flag", "cilium.timeout": 60}
+    with temporary_settings(real, crash):
+        text = failed_up(real)
+    print(text)
+
+    assert re.search(r"stalled .*pod cilium-\w+ on real-.* cilium-agent exited with code", text)
+    assert "unknown flag" not in text
+    assert "no-such-flag" in run_advised_kubectl(real, text)
+    print(real.up().text)
     assert serves(real)
 
 

@@ -28,6 +28,7 @@ from oxide_components.settings.schema.settings import WorkerPoolConfig
 from . import objects
 from .credentials import Credentials, fingerprint
 from .objects import READ, may
+from .rollouts import Rollouts
 
 NAME: Final = naming.CLUSTER_AUTOSCALER
 
@@ -158,9 +159,10 @@ def autoscaler(
     firewall_id: pulumi.Input[int] | None,
     ssh_key_id: pulumi.Input[str],
     credentials: Credentials,
+    rollouts: Rollouts,
     opts: pulumi.ResourceOptions,
 ) -> pulumi.Resource:
-    """Declare the cluster autoscaler with its config and RBAC, and return its Deployment."""
+    """Declare the cluster autoscaler with its config and RBAC, and return the wait for its pod."""
     file = _cluster_file(groups, str(config.network.worker_subnet))
     needs = [
         objects.fixed_secret(f"{name}-config", _METADATA, {"cluster.json": file}, opts),
@@ -188,7 +190,7 @@ def autoscaler(
         # file are random, so they cannot be guessed from it.
         "oxide/config": pulumi.Output.unsecret(file.apply(fingerprint)),
     }
-    deployment: pulumi.Resource = kubernetes.apps.v1.Deployment(
+    deployment = rollouts.deployment(
         name,
         # Force the patch, to restart an autoscaler that a user or an interrupted pool removal
         # scaled to zero.
@@ -205,7 +207,7 @@ def autoscaler(
         },
         opts=objects.options_after(opts, needs),
     )
-    return deployment
+    return rollouts.wait("autoscaler", [deployment])
 
 
 def _cluster_file(groups: Sequence[NodeGroup], subnet: str) -> pulumi.Output[str]:

@@ -11,6 +11,7 @@ from oxide_components.common.facts.versions import CERTIFICATE_APPROVER_IMAGE
 from oxide_components.provider.addons.cloud_nodes import UNINITIALISED
 
 from .objects import READ, TOLERATIONS, bound_role, may, named
+from .rollouts import Rollouts
 
 NAME: Final = CERTIFICATE_APPROVER
 """The name that all Kubernetes objects of kubelet-serving-cert-approver share."""
@@ -27,7 +28,9 @@ RULES: Final = [
 ]
 
 
-def certificate_approver(name: str, opts: pulumi.ResourceOptions) -> list[pulumi.Resource]:
+def certificate_approver(
+    name: str, rollouts: Rollouts, opts: pulumi.ResourceOptions
+) -> list[pulumi.Resource]:
     """
     Declare the Deployment, ServiceAccount and RBAC objects of kubelet-serving-cert-approver in
     kube-system.
@@ -41,7 +44,7 @@ def certificate_approver(name: str, opts: pulumi.ResourceOptions) -> list[pulumi
     return [
         kubernetes.core.v1.ServiceAccount(f"{name}-serviceaccount", metadata=here, opts=opts),
         *bound_role(f"{name}-clusterrole", everywhere, RULES, opts, binding_suffix="binding"),
-        kubernetes.apps.v1.Deployment(
+        rollouts.deployment(
             f"{name}-deployment",
             metadata=here,
             spec={"replicas": 1, "selector": {"matchLabels": _LABELS}, "template": template},

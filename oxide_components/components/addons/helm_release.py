@@ -20,7 +20,7 @@ from oxide_components.settings.checks.helm_values import weaknesses
 from oxide_components.settings.policy import fingerprints, judge
 
 RELEASE_TIMEOUT = 900
-"""Seconds that Helm waits for an add-on's pods, including their image pulls."""
+"""Seconds that a Helm operation may take."""
 
 ValuesCheck = Callable[[Mapping[str, Any]], Iterable[Problem]]
 
@@ -37,7 +37,7 @@ def helm_release(
     opts: pulumi.ResourceOptions,
     timeout: int = RELEASE_TIMEOUT,
     max_history: int = 5,
-    skip_await: bool = False,
+    skip_await: bool = True,
     shared_secrets: Mapping[str, bool] = MappingProxyType({}),
     take_ownership: bool = False,
     check: ValuesCheck = lambda _: (),
@@ -51,8 +51,9 @@ def helm_release(
         repository: The URL of the chart repository. None if the chart is a path or an oci:// URL.
         kubeconfig: Used to repair the release's history after a Helm operation was killed. If None,
             the killed operation stays pending and blocks later upgrades.
-        timeout: Seconds that Helm waits for pods. A pending operation of another Helm client is
-            assumed to be abandoned once it is this old.
+        timeout: Seconds that Helm may take. A pending operation of another Helm client is assumed
+            to be abandoned once it is this old.
+        skip_await: Whether a `Rollout` waits for the pods instead of Helm.
         shared_secrets: Secrets that either Helm or a controller in the cluster writes, depending on
             the Helm values. Maps each Secret's name to whether Helm must keep it when the chart
             stops rendering it.

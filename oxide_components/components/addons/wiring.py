@@ -5,6 +5,7 @@ from functools import partial
 from typing import Any
 
 import pulumi
+import pulumi_kubernetes as kubernetes
 
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.common.facts import versions
@@ -31,7 +32,6 @@ from oxide_components.settings.outputs import input_of
 from oxide_components.settings.schema.charts import (
     SETTING_OF_RELEASE,
     Chart,
-    CloudController,
     CsiAddon,
 )
 
@@ -41,6 +41,7 @@ from .credentials import Credentials, hcloud_credentials
 from .etcd_backup import etcd_backup
 from .helm_release import helm_release
 from .objects import fixed_secret, id_text, named, options_after
+from .rollouts import Rollouts
 
 
 def guarded_addons(config: ClusterConfig) -> list[str]:
@@ -70,6 +71,7 @@ class Addons:
         network_id: pulumi.Input[int],
         in_cluster: pulumi.ResourceOptions,
         kubeconfig: pulumi.Input[str],
+        rollouts: Rollouts,
         scope: Scope,
     ) -> None:
         self._config = config
@@ -77,7 +79,8 @@ class Addons:
         self._in_cluster = in_cluster
         self._kubeconfig = kubeconfig
         self._scope = scope
-        self.before_cilium: list[pulumi.Resource] = []
+        self.rollouts = rollouts
+        self.before_cilium = waits_for([rollouts.baseline])
 
     def declare_early(self, account: Account) -> None:
         """Declare the cloud controller. Nodes run no ordinary pods until it initializes them."""
@@ -87,15 +90,15 @@ class Addons:
             self.credentials = hcloud_credentials(name, account, self._network_id, opts)
         if (controller := self._config.addons.cloud_controller) and self.credentials:
             values = cloud_controller_values(self._config, self.credentials)
+            opts = options_after(opts, self.before_cilium)
             self.before_cilium = [self._release("cloud-controller", controller, values, opts)]
 
-    def release_drift(self, cilium: pulumi.Resource) -> pulumi.Resource:
-        """
-        Declare `ReleaseDrift`, which compares the Helm releases with the cluster.
+    def await_cilium(self, release: kubernetes.helm.v3.Release) -> pulumi.Resource:
+        """Wait for the pods of Cilium and the cloud controller, which need each other."""
+        self.rollouts.add_release("cilium", release)
+        return self.rollouts.wait("cilium", [self._release_drift(release)])
 
-        Node updates wait for it, because no node becomes healthy while Cilium's objects are
-        missing.
-        """
+    def _release_drift(self, cilium: pulumi.Resource) -> pulumi.Resource:
         enabled = [self._config.cilium, *self._config.addons.enabled]
         values = [input_of(chart, lambda own: own.values) for chart in enabled]
         # A Python program's values are always stored as secrets, but its messages show them.
@@ -121,7 +124,9 @@ class Addons:
         if not self._config.signs_kubelet_certificates:
             return []
         opts = options_after(self._in_cluster, [cilium])
-        return certificate_approver(self._scope.name("certificate-approver"), opts)
+        name = "certificate-approver"
+        objects = certificate_approver(self._scope.name(name), self.rollouts, opts)
+        return [self.rollouts.wait(name, objects)]
 
     def declare_late(
         self, nodes: Sequence[NodeInfo], access: ClusterAccess, after: Sequence[pulumi.Resource]
@@ -141,6 +146,8 @@ class Addons:
         if metrics := config.addons.metrics_server:
             values = metrics_server_values(schedulable_workers=config.untainted_workers)
             found.append(self._release("metrics-server", metrics, values, opts))
+        applied = [self.rollouts.baseline, *waits_for([*after, *found])]
+        found.append(self.rollouts.wait("addons", applied, is_last=True))
         return [*found, *etcd_backup(scope.name("etcd-backup"), config, self._kubeconfig, opts)]
 
     def _cloud_nodes(self, nodes: Sequence[NodeInfo], access: ClusterAccess) -> CloudNodesProps:
@@ -183,7 +190,7 @@ class Addons:
             own = computed(with_endpoint, own, self.credentials)
         if "addons" in self._config.secret_keys:
             own = pulumi.Output.secret(own)
-        found: pulumi.Resource = helm_release(
+        release: pulumi.Resource = helm_release(
             self._scope.name(name),
             # Always name the release after the official chart, even if the user has set a different
             # chart.
@@ -194,12 +201,11 @@ class Addons:
             values=pulumi.Output.all(values, own).apply(lambda both: merge(*both)),
             kubeconfig=self._kubeconfig,
             opts=opts,
-            # Do not wait for the cloud controller: no node is Ready until the CNI is installed.
-            skip_await=isinstance(addon, CloudController),
             take_ownership=bool(self._config.backup.restore_from),
             check=partial(storage_class_list_problems, addon),
         )
-        return found
+        self.rollouts.add_release(type(addon).chart, release)
+        return release
 
 
 def _objects(charts: Sequence[Chart], *user_values: Mapping[str, Any], is_secret: bool) -> Any:

@@ -199,7 +199,7 @@ class CiliumDict(ChartDict, total=False):
     Cilium. Default: `false`.
     """
     timeout: int | None
-    """Timeout in seconds for Helm to wait for Cilium's pods. Default: `900`."""
+    """Seconds that the rollout of Cilium's pods may make no progress. Default: `900`."""
     ipsec_key_id: int | None
     """ID of the IPsec key, 1 to 15. Change it to rotate the key. Default: `1`."""
     gateway_api_manifest: str | None

@@ -61,6 +61,7 @@ def declare_autoscaled_pools(
         firewall_id=firewall.worker_id if firewall else None,
         ssh_key_id=without_dependencies(cluster.ssh_key.key_id),
         credentials=credentials,
+        rollouts=cluster.addons.rollouts,
         opts=options_after(cluster.in_cluster, waits_for(after)),
     )
     pools = [

@@ -3,6 +3,7 @@
 import pulumi
 import pulumi_kubernetes as kubernetes
 
+from oxide_components.components.addons.rollouts import Rollouts
 from oxide_components.components.addons.wiring import Addons
 from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.provider.identity.running_versions import RunningVersions
@@ -36,7 +37,10 @@ def declare_cloud_controller(cluster: Assembly) -> Addons:
     """Return the object that declares the other add-ons later."""
     network_id = cluster.network.network_id
     kubeconfig = cluster.control_plane.provider_kubeconfig
-    addons = Addons(cluster.config, network_id, cluster.in_cluster, kubeconfig, cluster.scope)
+    rollouts = Rollouts(cluster.config, cluster.nodes, kubeconfig, cluster.scope)
+    addons = Addons(
+        cluster.config, network_id, cluster.in_cluster, kubeconfig, rollouts, cluster.scope
+    )
     addons.declare_early(cluster.account)
     return addons
 

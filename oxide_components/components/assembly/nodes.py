@@ -80,7 +80,7 @@ def declare_rolling_update(cluster: Assembly, after: pulumi.Resource) -> list[pu
     plane = cluster.control_plane
     prerequisites = [
         plane.gate,
-        cluster.addons.release_drift(after),
+        after,
         *cluster.addons.before_configs(after),
         *waits_for(plane.targets),
     ]

@@ -10,12 +10,10 @@ from dataclasses import replace
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.helm_history import HelmHistory
 from oxide_components.clients.kubernetes.release_objects import (
-    WORKLOADS,
     ReleaseObject,
-    ready_pods,
     release_objects,
 )
-from oxide_components.common.process.progress import comes_true, log_info, log_progress, log_warning
+from oxide_components.common.process.progress import log_info, log_warning
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import Properties, Secret, is_known, record
 from oxide_components.engine.resource import Resource
@@ -24,12 +22,6 @@ from oxide_components.errors import OxideError, listed
 from .chart_objects import ChartObject, conflicts
 from .definitions import DEFINITIONS
 from .needed_crds import NeededCrd
-
-READY_TIMEOUT = 120.0
-"""
-Seconds to wait for the pods of recreated workloads to become ready. The timeout can be short,
-because the nodes usually still have the pods' images.
-"""
 
 
 @record
@@ -95,15 +87,8 @@ class ReleaseDriftLifeCycle(LifeCycle[ReleaseDriftProps]):
 
     def update(self, _olds: ReleaseDriftProps, news: ReleaseDriftProps) -> ReleaseDriftProps:
         api = KubernetesApi(news.kubeconfig)
-        missing = _missing(api, news)
-        for one in missing:
-            one.restore(api)
-        if workloads := [one for one in missing if one.kind in WORKLOADS]:
-            names = listed([str(one) for one in workloads])
-            log_progress(news.urn, f"waiting for the pods of {names}")
-            # Only warn: a node that is down may be repaired later in this run.
-            if not comes_true(lambda: all(_is_ready(api, one) for one in workloads), READY_TIMEOUT):
-                log_warning(news.urn, f"not all pods of {names} are ready; see `oxide status`")
+        for deleted in _missing(api, news):
+            deleted.restore(api)
         return news
 
 
@@ -158,12 +143,3 @@ def _missing(api: KubernetesApi, props: ReleaseDriftProps) -> list[ReleaseObject
     """
     objects = (one for name in props.releases for one in release_objects(api, name) or ())
     return [one for one in objects if one.live is None]
-
-
-def _is_ready(api: KubernetesApi, workload: ReleaseObject) -> bool:
-    with suppress(OxideError):
-        live = api.call("GET", f"{workload.collection}/{workload.name}")
-        if live and (live.get("status") or {}).get("observedGeneration"):
-            ready, desired = ready_pods(live)
-            return ready >= desired
-    return False

@@ -18,7 +18,7 @@ from typing import Any
 import pulumi
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
-from oxide_components.clients.kubernetes.helm_history import HelmHistory
+from oxide_components.clients.kubernetes.helm_history import NAMESPACE, HelmHistory
 from oxide_components.common.facts.versions import parse
 from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.engine.life_cycle import LifeCycle
@@ -174,6 +174,8 @@ def _observed(props: RunningVersionsProps, *, is_finished: bool = False) -> Vers
             return desired
         nodes = [one for one in api.list_nodes() if one.name in props.nodes]
         is_deployed = is_finished or any(one.status == "deployed" for one in revisions[-1:])
+        if is_deployed and not is_finished and last and last["cilium"] != desired["cilium"]:
+            is_deployed = _have_agents_rolled_out(api)
         kubelets = [one.kubelet_version.removeprefix("v") for one in nodes]
         return {
             "talos": _behind([one.talos_version or "" for one in nodes], desired["talos"]),
@@ -181,6 +183,14 @@ def _observed(props: RunningVersionsProps, *, is_finished: bool = False) -> Vers
             "cilium": (desired if is_deployed else last or desired)["cilium"],
         }
     return last
+
+
+def _have_agents_rolled_out(api: KubernetesApi) -> bool:
+    """Helm calls a revision deployed before its pods run."""
+    agents = api.call("GET", f"/apis/apps/v1/namespaces/{NAMESPACE}/daemonsets/cilium") or {}
+    status = agents.get("status") or {}
+    running = min(status.get("updatedNumberScheduled", 0), status.get("numberReady", 0))
+    return bool(running >= status.get("desiredNumberScheduled", 0))
 
 
 def _behind(running: Sequence[str], desired: str) -> str:

@@ -162,7 +162,7 @@ class CiliumSettings(CiliumModes, Chart):
     """
     chart: Path = "cilium"
     timeout: Seconds = 900
-    """Timeout in seconds for Helm to wait for Cilium's pods."""
+    """Seconds that the rollout of Cilium's pods may make no progress."""
     ipsec_key_id: Annotated[int, Between(1, MAX_IPSEC_KEY_ID)] = 1
     """ID of the IPsec key, 1 to 15. Change it to rotate the key (docs/upgrades.md)."""
     gateway_api_manifest: Path | None = None

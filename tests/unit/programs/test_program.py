@@ -113,7 +113,9 @@ def test_scaling_workers_adds_resources_and_changes_only_the_roster() -> None:
 
     changed = {urn.rsplit("::", 1)[-1] for urn in two if five[urn] != two[urn]}
     # These have the list of nodes, which is needed to remove the new nodes cleanly later.
-    assert changed == {"cluster-cp-roster", "cluster-running-versions"}
+    # These get the names of the nodes, but are not updated for them.
+    informed = {"cluster-running-versions", "cluster-cilium-rollout", "cluster-addons-rollout"}
+    assert changed == {"cluster-cp-roster", *informed}
     # A server, its deletion, the node on it and the node's config, three times.
     assert len(five.keys() - two.keys()) == 12
 
@@ -302,7 +304,7 @@ def test_the_cloud_controller_comes_before_cilium_and_the_other_addons_after_the
         assert "cluster-cloud-nodes" in _waits_for(recorder, name)
     # The nodes carry the names of their servers.
     (node,) = (r for r in recorder.of_type("oxide:index:Node") if r.name == "cluster-cp-1")
-    assert "cluster-certificate-approver-deployment" in node.dependencies
+    assert "cluster-certificate-approver-rollout" in node.dependencies
 
 
 def test_the_clearing_is_deleted_after_the_servers_and_before_the_subnets() -> None:

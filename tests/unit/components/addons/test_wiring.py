@@ -52,7 +52,7 @@ def test_another_token_has_another_fingerprint_that_tells_nothing_of_it() -> Non
     assert fingerprint not in TOKEN
 
 
-def test_the_controller_is_not_waited_for_and_reads_the_token_from_the_secret() -> None:
+def test_the_controller_reads_the_token_from_the_secret() -> None:
     values = {"env": {"HCLOUD_LOAD_BALANCERS_TYPE": {"value": "lb21"}}}
     release = _made(cloud_controller={"values": values}).named("x-cloud-controller", RELEASE)
 
@@ -69,7 +69,7 @@ def test_the_driver_is_waited_for_and_has_no_passphrase_unless_it_encrypts() -> 
     recorder = _made(csi={"chart": "./charts/hcloud-csi"})
     release = recorder.named("x-csi", RELEASE)
 
-    assert release.inputs["skipAwait"] is False
+    assert release.inputs["name"] in recorder.named("x-addons-rollout").inputs["revisions"]
     # A chart with a path has no repository.
     assert "repositoryOpts" not in release.inputs
     assert [r.name for r in recorder.of_type(SECRET)] == ["x-hcloud"]
@@ -237,7 +237,8 @@ def test_the_nodes_of_an_autoscaled_pool_wait_for_the_autoscaler_and_go_with_the
 
     assert nodes.type == "oxide:index:AutoscaledPool"
     assert nodes.inputs["config"] == group["serverLabels"]["config"]
-    assert "x-autoscaler" in nodes.dependencies
+    assert "x-autoscaler-rollout" in nodes.dependencies
+    assert "x-autoscaler" in recorder.named("x-autoscaler-rollout").dependencies
     assert nodes.deleted_with == "x-identity"
 
 

@@ -9,7 +9,7 @@ from oxide_components.provider.identity.running_versions import (
     RunningVersionsProps,
 )
 from tests.support.certificates import kubeconfig
-from tests.support.stored_objects import StoredObjects
+from tests.support.stored_objects import APPS, StoredObjects
 
 OLD = {"talos": "v1.14.8", "kubernetes": "1.36.8", "cilium": "1.20.5"}
 NEW = {**OLD, "talos": "v1.14.10"}
@@ -80,3 +80,14 @@ def test_a_silent_cluster_has_not_reached_anything(runs: Runs) -> None:
     runs.cluster.silent.add("https://127.0.0.1:6443")
 
     assert (runs.start(NEW), runs.end()) == (OLD, OLD)
+
+
+def test_a_cilium_version_whose_agents_do_not_start_is_not_running(runs: Runs) -> None:
+    upgraded = {**OLD, "cilium": "1.20.6"}
+    runs.start(upgraded)
+    status = {"desiredNumberScheduled": 2, "updatedNumberScheduled": 2, "numberReady": 0}
+    runs.cluster.add(f"{APPS}/daemonsets", {"metadata": {"name": "cilium"}, "status": status})
+    assert runs.start(upgraded) == OLD
+
+    status["numberReady"] = 2
+    assert runs.start(upgraded) == upgraded

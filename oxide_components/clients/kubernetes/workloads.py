@@ -1,0 +1,165 @@
+"""Read the DaemonSets, Deployments and StatefulSets of add-ons, and tell new pods from old ones."""
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from math import ceil
+from typing import Any, Final
+from urllib.parse import quote
+
+from .api import KubernetesApi
+from .helm_history import NAMESPACE
+from .pod_status import PodStatus
+from .release_objects import WORKLOADS, ready_pods
+
+_APPS: Final = "/apis/apps/v1"
+_REVISION: Final = "deployment.kubernetes.io/revision"
+_HASH: Final = "controller-revision-hash"
+
+_SAFE_EVENTS: Final = ("FailedCreate", "FailedMount", "FailedCreatePodSandBox")
+"""Events that explain a pod's absence. Others, such as a failed probe, can quote its output."""
+
+
+@dataclass(frozen=True)
+class Pods:
+    """The pods of a workload that have not ended."""
+
+    current: list[PodStatus]
+    outdated: list[PodStatus]
+    """The pods of earlier templates, and those that are terminating."""
+    creator: str
+    """The UID of the object that creates current pods."""
+
+    @property
+    def working(self) -> int:
+        return sum(pod.is_working for pod in self.current)
+
+    @property
+    def nodes(self) -> set[str]:
+        return {pod.node for pod in (*self.current, *self.outdated)}
+
+
+class Workload:
+    """A snapshot of one workload."""
+
+    def __init__(self, kind: str, raw: Mapping[str, Any]) -> None:
+        self.kind = kind
+        self._metadata = raw["metadata"]
+        self._annotations = self._metadata.get("annotations") or {}
+        self._spec = raw["spec"]
+        self._status = raw.get("status") or {}
+        self._strategy = self._spec.get("updateStrategy") or self._spec.get("strategy") or {}
+        self.name: str = self._metadata["name"]
+        self.namespace: str = self._metadata["namespace"]
+        self.uid: str = self._metadata["uid"]
+        self.addon: str = self._annotations.get("meta.helm.sh/release-name", self.name)
+        """The name of its Helm release, or its own name if it has none."""
+        _, self.desired = ready_pods({**raw, "kind": kind})
+
+    def __str__(self) -> str:
+        return f"{self.kind} {self.name}"
+
+    @property
+    def is_observed(self) -> bool:
+        """Whether its controller has seen the last change."""
+        return bool(self._status.get("observedGeneration", 0) >= self._metadata["generation"])
+
+    @property
+    def version(self) -> str:
+        """Changes with each rollout that the controller has observed, including a revert."""
+        if self.kind == "Deployment":
+            # A Deployment's generation also counts changes of its annotations.
+            return f"{self._annotations.get(_REVISION)}/{self.desired}"
+        return str(self._metadata["generation"])
+
+    @property
+    def strategy(self) -> str:
+        """The type of its update strategy, or "paused" or "partitioned"."""
+        if self._spec.get("paused"):
+            return "paused"
+        if (self._strategy.get("rollingUpdate") or {}).get("partition"):
+            return "partitioned"
+        return str(self._strategy["type"])
+
+    @property
+    def pods_at_once(self) -> int:
+        """The number of stuck pods that can stop its rollout."""
+        if self.kind != "DaemonSet":
+            return 1
+        limits = self._strategy.get("rollingUpdate") or {}
+        limit = limits.get("maxSurge") or limits.get("maxUnavailable") or 1
+        if isinstance(limit, str):
+            return max(1, ceil(int(limit.removesuffix("%")) * self.desired / 100))
+        return int(limit)
+
+    def reloaded(self, api: KubernetesApi) -> "Workload | None":
+        raw = api.call("GET", f"{self._path(f'{self.kind.lower()}s')}/{self.name}")
+        return Workload(self.kind, raw) if raw else None
+
+    def pods(self, api: KubernetesApi) -> Pods:
+        creator = self.uid
+        owners = {self.uid}
+        template_hash = self._status.get("updateRevision")
+        if self.kind == "Deployment":
+            for replica_set in self._owned(api, self._path("replicasets"), {self.uid}):
+                metadata = replica_set["metadata"]
+                owners.add(metadata["uid"])
+                if metadata["annotations"].get(_REVISION) == self._annotations.get(_REVISION):
+                    creator = metadata["uid"]
+        elif self.kind == "DaemonSet":
+            history = self._owned(api, self._path("controllerrevisions"), owners)
+            newest = max(history, key=lambda revision: int(revision["revision"]), default=None)
+            template_hash = newest and newest["metadata"]["labels"][_HASH]
+        pods = Pods(current=[], outdated=[], creator=creator)
+        for pod in map(PodStatus, self._owned(api, self._path("pods", "/api/v1"), owners)):
+            has_template = pod.metadata["labels"].get(_HASH) == template_hash
+            if pod.has_ended:
+                continue
+            if has_template and _is_owned(pod.raw, {creator}) and not pod.is_terminating:
+                pods.current.append(pod)
+            else:
+                pods.outdated.append(pod)
+        return pods
+
+    def last_warning(self, api: KubernetesApi, uid: str) -> str | None:
+        """Return the event that says why an object in its namespace cannot start a pod."""
+        selector = quote(f"involvedObject.uid={uid}")
+        events = api.items(f"{self._path('events', '/api/v1')}?fieldSelector={selector}")
+        last = max(reversed(events), key=_time_of, default=None)
+        if last and last.get("reason") in _SAFE_EVENTS:
+            return f"{last['reason']}: {last.get('message')}"
+        return None
+
+    def _path(self, plural: str, root: str = _APPS) -> str:
+        return f"{root}/namespaces/{self.namespace}/{plural}"
+
+    def _owned(
+        self, api: KubernetesApi, path: str, owners: Collection[str]
+    ) -> list[dict[str, Any]]:
+        labels = self._spec["selector"].get("matchLabels") or {}
+        selector = quote(",".join(f"{key}={value}" for key, value in labels.items()))
+        items = api.items(f"{path}?labelSelector={selector}")
+        return [item for item in items if _is_owned(item, owners)]
+
+
+def system_workloads(api: KubernetesApi) -> list[Workload]:
+    """Return the Deployments in kube-system, and all workloads of the Helm releases there."""
+    deployments = api.items(f"{_APPS}/namespaces/{NAMESPACE}/deployments")
+    workloads = [Workload("Deployment", raw) for raw in deployments if not _is_released(raw)]
+    selector = quote("app.kubernetes.io/managed-by=Helm")
+    for kind in WORKLOADS:
+        items = api.items(f"{_APPS}/{kind.lower()}s?labelSelector={selector}")
+        workloads += [Workload(kind, raw) for raw in items if _is_released(raw)]
+    return workloads
+
+
+def _is_released(raw: Mapping[str, Any]) -> bool:
+    annotations = raw["metadata"].get("annotations") or {}
+    return annotations.get("meta.helm.sh/release-namespace") == NAMESPACE
+
+
+def _is_owned(raw: Mapping[str, Any], owners: Collection[str]) -> bool:
+    return any(owner["uid"] in owners for owner in raw["metadata"].get("ownerReferences") or ())
+
+
+def _time_of(event: Mapping[str, Any]) -> str:
+    return str(event.get("lastTimestamp") or event["metadata"]["creationTimestamp"])

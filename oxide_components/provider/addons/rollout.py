@@ -1,0 +1,143 @@
+"""
+The resources that let an update succeed only if the workloads that it has changed work.
+
+Helm's own wait accepts a DaemonSet with `maxUnavailable` broken pods, waits for dead nodes, and
+names no pod. So Helm and the Kubernetes provider only apply objects, and a `Rollout` waits.
+"""
+
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import field, replace
+from functools import partial
+
+import pulumi
+
+from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
+from oxide_components.clients.kubernetes.workloads import Workload, system_workloads
+from oxide_components.common.process.progress import log_warning
+from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
+from oxide_components.engine.properties import Properties, Secret, record
+from oxide_components.engine.resource import Resource
+from oxide_components.errors import OxideError
+from oxide_components.provider.nodes.polling import GATE_TIMEOUT, wait_for
+
+from .rollout_status import Nodes
+from .rollout_wait import ADDON_TIMEOUT, RolloutWait, summary
+
+Versions = Mapping[str, str]
+"""The `Workload.version` of workloads, by UID."""
+
+
+@record
+class RolloutBaselineProps(Properties):
+    cluster_name: str
+    kubeconfig: Secret = ""
+    versions: Versions | None = None
+
+
+class RolloutBaselineLifeCycle(LifeCycle[RolloutBaselineProps]):
+    def create(self, props: RolloutBaselineProps) -> RolloutBaselineProps:
+        workloads = _listed(KubernetesApi(props.kubeconfig), props.urn)
+        return replace(props, versions=_versions(workloads))
+
+
+class RolloutBaseline(Resource[RolloutBaselineProps], life_cycle=RolloutBaselineLifeCycle):
+    """Records, once, the workloads from a restore or an earlier Oxide, which count as unchanged."""
+
+    versions: pulumi.Output[Versions | None]
+
+
+@record
+class RolloutProps(Properties):
+    cluster_name: str
+    kubeconfig: Secret = ""
+    revisions: Mapping[str, str] = field(default_factory=dict)
+    """A value that changes whenever an add-on is applied, by `Workload.addon`."""
+    nodes: Sequence[str] = ()
+    skipped_nodes: Sequence[str] = ()
+    cilium_timeout: int = ADDON_TIMEOUT
+    is_last: bool = False
+    """Whether it follows the update of the nodes, and so reports what has not rolled out."""
+    baseline: Versions | None = None
+    seen: Mapping[str, Versions] | None = None
+    """The workloads of each add-on at the end of the last successful wait."""
+
+
+class RolloutLifeCycle(LifeCycle[RolloutProps]):
+    logs_own_diff = True
+
+    def diff(self, olds: RolloutProps, news: RolloutProps) -> bool:
+        return olds.revisions != news.revisions
+
+    def create(self, props: RolloutProps) -> RolloutProps:
+        return self.update(replace(props, revisions={}), props)
+
+    def update(self, olds: RolloutProps, news: RolloutProps) -> RolloutProps:
+        changed = {addon for addon, _ in news.revisions.items() - olds.revisions.items()}
+        seen = {addon: (olds.seen or {}).get(addon, {}) for addon in news.revisions}
+        news = replace(news, seen=seen)
+        try:
+            workloads = _rolled_out(news, changed) if changed else []
+        except OxideError as error:
+            raise UnfinishedError(str(error), _with_pending(news, changed)) from None
+        for addon in changed:
+            seen[addon] = _versions([entry for entry in workloads if entry.addon == addon])
+        return replace(news, seen=seen)
+
+    def read(self, props: RolloutProps) -> RolloutProps:
+        """Make the next update wait for the deleted workloads, which it recreates."""
+        with suppress(OxideError):
+            live = _versions(system_workloads(KubernetesApi(props.kubeconfig, QUICK_API_TIMEOUT)))
+            seen = props.seen or {}
+            return _with_pending(props, [addon for addon in seen if seen[addon].keys() - live])
+        return props
+
+
+class Rollout(Resource[RolloutProps], life_cycle=RolloutLifeCycle):
+    """Waits until the changed workloads of some add-ons have rolled out, and their pods work."""
+
+
+def _rolled_out(props: RolloutProps, addons: Collection[str]) -> Sequence[Workload]:
+    api = KubernetesApi(props.kubeconfig)
+    seen = dict(props.baseline or {})
+    for versions in (props.seen or {}).values():
+        seen.update(versions)
+    rollout = RolloutWait(
+        api=api,
+        workloads=[workload for workload in _listed(api, props.urn) if workload.addon in addons],
+        seen=seen,
+        read_nodes=partial(_nodes, api, props),
+        cilium_timeout=props.cilium_timeout,
+    )
+    rollout.wait(props.urn)
+    if props.is_last and rollout.remaining:
+        log_warning(props.urn, f"not all pods have the change yet: {summary(rollout.remaining)}")
+    return rollout.workloads
+
+
+def _listed(api: KubernetesApi, urn: str | None) -> list[Workload]:
+    """List the workloads once the API responds. A changed config can just have restarted it."""
+    workloads: list[Workload] = []
+    wait_for(
+        "the Kubernetes API", urn, GATE_TIMEOUT, lambda: workloads.extend(system_workloads(api))
+    )
+    return workloads
+
+
+def _nodes(api: KubernetesApi, props: RolloutProps) -> Nodes:
+    return Nodes(
+        registered={node.name: node for node in api.list_nodes()},
+        desired=props.nodes,
+        skipped=props.skipped_nodes,
+        are_updated=props.is_last,
+    )
+
+
+def _versions(workloads: Sequence[Workload]) -> Versions:
+    return {workload.uid: workload.version for workload in workloads}
+
+
+def _with_pending(props: RolloutProps, addons: Collection[str]) -> RolloutProps:
+    """Forget the revisions of these add-ons, so that both a retry and a revert wait for them."""
+    revisions = {addon: value for addon, value in props.revisions.items() if addon not in addons}
+    return replace(props, revisions=revisions)

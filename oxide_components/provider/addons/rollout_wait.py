@@ -1,0 +1,133 @@
+"""Wait for the rollout of workloads, and explain why it does not finish."""
+
+import time
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from math import inf
+from typing import Final
+
+from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.clients.kubernetes.workloads import Workload
+from oxide_components.common.process.progress import wait_until
+from oxide_components.errors import OxideError, listed
+
+from .rollout_status import Nodes, Obstacle, State, obstacles
+
+ADDON_TIMEOUT: Final = 900
+"""Seconds that an add-on's rollout may make no progress, as during an image pull."""
+
+FAILURE_TIMEOUT: Final = 300
+"""Seconds that pods may keep failing while no other pod starts, which they might need."""
+
+_CONTROLLER_DELAY: Final = 5.0
+"""Seconds for the controllers to replace more pods, before a rollout counts as held up."""
+
+_MOST_SHOWN: Final = 3
+
+
+@dataclass(kw_only=True)
+class RolloutWait:
+    api: KubernetesApi
+    workloads: Sequence[Workload]
+    seen: Mapping[str, str]
+    """The `Workload.version` that needs no wait, by UID."""
+    read_nodes: Callable[[], Nodes]
+    cilium_timeout: int
+
+    remaining: list[Obstacle] = field(init=False, default_factory=list)
+    """The obstacles of the last poll. After a successful wait, all are exempt."""
+    _most_working: int = field(init=False, default=0)
+    _progressed_at: float = field(init=False, default=0)
+    _awaited_at: float = field(init=False, default=0)
+    _hopeful_at: float = field(init=False, default=0)
+    """When a pod was last starting, or none was failing."""
+
+    def wait(self, urn: str | None) -> None:
+        self._progressed_at = self._awaited_at = self._hopeful_at = time.monotonic()
+        try:
+            wait_until("pods", urn, inf, self._reason, interval=1)
+        except OxideError as error:
+            raise OxideError(f"{error}. {self._advice()}") from None
+
+    @property
+    def _awaited(self) -> list[Obstacle]:
+        return [obstacle for obstacle in self.remaining if obstacle.state != State.EXEMPT]
+
+    def _reason(self) -> str | None:
+        try:
+            self._poll()
+        except ApiUnavailableError as error:
+            self._check_deadlines(f"the Kubernetes API does not respond: {error}")
+            return "the Kubernetes API does not respond"
+        now = time.monotonic()
+        if not self._awaited:
+            is_over = not self.remaining or now >= self._awaited_at + _CONTROLLER_DELAY
+            return None if is_over else summary(self.remaining)
+        self._awaited_at = now
+        states = {obstacle.state for obstacle in self._awaited}
+        if State.STARTING in states or State.FAILING not in states:
+            self._hopeful_at = now
+        reason = summary([entry for entry in self._awaited if entry.state == min(states)])
+        self._check_deadlines(reason)
+        return reason
+
+    def _poll(self) -> None:
+        nodes = self.read_nodes()
+        reloaded = (workload.reloaded(self.api) for workload in self.workloads)
+        self.workloads = list(filter(None, reloaded))
+        remaining = []
+        working = 0
+        for workload in self.workloads:
+            if not workload.is_observed:
+                text = f"kube-controller-manager has not seen the change of {workload}"
+                remaining.append(Obstacle(State.QUEUED, workload, text))
+            elif workload.version != self.seen.get(workload.uid):
+                pods = workload.pods(self.api)
+                working += pods.working
+                own = _in_order(list(obstacles(workload, pods, nodes)))
+                # One request for events is enough, because the pods of a workload are alike.
+                remaining += [*map(self._explained, own[:1]), *own[1:]]
+        self.remaining = _in_order(remaining)
+        if working > self._most_working:
+            self._most_working = working
+            self._progressed_at = time.monotonic()
+
+    def _explained(self, obstacle: Obstacle) -> Obstacle:
+        uid = obstacle.events_of
+        if uid and (warning := obstacle.workload.last_warning(self.api, uid)):
+            return replace(obstacle, state=State.FAILING, text=f"{obstacle.text} ({warning})")
+        return obstacle
+
+    def _check_deadlines(self, reason: str) -> None:
+        now = time.monotonic()
+        has_cilium = any(obstacle.workload.addon == "cilium" for obstacle in self._awaited)
+        timeout = self.cilium_timeout if has_cilium else ADDON_TIMEOUT
+        keeps_failing = now - self._hopeful_at >= min(FAILURE_TIMEOUT, self.cilium_timeout)
+        if keeps_failing or now - self._progressed_at >= timeout:
+            stalled = [obstacle.workload for obstacle in self._awaited] or self.workloads
+            names = listed(sorted({workload.addon for workload in stalled}))
+            seconds = now - self._progressed_at
+            raise OxideError(f"the rollout of {names} has stalled for {seconds:.0f} s: {reason}")
+
+    def _advice(self) -> str:
+        command = "oxide diagnose"
+        if self._awaited:
+            first = self._awaited[0]
+            describe = f"kubectl -n {first.workload.namespace} describe {first.workload}".lower()
+            command = first.pod.inspection_command if first.pod else describe
+        return (
+            f"For details, run `{command}`. Fix the cause, or revert your change to the settings. "
+            "Then run `pulumi up`"
+        )
+
+
+def summary(remaining: Sequence[Obstacle]) -> str:
+    texts = [obstacle.text for obstacle in remaining[:_MOST_SHOWN]]
+    if len(remaining) > _MOST_SHOWN:
+        texts.append(f"{len(remaining) - _MOST_SHOWN} more")
+    return "; ".join(texts)
+
+
+def _in_order(remaining: Sequence[Obstacle]) -> list[Obstacle]:
+    """Put causes first. Other pods cannot be scheduled while a pod that serves nodes fails."""
+    return sorted(remaining, key=lambda entry: (entry.state, not (entry.pod and entry.pod.node)))

@@ -1,0 +1,83 @@
+"""Nodes, workloads and pods in the middle of a rollout, behind the real Kubernetes client."""
+
+from datetime import UTC, datetime, timedelta
+
+from oxide_components.clients.kubernetes.helm_history import owned_by
+
+from .stored_objects import APPS, SYSTEM, StoredObjects
+
+REVISION = "deployment.kubernetes.io/revision"
+HASH = "controller-revision-hash"
+
+
+def _ago(seconds):
+    return (datetime.now(UTC) - timedelta(seconds=seconds)).isoformat()
+
+
+class RollingWorkloads(StoredObjects):
+    def node(self, name, state="Ready", taint=None):
+        ready = {"type": "Ready", "status": str(state in ("Ready", "cordoned"))}
+        if state == "booting":
+            ready["message"] = "NetworkPluginNotReady"
+        spec = {"unschedulable": state == "cordoned"}
+        if taint:
+            spec["taints"] = [{"key": taint, "effect": "NoSchedule"}]
+        status = {"conditions": [ready]}
+        self.add("/api/v1/nodes", {"metadata": {"name": name}, "spec": spec, "status": status})
+
+    def workload(self, kind, name, desired, generation=1, strategy="RollingUpdate"):
+        """Add a workload, in a release of the same name. Later pods belong to it."""
+        metadata = {"name": name, "namespace": "kube-system", "uid": name, **owned_by(name)}
+        metadata["generation"] = generation
+        metadata["annotations"][REVISION] = str(generation)
+        spec = {"selector": {}, "replicas": desired, "strategy": {"type": strategy}}
+        status = {"observedGeneration": generation, "desiredNumberScheduled": desired}
+        if kind == "StatefulSet":
+            status["updateRevision"] = "new"
+        for root in (APPS, "/apis/apps/v1"):
+            self.add(
+                f"{root}/{kind.lower()}s", {"metadata": metadata, "spec": spec, "status": status}
+            )
+        self._owner = {"kind": kind, "uid": name}
+        history = "replicasets" if kind == "Deployment" else "controllerrevisions"
+        for number, template in ((generation, "new"), (generation - 1, "old")):
+            entry = {
+                "name": f"{name}-{template}",
+                "uid": f"{name}-{template}",
+                "labels": {HASH: template},
+                "annotations": {REVISION: str(number)},
+                "ownerReferences": [self._owner],
+            }
+            self.add(f"{APPS}/{history}", {"metadata": entry, "revision": number})
+
+    def pod(self, node, state="Ready", *, template="new", age=100, **spec):
+        """Add or replace the pod on a node. Without a node, it is unschedulable."""
+        name = f"{self._owner['uid']}-{node or 'pending'}"
+        metadata = {"name": name, "uid": name, "namespace": "kube-system"}
+        metadata |= {"creationTimestamp": _ago(age), "labels": {HASH: template}}
+        metadata["ownerReferences"] = [self._owner]
+        if self._owner["kind"] == "Deployment":
+            owner = {"kind": "ReplicaSet", "uid": f"{self._owner['uid']}-{template}"}
+            metadata |= {"labels": {}, "ownerReferences": [owner]}
+        if state == "Terminating":
+            metadata["deletionTimestamp"] = _ago(age)
+        spec = {"nodeName": node, "containers": [{"readinessProbe": {}}], **spec}
+        status = _status(state, age) if node else _UNSCHEDULABLE
+        self.add(f"{SYSTEM}/pods", {"metadata": metadata, "spec": spec, "status": status})
+
+
+_UNSCHEDULABLE = {
+    "conditions": [
+        {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": "no room"}
+    ]
+}
+
+
+def _status(state, age):
+    is_ready = state in ("Ready", "Terminating")
+    container = {"name": "main", "ready": is_ready, "restartCount": 0}
+    container["state"] = {"running": {}} if is_ready else {"waiting": {"reason": state}}
+    if state == "CrashLoopBackOff":
+        container["lastState"] = {"terminated": {"exitCode": 2, "message": "planted log"}}
+    ready = {"type": "Ready", "status": str(is_ready), "lastTransitionTime": _ago(age)}
+    return {"conditions": [ready], "containerStatuses": [container]}

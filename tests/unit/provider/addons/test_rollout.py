@@ -1,0 +1,244 @@
+"""What the wait for changed pods accepts. tests/lab/soak_rollouts.py has the real controllers."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from oxide_components.common.process import progress
+from oxide_components.provider.addons import rollout, rollout_wait
+from oxide_components.provider.addons.rollout import Rollout, RolloutBaseline
+from tests.support.certificates import kubeconfig
+from tests.support.clock import Clock
+from tests.support.engine import Engine, FailedError
+from tests.support.rolling_workloads import RollingWorkloads
+
+ACCESS = {"cluster_name": "demo", "kubeconfig": kubeconfig(300)}
+CRASH = "CrashLoopBackOff"
+PULL = "ContainerCreating"
+HOST_PORT = [{"readinessProbe": {}, "ports": [{"hostPort": 9963}]}]
+
+
+def wanted(cilium="1", addon="1", **inputs):
+    revisions = {"cilium": cilium, "addon": addon}
+    return {**ACCESS, "revisions": revisions, "nodes": ["a", "b"], "is_last": True, **inputs}
+
+
+@pytest.fixture(autouse=True)
+def clock(monkeypatch):
+    clock = Clock()
+    time = SimpleNamespace(monotonic=lambda: clock.now, sleep=lambda _: clock.sleep(10))
+    monkeypatch.setattr(progress, "time", time)
+    monkeypatch.setattr(rollout_wait, "time", time)
+    return clock
+
+
+@pytest.fixture
+def warnings(monkeypatch):
+    logged = []
+    monkeypatch.setattr(rollout, "log_warning", lambda _, text: logged.append(text))
+    return logged
+
+
+@pytest.fixture
+def cluster(monkeypatch):
+    cluster = RollingWorkloads(monkeypatch)
+    cluster.workload("DaemonSet", "cilium", 2)
+    for name in "ab":
+        cluster.node(name)
+        cluster.pod(name)
+    return cluster
+
+
+def error_of(engine=None, **inputs):
+    with pytest.raises(FailedError) as raised:
+        (engine or Engine(Rollout)).up(wanted(**inputs))
+    return str(raised.value)
+
+
+@pytest.mark.parametrize("kind", ["DaemonSet", "Deployment", "StatefulSet"])
+def test_a_crashing_pod_is_named_at_once_and_without_its_log(cluster, clock, monkeypatch, kind):
+    shown = {}
+    monkeypatch.setattr(progress, "log_progress", lambda _, text: shown.setdefault(clock.now, text))
+    cluster.workload(kind, "addon", 2)
+    cluster.pod("a", template="old")
+    cluster.pod("b", CRASH)
+
+    pod = "pod addon-b on b: CrashLoopBackOff: container main exited with code 2 (Error)"
+    assert error_of() == (
+        f"the rollout of addon has stalled for 300 s: {pod}. For details, run `kubectl -n "
+        "kube-system logs addon-b -c main`. Fix the cause, or revert your change to the settings. "
+        "Then run `pulumi up`"
+    )
+    assert shown[0] == f"waiting for pods: {pod}"
+
+
+def test_a_retry_and_a_revert_wait_again_and_an_unchanged_stack_sends_no_request(cluster):
+    engine = Engine(Rollout)
+    engine.up(wanted())
+    cluster.workload("DaemonSet", "cilium", 2, generation=2)
+    cluster.pod("b", CRASH)
+    for revision in "221":
+        assert CRASH in error_of(engine, cilium=revision)
+
+    cluster.pod("b")
+    assert engine.up(wanted())
+    cluster.silent.add("https://127.0.0.1:6443")
+    assert not engine.up(wanted())
+
+
+@pytest.mark.parametrize(("generation", "change"), [(1, {"cilium": "2"}), (2, {"addon": "2"})])
+def test_a_broken_workload_that_this_run_has_not_changed_is_ignored(cluster, generation, change):
+    engine = Engine(Rollout)
+    engine.up(wanted())
+    cluster.workload("DaemonSet", "cilium", 2, generation=generation)
+    cluster.pod("b", CRASH)
+
+    assert engine.up(wanted(**change))
+
+
+def test_workloads_from_a_restore_or_an_earlier_oxide_count_only_once_they_change(cluster):
+    cluster.pod("b", CRASH)
+    baseline = Engine(RolloutBaseline)
+    baseline.up(ACCESS)
+    assert Engine(Rollout).up(wanted(baseline=baseline.outputs["versions"]))
+
+    cluster.workload("DaemonSet", "cilium", 2, generation=2)
+    assert CRASH in error_of(baseline=baseline.outputs["versions"])
+
+
+def test_a_refresh_leads_to_a_wait_only_if_a_workload_was_deleted(cluster):
+    engine = Engine(Rollout)
+    engine.up(wanted())
+    engine.refresh()
+    assert not engine.previewed(wanted())
+
+    del cluster.objects["/apis/apps/v1/daemonsets/cilium"]
+    engine.refresh()
+    assert engine.previewed(wanted())
+
+
+def test_slow_pulls_may_take_the_timeout_each_even_if_another_pod_crashes_meanwhile(cluster, clock):
+    cluster.pod("a", PULL)
+    cluster.pod("b", CRASH)
+    clock.after(800, lambda: (cluster.pod("a"), cluster.pod("b", PULL)))
+    clock.after(1600, lambda: cluster.pod("b"))
+
+    assert Engine(Rollout).up(wanted())
+    assert clock.now == 1600
+
+
+def test_a_pull_that_never_ends_fails_after_the_timeout(cluster):
+    cluster.pod("a", PULL)
+
+    assert f"for 600 s: pod cilium-a on a: {PULL}" in error_of(cilium_timeout=600)
+
+
+def test_an_api_that_stops_responding_fails_the_wait(cluster, clock):
+    cluster.pod("a", PULL)
+    clock.after(10, lambda: cluster.silent.add("https://127.0.0.1:6443"))
+
+    assert "for 300 s: the Kubernetes API does not respond" in error_of()
+
+
+def test_a_pod_without_a_probe_is_not_trusted_in_the_moment_before_its_crash(cluster, clock):
+    cluster.pod("b", age=0, containers=[{}])
+    clock.after(1, lambda: cluster.pod("b", CRASH))
+
+    assert CRASH in error_of()
+
+
+@pytest.mark.parametrize(
+    ("node", "pod", "other_template", "reason"),
+    [
+        ("dead", "Terminating", "new", "the node is down"),
+        ("dead", "Terminating", "old", "the node is down; pod cilium-a on a: not replaced yet"),
+        ("booting", PULL, "old", "the node is not Ready"),
+        ("booting", CRASH, "new", "the node is not Ready"),
+        ("cordoned", CRASH, "new", "the node is cordoned"),
+        ("Ready", CRASH, "old", "rollout.skipNodes lists the node"),
+    ],
+)
+def test_a_node_that_is_out_of_service_only_causes_a_warning(
+    cluster, warnings, node, pod, other_template, reason
+):
+    cluster.node("b", node)
+    cluster.pod("a", template=other_template)
+    cluster.pod("b", pod)
+    Engine(Rollout).up(wanted(skipped_nodes=["b"] if node == "Ready" else []))
+
+    assert f"pod cilium-b on b: {reason}" in warnings[0]
+
+
+@pytest.mark.parametrize("node", ["booting", "cordoned"])
+def test_such_a_node_is_no_excuse_if_the_new_pods_work_nowhere(cluster, node):
+    cluster.node("b", node)
+    cluster.pod("a", template="old")
+    cluster.pod("b", CRASH)
+
+    assert CRASH in error_of()
+
+
+def test_a_new_cluster_waits_for_its_first_agent(cluster):
+    for name in "ab":
+        cluster.node(name, "booting")
+        cluster.pod(name, PULL)
+
+    assert PULL in error_of()
+
+
+def test_old_pods_are_waited_for_unless_the_strategy_is_on_delete(cluster, warnings):
+    cluster.pod("a", template="old")
+    assert "pod cilium-a on a: not replaced yet" in error_of()
+
+    cluster.workload("DaemonSet", "cilium", 2, strategy="OnDelete")
+    Engine(Rollout).up(wanted())
+    assert "the rollout is OnDelete" in warnings[0]
+
+
+def test_only_cilium_needs_a_pod_on_each_node(cluster):
+    cluster.workload("DaemonSet", "addon", 0)
+    cluster.node("c")
+    assert Engine(Rollout).up(wanted())
+
+    assert "DaemonSet cilium has no pod on c" in error_of(nodes=["a", "b", "c"])
+
+
+@pytest.mark.parametrize("spec", [{}, {"nodeSelector": {"misspelled": ""}}])
+def test_a_dead_node_does_not_excuse_a_pod_that_fits_no_node(cluster, spec):
+    cluster.node("b", "dead")
+    cluster.workload("Deployment", "addon", 1)
+    cluster.pod("a", template="old")
+    cluster.pod("", **spec)
+
+    assert "pod addon-pending: Unschedulable: no room" in error_of()
+
+
+@pytest.mark.parametrize("node", ["dead", "cordoned"])
+def test_a_replica_that_needs_an_absent_node_only_causes_a_warning(cluster, warnings, node):
+    cluster.node("b", node)
+    cluster.workload("Deployment", "addon", 2)
+    cluster.pod("a", template="old")
+    cluster.pod("", containers=HOST_PORT)
+    Engine(Rollout).up(wanted())
+
+    assert "cannot be scheduled without b" in warnings[0]
+
+
+def test_more_replicas_than_nodes_only_cause_a_warning(cluster, warnings):
+    cluster.workload("Deployment", "addon", 3)
+    for node in ("a", "b", ""):
+        cluster.pod(node, containers=HOST_PORT)
+    Engine(Rollout).up(wanted())
+
+    assert "fewer nodes than replicas" in warnings[0]
+
+
+def test_taints_fail_the_update_only_after_the_nodes_could_lose_them(cluster, warnings):
+    for name in "ab":
+        cluster.node(name, taint="node-role.kubernetes.io/control-plane")
+    cluster.workload("Deployment", "addon", 1)
+    cluster.pod("")
+    Engine(Rollout).up(wanted(is_last=False))
+
+    assert warnings == []
+    assert "Unschedulable" in error_of()
