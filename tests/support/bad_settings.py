@@ -32,12 +32,6 @@ def scaled(count: int | None = None, **limits: int) -> dict[str, Any]:
     }
 
 
-def tainted(*effects: str, **settings: Any) -> dict[str, Any]:
-    """Settings whose only workers are in one pool, with taints of these effects."""
-    taints = [{"key": f"t{n}", "effect": effect} for n, effect in enumerate(effects)]
-    return {"workers": 0, **pools(taints=taints), **settings}
-
-
 def rules(*entries: dict[str, Any], **settings: Any) -> dict[str, Any]:
     """Firewall rules that default to TCP 22 from one CIDR. None removes a key."""
     usual = {"protocol": "tcp", "port": "22", "sourceCidrs": ["203.0.113.7/32"]}
@@ -342,37 +336,6 @@ BAD = [
         "a",
         "same key and effect",
         "remove one",
-    ),
-    *(
-        Bad(
-            tainted("PreferNoSchedule", effect, cilium__hubble=hubble),
-            "cilium.hubble",
-            hubble,
-            "pods that cannot be scheduled: all workers have taints",
-            f"cluster.allowSchedulingOnControlPlanes in a patch, or set cilium.hubble to metrics, or set {keys}",
-        )
-        for effect, hubble, keys in (
-            ("NoSchedule", "relay", "hubble.relay.tolerations in"),
-            ("NoExecute", "ui", "hubble.relay.tolerations and hubble.ui.tolerations in"),
-        )
-    ),
-    Bad(
-        tainted(
-            "NoSchedule",
-            cilium__hubble="ui",
-            cilium__values={"hubble": {"relay": {"tolerations": [{"operator": "Exists"}]}}},
-        ),
-        "cilium.hubble",
-        "ui",
-        "cannot be scheduled",
-        "set hubble.ui.tolerations in cilium.values",
-    ),
-    Bad(
-        tainted("NoSchedule", addons={"metricsServer": {"values": {"replicas": 1}}}),
-        "addons.metricsServer",
-        "true",
-        "cannot be scheduled",
-        "or remove it, or set tolerations in addons.metricsServer.values",
     ),
     Bad(
         pools(annotations={"a/": "b"}),

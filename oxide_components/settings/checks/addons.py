@@ -9,10 +9,10 @@ from typing import Final
 
 from oxide_components.common.formats.paths import as_text, find, value_at
 from oxide_components.common.formats.split_keys import split_keys
-from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem, show
+from oxide_components.errors import ONLY_NEW, WARNING, Problem, show
 from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES, Chart
 from oxide_components.settings.schema.declaration import settings_of
-from oxide_components.settings.schema.invalid_values import check, known
+from oxide_components.settings.schema.invalid_values import check
 from oxide_components.settings.schema.settings import Addons, Settings
 
 from .helm_lists import storage_class_list_problems, toleration_warnings
@@ -56,11 +56,10 @@ def _cilium_problems(settings: Settings) -> Iterator[Problem]:
 def _value_problems(path: str, chart: Chart, settings: Settings) -> Iterator[Problem]:
     for found in split_keys(path, chart.values):
         yield replace(found, level=ONLY_NEW)
-    are_open = known(lambda: _are_open(settings, default=not settings.worker_count), True)
     for found in chain(
         user_weaknesses(type(chart).chart, chart.values, settings),
         storage_class_list_problems(chart, chart.values),
-        toleration_warnings(chart, settings, are_control_planes_tainted=not are_open),
+        toleration_warnings(chart, settings),
     ):
         yield replace(found, setting=f"{path}.{found.setting}")
 
@@ -171,12 +170,7 @@ def _are_open(settings: Settings, *, default: bool) -> bool:
 
 
 def scheduling_problems(settings: Settings) -> Iterator[Problem]:
-    """
-    Yield a warning if no node accepts pods without tolerations.
-
-    On such a cluster, Hubble Relay, Hubble UI and metrics-server need tolerations, or Helm waits
-    for their pods until it times out. Yield an error if one of them is enabled and has none.
-    """
+    """Yield a warning if no node accepts pods without tolerations."""
     pools = [pool for pool in settings.pools if pool.size]
     if any(pool.takes_any_pod for pool in pools) or _are_open(settings, default=not pools):
         return
@@ -185,27 +179,6 @@ def scheduling_problems(settings: Settings) -> Iterator[Problem]:
         why = "control planes run ordinary pods only if there are no workers"
         reason = f"have taints that keep pods without tolerations off every worker, and {why}"
         yield Problem("workerPools", show(names), reason, _ADD_NODES, level=WARNING)
-    elif settings.most_workers:
-        return
-    else:
-        why = f"a patch sets {_SCHEDULING} to false"
-        reason = f"leaves no node for ordinary pods, because {why}"
+    elif not settings.most_workers:
+        reason = f"leaves no node for ordinary pods, because a patch sets {_SCHEDULING} to false"
         yield Problem("workers", "0", reason, _ADD_NODES, level=WARNING)
-    reason = (
-        "would wait for pods that cannot be scheduled: "
-        f"{'all workers have taints, and ' if pools else ''}{why}"
-    )
-    hubble, server = settings.cilium.hubble, settings.addons.metrics_server
-    parts = [f"hubble.{part}.tolerations" for part in ("relay", "ui") if hubble in (part, "ui")]
-    # If the settings have no workers, an existing cluster only gets a warning, because another
-    # Pulumi program may have added workers to it.
-    level: Level = "refused" if pools else ONLY_NEW
-    if bare := [path for path in parts if not value_at(settings.cilium.values, path)]:
-        fix = (
-            f"{_ADD_NODES}, or set cilium.hubble to metrics, or set {' and '.join(bare)} in "
-            "cilium.values"
-        )
-        yield Problem("cilium.hubble", hubble, reason, fix, level=level)
-    if server and not server.values.get("tolerations"):
-        fix = f"{_ADD_NODES}, or remove it, or set tolerations in addons.metricsServer.values"
-        yield Problem("addons.metricsServer", "true", reason, fix, level=level)

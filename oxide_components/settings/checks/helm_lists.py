@@ -4,13 +4,11 @@ import json
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from oxide_components.common.facts.kubernetes_labels import CONTROL_PLANE
 from oxide_components.common.formats.paths import find, value_at
 from oxide_components.errors import ONLY_NEW, WARNING, Problem, show
 from oxide_components.settings.chart_lists import (
     ENCRYPTION_PARAMETERS,
     TOLERATE_ALL,
-    TOLERATE_CONTROL_PLANES,
     TOLERATE_NOT_READY,
     is_encrypted,
     mappings_in,
@@ -74,9 +72,7 @@ def _missing_classes(driver: CsiAddon, classes: Sequence[Mapping[str, Any]]) -> 
 
 
 @only_warns
-def toleration_warnings(
-    addon: Chart, settings: "Settings", *, are_control_planes_tainted: bool
-) -> Iterator[Problem]:
+def toleration_warnings(addon: Chart, settings: "Settings") -> Iterator[Problem]:
     """Warn if the user's tolerations miss a taint that the nodes of this cluster have."""
 
     def dropped(
@@ -94,25 +90,10 @@ def toleration_warnings(
         yield from dropped("additionalTolerations", [TOLERATE_NOT_READY], TOLERATE_NOT_READY, harm)
     if not isinstance(addon, CsiAddon):
         return
-    if are_control_planes_tainted and _selects_control_planes(addon.values):
-        harm = (
-            "the CSI controller cannot run on the control planes, which its nodeSelector requires"
-        )
-        own = TOLERATE_CONTROL_PLANES
-        yield from dropped("controller.tolerations", [own], own, harm)
     taints = [vars(taint) for pool in settings.pools if pool.most for taint in pool.taints]
     blocking = [taint for taint in taints if taint["effect"] != "PreferNoSchedule"]
     harm = "pods cannot mount volumes in a pool with other taints"
     yield from dropped("node.tolerations", blocking, TOLERATE_ALL, harm)
-
-
-def _selects_control_planes(values: Mapping[str, Any]) -> bool:
-    """Return False if a null removes the CSI controller's nodeSelector."""
-    found = find(values, "controller.nodeSelector")
-    if found is None:
-        return True
-    selector = found[1]
-    return isinstance(selector, Mapping) and selector.get(CONTROL_PLANE, "") is not None
 
 
 def _tolerates(toleration: Mapping[str, Any], taint: Mapping[str, str]) -> bool:

@@ -470,10 +470,8 @@ def test_control_planes_without_workers_that_take_no_pods_leave_them_without_a_n
     (warning,) = parse(workers=0, **patches).warnings
     assert warning.startswith("oxide:workers: 0 leaves no node for ordinary pods, because a patch")
 
-    with pytest.raises(
-        ConfigError, match="would wait for pods that cannot be scheduled: a patch sets"
-    ):
-        parse(workers=0, addons={"metricsServer": True}, **patches)
+    # Another program may add workers, so only the update can tell whether an add-on's pods run.
+    assert parse(workers=0, addons={"metricsServer": True}, **patches).warnings == (warning,)
 
 
 def test_a_taint_that_only_prefers_others_keeps_no_pod_away() -> None:

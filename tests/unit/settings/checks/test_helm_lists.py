@@ -19,7 +19,6 @@ from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support.catalogue import OFFERS
 from tests.support.certificates import kubeconfig
 from tests.support.chart_values import CREDENTIALS, csi
-from tests.support.patch_settings import patches
 from tests.support.stack_values import pool, raw
 from tests.support.stored_objects import StoredObjects
 
@@ -53,7 +52,6 @@ def own_classes():
     [
         ("addons.csi.values.storageClasses", KEPT, {}),
         ("addons.csi.values.storageClasses", KEPT, ENCRYPTED),
-        ("addons.csi.values.controller.tolerations", GPU, {}),
         ("addons.csi.values.node.tolerations", GPU, TAINTED),
         ("addons.cloudController.values.additionalTolerations", GPU, {}),
     ],
@@ -76,9 +74,7 @@ def test_a_dropped_entry_is_a_warning_and_the_printed_entry_fixes_it(key, entry,
         {"addons.csi.values.controller": {"tolerations": [], "nodeSelector": None}},
         {"addons.csi.values.controller.replicaCount": 1},
         {"cilium.values.hubble.metrics.enabled": ["dns"]},
-        {"addons.csi.values.controller.tolerations": [GPU], "workers": 0},
-        {"addons.csi.values.controller.tolerations": [GPU]}
-        | patches({"cluster": {"allowSchedulingOnControlPlanes": True}}),
+        {"addons.csi.values.controller.tolerations": [GPU]},
         {"addons.csi.values.node.tolerations": [GPU]},
         {"addons.csi.values.node.tolerations": [{"key": "db", "value": "a"}], **TAINTED},
         {
