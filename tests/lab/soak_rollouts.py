@@ -170,6 +170,6 @@ def test_the_workers_can_be_removed_together_with_a_change_of_all_releases(stack
     eventually("the node is back", lambda: "rolled-worker-2" in stack.ready_nodes())
     stack.set_all({"workers": 0, "cilium.hubble": "relay"})
 
-    assert "not all pods" not in restart_all(stack, "alone")
+    assert re.findall("not all pods.*", restart_all(stack, "alone")) == []
     stack.assert_healthy()
     assert stack.up().changes == {}

@@ -95,7 +95,8 @@ class Workload:
         raw = api.call("GET", f"{self._path(f'{self.kind.lower()}s')}/{self.name}")
         return Workload(self.kind, raw) if raw else None
 
-    def pods(self, api: KubernetesApi) -> Pods:
+    def pods(self, api: KubernetesApi, nodes: Collection[str]) -> Pods:
+        """Omit pods on other nodes than `nodes`. They outlive a deleted Node by up to a minute."""
         creator = self.uid
         owners = {self.uid}
         template_hash = self._status.get("updateRevision")
@@ -112,7 +113,7 @@ class Workload:
         pods = Pods(current=[], outdated=[], creator=creator)
         for pod in map(PodStatus, self._owned(api, self._path("pods", "/api/v1"), owners)):
             has_template = pod.metadata["labels"].get(_HASH) == template_hash
-            if pod.has_ended:
+            if pod.has_ended or (pod.node and pod.node not in nodes):
                 continue
             if has_template and _is_owned(pod.raw, {creator}) and not pod.is_terminating:
                 pods.current.append(pod)

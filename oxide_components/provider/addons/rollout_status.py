@@ -108,8 +108,8 @@ def _exemption(pod: PodStatus, pods: Pods, nodes: Nodes) -> str | None:
     """Return why the pod is not waited for, or None."""
     if not pod.node:
         return _lack_of_nodes(pod, pods, nodes) if pod.failure else None
-    node = nodes.registered.get(pod.node)
-    if node is None or not (node.is_ready or node.awaits_cni):
+    node = nodes.registered[pod.node]
+    if not (node.is_ready or node.awaits_cni):
         return "the node is down"
     if nodes.is_in_service(node.name) or pod.age < GRACE_PERIOD:
         return None

@@ -82,7 +82,7 @@ class RolloutWait:
                 text = f"kube-controller-manager has not seen the change of {workload}"
                 remaining.append(Obstacle(State.QUEUED, workload, text))
             elif workload.version != self.seen.get(workload.uid):
-                pods = workload.pods(self.api)
+                pods = workload.pods(self.api, nodes.registered)
                 working += pods.working
                 own = _in_order(list(obstacles(workload, pods, nodes)))
                 # One request for events is enough, because the pods of a workload are alike.

@@ -178,6 +178,13 @@ def test_such_a_node_is_no_excuse_if_the_new_pods_work_nowhere(cluster, node):
     assert CRASH in error_of()
 
 
+def test_the_pod_of_a_removed_node_causes_no_warning(cluster, warnings):
+    cluster.pod("removed", "Terminating")
+    Engine(Rollout).up(wanted())
+
+    assert warnings == []
+
+
 def test_a_new_cluster_waits_for_its_first_agent(cluster):
     for name in "ab":
         cluster.node(name, "booting")
