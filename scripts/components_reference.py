@@ -50,7 +50,16 @@ _NOT_SHOWN = re.compile(
 )
 """The exported names that only the standalone form of the components needs."""
 
-_INTERNAL = {"ways_in", "endpoints", "roster", "gate", "has_checked_address", "targets", "last"}
+_INTERNAL = {
+    "ways_in",
+    "endpoints",
+    "roster",
+    "gate",
+    "has_checked_address",
+    "targets",
+    "last",
+    "order_error",
+}
 """The outputs that only the standalone form needs."""
 
 _INTERNAL_FIELDS = {"resource_name", "names", "lacks", "fallback_types", "image_id"}

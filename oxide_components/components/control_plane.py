@@ -98,6 +98,7 @@ class ControlPlane(Part):
     """
 
     _type_token = naming.TYPE_CONTROL_PLANE
+    order_error: pulumi.RunError | None = None
     _after: Sequence[pulumi.Resource] = ()
 
     endpoint: pulumi.Output[str]
@@ -170,7 +171,6 @@ class ControlPlane(Part):
         self._is_protected = protect
         self._after = list(after)
         self.pools: list[Part] = []
-        self.order_error: pulumi.RunError | None = None
         if standalone := standalone_arguments(
             f"ControlPlane {name}", args, ControlPlaneSpec, ControlPlaneArgs, control_plane_problems
         ):
@@ -299,9 +299,17 @@ class ControlPlane(Part):
     ) -> None:
         pools = args.get("autoscaled_pools", ())
         props = RosterProps(**vars(rollout), nodes=nodes, autoscaled_pools=pools)
-        options = self.child_options(
-            depends_on=configs.apply(lambda declared: [self._running, *declared])
-        )
+
+        async def prerequisites(declared: Sequence[pulumi.Resource]) -> list[pulumi.Resource]:
+            resources = [self._running, *declared]
+            for resource in resources:
+                await resource.urn.future()
+            # An `apply` can declare a pool after the end of the program, so check once more.
+            if self.order_error:
+                raise self.order_error
+            return resources
+
+        options = self.child_options(depends_on=configs.apply(prerequisites))
         self.roster = Roster(self._scope.name("roster"), props, options)
 
     def _declare_servers(

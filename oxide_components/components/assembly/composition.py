@@ -97,7 +97,7 @@ def _pools_so_far(plane: ControlPlane, config: ClusterConfig) -> pulumi.Output[l
 
     The output fails if the program fails, or declares a `WorkerPool` after the `CiliumRelease`.
     Such an error would not stop Pulumi from deploying the earlier resources, among them a `Roster`
-    that removes the pool's nodes. If the program is blocked, the output names the declared pools.
+    that removes the pool's nodes. If the end is not certain, the output names the declared pools.
     """
 
     def pools(is_over: bool) -> list[str] | None:

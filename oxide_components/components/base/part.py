@@ -21,6 +21,9 @@ from oxide_components.provider.identity.cluster_identity import ClusterIdentity
 
 from .provider_modules import load_provider_modules
 
+_LONGEST_AWAIT = 300.0
+"""Seconds for which a program may await between a component and its `CiliumRelease`."""
+
 
 class Part(pulumi.ComponentResource):
     """The base class of components that can be composed into a cluster."""
@@ -49,7 +52,9 @@ class Part(pulumi.ComponentResource):
         super().__init__(self._type_token, name, {}, opts)
         warn_of_ignored_options(self, opts)
         if spec is not None:
-            self._attached = at_program_end(self._require_cluster, or_when=self._is_attached)
+            self._attached = at_program_end(
+                self._require_cluster, or_when=self._is_attached, timeout=_LONGEST_AWAIT
+            )
 
     @classmethod
     def of_cluster(cls, name: str, opts: pulumi.ResourceOptions) -> Self:

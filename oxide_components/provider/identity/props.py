@@ -46,7 +46,7 @@ class IdentityProps(ValidatedProps):
     admin_cidrs: Sequence[str] | None = None
     uid: str | None = None
     pools_so_far: Sequence[str] | None = None
-    """The declared pools of a composed cluster, if its program is still running. Otherwise None."""
+    """The declared pools of a composed cluster, if its program may declare more. Otherwise None."""
 
     @property
     def id(self) -> str:

@@ -67,10 +67,11 @@ def undeclared_pools(olds: IdentityProps | None, news: IdentityProps) -> str | N
     if not (missing := sorted(before - {CONTROL_PLANE_POOL, *news.pools_so_far})):
         return None
     return (
-        f"The program has not declared the pool {listed(missing)}, but it is blocked in a call and "
-        "may still do so. Nothing was changed. To keep a pool, declare its WorkerPool before the "
-        "CiliumRelease. To remove it, declare it there with a count of 0 and without autoscale, "
-        "run `pulumi up`, and then delete the WorkerPool"
+        f"The program has not declared the pool {listed(missing)}, but may still do so: it is "
+        "blocked in a call, or runs code in a task, a thread or an `apply`. Nothing was changed. "
+        "To keep a pool, declare its WorkerPool before the CiliumRelease. To remove it, declare it "
+        "there with a count of 0 and without autoscale, run `pulumi up`, and then delete the "
+        "WorkerPool"
     )
 
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import sys
+import threading
 import time
 from collections.abc import Callable
 from typing import Any
@@ -13,7 +14,9 @@ from pulumi.runtime import settings
 from pulumi.runtime.stack import run_in_stack
 
 import oxide_components as oxide
+from oxide_components import testing
 from oxide_components.components.assembly import composition
+from oxide_components.components.base import part
 from oxide_components.provider.identity import cluster_identity as identity
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
 from tests.support import recording
@@ -106,3 +109,109 @@ def test_a_program_that_waits_for_its_cluster_runs_but_removes_only_an_empty_poo
     assert not engine.previewed(ended)
     engine.up(empty)
     engine.up(without)
+
+
+class _Engine(testing.Mocks):
+    """Keeps the last inputs of each type, even if the program fails."""
+
+    def __init__(self) -> None:
+        self.inputs: dict[str, Any] = {}
+        self.has_identity = threading.Event()
+
+    def new_resource(self, args: Any) -> Any:
+        self.inputs[args.typ.rpartition(":")[2]] = args.inputs
+        if args.typ == ClusterIdentity.type_token:
+            self.has_identity.set()
+        return super().new_resource(args)
+
+    def pools_so_far(self, program: Callable[[], object]) -> list[str] | None:
+        testing.run(program, mocks=self)
+        assert "Roster" in self.inputs
+        return self.inputs["ClusterIdentity"].get("pools_so_far")
+
+
+def _in_task(body: Any) -> None:
+    pulumi.run(lambda: asyncio.ensure_future(body()))
+
+
+def _in_apply(body: Any) -> None:
+    pulumi.Output.from_input(1).apply(lambda _: body())
+
+
+@pytest.mark.parametrize(
+    ("start", "pools"), [(pulumi.run, None), (_in_task, ["web"]), (_in_apply, ["web"])]
+)
+def test_a_program_may_await_between_components_but_only_its_main_task_has_a_certain_end(
+    start: Any, pools: list[str] | None
+) -> None:
+    async def body() -> None:
+        plane = declare_control_plane()
+        await asyncio.sleep(0.1)
+        oxide.WorkerPool("web", {"control_plane": plane, "count": 1})
+        oxide.CiliumRelease("cilium", {"control_plane": plane})
+
+    assert _Engine().pools_so_far(lambda: start(body)) == pools
+
+
+def test_a_component_may_come_from_a_task_that_has_ended() -> None:
+    async def first_half() -> oxide.ControlPlane:
+        return declare_control_plane()
+
+    async def program() -> None:
+        (plane,) = await asyncio.gather(first_half())
+        hcloud.get_images(with_selector="os=talos")
+        await asyncio.sleep(0.1)
+        oxide.CiliumRelease("cilium", {"control_plane": plane})
+        pulumi.export("length", plane.kubeconfig.apply(len))
+
+    assert _Engine().pools_so_far(program) is None
+
+
+def test_a_late_pool_in_a_task_creates_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body() -> None:
+        plane = compose()
+        await asyncio.to_thread(engine.has_identity.wait, 1)
+        oxide.WorkerPool("late", {"control_plane": plane, "count": 1})
+
+    monkeypatch.setattr(composition, "_PROGRAM_TIMEOUT", 60)
+    engine = _Engine()
+    with pytest.raises(pulumi.RunError, match="declared after the CiliumRelease"):
+        engine.pools_so_far(lambda: _in_task(body))
+
+    assert "ClusterIdentity" not in engine.inputs
+
+
+def test_a_program_that_leaves_a_task_running_has_no_certain_end() -> None:
+    def program() -> None:
+        compose()
+        pulumi.Output.from_input(
+            asyncio.create_task(asyncio.to_thread(engine.has_identity.wait, 30))
+        )
+
+    engine = _Engine()
+
+    assert engine.pools_so_far(program) == ["worker"]
+
+
+def test_a_pool_in_an_apply_stops_a_roster_that_has_not_started() -> None:
+    def program() -> None:
+        plane = compose()
+        plane.identity.urn.apply(
+            lambda _: oxide.WorkerPool("late", {"control_plane": plane, "count": 1})
+        )
+
+    (line,), created = program_failure(program)
+
+    assert "declared after the CiliumRelease" in line
+    assert "c-cp-identity" in created
+    assert not [name for name in created if name.endswith("roster")]
+
+
+def test_a_program_that_awaits_its_incomplete_cluster_ends(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def program() -> None:
+        await oxide.Network("network", {}).network_id.future()
+
+    monkeypatch.setattr(part, "_LONGEST_AWAIT", 0.1)
+
+    with pytest.raises(pulumi.RunError, match="is not part of a complete cluster"):
+        testing.run(program)
