@@ -13,6 +13,7 @@ from . import cloud
 from .advice import advice_in
 from .fake_talosctl import FakeTalosctl
 from .life import Life
+from .machine_config_text import with_kubernetes
 from .program import wanted
 from .state import Run
 from .wish import Pool, Wish
@@ -253,3 +254,51 @@ def test_after_an_upgrade_new_servers_get_its_version_and_idle_runs_ask_no_node(
     assert _up(life, NEW, GROWN).ok
     assert _kubelets(life) == dict.fromkeys(GROWN.nodes(), NEW)
     assert upgrades.calls == 1
+
+
+def _upgrade_by_hand(life: Life, *names: str) -> None:
+    for name in names:
+        server = life.world.server_named(name)
+        server.config = with_kubernetes(server.config, NEW)
+        life.world.nodes[name].kubelet = f"v{NEW}"
+
+
+def test_new_control_planes_get_the_version_of_an_upgrade_by_hand() -> None:
+    life = _started()
+    _upgrade_by_hand(life, *SMALL.nodes())
+
+    assert _up(life, OLD, GROWN).ok
+    assert _kubelets(life) == dict.fromkeys(GROWN.nodes(), NEW)
+    assert _up(life, OLD, GROWN).ops == []
+
+
+def test_an_older_control_plane_allows_no_downgrade_after_an_upgrade_by_hand() -> None:
+    life = _started(GROWN)
+    _upgrade_by_hand(life, "demo-cp-1", "demo-worker-1")
+    with life.engine.in_place():
+        life.engine.refresh()
+
+    run = _up(life, OLD, GROWN)
+
+    assert run.refused
+    assert f"pulumi config set kubernetesVersion {NEW}" in str(run.failures)
+    assert _up(life, NEW, GROWN).ok
+    assert set(_kubelets(life).values()) == {NEW}
+
+
+def test_a_patch_release_does_not_undo_a_partial_upgrade_by_hand() -> None:
+    life = _started(GROWN)
+    _upgrade_by_hand(life, "demo-cp-1")
+
+    assert "cannot be downgraded" in str(_up(life, "1.35.5", GROWN).failures)
+    assert _kubelets(life)["demo-cp-1"] == NEW
+
+
+def test_a_killed_upgrade_is_reverted_after_a_refresh() -> None:
+    life = _started(GROWN)
+    _kill_after(life, 2, NEW, GROWN)
+    with life.engine.in_place():
+        life.engine.refresh()
+
+    assert _up(life, OLD, GROWN).ok
+    assert set(_kubelets(life).values()) == {OLD}

@@ -286,6 +286,11 @@ def oldest(tags: Iterable[str]) -> Version | None:
     return min(versions, key=lambda version: version.numbers, default=None)
 
 
+def newest(tags: Iterable[str]) -> Version | None:
+    versions = [version for tag in tags if (version := parse(tag.removeprefix("v")))]
+    return max(versions, key=lambda version: version.numbers, default=None)
+
+
 def etcd_of(talos_version: str) -> Minor | None:
     """
     Return the etcd minor version of a Talos version, or None if that is invalid or too old.

@@ -61,7 +61,7 @@ class RunningKubernetesLifeCycle(LifeCycle[RunningKubernetesProps]):
         running = olds.running if olds else ""
         if not is_known(news.version):
             return replace(news, running=running)
-        if olds and olds.version == running == news.version:
+        if olds and olds.version == running == news.version and not _adds_control_plane(olds, news):
             seen: str | None = running
         else:
             seen = _oldest_api_server(news, is_new=not olds)
@@ -96,6 +96,11 @@ class RunningKubernetes(Resource[RunningKubernetesProps], life_cycle=RunningKube
         )
 
 
+def _adds_control_plane(olds: RunningKubernetesProps, news: RunningKubernetesProps) -> bool:
+    """A new API server must not be older than those that a user has upgraded with talosctl."""
+    return is_known(news.control_planes) and len(news.control_planes) > len(olds.control_planes)
+
+
 def _oldest_api_server(props: RunningKubernetesProps, *, is_new: bool) -> str | None:
     """Return the reachable API servers' lowest version, or the desired one for a new cluster."""
     if not (props.talosconfig and is_known(props.talosconfig)):
@@ -126,6 +131,11 @@ def _assumed(olds: RunningKubernetesProps, news: RunningKubernetesProps) -> str:
         # recorded `running`.
         return _oldest(one.labels.get(LABEL_KUBERNETES, "") for one in servers) or olds.running
     return olds.running
+
+
+def has_attempt(cluster: ClusterAccess) -> bool:
+    """Return whether Oxide has begun an upgrade, and has not finished it."""
+    return any(LABEL_KUBERNETES_ATTEMPT in server.labels for server in _servers(cluster))
 
 
 def label_attempt(cluster: ClusterAccess, version: str) -> None:

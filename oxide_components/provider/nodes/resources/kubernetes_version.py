@@ -17,7 +17,7 @@ from oxide_components.common.facts.naming import (
     ROLE_CONTROL_PLANE,
 )
 from oxide_components.common.facts.talosctl_versions import talosctl_problem
-from oxide_components.common.facts.versions import Version, oldest, version_of
+from oxide_components.common.facts.versions import Version, newest, oldest, version_of
 from oxide_components.common.process.progress import log_progress, log_warning, stop_if_interrupted
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.properties import is_known, record
@@ -28,7 +28,11 @@ from oxide_components.provider.nodes.health import COMPONENTS
 from oxide_components.provider.nodes.inputs import ChangeInputs
 from oxide_components.provider.nodes.loop import await_others
 from oxide_components.provider.nodes.preview.announcement import Effect, announce
-from oxide_components.provider.nodes.running_kubernetes import label_attempt, label_upgrade
+from oxide_components.provider.nodes.running_kubernetes import (
+    has_attempt,
+    label_attempt,
+    label_upgrade,
+)
 from oxide_components.provider.nodes.servers import Servers
 from oxide_components.provider.nodes.staying import staying_nodes
 from oxide_components.provider.run_data.handovers import Handovers
@@ -125,7 +129,7 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
         with suppress(Exception):
             api = KubernetesApi(props.kubeconfig, timeout=5)
             nodes = api.list_nodes()
-            running = _oldest_component(api, nodes)
+            running = _reached_version(api, props, nodes)
             if running and running.series > version_of(props.version).series:
                 # There is no way back, so let previews compare with the running version. Whoever
                 # upgraded the components may not have updated the manifests.
@@ -210,10 +214,8 @@ def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
     behind = _not_at_version(api, props, nodes)
     if props.held or (set(behind) <= skipped and not is_due):
         return behind
-    # Check that the oldest running control plane component can move to the desired version. A user
-    # can revert an unfinished upgrade only while some component still has the old version. talosctl
-    # checks this too, but its error suggests no fix.
-    running = _oldest_component(api, nodes)
+    # talosctl checks only the oldest component, and its error suggests no fix.
+    running = _reached_version(api, props, nodes)
     if running and (problem := kubernetes_step_problem(str(running), version)):
         raise OxideError(f"kubernetesVersion: {problem}")
     if dead := [node.name for node in nodes if not node.is_ready and node.name in skipped]:
@@ -308,8 +310,22 @@ def _not_at_version(
     return [*pods, *kubelets, *absent]
 
 
-def _oldest_component(api: KubernetesApi, nodes: Sequence[KubeNode]) -> Version | None:
-    return oldest(tag for tags in _control_plane(api, nodes).values() for tag in tags)
+def _reached_version(
+    api: KubernetesApi, props: KubernetesVersionProps, nodes: Sequence[KubeNode]
+) -> Version | None:
+    """
+    Return the version of the control plane from which the next change starts.
+
+    Oxide's own unfinished upgrade can be reverted while a component has the old version. After an
+    upgrade with talosctl, an old component proves nothing: its node may have joined afterwards.
+    """
+    tags = [tag for pod_tags in _control_plane(api, nodes).values() for tag in pod_tags]
+    lowest = oldest(tags)
+    highest = newest(tags)
+    is_ahead = highest and highest.series > version_of(props.version).series
+    if is_ahead and highest != lowest and not has_attempt(props):
+        return highest
+    return lowest
 
 
 def _control_plane(api: KubernetesApi, nodes: Sequence[KubeNode]) -> dict[str, set[str]]:

@@ -58,6 +58,7 @@ def test_an_unfinished_upgrade_is_reverted_until_the_last_component_has_moved(
     monkeypatch.setattr(fakes, "items", lambda path: pods if "/pods" in path else nodes)
     monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fakes)
     monkeypatch.setattr(cluster_access, "Talosctl", talosctl)
+    monkeypatch.setattr(kubernetes_version, "has_attempt", lambda _: True)
     props = living.props("demo-cp-1", version="1.35.4", cilium_version="1.19.6")
 
     with pytest.raises(OxideError, match=outcome):
