@@ -16,7 +16,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from string import digits
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import pulumi
 from hcloud import APIException
@@ -61,6 +61,12 @@ class NoTrialServerError(OxideError):
     def __init__(self, node: PlannedNode, reason: str) -> None:
         super().__init__(reason)
         self.node = node
+
+
+class Choice(NamedTuple):
+    server_type: str
+    is_guess: bool = False
+    """Whether a limit of the project allowed no trial."""
 
 
 @record
@@ -144,7 +150,7 @@ class ServerTypesLifeCycle(LifeCycle[ServerTypesProps]):
         if new := [node for node in props.nodes if node.name not in servers]:
             fresh = try_types(replace(props, nodes=new), must_deliver=False)
             _warn_of_fallbacks(props, fresh)
-            chosen |= {node.name: kind for node, kind in fresh.items()}
+            chosen |= {node.name: choice.server_type for node, choice in fresh.items()}
         types = {str(node.index): chosen.get(node.name, props.server_type) for node in props.nodes}
         return replace(props, chosen=types)
 
@@ -170,7 +176,7 @@ class ServerTypesLifeCycle(LifeCycle[ServerTypesProps]):
         except OxideError as error:
             return {"error": str(error)}
         _warn_of_fallbacks(props, types)
-        return {"chosen": {str(node.index): kind for node, kind in types.items()}}
+        return {"chosen": {str(node.index): choice.server_type for node, choice in types.items()}}
 
     def delete(self, props: ServerTypesProps) -> None:
         """Delete the trial servers that a killed run has left behind."""
@@ -190,7 +196,7 @@ class ServerTypes(Resource[ServerTypesProps], life_cycle=ServerTypesLifeCycle):
     """
 
 
-def try_types(props: ServerTypesProps, *, must_deliver: bool) -> dict[PlannedNode, str]:
+def try_types(props: ServerTypesProps, *, must_deliver: bool) -> dict[PlannedNode, Choice]:
     """
     Return for each node the first of its types that Hetzner does not refuse.
 
@@ -218,10 +224,12 @@ def _require_image(props: ServerTypesProps) -> None:
             )
 
 
-def _warn_of_fallbacks(props: ServerTypesProps, types: Mapping[PlannedNode, str]) -> None:
-    for node, kind in types.items():
+def _warn_of_fallbacks(props: ServerTypesProps, types: Mapping[PlannedNode, Choice]) -> None:
+    for node, (kind, is_guess) in types.items():
         if kind != props.server_type:
             reason = f"{props.server_type} is sold out in {node.location}"
+            if is_guess:
+                reason = "the project's limits leave no room to test the stock"
             log_warning(props.urn, f"{node.name} is ordered as {kind}, because {reason}")
 
 
@@ -237,12 +245,13 @@ class _Trial:
         self._must_deliver = must_deliver
         self._hetzner = Project.of(props.run, props.cluster_name).client
         self._catalogue = catalogue_of(self._hetzner.server_types.get_all())
+        self._guesses: dict[PlannedNode, Choice] = {}
 
-    def choose(self) -> dict[PlannedNode, str]:
+    def choose(self) -> dict[PlannedNode, Choice]:
         waiting = list(self._props.nodes)
         left = {node: self._candidates(node.location) for node in waiting}
         while waiting := [node for node in waiting if self._must_deliver or len(left[node]) > 1]:
-            orders = self._order_all({node: left[node][0] for node in waiting})
+            orders = self._order_all({node: left[node] for node in waiting})
             waiting = [node for node, one in orders.items() if self._is_sold_out(node, one)]
             for node in waiting:
                 left[node].pop(0)
@@ -251,28 +260,35 @@ class _Trial:
                     raise NoTrialServerError(
                         node, f"Hetzner refused an order of {tried} in {node.location} (sold out)"
                     )
-        return {node: types[0] for node, types in left.items()}
+        return {node: Choice(types[0]) for node, types in left.items()} | self._guesses
 
     def _order_all(
-        self, types: Mapping[PlannedNode, str]
+        self, candidates: Mapping[PlannedNode, Sequence[str]]
     ) -> dict[PlannedNode, CreateServerResponse | None]:
         """Order trial servers. Omit those beyond a project limit, whose stock stays unknown."""
         orders = {}
-        for node, server_type in types.items():
+        for node, types in candidates.items():
             try:
-                orders[node] = self._order(node, server_type)
+                orders[node] = self._order(node, types[0])
             except APIException as error:
                 if error.code != LIMIT_EXCEEDED:
                     raise
-                # Where no order is possible, the list is the only hint.
-                is_listed = self._catalogue.is_available(server_type, node.location)
-                if self._must_deliver and not is_listed:
-                    raise NoTrialServerError(
-                        node,
-                        f"Hetzner lists {server_type} as unavailable, and checking that takes one "
-                        f"more server than the project's limits allow: {error}",
-                    ) from None
+                self._guess(node, types, error)
         return orders
+
+    def _guess(self, node: PlannedNode, types: Sequence[str], limit: APIException) -> None:
+        """Choose a replacement's type by the stock list, the only hint without an order."""
+        available = [name for name in types if self._catalogue.is_available(name, node.location)]
+        if self._must_deliver and not available:
+            raise NoTrialServerError(
+                node,
+                f"Hetzner lists {' and '.join(types)} as unavailable, and checking that takes one "
+                f"more server than the project's limits allow: {limit}",
+            ) from None
+        if server := self._props.servers(REQUEST_TIMEOUT).get(node.name):
+            likely = available or types
+            present = server.server_type.name
+            self._guesses[node] = Choice(present if present in likely else likely[0], is_guess=True)
 
     def _is_sold_out(self, node: PlannedNode, created: CreateServerResponse | None) -> bool:
         try:

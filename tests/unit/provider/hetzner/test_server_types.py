@@ -208,3 +208,20 @@ def test_no_server_is_replaced_without_an_image(
 
     assert "does not exist" in _replacing(monkeypatch, "--replace=**", image_id=image_id)["error"]
     assert _replacing(monkeypatch, image_id=image_id) == {}
+
+
+@pytest.mark.parametrize(
+    ("present", "unavailable", "chosen"),
+    [("cx33", "cx33", "cpx32"), ("ccx13", "cx23", "ccx13"), ("cpx32", "cpx32", "cx33")],
+)
+def test_at_the_limit_a_replacement_gets_a_listed_type_and_prefers_its_present_one(
+    hetzner: Hetzner, monkeypatch: pytest.MonkeyPatch, present: str, unavailable: str, chosen: str
+) -> None:
+    warnings: list[str] = []
+    monkeypatch.setattr(server_types, "log_warning", lambda _, text: warnings.append(text))
+    hetzner.add_node(1, present)
+    hetzner.plan({"kind": "limit", "servers": 1})
+    hetzner.plan({"kind": "listed_unavailable", "server_type": unavailable})
+
+    assert _replacing(monkeypatch, "--replace=**") == {"chosen": {"1": chosen}}
+    assert "sold out" not in str(warnings)
