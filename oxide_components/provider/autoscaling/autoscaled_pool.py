@@ -181,6 +181,10 @@ class AutoscaledNode(ClusterNode):
             if reason := placement(api, [self.name]).erased_reason():
                 raise LeftBehindError(reason)
         self.remove()
+        if pool.fallback_options:
+            # The autoscaler counts a deleted server for another minute, and orders a fallback type
+            # while the pool looks full.
+            autoscaler_groups.restart(api)
         if not has_room:
             wait_for_places(api, owners, self.urn, pool.node_timeout, waited)
 

@@ -69,7 +69,7 @@ def start(api: KubernetesApi, how: Sequence[str], *, replicas: int = 1) -> None:
 
 def restart(api: KubernetesApi) -> None:
     """
-    Restart the autoscaler to clear its cache of node templates.
+    Restart the autoscaler to clear its caches of servers and node templates.
 
     It predicts new nodes from the last node that it saw in each group, for ten years. It would not
     scale up an empty pool for pods that need a newly added label.

@@ -459,3 +459,16 @@ def test_the_groups_of_fallback_types_go_with_their_pool(pool: Pool) -> None:
     assert pool.serves == ["other"]
     ByText(AutoscaledPoolLifeCycle()).create(props)
     assert pool.serves == ["other", GROUP, FALLBACK]
+
+
+@pytest.mark.parametrize("fallbacks", [[], [f"0:5:cpx32:nbg1:{GROUP}-cpx32"]])
+def test_an_autoscaler_with_fallback_types_forgets_a_deleted_server_before_the_next_drain(
+    pool: Pool, fallbacks: list[str]
+) -> None:
+    pool.autoscalers = [autoscaler(5, [GROUP])]
+    props = pool.props(fallback_options=fallbacks)
+    ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
+
+    steps = pool.cluster.done
+    between = steps[steps.index("remove demo-worker-1") : steps.index("cordon demo-worker-2")]
+    assert ("delete pod autoscaler-1" in between) == bool(fallbacks)
