@@ -30,11 +30,24 @@ def open_firewall(pulumi: PulumiCli, address: str | None, hours: float) -> None:
         with explained("the temporary firewall"):
             access = firewalls.allow(address, time.time() + 3600 * hours)
         _await_applied(firewalls, access)
-        names = listed([server.name for server in firewalls.control_planes()])
-        servers = names or "the public control planes that this stack creates"
-        print(f"{address} can reach the APIs of {servers}.")
+        _report_reach(firewalls, address)
     print(for_stack(f"To end the access, run `{access.close_command}`.", pulumi.stack))
     print(f"After {access.expiry:%Y-%m-%d %H:%M} UTC, any open or close of this stack removes it.")
+
+
+def _report_reach(firewalls: TemporaryFirewalls, address: str) -> None:
+    """Only warn of a private cluster: CI jobs inside its network run `open` too."""
+    names = listed([server.name for server in firewalls.control_planes()])
+    private = firewalls.private_clusters()
+    if names or not private:
+        servers = names or "the public control planes that this stack creates"
+        print(f"{address} can reach the APIs of {servers}.")
+    if private:
+        print(
+            f"warning: {address} gets no access to {listed(private)}, whose control planes have "
+            "no public IP address. Connect through the private network (docs/access.md).",
+            file=sys.stderr,
+        )
 
 
 def close_firewall(pulumi: PulumiCli, address: str | None) -> None:

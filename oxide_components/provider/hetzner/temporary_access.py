@@ -119,6 +119,15 @@ class TemporaryFirewalls:
     def cidrs(self) -> list[str]:
         return [f"{access.address}/32" for access in self.accesses()]
 
+    def unexpired_cidrs(self) -> list[str]:
+        return [f"{access.address}/32" for access in self.accesses() if not access.has_expired]
+
+    def private_clusters(self) -> list[str]:
+        """List the clusters that have control planes, but none with a public IP address."""
+        servers = self._servers(self._cluster_selectors)
+        public = [server for server in servers if server.public_net.ipv4]
+        return sorted(_clusters_of(servers) - _clusters_of(public))
+
     def control_planes(self) -> list[BoundServer]:
         """List those with a public IP address. Firewalls do not apply to the others."""
         servers = self._servers(self._cluster_selectors)

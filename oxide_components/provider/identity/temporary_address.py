@@ -47,17 +47,29 @@ def lasting_cidr(account: Account, cluster: str, own: str, fixed: Sequence[str])
     account = account.with_environment()
     if is_offline() or not (account.token and account.is_known):
         return own
-    if pulumi.runtime.is_dry_run():
-        temporary = temporary_cidrs(account, stack_label(), cluster)
-    else:
-        temporary = TemporaryFirewalls(api.client(account), stack_label(), [cluster]).cidrs()
-    if own not in temporary:
+    if own not in _unexpired_cidrs(account, cluster):
         return own
     previous = _previous_cidr(Project(cluster, api.client(account)))
     if not previous and all(":" in cidr for cidr in fixed):
         raise OxideError(spelled(_refusal(f"has no IPv4 address besides {CURRENT}")))
-    pulumi.log.info(f"adminCidrs: {CURRENT} is not updated, because {own} has temporary access")
+    pulumi.log.info(
+        spelled(
+            f"adminCidrs: {CURRENT} is not updated, because {own} has temporary access. To update "
+            "it, first run `oxide firewall close`"
+        )
+    )
     return previous
+
+
+def _unexpired_cidrs(account: Account, cluster: str) -> list[str]:
+    is_preview = pulumi.runtime.is_dry_run()
+    client = api.lookup_client(account) if is_preview else api.client(account)
+    try:
+        return TemporaryFirewalls(client, stack_label(), [cluster]).unexpired_cidrs()
+    except OxideError:
+        if not is_preview:
+            raise
+        return []
 
 
 def _previous_cidr(project: Project) -> str:

@@ -257,3 +257,17 @@ def test_invalid_arguments_are_explained(failure: Failure) -> None:
         assert "is not one IPv4 address" in failure("open", "--address", address)
     for hours in ("0", "nan", "169", "1h"):
         assert "is not a number of hours" in failure("open", "--hours", hours)
+
+
+def test_open_claims_no_access_to_private_control_planes(
+    demo: SurveyedCluster, capsys: pytest.CaptureFixture[str]
+) -> None:
+    for name in CONTROL_PLANES:
+        server = demo.cloud.servers.get_by_name(name)
+        server.power_off().wait_until_finished()
+        server.public_net.primary_ipv4.unassign().wait_until_finished()
+
+    assert main(["firewall", "open"]) == 0
+    output = capsys.readouterr()
+    assert "can reach" not in output.out
+    assert f"{RUNNER} gets no access to demo" in output.err

@@ -1,6 +1,7 @@
 """`current` in adminCidrs. The look-up of the address is faked."""
 
 import json
+import time
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
@@ -139,7 +140,7 @@ def opened(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
         monkeypatch.setenv("HCLOUD_TOKEN", TOKEN)
         monkeypatch.setenv("HCLOUD_ENDPOINT", f"{root}/v1")
         this_run().account = Account().with_environment()
-        TemporaryFirewalls(client(root), "oxide.test", ["demo"]).allow(HOME, expiry=1)
+        TemporaryFirewalls(client(root), "oxide.test", ["demo"]).allow(HOME, time.time() + 3600)
         yield root
 
 
@@ -209,3 +210,9 @@ def test_temporary_access_ends_the_warnings(opened: str, monkeypatch: pytest.Mon
     monkeypatch.setattr(pulumi.log, "warn", said.append)
     record(warn_twice)
     assert ["`oxide firewall open`" in text for text in said] == [True]
+
+
+def test_an_address_whose_access_has_expired_becomes_current(opened: str) -> None:
+    TemporaryFirewalls(client(opened), "oxide.test", ["demo"]).allow(HOME, expiry=1)
+
+    assert _sources(OFFICE, "current") == {OFFICE, f"{HOME}/32"}
