@@ -146,20 +146,32 @@ def test_drift_by_hand_is_a_problem_and_a_paused_upgrade_is_not(demo: SurveyedCl
     )
 
 
-def test_kubernetes_that_was_upgraded_by_hand_needs_the_setting(demo):
+@pytest.mark.parametrize(
+    ("version", "names", "way_back"),
+    [
+        ("1.37.1", (CP_1, CP_2, CP_3), "cannot be downgraded"),
+        ("1.37.1", (CP_1,), "cannot be downgraded"),
+        ("1.36.9", (CP_1, CP_2, CP_3), "To downgrade to 1.36.8"),
+    ],
+)
+def test_kubernetes_that_was_upgraded_by_hand_needs_the_setting(demo, version, names, way_back):
     for name in (CP_1, CP_2, CP_3):
-        demo.node(name)["status"]["nodeInfo"]["kubeletVersion"] = "v1.37.1"
+        tag = f"v{version}" if name in names else "v1.36.8"
+        demo.node(name)["status"]["nodeInfo"]["kubeletVersion"] = tag
         config = yaml.safe_load(demo.machine(name)["config"])
-        config["cluster"]["apiServer"] = {"image": "registry.k8s.io/kube-apiserver:v1.37.1"}
+        config["cluster"]["apiServer"] = {"image": f"registry.k8s.io/kube-apiserver:{tag}"}
         demo.machine(name)["config"] = yaml.safe_dump(config)
+    finding = demo.findings()[CP_1]
 
-    assert "`pulumi config set kubernetesVersion 1.37.1`, then" in demo.findings()[CP_1]
+    assert f"`pulumi config set kubernetesVersion {version}`, then" in finding
+    assert way_back in finding
 
 
 @pytest.mark.parametrize(
     ("running", "is_chosen", "way_back"),
     [
-        ("v1.14.9", True, "-> run `pulumi up --refresh`"),
+        ("v1.14.9", True, "To downgrade to v1.14.8, run only the last command"),
+        ("v1.14.7", True, "-> run `pulumi up --refresh`"),
         ("v1.14.9", False, "set talosVersion to v1.14.8 instead"),
         ("v1.16.0", True, f"replace {WORKER_1}`, which erases the disk"),
     ],

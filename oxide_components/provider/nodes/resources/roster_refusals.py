@@ -1,5 +1,7 @@
 """Reject changes to the list of nodes before anything is changed. Each check returns a message."""
 
+from collections import Counter
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
 from oxide_components.common.facts import naming
@@ -84,13 +86,9 @@ def move_refusal(olds: RosterProps, news: RosterProps) -> str | None:
         ):
             continue
         if node.role == naming.ROLE_CONTROL_PLANE:
-            control_planes = (one for one in news.planned if one.role == node.role)
-            kept = ",".join(str(before.get(one.name) or one.location) for one in control_planes)
             return (
                 f"Control plane {node.name} has its server or primary IP in {old_location} and cannot "
-                f"move to {new_location}. Revert the location, or move only the nodes that have no "
-                f"server yet: {set_command('controlPlaneLocations', kept)}. To move the whole "
-                "cluster, create a new one there."
+                f"move to {new_location}. {_move_fix(olds, news, before)}"
             )
         setting = (
             "rollout.workersGeneration"
@@ -103,6 +101,39 @@ def move_refusal(olds: RosterProps, news: RosterProps) -> str | None:
             f"{new_location} first, then the old ones are removed. Otherwise, revert the location."
         )
     return None
+
+
+def _move_fix(olds: RosterProps, news: RosterProps, bound: Mapping[str, str]) -> str:
+    planes = [node for node in news.planned if node.role == naming.ROLE_CONTROL_PLANE]
+    recorded = {node.name: node.location for node in olds.planned}
+    unmoved = [node for node in planes if recorded.get(node.name) == node.location]
+    fixed = {node.name: node.location for node in olds.with_server(unmoved)} | dict(bound)
+    kept = _locations_around(fixed, planes)
+    command = set_command("controlPlaneLocations", ",".join(kept))
+    wanted = Counter(node.location for node in planes)
+    if Counter(kept) == wanted:
+        return f"List the same locations in an order that moves no node: {command}."
+    fix = "Revert the location"
+    if any(node.name not in fixed for node in planes):
+        fix += f", or move only the nodes that have no server yet: {command}"
+    else:
+        fix += f": {command}"
+    spread = _locations_around({planes[0].name: kept[0]}, planes)
+    if Counter(spread) != wanted:
+        return f"{fix}. To move the whole cluster, create a new one there."
+    return (
+        f"{fix}. To move existing control planes afterwards, lower controlPlanes to 1, by two in "
+        "each `pulumi up`; etcd then has no redundancy. Next, run "
+        f"{set_command('controlPlaneLocations', ','.join(spread))}, "
+        f"{set_command('controlPlanes', str(len(planes)))} and `pulumi up`."
+    )
+
+
+def _locations_around(fixed: Mapping[str, str], nodes: Sequence[PlannedNode]) -> list[str]:
+    """Return each node's `fixed` location, or else a desired one that the fixed nodes leave."""
+    taken = Counter(fixed[node.name] for node in nodes if node.name in fixed)
+    free = (Counter(node.location for node in nodes) - taken).elements()
+    return [str(fixed.get(node.name) or next(free)) for node in nodes]
 
 
 def _bound_to_location(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:

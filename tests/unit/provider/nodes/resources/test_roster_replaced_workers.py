@@ -449,3 +449,33 @@ def test_locations_that_are_not_known_yet_are_no_move() -> None:
 
     assert _refusals(here, there) == []
     assert _refusals(there, here) == []
+
+
+def _located(locations: str) -> dict[str, Any]:
+    names = locations.split(",")
+    props = _generation(roster_props(len(names), 1), 1)
+    for node, location in zip(props["nodes"], names, strict=False):
+        node["location"] = location
+    return props
+
+
+@pytest.mark.parametrize(
+    ("present", "needs_scale_down"),
+    [
+        ("nbg1", False),
+        ("nbg1,fsn1,hel1", False),
+        ("nbg1,nbg1,hel1", True),
+        ("nbg1,nbg1,nbg1", True),
+    ],
+)
+def test_the_advised_locations_are_as_spread_as_the_desired_ones(
+    present: str, needs_scale_down: bool
+) -> None:
+    (reason,) = _refusals(_located(present), _located("fsn1,nbg1,hel1"))
+
+    assert "controlPlaneLocations nbg1,fsn1,hel1`" in reason
+    assert ("controlPlanes to 1" in reason) == needs_scale_down
+    if needs_scale_down:
+        assert _refusals(_located(present), _located("nbg1")) == []
+        present = "nbg1"
+    assert _refusals(_located(present), _located("nbg1,fsn1,hel1")) == []
