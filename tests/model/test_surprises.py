@@ -199,3 +199,12 @@ def test_replace_waits_for_a_control_plane_that_an_update_has_cordoned(monkeypat
     assert _done(life, "demo-cp-3") == []
     advice_in([result.text])[0].follow(life)
     assert life.replace_node("demo-cp-3").code == 0
+
+
+def test_control_planes_that_are_still_starting_are_not_reported_as_down(monkeypatch):
+    life = _started(SINGLE)
+    ready_at = life.world.now + 300
+    _is_not_ready_while(life, monkeypatch, "demo-cp-3", lambda: life.world.now < ready_at)
+
+    assert life.up(replace(SINGLE, control_planes=3)).ok
+    assert "is down" not in str(life.world.warnings)

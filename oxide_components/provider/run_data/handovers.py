@@ -17,6 +17,7 @@ another stack. `tests/model/test_skipped_writers.py` tests the last column.
 | removed          | `Roster.diff`            | Every node counts as a member, and               |
 |                  |                          | `deletion_blocks` keeps every server.            |
 | without_server   | `Roster.update`          | A node's first update announces a restart.       |
+|                  |                          | A starting node may be reported as down.         |
 | server_listing   | `Bootstrap.check`        | Nothing warns of a deleted or unrecorded server. |
 |                  |                          | Repairs are announced from `nodes/servers`.      |
 | is_image_current | `TalosImage`             | A new node is asked for its schematic.           |

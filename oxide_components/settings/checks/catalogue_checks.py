@@ -237,11 +237,11 @@ def _stock_warning(group: Group, catalogue: Catalogue) -> Problem:
     if not offered:
         if other_fix := "".join(_instead(group, catalogue)):
             fix += f", or {other_fix}"
-        return Problem(group.type_path, server_type, reason, fix, level=WARNING)
+        return Problem(group.type_path, server_type, reason, fix, level=ATTENTION)
     best = min(offered, key=lambda one: (catalogue.prices.get((one, location), inf), one))
     fallback, correction = _fallback_fix(group, best, catalogue)
     fix += f", or {fallback}"
-    return Problem(group.type_path, server_type, reason, fix, correction, level=WARNING)
+    return Problem(group.type_path, server_type, reason, fix, correction, level=ATTENTION)
 
 
 def _fallback_fix(group: Group, fallback: str, catalogue: Catalogue) -> tuple[str, Correction]:

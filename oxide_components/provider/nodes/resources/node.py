@@ -208,6 +208,8 @@ def _preview_effects(props: NodeProps, effect: Effect) -> None:
         peers &= listing.nodes
     elif Servers(props).are_known():
         peers &= Servers(props).by_node().keys()
+    # The servers that this update has created are still starting.
+    peers -= handovers.without_server() or set()
     announce_repairs(props, {props.node_name, *peers})
     health = handovers.previewed_health(props.node_name)
     if effect.takes_out and (health is None or not health.looks_down):
@@ -343,8 +345,8 @@ def _changes(olds: NodeProps, news: NodeProps) -> Iterator[PlannedChange]:
         yield PlannedChange(Effect.CREATED, "a new server replaces the old one")
         return
     # Report only drift that differs from the last run's. Drift that an update has already repaired
-    # stays in the state until the next refresh.
-    if is_known(news.lacks) and news.lacks and news.lacks != olds.lacks:
+    # stays in the state until the next refresh, which passes the old drift and no kubeconfig.
+    if news.kubeconfig and is_known(news.lacks) and news.lacks and news.lacks != olds.lacks:
         yield PlannedChange(
             Effect.SERVING, f"restores missing settings of its server: {news.lacks}"
         )

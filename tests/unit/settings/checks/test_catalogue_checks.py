@@ -22,6 +22,7 @@ from oxide_components.settings.catalogue import (
     Hetzner,
 )
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.policy import fingerprints, judge
 from oxide_components.settings.schema.settings import NetworkSettings, Settings, TalosSettings
 from tests.support.catalogue import FUTURE, OFFERS, PAST
 from tests.support.stack_values import pool, raw
@@ -716,3 +717,16 @@ def test_an_existing_cluster_is_warned_about_settings_that_new_ones_are_rejected
     (refused,) = _problems(values)
     for found in (exists, APIException(503, "planted", None)):
         assert refused in _config(values, found).warnings
+
+
+def test_every_order_of_a_type_that_is_listed_as_unavailable_gets_a_warning() -> None:
+    def problems(workers: int, existing: int) -> Any:
+        names = {"oxide-cp-1", *(f"oxide-worker-{index + 1}" for index in range(existing))}
+        offers = replace(STOCK, servers=frozenset(names))
+        return _config({"controlPlanes": 1, "workers": workers}, offers).warned_of
+
+    history = fingerprints(problems(workers=2, existing=1))
+
+    (warning,) = judge(problems(workers=3, existing=2), history).warnings
+    assert "listed as unavailable" in warning.reason
+    assert judge(problems(workers=2, existing=2), history).warnings == []

@@ -445,3 +445,11 @@ def test_the_preview_announces_that_a_node_that_is_down_may_be_restarted(living:
 
     assert living.said[-1].startswith(f"{name} is down")
     assert "may be restarted without a drain" in living.said[-1]
+
+
+def test_a_refresh_does_not_announce_the_repair_of_the_last_update(living: Living) -> None:
+    repaired = {**living.props("demo-worker-1"), "lacks": {"firewall_ids": [3]}}
+    refreshed = Owner().read("id", repaired).outs
+
+    assert not living.preview(Owner(), refreshed, {**repaired, "kubeconfig": ""})
+    assert living.said == []
