@@ -67,8 +67,8 @@ AUTOSCALED = {
         ),
         (patches(NAME_SERVERS) | PRIVATE_WORKERS, "in a ResolverConfig document instead"),
         (
-            patches(document("ResolverConfig", hostDNS={"enabled": True})),
-            "of the control planes and pool worker: .machine.features.hostDNS is already set",
+            patches(document("KubeCoreDNSConfig", enabled=True)),
+            "of pool worker: only allowed on control plane machines: [KubeCoreDNSConfig]",
         ),
         (patches({"machine": {"kublet": {}}}), "unknown keys found: machine.kublet"),
         (

@@ -13,6 +13,7 @@ from lab.instance import Lab
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
 from oxide_components.provider.addons.metadata_policy import METADATA_ADDRESS, metadata_rules
 from tests.support.documented_commands import documented
+from tests.support.patch_settings import document
 
 from .documented_restore import perform, restoring, take_snapshot
 from .pod_readiness import assert_ready_is_restored
@@ -41,7 +42,11 @@ pytestmark = needs_real_nodes
 @pytest.fixture(scope="module")
 def real(real_lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
     """A control plane and a worker."""
-    return make_real_stack(real_lab, tmp_path_factory.mktemp("project-real"))
+    api_server = document(
+        "KubeAPIServerConfig", extraArgs={"default-not-ready-toleration-seconds": "321"}
+    )
+    project = tmp_path_factory.mktemp("project-real")
+    return make_real_stack(real_lab, project, talos__patches__controlPlanes=[api_server])
 
 
 def test_all_nodes_run_the_real_talos(real: Stack) -> None:
@@ -101,9 +106,17 @@ def test_talosctl_does_what_the_manual_prints(real: Stack) -> None:
         real.talosctl("-n", "10.0.0.11", *call.replace("~", str(real.project)).split())
 
 
+def test_the_api_server_uses_the_flag_of_its_document(real: Stack) -> None:
+    dry_run = ("run", "probe", "--image=probe", "--dry-run=server", "-o", "json")
+    pod = json.loads(real.kubectl("-n", "kube-system", *dry_run))
+    tolerations = {toleration["key"]: toleration for toleration in pod["spec"]["tolerations"]}
+
+    assert tolerations["node.kubernetes.io/not-ready"]["tolerationSeconds"] == 321
+
+
 def test_a_changed_label_and_kubelet_setting_reach_the_nodes(real: Stack) -> None:
-    kubelet = {"extraConfig": {"maxPods": 77}}
-    real.set("talos.patches.all", [{"machine": {"nodeLabels": {"rack": "7"}, "kubelet": kubelet}}])
+    kubelet = document("KubeletConfig", config={"maxPods": 77})
+    real.set("talos.patches.all", [kubelet, document("KubeNodeConfig", labels={"rack": "7"})])
     real.up()
 
     for node in real.nodes().values():

@@ -1811,7 +1811,7 @@ BAD = [
     ),
     Bad(
         patch("cluster: {proxy: {disabled: false}}"),
-        "cluster.proxy",
+        "cluster.proxy.disabled",
         "false",
         "kube-proxy",
         "remove it",
@@ -1867,8 +1867,8 @@ BAD = [
     ),
     Bad(
         patch("apiVersion: v1alpha1\nkind: KubePrismConfig\nport: 1"),
-        "talos.patches.all[0] KubePrismConfig",
-        '{"port": 1}',
+        "talos.patches.all[0] KubePrismConfig.port",
+        "1",
         "Cilium connects to KubePrism",
         "remove it",
     ),
@@ -1965,9 +1965,9 @@ BAD = [
         "remove it",
     ),
     Bad(
-        pools(configPatches=["cluster: {proxy: {}}"]),
-        "workerPools[0].configPatches[0] cluster.proxy",
-        "{}",
+        pools(configPatches=["cluster: {proxy: {$patch: delete}}"]),
+        "workerPools[0].configPatches[0] cluster.proxy.disabled",
+        "delete",
         "kube-proxy",
         "remove it",
     ),

@@ -5,6 +5,7 @@ from typing import Any
 from tests.support.patch_settings import document
 
 CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
+WEBHOOK = {"name": "hook", "type": "Webhook", "webhook": {"timeout": "3s"}}
 
 TRANSLATED: list[tuple[dict[str, Any], dict[str, Any]]] = [
     (
@@ -62,8 +63,8 @@ TRANSLATED: list[tuple[dict[str, Any], dict[str, Any]]] = [
         },
     ),
     (
-        document("KubeAuthorizerConfig", name="nodes", type="Node"),
-        {"cluster": {"apiServer": {"authorizationConfig": [{"name": "nodes", "type": "Node"}]}}},
+        document("KubeAuthorizerConfig", **WEBHOOK),
+        {"cluster": {"apiServer": {"authorizationConfig": [WEBHOOK]}}},
     ),
     (
         document("KubeAuditPolicyConfig", configuration={"kind": "Policy"}),
@@ -88,7 +89,7 @@ TRANSLATED: list[tuple[dict[str, Any], dict[str, Any]]] = [
         },
     ),
     (
-        document("DiscoveryServiceConfig", name="own", endpoint="https://d.example.com/"),
+        document("DiscoveryServiceConfig", name="default", endpoint="https://d.example.com/"),
         {
             "cluster": {
                 "discovery": {"registries": {"service": {"endpoint": "https://d.example.com/"}}}
@@ -104,4 +105,4 @@ TRANSLATED: list[tuple[dict[str, Any], dict[str, Any]]] = [
         {"machine": {"features": {"hostDNS": {"resolveMemberNames": True}}}},
     ),
 ]
-"""Conflicting documents for control planes, each with the patch that its rejection prints."""
+"""Conflicting documents for control planes, each with its old form."""

@@ -9,14 +9,12 @@ from .talosctl import TalosError
 _FOR_CONTROL_PLANES: Final = "give this patch to control planes only (talos.patches.controlPlanes)"
 
 _FIXES: Final = {
+    "only allowed on control plane machines: [KubeCoreDNSConfig]": _FOR_CONTROL_PLANES,
     "etcd config is only allowed on control plane machines": _FOR_CONTROL_PLANES,
     "Kubernetes Talos API Access can only be enabled on control plane machines": _FOR_CONTROL_PLANES,
     ".machine.network.nameservers is already set in v1alpha1 config": (
         "list the name servers in a ResolverConfig document instead (Oxide adds that document to "
         "every node without a public IP address)"
-    ),
-    ".machine.features.hostDNS is already set in v1alpha1 config": (
-        "patch machine.features.hostDNS instead, which Oxide sets"
     ),
 }
 """

@@ -75,7 +75,7 @@ NEWER_KINDS: Final = frozenset(
     FilesystemScrubConfig FilesystemTrimConfig HTTPProbeConfig ImageCacheConfig KernelModuleConfig
     KubeCoreDNSConfig KubeExternalManifestConfig KubeInlineManifestConfig KubeStaticPodConfig
     LVMLogicalVolumeConfig LVMVolumeGroupConfig RAIDArrayConfig SecurityProfileConfig SysctlConfig
-    SysfsConfig UdevRulesConfig VethConfig
+    SysfsConfig UdevRulesConfig VethConfig DiscoveryServiceConfig
     """.split()  # noqa: SIM905
 )
 """
@@ -102,19 +102,18 @@ def _below(section: str, keys: str, **renamed: str) -> dict[str, str]:
 
 _OF_A_COMPONENT: Final = "image extraArgs env resources"
 
-CONFLICTING_KINDS: Final[dict[str, str | dict[str, str]]] = {
-    "DiscoveryIdentityConfig": "cluster.id",
-    "DiscoveryServiceConfig": {"endpoint": "cluster.discovery.registries.service.endpoint"},
-    "KubeAPIServerCAConfig": "cluster.ca",
+CONFLICTING_KINDS: Final[dict[str, dict[str, str]]] = {
+    "DiscoveryIdentityConfig": {},
+    "KubeAPIServerCAConfig": {},
     "KubeAPIServerConfig": {
         **_below("cluster.apiServer", _OF_A_COMPONENT, certExtraSANs="certSANs"),
         "apiPort": "cluster.controlPlane.localAPIServerPort",
     },
-    "KubeAdmissionControlConfig": "cluster.apiServer.admissionControl",
-    "KubeAggregatorCAConfig": "cluster.aggregatorCA",
+    "KubeAdmissionControlConfig": {},
+    "KubeAggregatorCAConfig": {},
     "KubeAuditPolicyConfig": {"configuration": "cluster.apiServer.auditPolicy"},
     "KubeAuthenticationConfig": {},
-    "KubeAuthorizerConfig": "cluster.apiServer.authorizationConfig",
+    "KubeAuthorizerConfig": {},
     "KubeClusterConfig": {
         "clusterName": "cluster.clusterName",
         "endpoint": "cluster.controlPlane.endpoint",
@@ -124,11 +123,12 @@ CONFLICTING_KINDS: Final[dict[str, str | dict[str, str]]] = {
         "enabled": "machine.controlPlane.controllerManager.disabled",
     },
     "KubeCredentialProviderConfig": {"configuration": "machine.kubelet.credentialProviderConfig"},
-    "KubeEtcdEncryptionConfig": "cluster.secretboxEncryptionSecret",
-    "KubeFlannelCNIConfig": "cluster.network.cni",
+    "KubeEtcdEncryptionConfig": {},
+    "KubeFlannelCNIConfig": {},
     "KubeNetworkConfig": {
         **_below("cluster.network", "dnsDomain podSubnets serviceSubnets"),
         "nodeCIDRMaskSizeIPv4": "cluster.controllerManager.extraArgs.node-cidr-mask-size-ipv4",
+        "nodeCIDRMaskSizeIPv6": "",
     },
     "KubeNodeConfig": {
         **_below("machine.kubelet", "skipNodeRegistration registerWithFQDN nodeIP"),
@@ -136,20 +136,26 @@ CONFLICTING_KINDS: Final[dict[str, str | dict[str, str]]] = {
             "machine", "", labels="nodeLabels", annotations="nodeAnnotations", taints="nodeTaints"
         ),
     },
-    "KubePrismConfig": "machine.features.kubePrism",
-    "KubeProxyConfig": "cluster.proxy",
+    "KubePrismConfig": {"port": "machine.features.kubePrism.port"},
+    "KubeProxyConfig": {
+        **_below("cluster.proxy", "image mode extraArgs", enabled="disabled"),
+        "config": "",
+        "resources": "",
+    },
     "KubeSchedulerConfig": {
         **_below("cluster.scheduler", f"{_OF_A_COMPONENT} config"),
         "enabled": "machine.controlPlane.scheduler.disabled",
     },
-    "KubeServiceAccountConfig": "cluster.serviceAccount",
-    "KubeTalosAPIAccessConfig": "machine.features.kubernetesTalosAPIAccess",
+    "KubeServiceAccountConfig": {},
+    "KubeTalosAPIAccessConfig": _below(
+        "machine.features.kubernetesTalosAPIAccess", "allowedRoles allowedKubernetesNamespaces"
+    ),
     "KubeletConfig": _below(
         "machine.kubelet",
         "image extraArgs clusterDNS defaultRuntimeSeccompProfileEnabled",
         config="extraConfig",
     ),
-    "UnattendedInstallConfig": {},
+    "UnattendedInstallConfig": {"installer": "machine.install", "provisioning": "", "reboot": ""},
 }
 """
 The document kinds of Talos 1.14 that supersede fields which Oxide sets in the main (v1alpha1)
@@ -158,6 +164,20 @@ document.
 If a config has both such a document and the old field, Talos rejects the config or ignores the
 document.
 
-A string value is the path of the old field. A dict value maps each key of the new document
-to the path of its old field.
+Each key of the new document maps to the path of its old field, or to "" if it has no effect in a
+cluster of Oxide. A kind without keys is translated as a whole, or not at all.
 """
+
+ADMISSION: Final = "cluster.apiServer.admissionControl"
+AUTHORIZERS: Final = "cluster.apiServer.authorizationConfig"
+
+DISCOVERY_KIND: Final = "DiscoveryServiceConfig"
+"""It conflicts only with `cluster.discovery`, which a config can do without."""
+
+CONTROL_PLANE_KINDS: Final = frozenset(
+    """
+    KubeAPIServerConfig KubeAdmissionControlConfig KubeAuditPolicyConfig KubeAuthorizerConfig
+    KubeControllerManagerConfig KubeSchedulerConfig KubeTalosAPIAccessConfig
+    """.split()  # noqa: SIM905
+)
+"""The translated kinds that have an effect on control planes, and none on workers."""

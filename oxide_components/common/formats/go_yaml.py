@@ -273,8 +273,12 @@ def compose_all(text: str | bytes) -> list[yaml.Node]:
 
 def load_all(text: str | bytes) -> list[Any]:
     """Parse all YAML documents in a string. Raises YAMLError."""
+    return _load_with(_Loader, text)
+
+
+def _load_with(loader: type[_Loader], text: str | bytes) -> list[Any]:
     try:
-        return list(yaml.load_all(_checked(text), _Loader))
+        return list(yaml.load_all(_checked(text), loader))
     except (ValueError, LookupError) as error:
         # PyYAML's constructors raise these for a value that does not fit its tag.
         raise YAMLError(str(error)) from None
@@ -310,3 +314,37 @@ def dump_all(documents: Iterable[Any], *, sort_keys: bool = False) -> str:
 def dump(document: Any) -> str:
     """Serialize one document as YAML."""
     return dump_all([document])
+
+
+class _Unquoted(str):
+    """The text of a number or boolean that would be serialized differently, such as `1.10`."""
+
+
+class _VerbatimLoader(_Loader):
+    def construct_object(self, node: yaml.Node, deep: bool = False) -> Any:
+        value = super().construct_object(node, deep)
+        if isinstance(value, int | float) and str(value).lower() != node.value:
+            return _Unquoted(node.value)
+        return value
+
+
+class _VerbatimDumper(_Dumper):
+    def ignore_aliases(self, data: Any) -> bool:  # noqa: ARG002
+        # Talos does not follow an alias to a `$patch: delete`.
+        return True
+
+
+def _unquoted(dumper: Any, text: _Unquoted) -> yaml.ScalarNode:
+    return yaml.ScalarNode(dumper.resolve(yaml.ScalarNode, text, (True, False)), str(text))
+
+
+_VerbatimDumper.add_representer(_Unquoted, _unquoted)
+
+
+def load_verbatim(text: str) -> list[Any]:
+    """Like `load_all`, for `dump_verbatim`: in a string field, Talos reads `1.10` as "1.10"."""
+    return _load_with(_VerbatimLoader, text)
+
+
+def dump_verbatim(document: Any) -> str:
+    return str(yaml.dump(document, Dumper=_VerbatimDumper, sort_keys=False))

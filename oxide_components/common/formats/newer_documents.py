@@ -61,7 +61,7 @@ def newer_parts(config: str) -> list[str]:
     Return the names of the document kinds and keys in a machine config that are too new for Talos
     1.13. Each name is listed once.
     """
-    parts = (_classified(text)[1] for text in _texts(config))
+    parts = (_classified(text)[1] for text in document_texts(config))
     return list(dict.fromkeys(filter(None, parts)))
 
 
@@ -87,7 +87,7 @@ def split_patches(patches: Sequence[str]) -> tuple[list[str], list[str]]:
     existing: set[_Identity | None] = set(_GENERATED)
     for patch in patches:
         kept = []
-        for text in (texts := _texts(patch)):
+        for text in (texts := document_texts(patch)):
             identity, part = _classified(text)
             # Once a document is in `newer`, later patches of it go there too, to keep their order.
             if part or identity in moved:
@@ -100,8 +100,8 @@ def split_patches(patches: Sequence[str]) -> tuple[list[str], list[str]]:
                 kept.append(text)
         if kept == texts:
             for_provider.append(patch)
-        elif not all(map(_is_empty, kept)):
-            for_provider.append("".join(text for text in kept if not _is_empty(text)))
+        elif not all(map(is_empty, kept)):
+            for_provider.append("".join(text for text in kept if not is_empty(text)))
     return for_provider, newer
 
 
@@ -114,7 +114,7 @@ def _without_crash(text: str, existing: set[_Identity | None]) -> list[str]:
         existing.discard(identity)
         return [text] if exists else []
     existing.add(identity)
-    remainder = _merged({}, document)
+    remainder = merged({}, document)
     return [text if exists or remainder == document else f"---\n{go_yaml.dump(remainder)}"]
 
 
@@ -128,7 +128,7 @@ def with_documents(config: str, documents: Sequence[str]) -> str:
     """
     if not documents:
         return config
-    main, *others = _texts(config)
+    main, *others = document_texts(config)
     texts = {_classified(text)[0] or index: text for index, text in enumerate(others)}
     for text in documents:
         identity = _identity(patch := go_yaml.load(text))
@@ -137,14 +137,14 @@ def with_documents(config: str, documents: Sequence[str]) -> str:
         elif identity in texts or _PATCH in text:
             before = go_yaml.load(texts.get(identity, "{}"))
             replaced = REPLACED_FIELDS.get(identity[0], ())
-            texts[identity] = go_yaml.dump(_merged(before, patch, replaced))
+            texts[identity] = go_yaml.dump(merged(before, patch, replaced))
         else:
             texts[identity] = text
     marked = (text if _MARKER.match(text) else f"---\n{text}" for text in texts.values())
     return "".join(text if text.endswith("\n") else f"{text}\n" for text in (main, *marked))
 
 
-def _merged(old: Any, patch: Any, replaced: Sequence[str] = (), path: str = "") -> Any:
+def merged(old: Any, patch: Any, replaced: Sequence[str] = (), path: str = "") -> Any:
     """Merge two values as Talos does: mappings by key, and lists by appending."""
     if isinstance(patch, Mapping):
         result = dict(old) if isinstance(old, Mapping) and path not in replaced else {}
@@ -152,7 +152,7 @@ def _merged(old: Any, patch: Any, replaced: Sequence[str] = (), path: str = "") 
             if is_deletion(value):
                 result.pop(key, None)
             elif key not in result or value not in (None, ""):
-                result[key] = _merged(result.get(key), value, replaced, f"{path}.{key}".lstrip("."))
+                result[key] = merged(result.get(key), value, replaced, f"{path}.{key}".lstrip("."))
         return result
     if not isinstance(patch, list):
         return patch
@@ -185,7 +185,7 @@ def _values(value: Any, path: Sequence[str]) -> Iterator[Any]:
         yield from _values(value[path[0]], path[1:])
 
 
-def _texts(text: str) -> list[str]:
+def document_texts(text: str) -> list[str]:
     """
     Split a YAML string into the texts of its documents. No parser is needed, because `---` at the
     start of a line always starts a document.
@@ -193,7 +193,7 @@ def _texts(text: str) -> list[str]:
     return [part for part in _MARKER.split(text) if part]
 
 
-def _is_empty(text: str) -> bool:
+def is_empty(text: str) -> bool:
     return not re.sub(r"(?m)^---|#.*", "", text).strip()
 
 

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import cache, cached_property, partial
 from typing import Final, Self
 
+from oxide_components.common.facts.document_kinds import CONFLICTING_KINDS
 from oxide_components.errors import (
     SECRET_TEXT,
     LinePosition,
@@ -22,7 +23,10 @@ from oxide_components.errors import (
 
 from . import go_yaml
 
-_CHECKED_PATH: Final = re.compile(r" (?:machine|cluster)(?:\.[\w-]+)+")
+_FIELDS: Final = [rf"{kind}\.{key}" for kind, keys in CONFLICTING_KINDS.items() for key in keys]
+_TRANSLATED: Final = "|".join((*_FIELDS, *CONFLICTING_KINDS, r"ResolverConfig\.hostDNS"))
+
+_CHECKED_PATH: Final = re.compile(rf" (?:(?:machine|cluster)(?:\.[\w-]+)+|(?:{_TRANSLATED})\b)")
 """
 Matches the machine config path in `Problem.setting`, such as `machine.nodeLabels`. Keys that the
 user has chosen, such as label names, follow the path in brackets. They are not matched, because
@@ -91,7 +95,9 @@ class SecretPatch(PatchWithSecrets):
         key.
         """
         words = _words(path)
-        parents = (words[:length] for length in range(len(words), 0, -1))
+        parents = [words[:length] for length in range(len(words), 0, -1)]
+        if words and words[0] in CONFLICTING_KINDS:
+            parents = [*(parent[1:] for parent in parents[:-1]), parents[-1]]
         return next(filter(None, map(self._lines.get, parents)), None)
 
     @cached_property

@@ -13,6 +13,7 @@ from oxide_components.errors import Problem, inside, show
 
 _MAPS: Final = {
     r"(?i:annotations|labels|nodeSelector|sysctls|sysfs|parameters|limits|requests|nodeTaints)": (),
+    r"(?:patches\.\w+|configPatches)\[\d+\]\.taints": (),
     r"eviction(?:Hard|Soft|SoftGracePeriod|MinimumReclaim)": (),
     r"registries\.mirrors": ("endpoints", "overridePath", "skipFallback"),
     r"registries\.config": ("tls", "auth"),

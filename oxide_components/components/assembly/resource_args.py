@@ -10,6 +10,7 @@ from oxide_components.clients.kubernetes.helm_history import NAMESPACE
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.firewall_rules import CURRENT
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
+from oxide_components.common.formats.translation import translated_patches
 from oxide_components.components.addons.wiring import guarded_addons
 from oxide_components.components.arguments.control_plane_args import ControlPlaneArgs
 from oxide_components.components.machine_config.cluster_args import ClusterArgs
@@ -224,7 +225,11 @@ def join_of_others(cluster: Assembly) -> JoinArgs:
     config = cluster.config
     join = cluster.join
     rollout = cluster.control_plane.rollout
-    patches = input_of(config.talos.patches, lambda patches: [*patches.all, *patches.workers])
+    # The joining stack may run a release that translates no patches.
+    patches = input_of(
+        config.talos.patches,
+        lambda patches: translated_patches([*patches.all, *patches.workers], is_worker=True),
+    )
     if labels := hetzner_labels(config):
         join = {**join, "hetzner_labels": labels}
     return {

@@ -15,6 +15,7 @@ from pulumiverse_talos import client, machine
 
 from oxide_components.common.formats.newer_documents import split_patches, with_documents
 from oxide_components.common.formats.secret_patches import talos_reason
+from oxide_components.common.formats.translation import translated_patches
 from oxide_components.engine.component import (
     apply_all,
     computed,
@@ -65,8 +66,9 @@ def generate_config(
         if error := secret_patch_error(machine_type, contract, texts, are_secret=are_secret):
             raise OxideError(f"{what}: {talos_reason(error, texts)[:400]}; {fix}")
         known[:] = texts
-        older, newer[:] = split_patches(texts)
-        return [*older, *rotation_patches(secrets, is_worker=machine_type == "worker")]
+        is_worker = machine_type == "worker"
+        older, newer[:] = split_patches(translated_patches(texts, is_worker=is_worker))
+        return [*older, *rotation_patches(secrets, is_worker=is_worker)]
 
     are_secret: pulumi.Input[bool] = False
     if isinstance(patches, pulumi.Output):

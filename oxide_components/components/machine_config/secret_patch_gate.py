@@ -14,6 +14,7 @@ from oxide_components.clients.talos.talosctl import current_client_problem
 from oxide_components.common.facts.versions import PROVIDER_CONTRACT
 from oxide_components.common.formats.newer_documents import split_patches
 from oxide_components.common.formats.secret_patches import PatchWithSecrets
+from oxide_components.common.formats.translation import translated_patches
 from oxide_components.common.mocked import is_offline
 from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.engine.program_data import program_data
@@ -57,4 +58,5 @@ def secret_patch_error(
 def _decoding_error(machine_type: str, contract: str, patches: Sequence[str]) -> str | None:
     if current_client_problem(f"v{PROVIDER_CONTRACT}.0"):
         return None
-    return decoding_error(machine_type, contract, split_patches(patches)[0])
+    translated = translated_patches(patches, is_worker=machine_type == "worker")
+    return decoding_error(machine_type, contract, split_patches(translated)[0])

@@ -33,6 +33,7 @@ from oxide_components.settings.schema.settings import BackupSettings
 from oxide_components.settings.schema.wait_conditions import WaitCondition
 
 from .config_check import check_config_first
+from .ignored_deletions import without_ignored_deletions
 from .updates import ends_of_pools, updates_of, wanted_system
 
 
@@ -53,7 +54,8 @@ _Declare = Callable[
 
 def declare_control_plane(component: Part, args: ControlPlaneArgs, declare: _Declare) -> None:
     """Declare the check of the machine config, the nodes, and their rolling update."""
-    cluster = args["cluster"]
+    cluster = without_ignored_deletions(args["cluster"])
+    args = {**without_ignored_deletions(args), "cluster": cluster}
     name = naming.server_name(cluster["name"], naming.CONTROL_PLANE_POOL, 1)
     node = NodeFacts(
         name=name, pool=naming.CONTROL_PLANE_POOL, public=bool(args.get("public", True))

@@ -31,6 +31,7 @@ from oxide_components.settings.checks.worker_pools import read_pool, read_skippe
 from oxide_components.settings.outputs import after_outputs
 
 from .config_check import check_config_first
+from .ignored_deletions import without_ignored_deletions
 from .updates import updates_of, wanted_system
 
 _DeclareServers = Callable[[PlannedPool], Sequence[NodeInfo]]
@@ -55,6 +56,7 @@ def pool_options(
 
 def declare_pool(pool: Part, plan: PlannedPool, declare_servers: _DeclareServers) -> None:
     """Declare the check of the machine config, the workers, and their rolling update."""
+    plan = replace(plan, join=without_ignored_deletions(plan.join))
     if outputs := after_outputs(plan.pool):
         pool.wait_for(outputs)
     if plan.pool.size:

@@ -7,6 +7,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from oxide_components.common.formats import go_yaml
+from oxide_components.common.formats.translation import translated_patches
 from oxide_components.errors import SECRET_TEXT, without_credentials
 from oxide_components.settings.checks.machine_config_patches import SECRET_PATHS
 
@@ -87,7 +88,8 @@ class Masks:
             with suppress(go_yaml.YAMLError):
                 # Also mask by path: Talos rewrites some values of a patch, such as durations, so
                 # the value alone may no longer match.
-                self._paths |= {_keys(path) for path, _ in _leaves(go_yaml.load_all(secret))}
+                for text in {secret, *translated_patches([secret])}:
+                    self._paths |= {_keys(path) for path, _ in _leaves(go_yaml.load_all(text))}
         self._parts = [one for one in self._values if len(one) >= _SHORTEST_PART]
         self._branches = {path[:end] for path in self._paths for end in range(2, len(path) + 1)}
         self._numbers: dict[str, int] = {}

@@ -36,6 +36,7 @@ from oxide_components.common.formats import go_yaml
 from oxide_components.common.formats.newer_documents import split_patches
 from oxide_components.common.formats.patch_parts import parts_of
 from oxide_components.common.formats.secret_patches import fixed_reason, lines_of
+from oxide_components.common.formats.translation import pieces_of, translated_patches
 from oxide_components.common.process.progress import log_warning
 from oxide_components.engine.compression import pack, unpack
 from oxide_components.engine.history import HistoryProps
@@ -374,6 +375,8 @@ def _shown(error: Rejection, patch: Patch, patches: Sequence[Patch]) -> str:
     if not patch.is_secret:
         if is_absent := error.absent_target is not None:
             text = f"the patch deletes {error.absent_target}, which does not exist"
+        for piece in pieces_of(patch.text):
+            text = piece.as_written(text)
         secrets = [one.text for one in patches if one.is_secret or one.has_secret_values]
         # An error in decoding or applying a patch quotes no other patch.
         if not secrets or ((error.stops_generation or is_absent) and not patch.has_secret_values):
@@ -436,8 +439,9 @@ class _Validator:
         The messages may quote secrets.
         """
         try:
+            texts = [patch.text for patch in profile.patches]
             # Like the provider, talosctl 1.13 crashes on the deletion of an absent document.
-            older, newer = split_patches([patch.text for patch in profile.patches])
+            older, newer = split_patches(translated_patches(texts, is_worker=profile.is_worker))
             texts = [*older, *newer]
             with self._talosctl.file(self.generated(texts, is_worker=profile.is_worker)) as config:
                 self._talosctl.offline("validate", "--mode=cloud", f"--config={config}")

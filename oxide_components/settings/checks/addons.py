@@ -9,6 +9,7 @@ from typing import Final
 
 from oxide_components.common.formats.paths import as_text, find, value_at
 from oxide_components.common.formats.split_keys import split_keys
+from oxide_components.common.formats.translation import translated_patches
 from oxide_components.errors import ONLY_NEW, WARNING, Problem, show
 from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES, Chart
 from oxide_components.settings.schema.declaration import settings_of
@@ -164,7 +165,7 @@ def _are_open(settings: Settings, *, default: bool) -> bool:
     The last patch that sets `cluster.allowSchedulingOnControlPlanes` decides. If no patch sets it,
     return `default`.
     """
-    patches = (*settings.talos.patches.all, *settings.talos.patches.control_planes)
+    patches = translated_patches((*settings.talos.patches.all, *settings.patches_of()))
     patched_values = [value_at(one, _SCHEDULING) for patch in patches for one in documents(patch)]
     return next((value for value in reversed(patched_values) if isinstance(value, bool)), default)
 
@@ -180,5 +181,6 @@ def scheduling_problems(settings: Settings) -> Iterator[Problem]:
         reason = f"have taints that keep pods without tolerations off every worker, and {why}"
         yield Problem("workerPools", show(names), reason, _ADD_NODES, level=WARNING)
     elif not settings.most_workers:
-        reason = f"leaves no node for ordinary pods, because a patch sets {_SCHEDULING} to false"
+        why = f"a patch sets {_SCHEDULING} to false or taints the control planes"
+        reason = f"leaves no node for ordinary pods, because {why}"
         yield Problem("workers", "0", reason, _ADD_NODES, level=WARNING)

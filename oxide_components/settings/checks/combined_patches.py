@@ -7,15 +7,22 @@ them. The rules come from siderolabs/talos: pkg/machinery/config/merge, and the 
 services in internal/app/machined.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from posixpath import dirname
 from typing import Any, Final
 
-from oxide_components.common.facts.document_kinds import NEWER_KEYS, NEWER_KINDS, NEWER_TALOS
+from oxide_components.common.facts.document_kinds import (
+    ADMISSION,
+    AUTHORIZERS,
+    NEWER_KEYS,
+    NEWER_KINDS,
+    NEWER_TALOS,
+)
 from oxide_components.common.facts.versions import Minor
 from oxide_components.common.formats.newer_documents import newer_part
 from oxide_components.common.formats.paths import value_at
+from oxide_components.common.formats.translation import Piece, translate
 from oxide_components.errors import ONLY_NEW, SECRET_TEXT, WARNING, Level, Problem, show
 
 from .machine_config_patches import documents
@@ -24,9 +31,10 @@ from .node_profiles import Patch
 
 @dataclass(frozen=True)
 class Document:
-    """One YAML document of a machine config patch."""
+    """One YAML document of a machine config patch, after its translation."""
 
     patch: Patch
+    piece: Piece
     content: Mapping[str, Any]
 
     @property
@@ -51,16 +59,15 @@ class Document:
         shown, so do not put content from the patch into them.
         """
         shown = SECRET_TEXT if self.patch.is_secret else show(value)
-        setting = f"{self.patch.setting} {path}".strip()
+        setting = f"{self.patch.setting} {self.piece.as_written(path)}".strip()
         return Problem(setting, shown, reason, fix, level=level, evidence=str(value))
 
 
 _DELETE: Final = {"$patch": "delete"}
-ADMISSION: Final = "cluster.apiServer.admissionControl"
 _EXEMPT_BY_DEFAULT: Final = {"namespaces": ("kube-system",), "usernames": (), "runtimeClasses": ()}
 
 _UNIQUE: Final = {
-    "cluster.apiServer.authorizationConfig": (("name",), "the API server does not start"),
+    AUTHORIZERS: (("name",), "the API server does not start"),
     "cluster.apiServer.extraVolumes": (("mountPath",), "the API server does not start"),
     "cluster.controllerManager.extraVolumes": (("mountPath",), "its pod does not start"),
     "cluster.scheduler.extraVolumes": (("mountPath",), "its pod does not start"),
@@ -124,8 +131,14 @@ it.
 """
 
 
-def documents_of(patches: Iterable[Patch]) -> list[Document]:
-    return [Document(patch, content) for patch in patches for content in documents(patch.text)]
+def documents_of(patches: Sequence[Patch], *, is_worker: bool = False) -> list[Document]:
+    translations = translate([patch.text for patch in patches], is_worker=is_worker)
+    return [
+        Document(patch, piece, content)
+        for patch, pieces in zip(patches, translations, strict=True)
+        for piece in pieces
+        for content in documents(piece.text)
+    ]
 
 
 def startup_problems(
@@ -147,10 +160,20 @@ def startup_problems(
     for document in main:
         yield from _component_problems(document, is_worker=is_worker)
         yield from _boot_problems(document)
+        if not is_worker:
+            yield from _authorizer_problems(document)
     for document in config:
         if document.kind == "VolumeConfig" and document.at("name") in DIRECTORY_VOLUMES:
             yield from _volume_problems(document, talos, is_worker=is_worker)
         yield from _version_problems(document, talos)
+
+
+def _authorizer_problems(document: Document) -> Iterator[Problem]:
+    if document.piece.has_no_equivalent:
+        types = [value_at(entry, "type") for entry in document.entries(AUTHORIZERS)]
+        reason = "are the remaining authorizers, but the cluster needs both Node and RBAC"
+        fix = "keep one authorizer of each of these types"
+        yield document.problem("KubeAuthorizerConfig.type", types, reason, fix, "refused")
 
 
 def _version_problems(document: Document, talos: Minor | None) -> Iterator[Problem]:
@@ -196,7 +219,7 @@ def last_value(documents: Sequence[Document], path: str) -> tuple[Document | Non
 
 def pod_security_plugins(document: Document) -> list[Document]:
     """Return the entries of `admissionControl` that configure Pod Security."""
-    plugins = (Document(document.patch, entry) for entry in document.entries(ADMISSION))
+    plugins = (replace(document, content=entry) for entry in document.entries(ADMISSION))
     return [plugin for plugin in plugins if plugin.at("name") == "PodSecurity"]
 
 

@@ -9,12 +9,10 @@ resource later rejects such a value if it is newly added to a node's config.
 """
 
 import difflib
-import json
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import reduce
 from typing import Any, Final
 
 from oxide_components.common.facts import kubernetes_labels as syntax
@@ -22,10 +20,12 @@ from oxide_components.common.facts.document_kinds import MAIN_SECTIONS
 from oxide_components.common.facts.naming import POOL_NODE_LABEL, api_hostname
 from oxide_components.common.facts.ports import KUBEPRISM_PORT
 from oxide_components.common.formats import go_yaml
+from oxide_components.common.formats.newer_documents import is_deletion
 from oxide_components.common.formats.patch_text import doubts, flaw
-from oxide_components.common.formats.paths import as_text
+from oxide_components.common.formats.paths import as_text, value_at
 from oxide_components.common.formats.secret_patches import SecretPatch
 from oxide_components.common.formats.split_keys import split_keys
+from oxide_components.common.formats.translation import pieces_of
 from oxide_components.errors import (
     ONLY_NEW,
     SECRET_TEXT,
@@ -37,7 +37,7 @@ from oxide_components.errors import (
     show,
 )
 
-from .conflicting_kinds import combined, is_conflicting, main_path, translations
+from .conflicting_kinds import INSTALLED, as_written, no_effect_problems, translation_problems
 from .credential_lifetime import lifetime_problems
 
 _DELETE: Final = {"$patch": "delete"}
@@ -61,7 +61,7 @@ OWNED_PATHS: Final = {
         for path, key in _SET_FROM.items()
     },
     "cluster.network.cni": ("must stay none, because Cilium is the CNI", "use cilium.values"),
-    "cluster.proxy": ("is disabled, because Cilium replaces kube-proxy", "remove it"),
+    "cluster.proxy.disabled": ("is not possible, because Cilium replaces kube-proxy", "remove it"),
     "cluster.controlPlane": (
         "cannot be changed, because tokens and certificates depend on the cluster endpoint",
         "use apiHostname to give the API a DNS name",
@@ -76,10 +76,6 @@ OWNED_PATHS: Final = {
         "remove it",
     ),
     "machine.network.hostname": ("is set from the server's name", _NODE_NAMES),
-    "machine.network.interfaces": (
-        "conflicts with the LinkConfig documents of eth0 and eth1",
-        "write a LinkConfig document",
-    ),
     "machine.type": ("is set from the server's role", "remove it"),
     "machine.install.image": (
         "is set from the Talos version",
@@ -93,6 +89,7 @@ OWNED_PATHS: Final = {
     "cluster.apiServer.image": _FROM_VERSION,
     "cluster.controllerManager.image": _FROM_VERSION,
     "cluster.scheduler.image": _FROM_VERSION,
+    "cluster.proxy.image": _FROM_VERSION,
 }
 """
 The machine config paths that Oxide manages and that patches must not change, each with the reason
@@ -101,7 +98,7 @@ and the fix for the error message.
 
 _IN_EVERY_CLUSTER: Final = {
     "cluster.network.cni": {"name": "none"},
-    "cluster.proxy": {"disabled": True},
+    "cluster.proxy.disabled": True,
     "machine.features.kubePrism": {"enabled": True, "port": KUBEPRISM_PORT},
 }
 """Oxide's values at some of the `OWNED_PATHS`. A patch may repeat them, as Talos' guides do."""
@@ -121,9 +118,10 @@ SECRET_PATHS: Final = (
 )
 """The machine config paths that hold the cluster's secrets. Patches must not change them."""
 
+_OWN_LINKS: Final = ("eth0", "eth1")
+
 _MAX_PODS: Final = ("machine.kubelet.extraArgs.max-pods", "machine.kubelet.extraConfig.maxPods")
 
-_INSTALLED: Final = "only applies to an installation, and servers boot from an installed image"
 _NEXT_UPGRADE: Final = (
     "has no effect before the next Talos upgrade, because only the installer reads it"
 )
@@ -135,10 +133,10 @@ _COSTS_LABELS: Final = (
 )
 
 _INEFFECTIVE: Final = {
-    "machine.install.disk": ("/dev/sda", _INSTALLED, "remove it"),
-    "machine.install.diskSelector": (None, _INSTALLED, "remove it"),
-    "machine.install.wipe": (False, _INSTALLED, "remove it"),
-    "machine.install.bootloader": (True, _INSTALLED, "remove it"),
+    "machine.install.disk": ("/dev/sda", INSTALLED, "remove it"),
+    "machine.install.diskSelector": (None, INSTALLED, "remove it"),
+    "machine.install.wipe": (False, INSTALLED, "remove it"),
+    "machine.install.bootloader": (True, INSTALLED, "remove it"),
     "machine.install.legacyBIOSSupport": (False, _NEXT_UPGRADE, "remove it"),
     "machine.install.grubUseUKICmdline": (
         True,
@@ -161,18 +159,6 @@ The machine config paths at which a change has no effect or harms a node.
 Maps each path to its only allowed value (None if it must not be set), and to the reason and the fix
 for the error message.
 """
-
-_UNTRANSLATABLE: Final = {
-    "KubeAuthenticationConfig": (
-        "is ignored by Talos, because Oxide's config has a cluster.apiServer section",
-        "set the oidc flags in cluster.apiServer.extraArgs (docs/access.md)",
-    ),
-    "UnattendedInstallConfig": (
-        _INSTALLED,
-        "remove it; talosVersion and talos.extensions or talos.schematicId choose the image",
-    ),
-}
-_NO_EQUIVALENT: Final = ("has no equivalent in the config format that Oxide generates", "remove it")
 
 
 def user_patch_problems(
@@ -229,16 +215,21 @@ def patch_problems(
         return [Problem("", show(patch), "is empty")]
     own = {**_IN_EVERY_CLUSTER, **(own or {})}
     problems = [one for each in parsed for one in _document_problems(each, cluster_name, own)]
-    mappings = [document for document in parsed if isinstance(document, dict)]
-    return [*problems, *_conflict_problems(mappings, worker=worker)]
+    for piece in pieces_of(patch, is_worker=worker):
+        problems += translation_problems(piece)
+        for translation in documents(piece.text) if piece.path else ():
+            conflicts = _main_document_problems(translation, own)
+            problems += [as_written(problem, piece) for problem in conflicts]
+    return problems
 
 
 def max_pods(patch: str) -> Iterator[tuple[str, int]]:
     """Yield the path and value of each key with which a patch sets the kubelet's `maxPods`."""
-    for document in documents(patch):
-        for path, value in _touched(document, _MAX_PODS):
-            if re.fullmatch("[0-9]{1,9}", str(value)):
-                yield path, int(value)
+    for piece in pieces_of(patch):
+        for document in documents(piece.text):
+            for path, value in _touched(document, _MAX_PODS):
+                if re.fullmatch("[0-9]{1,9}", str(value)):
+                    yield piece.as_written(path), int(value)
 
 
 def _document_problems(
@@ -252,6 +243,7 @@ def _document_problems(
         yield Problem("", Position("the text"), "is not a patch", f"write {part}")
     elif "kind" in document or "apiVersion" in document:
         yield from _kind_problems(document, cluster_name)
+        yield from no_effect_problems(document, only_workers=own.get("machine.type") == "worker")
     else:
         yield from _main_document_problems(document, own)
 
@@ -269,7 +261,7 @@ def _kind_problems(document: Mapping[str, Any], cluster_name: str) -> Iterator[P
     elif kind == "StaticHostConfig" and isinstance(hosts, list) and own_host in hosts:
         reason = "already names the control planes"
         yield Problem(f"{kind} {name}", own_host, reason, "use another host name")
-    elif document.get("$patch") == "delete" and name in ("eth0", "eth1"):
+    elif kind in ("LinkConfig", "DHCPv4Config") and name in _OWN_LINKS and is_deletion(document):
         yield Problem(f"{kind} {name}", "delete", "would remove a link that every node needs")
 
 
@@ -288,64 +280,31 @@ def _main_document_problems(
     for path, value in _touched(document, ["machine.features.hostDNS.forwardKubeDNSToHost"]):
         if value is not False:
             yield Problem(path, show(value), "breaks CoreDNS behind Cilium's masquerading")
+    interfaces = value_at(document, "machine.network.interfaces")
+    for interface in filter(_changes_own_link, interfaces if isinstance(interfaces, list) else ()):
+        reason = "conflicts with the LinkConfig documents of eth0 and eth1"
+        fix = "write a LinkConfig document"
+        yield Problem("machine.network.interfaces", show(interface), reason, fix)
+
+
+def _changes_own_link(interface: Any) -> bool:
+    name = value_at(interface, "interface")
+    if name in _OWN_LINKS:
+        return not _repeats(interface, {"interface": name, "dhcp": True})
+    for path in ("bond.interfaces", "bridge.interfaces"):
+        members = value_at(interface, path)
+        if isinstance(members, list) and any(link in members for link in _OWN_LINKS):
+            return True
+    # Selectors match hardware, and a server has no other than these links.
+    return any(value_at(interface, path) for path in ("deviceSelector", "bond.deviceSelectors"))
 
 
 def _repeats(value: Any, own: Any) -> bool:
-    if value and isinstance(value, Mapping) and isinstance(own, Mapping):
+    if isinstance(value, Mapping) and isinstance(own, Mapping):
         return all(key in own and _repeats(one, own[key]) for key, one in value.items())
     if isinstance(value, list) and isinstance(own, list):
         return bool(value) and all(entry in own for entry in value)
     return as_text(value) == as_text(own)
-
-
-def _conflict_problems(patch: Sequence[Mapping[str, Any]], *, worker: bool) -> Iterator[Problem]:
-    """
-    Yield errors for Talos 1.14 document kinds that conflict with the config that Oxide generates.
-
-    Where possible, the error shows an equivalent patch that uses `machine` and `cluster` instead.
-    """
-    main = [document for document in patch if "kind" not in document]
-    translated: list[Mapping[str, Any]] = []
-    paths: dict[str, str] = {}
-    for document in filter(is_conflicting, patch):
-        kind, count = str(document["kind"]), len(translated)
-        problems = []
-        for key, part in translations(document):
-            own = _translation_problems(kind, part, worker=worker)
-            path, name = main_path(kind, key), f"{kind}.{key}".rstrip(".")
-            problems += [replace(one, setting=name + one.setting.partition(path)[2]) for one in own]
-            if part and not own:
-                translated.append(part)
-                paths.setdefault(path, kind)
-        if not problems and len(translated) == count:
-            problems = [Problem("kind", kind, "changes nothing")]
-        yield from problems
-    if not translated:
-        return
-    kinds = " and ".join(dict.fromkeys(paths.values()))
-    new_main = reduce(combined, [*main, *(part for part in translated if "kind" not in part)])
-    rest = [part for part in translated if "kind" in part]
-    # A patch can have only one document without a kind. If it has one already, the translation must
-    # go into that document.
-    target = "the document without a kind" if main else "a document without a kind"
-    yield Problem(
-        "kind",
-        kinds,
-        "is new in Talos 1.14 and conflicts with the older config format that Oxide generates",
-        f"set {', '.join(paths)} in {target} instead",
-        replacement=" and ".join(json.dumps(one, default=str) for one in (new_main, *rest)),
-    )
-
-
-def _translation_problems(
-    kind: str, part: Mapping[str, Any] | None, *, worker: bool
-) -> list[Problem]:
-    if part is None:
-        value = Position("the document") if kind in _UNTRANSLATABLE else Position("the key")
-        return [Problem("", value, *_UNTRANSLATABLE.get(kind, _NO_EQUIVALENT))]
-    if "kind" in part:
-        return []
-    return [*_main_document_problems(part, {}), *_ineffective_in_patch(part, worker=worker)]
 
 
 def ineffective_patch(patch: str, *, worker: bool) -> Iterator[Problem]:
@@ -354,8 +313,10 @@ def ineffective_patch(patch: str, *, worker: bool) -> Iterator[Problem]:
     them.
     """
     yield from (Problem("", *doubt) for doubt in doubts(patch))
-    for document in documents(patch):
-        yield from _ineffective_in_patch(document, worker=worker)
+    for piece in pieces_of(patch, is_worker=worker):
+        for document in documents(piece.text):
+            for problem in _ineffective_in_patch(document, worker=worker):
+                yield as_written(problem, piece)
 
 
 def _ineffective_in_patch(document: Mapping[str, Any], *, worker: bool) -> Iterator[Problem]:

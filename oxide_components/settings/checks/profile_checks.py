@@ -63,7 +63,8 @@ def profile_problems(
     planes. `talos_version` is empty if it is not set. `own` stands in for Oxide's own patch if the
     profile lacks it. `control_plane` has the control planes' patches, if they are known.
     """
-    config, version = documents_of(profile.patches), parse_talos(talos_version)
+    config = documents_of(profile.patches, is_worker=profile.is_worker)
+    version = parse_talos(talos_version)
     talos = version.series if version else None
     yield from startup_problems(config, is_worker=profile.is_worker, talos=talos)
     whole = [*documents_of(own), *config]

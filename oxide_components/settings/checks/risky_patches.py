@@ -2,15 +2,15 @@
 
 import re
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import Any, Final
 
-from oxide_components.common.facts.document_kinds import ADDED_VOLUME_KINDS
+from oxide_components.common.facts.document_kinds import ADDED_VOLUME_KINDS, ADMISSION
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION, Version
 from oxide_components.errors import WARNING, Problem
 from oxide_components.settings.policy import only_warns
 
 from .combined_patches import (
-    ADMISSION,
     HETZNER_VOLUME,
     Document,
     by_object,
@@ -138,9 +138,13 @@ def _enforced_levels(main: Sequence[Document]) -> Iterator[tuple[Document, Any]]
 @only_warns
 def _dns_warnings(main: Sequence[Document], own: Sequence[Document]) -> Iterator[Problem]:
     reason = "disables CoreDNS, and Oxide installs no other DNS server, so pods resolve no names"
-    fix = "remove it, unless you install a cluster DNS server yourself"
+    fix = "install a cluster DNS server yourself, or leave CoreDNS enabled"
+    running_fix = (
+        "a CoreDNS that already runs stays and keeps resolving them, so maintain it yourself"
+    )
     for documents, path, off in ((main, "cluster.coreDNS.disabled", True), (own, "enabled", False)):
         document, value = last_value(documents, path)
         if document and value is off:
             name = f"{document.kind}.{path}" if document.kind else path
-            yield document.problem(name, value, reason, fix, WARNING)
+            problem = document.problem(name, value, reason, fix, WARNING)
+            yield replace(problem, running_fix=running_fix)

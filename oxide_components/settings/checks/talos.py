@@ -12,6 +12,7 @@ from oxide_components.common.facts.naming import api_hostname
 from oxide_components.common.facts.ports import KUBERNETES_API_PORT
 from oxide_components.common.formats.newer_documents import newer_parts
 from oxide_components.common.formats.paths import value_at
+from oxide_components.common.formats.translation import translated_patches
 from oxide_components.errors import WARNING, Problem, show
 from oxide_components.settings.schema.invalid_values import InvalidSettingError, Placeholder, known
 from oxide_components.settings.schema.settings import Settings
@@ -102,7 +103,7 @@ def _own_values(settings: Settings) -> dict[str, Any]:
         "machine.kubelet.nodeIP": {"validSubnets": [control, worker, network]},
         "cluster.etcd.advertisedSubnets": [control, network],
         "cluster.clusterName": settings.cluster_name,
-        "cluster.controlPlane": {"endpoint": endpoint},
+        "cluster.controlPlane": {"endpoint": endpoint, "localAPIServerPort": KUBERNETES_API_PORT},
         "cluster.network.podSubnets": [str(settings.pod_cidr)],
         "cluster.network.serviceSubnets": [str(settings.service_cidr)],
         "cluster.controllerManager.extraArgs.node-cidr-mask-size-ipv4": (
@@ -139,7 +140,7 @@ def _encrypts_system_disk(document: Mapping[str, Any]) -> bool:
 def needs_newer_talos(settings: Settings) -> bool:
     """Return whether the settings or patches add machine config documents that need Talos 1.14."""
     has_own = settings.talos.workload_isolation or settings.talos.filesystem_trim
-    texts = (text for texts in _patches(settings).values() for text in texts)
+    texts = (text for texts in _patches(settings).values() for text in translated_patches(texts))
     return has_own or any(map(newer_parts, texts))
 
 

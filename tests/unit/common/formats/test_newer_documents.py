@@ -1,7 +1,5 @@
-"""Documents of Talos 1.14: those that bypass the provider, and those that are translated."""
+"""Documents of Talos 1.14 that bypass the provider, and those that are rejected."""
 
-import json
-import re
 from typing import Any
 
 import pytest
@@ -17,7 +15,6 @@ from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.parsing.stack_file import StackFile
 from tests.support.patch_settings import OLDER_TALOS, document, patches
 from tests.support.stack_values import raw
-from tests.support.translated_documents import TRANSLATED
 
 MAIN = "version: v1alpha1\nmachine:\n    type: worker\n"
 SYSCTLS = "apiVersion: v1alpha1\nkind: SysctlConfig\nparams:\n  a.b: 1.10 # as typed\n"
@@ -30,13 +27,6 @@ def problems(settings: dict[str, Any], **options: Any) -> tuple[str, ...]:
     except ConfigError as error:
         return error.problems
     return ()
-
-
-def printed_patches(patch: Any) -> list[Any]:
-    """The documents that the rejection of a patch for control planes prints."""
-    (line,) = problems(patches(patch, place="controlPlanes"))
-    printed = line.partition(" instead: ")[2]
-    return [json.loads(one) for one in re.split(r"(?<=}) and (?={)", printed)]
 
 
 def test_patches_that_the_provider_reads_reach_it_unchanged() -> None:
@@ -87,32 +77,9 @@ def test_newer_keys_and_values_are_recognized(fields: dict[str, Any], parts: lis
     assert newer_parts(go_yaml.dump(fields)) == parts
 
 
-@pytest.mark.parametrize(("given", "expected"), TRANSLATED)
-def test_a_conflicting_document_is_rejected_with_a_patch_that_is_accepted(
-    given: dict[str, Any], expected: dict[str, Any]
-) -> None:
-    assert printed_patches(given) == [expected]
-    assert problems(patches(expected, place="controlPlanes")) == ()
-
-
-def test_the_printed_patch_includes_the_main_document_and_the_rest_of_a_resolver() -> None:
-    servers = {"nameservers": [{"address": "192.0.2.53"}]}
-    given = [
-        {"machine": {"kubelet": {"clusterDNS": ["10.0.8.10"]}}},
-        document("KubeletConfig", clusterDNS=["10.0.8.11"]),
-        document("ResolverConfig", hostDNS={"enabled": True}, **servers),
-    ]
-    kubelet = {"clusterDNS": ["10.0.8.10", "10.0.8.11"]}
-
-    assert printed_patches(go_yaml.dump_all(given)) == [
-        {"machine": {"kubelet": kubelet, "features": {"hostDNS": {"enabled": True}}}},
-        document("ResolverConfig", **servers),
-    ]
-
-
 @pytest.mark.parametrize("is_text", [True, False])
 def test_a_secret_patch_is_never_printed(is_text: bool) -> None:
-    given = document("KubeletConfig", extraArgs={"planted-key": "planted-value"})
+    given = document("KubeletConfig", extraArgs={"planted-key": "a", "cert-dir": "planted"})
     file = StackFile(mappings=set() if is_text else {"talos.patches.all[0]"})
 
     (line,) = problems(
@@ -120,7 +87,7 @@ def test_a_secret_patch_is_never_printed(is_text: bool) -> None:
     )
 
     assert "planted" not in line
-    assert line.endswith("set machine.kubelet.extraArgs in a document without a kind instead")
+    assert "KubeletConfig.extraArgs" in line
 
 
 @pytest.mark.parametrize(
@@ -131,14 +98,12 @@ def test_a_secret_patch_is_never_printed(is_text: bool) -> None:
         (document("KubeNodeConfig", taints={"a": "b:NoSchedule"}), "all labels of workers"),
         (document("KubeNodeConfig", labels={"node-role.kubernetes.io/db": ""}), "kubernetes.io"),
         (document("KubeNodeConfig", nodeIP={"validSubnets": ["10.1.0.0/16"]}), "workerSubnet"),
-        (document("KubeNodeConfig", nodeIP={}), "changes nothing"),
         (document("KubeNetworkConfig", podSubnets=["10.1.0.0/16"]), "use podCidr"),
         (document("KubeProxyConfig", enabled=True), "Cilium replaces kube-proxy"),
         (document("KubeAPIServerCAConfig", issuingCA={"key": "planted"}), "cluster's secrets"),
         (document("KubeEtcdEncryptionConfig", config={"secret": "planted"}), "cluster's secrets"),
         (document("KubeAuthenticationConfig", configuration={}), "is ignored by Talos"),
-        (document("KubeAPIServerConfig", startupProbes=False), "has no equivalent"),
-        (document("UnattendedInstallConfig", reboot=True), "boot from an installed image"),
+        (document("KubeAPIServerConfig", startupProbes=True), "has no equivalent"),
         (document("SysctlConfig", params={"vm": {"swappiness": "1"}}), 'params["vm.swappiness"]'),
     ],
 )

@@ -21,7 +21,20 @@ def _nested(path: str, value: Any) -> Any:
     ("setting", "path", "own", "other"),
     [
         ("all", "cluster.proxy.disabled", True, False),
-        ("all", "cluster.proxy", {"disabled": True}, {"disabled": True, "mode": "ipvs"}),
+        ("all", "cluster.proxy", {"disabled": True, "mode": "ipvs"}, {"$patch": "delete"}),
+        *(
+            ("all", "machine.network.interfaces", [harmless], [harmless, harmful])
+            for harmless, harmful in (
+                ({"interface": "wg0", "mtu": 1300}, {"interface": "eth1", "mtu": 1300}),
+                ({"interface": "eth0", "dhcp": True}, {"interface": "eth0", "dhcp": False}),
+                ({"interface": "a", "dummy": True}, {"deviceSelector": {"physical": True}}),
+                (
+                    {"interface": "br0", "bridge": {"interfaces": ["a"]}},
+                    {"interface": "br1", "bridge": {"interfaces": ["eth0"]}},
+                ),
+            )
+        ),
+        ("all", "cluster.controlPlane.localAPIServerPort", 6443, 443),
         ("all", "cluster.network.cni.name", "none", "flannel"),
         ("all", "cluster.network.podSubnets", ["10.0.16.0/20"], ["10.244.0.0/16"]),
         ("all", "cluster.network.serviceSubnets", ["10.0.8.0/21"], ["10.96.0.0/12"]),
@@ -61,6 +74,14 @@ def test_a_patch_may_disable_automatic_hostnames() -> None:
     assert ClusterConfig.parse(raw(patches(document("HostnameConfig", auto="off")))).warnings == ()
     with pytest.raises(ConfigError, match="would rename nodes"):
         ClusterConfig.parse(raw(patches(document("HostnameConfig", auto="off", hostname="a"))))
+
+
+def test_a_patch_may_delete_a_document_of_eth0_that_is_not_oxides() -> None:
+    deletion = {"name": "eth0", "$patch": "delete"}
+
+    assert ClusterConfig.parse(raw(patches(document("DHCPv6Config", **deletion)))).warnings == ()
+    with pytest.raises(ConfigError, match="would remove a link"):
+        ClusterConfig.parse(raw(patches(document("DHCPv4Config", **deletion))))
 
 
 def test_a_patch_for_all_nodes_cannot_set_the_type() -> None:

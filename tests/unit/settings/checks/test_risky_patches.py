@@ -4,7 +4,9 @@ from typing import Any
 
 import pytest
 
+from oxide_components.settings.checks.profile_checks import node_problems
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.permanent import for_running_cluster
 from tests.support.patch_settings import document, exempt, patches, volume
 from tests.support.stack_values import pool, raw
 
@@ -105,3 +107,9 @@ def test_a_warning_shows_nothing_of_a_secret_patch() -> None:
 
     assert len(warnings) == 2
     assert "hush" not in str(warnings)
+
+
+def test_a_running_cluster_is_not_told_to_enable_coredns_again() -> None:
+    (warning,) = node_problems(ClusterConfig.parse(raw(patches(NO_DNS))))
+
+    assert "CoreDNS that already runs stays" in for_running_cluster(warning).fix

@@ -1,0 +1,70 @@
+"""Each kind of node gets the translation of a Talos 1.14 document."""
+
+from typing import Any
+
+import pulumi
+import pytest
+
+from oxide_components import Cluster, ClusterArgs, ControlPlane, WorkerPool
+from oxide_components.common.formats import go_yaml
+from tests.support.patch_settings import document
+from tests.support.recording import Recorder, record, resolve
+
+NEW = document("KubeletConfig", config={"maxPods": 77})
+OLD = {"machine": {"kubelet": {"extraConfig": {"maxPods": 77}}}}
+
+
+def _provider_patches(recorder: Recorder) -> list[list[str]]:
+    return sorted(args["configPatches"] for _, args in recorder.invokes if "configPatches" in args)
+
+
+@pytest.mark.usefixtures("no_hetzner")
+def test_all_nodes_get_the_same_patches_from_both_forms(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("HCLOUD_TOKEN", "t" * 64)
+    joins = []
+
+    def build(patch: Any) -> None:
+        settings = {
+            "control_planes": 1,
+            "workers": 1,
+            "admin_cidrs": ["203.0.113.0/24"],
+            "addons": {"cloud_controller": True},
+            "worker_pools": [{"name": "burst", "autoscale": {"max": 2}}],
+            "talos": {"patches": {"all": [patch]}},
+        }
+        joins.append(Cluster("prod", settings).join)
+        secret = pulumi.Output.secret(go_yaml.dump(patch))
+        WorkerPool("batch", {"join": joins[-1], "count": 1, "config_patches": [secret]})
+
+    of_old = _provider_patches(record(lambda: build(OLD)))
+    of_new = _provider_patches(record(lambda: build(NEW)))
+
+    assert len(of_new) == 4
+    assert of_new == of_old
+    assert resolve(joins[-1]["config_patches"]) == ([go_yaml.dump(OLD)], True)
+
+
+@pytest.mark.parametrize("wrap", [list, pulumi.Output.secret])
+def test_a_standalone_control_plane_still_ignores_a_lone_deletion(
+    cluster: ClusterArgs, client_configuration: dict[str, str], wrap: Any
+) -> None:
+    deletion = document("KubeAdmissionControlConfig", name="PodSecurity", **{"$patch": "delete"})
+    texts = [go_yaml.dump_all([OLD, deletion])]
+
+    def build() -> None:
+        args = {
+            "cluster": {**cluster, "config_patches": wrap(texts)},
+            "config_patches": wrap(texts),
+            "server_type": "cx33",
+            "location": "nbg1",
+            "image_id": "4711",
+            "subnet_id": "1-10.0.0.0/24",
+            "firewall_ids": [78],
+            "client_configuration": client_configuration,
+        }
+        ControlPlane("cp", args)
+
+    patches = _provider_patches(record(build))[0]
+
+    assert patches.count(go_yaml.dump(OLD)) == 2
+    assert "PodSecurity" not in "".join(patches)
