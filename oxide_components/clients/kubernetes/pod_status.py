@@ -67,7 +67,7 @@ class PodStatus:
 
     @property
     def failure(self) -> str | None:
-        """Why a pod that is not working fails. None if it may only be slow."""
+        """The failure of a pod that is not working. None if it may only be slow."""
         for condition in self._status.get("conditions") or ():
             if (condition["type"], condition["status"]) == ("PodScheduled", "False"):
                 message = condition.get("message", "").partition(" preemption:")[0]
