@@ -85,7 +85,9 @@ def report_unknown(
     name, path = (key, inside(above, key)) if above else (key.partition("[")[0], key)
     reason, hidden = "is set for a key that does not exist", "a value"
     settings = dict(_walk(settings_of(kind)))
-    if (right := _meant(bare(name), settings, _OTHER_NAMES.get(kind.__name__, {}))) is None:
+    top_level = _top_level_key(above, name, settings.values())
+    right = top_level or _meant(bare(name), settings, _OTHER_NAMES.get(kind.__name__, {}))
+    if right is None:
         known = ", ".join(setting.key for setting in settings_of(kind))
         fix = f"use {known}" if above else "docs/configuration.md lists all keys"
         if "token" in bare(key) and not above:
@@ -99,9 +101,10 @@ def report_unknown(
             path, reason = above, "has a key that does not exist"
         report.add(Problem(path, hidden, reason, fix))
         return None
-    where, setting = f"{above}.{right}" if above else right, settings[right]
+    where = f"{above}.{right}" if above and not top_level else right
+    setting = SETTINGS_BY_KEY[right] if top_level else settings[right]
     fix = f"did you mean {where}?"
-    if where in (name, key):
+    if where in (name, key) and not top_level:
         where, fix = key, ""
         reason = "was set without --path, so Pulumi stored the whole path as the name of one key"
     is_valid = accepts(setting, value) and key not in report.secret_keys
@@ -120,7 +123,16 @@ def report_unknown(
     running_fix = if_created_with(fix.strip()) if where in PERMANENT_PATHS else ""
     shown = show(value) if is_valid else hidden
     report.add(Problem(path, shown, reason, fix.strip(), running_fix=running_fix))
-    return None if "." in right else right
+    return None if "." in right or top_level else right
+
+
+def _top_level_key(group: str, name: str, members: Iterable[Setting]) -> str | None:
+    """Return the top-level setting for a key such as `talos.podCidr` or `talos.version`."""
+    is_group = group in SETTINGS_BY_KEY and SETTINGS_BY_KEY[group].members
+    if not is_group or any(bare(member.key) == bare(name) for member in members):
+        return None
+    keys = {bare(key): key for key in SETTINGS_BY_KEY if key != group}
+    return keys.get(bare(name)) or keys.get(bare(group + name))
 
 
 def _meant(name: str, settings: dict[str, Setting], other_names: dict[str, str]) -> str | None:
