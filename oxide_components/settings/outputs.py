@@ -51,7 +51,9 @@ def validated_later(
         secret = {one for one, out in outputs.items() if await out.is_secret()}
         empty = {one for one, value in known.items() if value is None}
         paths = {
-            one.path: Resolved(bool(secret & {*one.outputs}), bool(empty & {*one.outputs}))
+            one.path: Resolved(
+                bool(secret & {*one.outputs}), bool(empty & {*one.outputs}), one.given
+            )
             for one in found
         }
         try:

@@ -23,6 +23,8 @@ PERMANENT_PATHS: Final = frozenset(_permanent_paths(settings_of(Settings)))
 def for_running_cluster(problem: Problem) -> Problem:
     """Return a problem with a fix that a running cluster can follow."""
     if problem.running_fix:
+        if problem.correction and problem.correction[0] in PERMANENT_PATHS:
+            problem = replace(problem, correction=None)
         return replace(problem, fix=problem.running_fix)
     if problem.setting not in PERMANENT_PATHS:
         return problem

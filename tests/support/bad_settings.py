@@ -5,7 +5,7 @@ import string
 from typing import Any, NamedTuple
 
 from oxide_components.common.facts.versions import DEFAULT_CILIUM_VERSION, DEFAULT_TALOS_VERSION
-from oxide_components.settings.checks.addons import POD_ROUTES
+from oxide_components.settings.helm_switches import POD_ROUTES
 from tests.support.stack_values import pool
 
 
@@ -1031,21 +1031,14 @@ BAD = [
         "remove it",
     ),
     Bad(
-        {"cilium.values": {"routingMode": "native"}},
+        {"cilium.routingMode": "native", "cilium.values": {"routingMode": "tunnel"}},
         "cilium.values.routingMode",
-        "native",
+        "tunnel",
         "contradicts cilium.routingMode",
-        "set cilium.routingMode",
+        "set cilium.routingMode to tunnel",
     ),
     Bad(
-        {"cilium.values": {"nodeIPAM": {"enabled": True}}},
-        "cilium.values.nodeIPAM.enabled",
-        "true",
-        "contradicts cilium.nodeIpam",
-        "set cilium.nodeIpam",
-    ),
-    Bad(
-        {"cilium.values": {"gatewayAPI": {"enabled": True}}},
+        {"cilium.gatewayApi": False, "cilium.values": {"gatewayAPI": {"enabled": True}}},
         "cilium.values.gatewayAPI.enabled",
         "true",
         "contradicts cilium.gatewayApi",
@@ -1083,19 +1076,17 @@ BAD = [
             f"set {setting}",
         )
         for path, value, setting, settings in (
-            ("hubble.enabled", False, "cilium.hubble", {}),
+            ("hubble.enabled", False, "cilium.hubble", {"cilium.hubble": "metrics"}),
             ("hubble.enabled", True, "cilium.hubble", {"cilium.hubble": "off"}),
-            ("hubble.relay.enabled", True, "cilium.hubble", {}),
+            ("hubble.relay.enabled", True, "cilium.hubble", {"cilium.hubble": "metrics"}),
             ("hubble.relay.enabled", "false", "cilium.hubble", {"cilium.hubble": "ui"}),
             ("hubble.ui.enabled", True, "cilium.hubble", {"cilium.hubble": "relay"}),
-            ("egressGateway.enabled", True, "cilium.egressGateway", {}),
             (
                 "egressGateway.enabled",
                 False,
                 "cilium.egressGateway",
                 {"cilium.egressGateway": True},
             ),
-            ("bandwidthManager.enabled", True, "cilium.bandwidthManager", {}),
         )
     ),
     Bad(

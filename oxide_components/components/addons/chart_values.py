@@ -18,9 +18,9 @@ from oxide_components.settings.chart_lists import (
     mappings_in,
     storage_classes,
 )
-from oxide_components.settings.checks.addons import POD_ROUTES
 from oxide_components.settings.cilium_values import merge
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.helm_switches import POD_ROUTES
 from oxide_components.settings.schema.charts import CsiAddon
 
 from .credentials import Credentials

@@ -11,6 +11,7 @@ from oxide_components.common.formats.paths import as_text, find, value_at
 from oxide_components.common.formats.split_keys import split_keys
 from oxide_components.common.formats.translation import translated_patches
 from oxide_components.errors import ONLY_NEW, WARNING, Problem, show
+from oxide_components.settings.helm_switches import POD_ROUTES
 from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES, Chart
 from oxide_components.settings.schema.declaration import settings_of
 from oxide_components.settings.schema.invalid_values import check
@@ -20,10 +21,6 @@ from .helm_lists import storage_class_list_problems, toleration_warnings
 from .helm_values import contradictions, user_weaknesses
 from .machine_config_patches import documents
 from .manifest_size import MAX_MANIFEST_SIZE, oversized_manifest
-
-POD_ROUTES: Final = "HCLOUD_NETWORK_ROUTES_ENABLED"
-"""The cloud controller's environment variable that enables a pod route for each node."""
-
 
 _REPOSITORY: Final = re.compile(r"https?://[^\s/]\S*")
 _PINNED_URL: Final = re.compile(r"https?://[^\s/#][^\s#]*#sha256=[0-9a-f]{64}")
@@ -150,6 +147,8 @@ def cloud_controller_problems(settings: Settings) -> Iterator[Problem]:
                 why = "because null selects the chart's default"
             reason = f"contradicts cilium.routingMode {mode}, {why}"
             fix = "remove it; Oxide sets it from cilium.routingMode"
+            if as_text(value) == "true":
+                fix += ", which a new cluster can set to native"
             yield Problem(f"addons.cloudController.values.{at}", show(value), reason, fix)
     elif wanted:
         reason = "needs a route per node in the Hetzner network, which the cloud controller creates"

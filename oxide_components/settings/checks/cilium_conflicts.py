@@ -12,6 +12,7 @@ from collections.abc import Iterator, Mapping
 from ipaddress import IPv4Network
 from typing import Any, Final
 
+from oxide_components.common.facts.addressing import RFC1918, AddressPlan
 from oxide_components.common.formats.paths import as_text, value_at
 from oxide_components.errors import ONLY_NEW, Problem, show
 from oxide_components.settings.policy import only_warns
@@ -113,7 +114,7 @@ def startup_conflicts(values: Mapping[str, Any]) -> Iterator[Problem]:
         yield agent.problem("install-no-conntrack-iptables-rules", reason)
     if agent.uses_ipsec and agent.has("enable-host-firewall"):
         reason = f"{_STOPS}, because the host firewall does not work with IPsec"
-        fix = "remove it, or set cilium.encryption to wireguard"
+        fix = "remove it, or change the encryption from ipsec to wireguard"
         yield agent.problem("enable-host-firewall", reason, fix)
     uses_bbr = agent.has("enable-bandwidth-manager") and agent.has("enable-bbr")
     is_legacy = agent.has("enable-host-legacy-routing") or (
@@ -161,16 +162,17 @@ def _masquerading_conflicts(agent: Agent) -> Iterator[Problem]:
 
 
 @only_warns
-def doubtful_values(values: Mapping[str, Any], own: Mapping[str, Any]) -> Iterator[Problem]:
+def doubtful_values(values: Mapping[str, Any], plan: AddressPlan) -> Iterator[Problem]:
     """
     Yield problems for Cilium Helm values that do not fit this cluster's network, and were probably
     copied from another cluster: `ipv4NativeRoutingCIDR` and `devices`.
 
-    `values` are the user's values merged into Oxide's, and `own` are Oxide's values alone.
+    `values` are the user's values merged into Oxide's.
     """
     agent = Agent(values)
-    cidr, expected = agent["ipv4-native-routing-cidr"], own["ipv4NativeRoutingCIDR"]
-    if _is_cidr(cidr) and cidr != expected:
+    cidr = agent["ipv4-native-routing-cidr"]
+    if _is_cidr(cidr) and not _needs_no_masquerading(IPv4Network(cidr, strict=False), plan):
+        expected = plan.network if plan.native_routing else plan.pods
         reason = (
             f"replaces {expected} and may break pod traffic: packets to this CIDR keep the pod's "
             "source address, and Hetzner drops them if it has no route for that address"
@@ -199,6 +201,15 @@ def encryption_gaps(values: Mapping[str, Any]) -> Iterator[Problem]:
         yield agent.problem("bpf-lb-acceleration", reason)
     if agent["bpf-lb-mode"] in ("dsr", "hybrid") and agent["bpf-lb-dsr-dispatch"] != "geneve":
         yield agent.problem("bpf-lb-mode", reason)
+
+
+def _needs_no_masquerading(cidr: IPv4Network, plan: AddressPlan) -> bool:
+    """Return whether a CIDR has all pods, and no host that lacks a route back to them."""
+    if cidr == plan.pods:
+        return True
+    if not (plan.pods.subnet_of(cidr) and any(map(cidr.subnet_of, RFC1918))):
+        return False
+    return plan.native_routing or not cidr.overlaps(plan.network)
 
 
 def _is_cidr(text: str) -> bool:

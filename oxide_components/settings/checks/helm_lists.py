@@ -105,6 +105,8 @@ def _tolerates(toleration: Mapping[str, Any], taint: Mapping[str, str]) -> bool:
 
 @only_warns
 def capability_warnings(cilium: CiliumSettings, own: Mapping[str, Any]) -> Iterator[Problem]:
+    if value_at(cilium.values, "securityContext.privileged") is True:
+        return
     for container in _CAPABILITIES:
         path = f"securityContext.capabilities.{container}"
         given = value_at(cilium.values, path)

@@ -17,8 +17,8 @@ from oxide_components.common.facts.ports import KUBEPRISM_HOST
 from oxide_components.common.formats.paths import as_text, find, value_at
 from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem, show
 from oxide_components.settings.cilium_values import cilium_values, merge
+from oxide_components.settings.helm_switches import MODES, switch_paths
 from oxide_components.settings.schema.charts import CiliumModes
-from oxide_components.settings.schema.declaration import PERMANENT, settings_of
 from oxide_components.settings.schema.invalid_values import known
 
 from .cilium_conflicts import agent_options, doubtful_values, encryption_gaps, startup_conflicts
@@ -65,20 +65,6 @@ _WIRED: Final = {
 """
 The paths of the Cilium Helm values that users must not override, each with the harm that an
 override would do.
-"""
-
-_DECIDED: Final = {
-    "routingMode": ("routingMode",),
-    "encryption": ("encryption.enabled", "encryption.type"),
-    "hubble": ("hubble.enabled", "hubble.relay.enabled", "hubble.ui.enabled"),
-    "gatewayApi": ("gatewayAPI.enabled",),
-    "egressGateway": ("egressGateway.enabled",),
-    "bandwidthManager": ("bandwidthManager.enabled",),
-    "nodeIpam": ("nodeIPAM.enabled",),
-}
-"""
-Maps each key under the `cilium` setting to the paths of the Helm values that Oxide derives from it.
-Users must change the setting instead of these Helm values.
 """
 
 _UNFIT: Final = {
@@ -203,7 +189,7 @@ def contradictions(values: Mapping[str, Any], modes: CiliumModes) -> Iterator[Pr
                 f"nest {rest} under {first}:",
                 fix_without_keys="nest its parts",
             )
-    for path, harm in (*_locked(modes), *_UNFIT.items()):
+    for path, harm in (*_locked(values, modes), *_UNFIT.items()):
         found = find(values, path)
         # Report each value once, even if it replaces a mapping that contains several of these
         # paths.
@@ -239,19 +225,17 @@ def own_cilium_values(settings: "Settings") -> dict[str, Any]:
 def cilium_agent_problems(settings: "Settings") -> Iterator[Problem]:
     """Yield problems for values that stop Cilium's agents or do not fit the nodes' network."""
     cilium = settings.cilium
-    if any(contradictions(cilium.values, cilium)):
-        # `addon_problems` already reports these values, and they would cause follow-up errors here.
-        return
     own = own_cilium_values(settings)
     values = merge(own, cilium.values)
     for problem in startup_conflicts(values):
         yield replace(problem, setting=f"cilium.values.{problem.setting}")
     dropped = capability_warnings(cilium, own)
-    for problem in (*doubtful_values(values, own), *encryption_gaps(values), *dropped):
+    doubtful = doubtful_values(values, settings.address_plan)
+    for problem in (*doubtful, *encryption_gaps(values), *dropped):
         yield replace(problem, setting=f"cilium.values.{problem.setting}", level=WARNING)
 
 
-def _locked(modes: CiliumModes) -> Iterator[tuple[str, _Harm]]:
+def _locked(values: Mapping[str, Any], modes: CiliumModes) -> Iterator[tuple[str, _Harm]]:
     """
     Yield the path of each Cilium Helm value that users must not override, with a test that detects
     an override.
@@ -262,20 +246,21 @@ def _locked(modes: CiliumModes) -> Iterator[tuple[str, _Harm]]:
     own = cilium_values(
         control_plane_count=1, worker_count=0, network_cidr="", pod_cidr="", modes=modes
     )
+    skips_gateways = values.get("directRoutingSkipUnreachable") is True
     for path, reason in _WIRED.items():
+        if path == "autoDirectNodeRoutes" and skips_gateways and modes.routing_mode == "native":
+            continue
         value = value_at(own, path)
         # Where Oxide's value is false, reject only true. Helm also treats other values, such as 0,
         # as false.
         same = (value, "127.0.0.1") if value == KUBEPRISM_HOST else (value,)
         differs = _is(True) if value is False else _is_not(*same)
         yield path, _Harm(differs, reason.format(value))
-    permanent = {setting.key for setting in settings_of(CiliumModes) if PERMANENT in setting.notes}
-    for key, paths in _DECIDED.items():
-        reason = f"contradicts cilium.{key}, which also configures the feature's prerequisites"
-        fix = f"remove it and set cilium.{key}"
-        if key in permanent:
-            fix = f"remove it; a new cluster can set cilium.{key}"
-        yield from ((path, _Harm(_is_not(value_at(own, path)), reason, fix)) for path in paths)
+    for key in MODES:
+        # `ModeSelection` judges the values of these paths. Only their deletion is left to reject.
+        who = "a new cluster" if key == "routingMode" else "you"
+        deletion = _Harm(lambda _: False, "", f"remove it; {who} can set cilium.{key}")
+        yield from ((path, deletion) for path in switch_paths(key))
 
 
 def user_weaknesses(

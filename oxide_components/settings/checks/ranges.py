@@ -29,6 +29,11 @@ PUBLIC_GATEWAY: Final = IPv4Address("172.31.1.1")
 _CLUSTER_RANGES: Final = (*RFC1918, IPv4Network("100.64.0.0/10"), IPv4Network("198.18.0.0/15"))
 
 _FEWER: Final = "use fewer, larger nodes: only a new cluster can have another CIDR"
+_LAST_ROUTING: Final = (
+    "only a new cluster can change it or the routing mode, so restore the value of the last "
+    "update. The mode comes from cilium.routingMode, or from a Helm value such as "
+    "cilium.values.routingMode"
+)
 
 
 def address_problems(settings: Settings) -> Iterator[Problem]:
@@ -139,20 +144,32 @@ def _overlap_problems(plan: AddressPlan) -> Iterator[Problem]:
         # CIDR.
         groups = [{**plan.subnets, **plan.cluster_ranges}]
         if not plan.pods.subnet_of(plan.network):
-            reason = (
-                f"is not inside network.cidr {plan.network}, but must be for native routing, "
-                "which uses the Hetzner network's routes"
-            )
-            fix = (
-                "choose a CIDR in the network outside both subnets, or a larger network.cidr "
-                "such as 10.0.0.0/16"
-            )
-            yield Problem("podCidr", str(plan.pods), reason, fix)
+            yield _unrouted_pods(plan)
     for group in groups:
         for (first, first_cidr), (second, second_cidr) in combinations(group.items(), 2):
             if first_cidr.overlaps(second_cidr):
                 fix = "choose CIDRs that do not overlap"
-                yield Problem(second, str(second_cidr), f"overlaps {first} {first_cidr}", fix)
+                reason = f"overlaps {first} {first_cidr}"
+                running_fix = _LAST_ROUTING if first == "network.cidr" else ""
+                yield Problem(second, str(second_cidr), reason, fix, running_fix=running_fix)
+
+
+def _unrouted_pods(plan: AddressPlan) -> Problem:
+    reason = (
+        f"is not inside network.cidr {plan.network}, but must be for native routing, "
+        "which uses the Hetzner network's routes"
+    )
+    network = plan.network
+    while network.prefixlen > 16 or not plan.pods.subnet_of(network):
+        network = network.supernet()
+    fix = "choose a CIDR in the network outside both subnets"
+    correction = None
+    if any(map(network.subnet_of, RFC1918)) and PUBLIC_GATEWAY not in network:
+        fix += f", or set network.cidr to {network}"
+        correction = "network.cidr", str(network)
+    else:
+        fix += ", such as 10.0.128.0/17 with network.cidr 10.0.0.0/16"
+    return Problem("podCidr", str(plan.pods), reason, fix, correction, running_fix=_LAST_ROUTING)
 
 
 def _node_mask_problems(plan: AddressPlan, nodes: int) -> Iterator[Problem]:

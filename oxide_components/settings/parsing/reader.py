@@ -22,6 +22,7 @@ from oxide_components.errors import (
     set_command,
     show,
 )
+from oxide_components.settings.helm_switches import ModeSelection
 from oxide_components.settings.schema import declaration as note
 from oxide_components.settings.schema.declaration import (
     Setting,
@@ -70,7 +71,12 @@ class Reader(Report):
         if not visible(str(written.get("clusterName") or "")):
             written["clusterName"] = stack
         self.written, self.texts = written, texts
-        return self.record("", written, Settings)
+        settings = self.record("", written, Settings)
+        selection = ModeSelection(self.set_paths, self.had_outputs)
+        settings = selection.applied_to(settings)
+        self.add_all(selection.problems)
+        self.origins = selection.origins
+        return settings
 
     def _written(self, key: str, raw: Any) -> Any:
         """Decode the string that Pulumi passes for a top-level key."""
@@ -142,6 +148,7 @@ class Reader(Report):
                 error = ParseError("is empty, so it stays disabled", fix, "true")
                 self._remember(path, None, error, WARNING)
             return self._default(path, None, setting)
+        self.set_paths.add(path)
         if is_switch:
             text = "" if isinstance(value, dict | list) else tidy(str(value)).lower()
             if text in SWITCHES:

@@ -50,6 +50,10 @@ class Report:
         setting. Messages show these instead of the expanded URLs, because a variable may hold a
         secret.
         """
+        self.set_paths: set[str] = set()
+        """The settings that the user has set, even if to their defaults."""
+        self.origins: Mapping[str, tuple[str, object]] = {}
+        """See `ModeSelection.origins`. Messages name what the user wrote."""
         self.secret_patches: list[SecretPatch] = []
         # A dict serves as an ordered set. Duplicates occur because the same problem can be found
         # for control planes and for workers.
@@ -65,6 +69,9 @@ class Report:
         The problem's value is hidden if the setting is a secret. Its suggested `pulumi config set`
         command is dropped if the command would not work or would overwrite other values.
         """
+        if problem.setting in self.origins:
+            path, value = self.origins[problem.setting]
+            problem = replace(problem, setting=path, value=show(value))
         evidence = fingerprint(problem) if self.is_secret(problem.setting) else problem.evidence
         for patch in self.secret_patches:
             if problem.setting.startswith(patch.entry):

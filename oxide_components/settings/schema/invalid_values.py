@@ -42,6 +42,8 @@ class Resolved(NamedTuple):
 
     is_secret: bool
     has_none: bool
+    given: Any = None
+    """The argument as the first pass saw it."""
 
 
 class InvalidSettingError(Exception):

@@ -13,10 +13,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from oxide_components.errors import ConfigError
-from oxide_components.settings.checks.addons import POD_ROUTES
 from oxide_components.settings.checks.ranges import range_problems
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.etcd_snapshots import bucket_of
+from oxide_components.settings.helm_switches import POD_ROUTES
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY, MetadataAccess, Taint
 from tests.support import ROOT
 from tests.support.stack_values import pool, raw

@@ -41,6 +41,11 @@ def test_the_declaration_marks_what_the_identity_refuses_to_change() -> None:
         ({"workers": 40}, "a larger podCidr", "; use fewer, larger nodes"),
         ({"workers": 7, "network.workerSubnet": "10.0.1.0/29"}, "larger subnet", "; use fewer"),
         (NATIVE, "use tunnel", "'addons.cloudController' true`"),
+        (
+            {"cilium.values.routingMode": "native", "addons.cloudController": True},
+            "'network.cidr' 10.0.0.0/16`",
+            "cilium.values.routingMode",
+        ),
         (PRIVATE | {"adminCidrs": ["192.0.3.7"]}, "publicNodes to all", "; remove it"),
         ({"network.publicNodes": "none"}, "network.id", "; set network.natGateway"),
         ({"network.nodeCidrMaskSize": 26}, "mask size of 25", "; lower the kubelet's maxPods"),

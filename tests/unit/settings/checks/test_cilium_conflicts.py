@@ -87,6 +87,9 @@ def test_the_release_of_a_running_cluster_finds_the_same_values(
         ({}, {"devices": "eth+"}),
         ({}, {"devices": ["eth0", "eth1"]}),
         ({}, {"ipv4NativeRoutingCIDR": "10.0.16.0/20"}),
+        (NATIVE, {"ipv4NativeRoutingCIDR": "10.0.16.0/20"}),
+        (NATIVE, {"ipv4NativeRoutingCIDR": "10.0.0.0/8"}),
+        ({}, {"securityContext": {"privileged": True, "capabilities": {"ciliumAgent": []}}}),
     ],
 )
 def test_working_combinations_pass_without_a_warning(
@@ -101,6 +104,7 @@ def test_working_combinations_pass_without_a_warning(
         ("devices", "bond+", "leaves out eth0 or eth1"),
         ("devices", ["eth0"], "leaves out eth0 or eth1"),
         ("ipv4NativeRoutingCIDR", "10.42.0.0/16", "replaces 10.0.16.0/20"),
+        ("ipv4NativeRoutingCIDR", "10.0.0.0/8", "replaces 10.0.16.0/20"),
     ],
 )
 def test_values_for_another_network_get_a_warning(key: str, value: Any, reason: str) -> None:
