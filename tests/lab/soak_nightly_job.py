@@ -16,13 +16,15 @@ from oxide_components.components.assembly import foundation
 foundation.current_cidr = pathlib.Path("address").read_text
 """
 NO_LOOKUP = """
-import urllib.request
-real = urllib.request.urlopen
-def urlopen(url, *rest, **options):
-    if "icanhazip" in str(url):
-        raise OSError("not in the lab")
-    return real(url, *rest, **options)
-urllib.request.urlopen = urlopen
+import importlib.util
+if importlib.util.find_spec("requests"):
+    from requests.adapters import HTTPAdapter
+    real = HTTPAdapter.send
+    def send(adapter, request, **options):
+        if "icanhazip" in request.url:
+            raise OSError("not in the lab")
+        return real(adapter, request, **options)
+    HTTPAdapter.send = send
 """
 RUNNER, OFFICE, LAPTOP = "127.0.0.1/32", "203.0.113.7/32", "198.51.100.9/32"
 

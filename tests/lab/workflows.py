@@ -11,11 +11,16 @@ from .stacks import TRACEBACK, Stack, typed
 RUNNER = "127.0.0.1"
 
 _LOOKUP = f"""
-import io, ipaddress, urllib.request
-real = urllib.request.urlopen
-def urlopen(url, *rest, **options):
-    return io.BytesIO(b"{RUNNER}") if "icanhazip" in str(url) else real(url, *rest, **options)
-urllib.request.urlopen = urlopen
+import io, ipaddress, importlib.util
+if importlib.util.find_spec("requests"):
+    import requests, urllib3
+    real = requests.adapters.HTTPAdapter.send
+    def send(adapter, request, **options):
+        if "icanhazip" not in request.url:
+            return real(adapter, request, **options)
+        answer = urllib3.HTTPResponse(io.BytesIO(b"{RUNNER}"), status=200, preload_content=False)
+        return adapter.build_response(request, answer)
+    requests.adapters.HTTPAdapter.send = send
 is_global = ipaddress.IPv4Address.is_global.fget
 ipaddress.IPv4Address.is_global = property(lambda ip: str(ip) == "{RUNNER}" or is_global(ip))
 """

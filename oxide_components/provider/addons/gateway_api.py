@@ -1,17 +1,16 @@
 """Install the Gateway API CRDs, which Cilium needs but does not install."""
 
 import hashlib
-import http
 import os
 import re
 import tempfile
-import urllib.request
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, BinaryIO, Final
+from typing import Any, Final
 
+from oxide_components.clients.downloads import download
 from oxide_components.clients.kubernetes.api import (
     QUICK_API_TIMEOUT,
     AdmissionPolicyError,
@@ -170,9 +169,10 @@ def definitions(version: str, manifest: str | None, urn: str | None) -> list[dic
     else:
         try:
             with open(manifest, "rb") as file:
-                texts = [_limited_content(file, manifest)]
+                texts = [file.read(MAX_MANIFEST_SIZE + 1)]
         except OSError as error:
             raise OxideError(f"{manifest} cannot be read: {error.strerror}") from None
+        _check_size(texts[0], manifest)
     try:
         found = [document for text in texts for document in go_yaml.load_all(text) if document]
         found = [one for one in found if one["kind"] == "CustomResourceDefinition"]
@@ -213,15 +213,14 @@ def _download(address: str, checksum: str, urn: str | None) -> bytes:
             return found
     log_progress(urn, f"fetching {_shown(address)}")
     try:
-        # The settings only allow http and https URLs.
-        with urllib.request.urlopen(address, timeout=60) as answer:  # noqa: S310
-            text = _limited_content(answer, address)
-    except (OSError, http.client.HTTPException) as error:
-        reason = redacted(str(getattr(error, "reason", None) or error), [address])
+        text = download(address, max_bytes=MAX_MANIFEST_SIZE + 1, timeout=60)
+    except OSError as error:
+        reason = redacted(str(error), [address])
         raise OxideError(
             f"{_shown(address)} cannot be downloaded: {reason}; set cilium.gatewayApiManifest to "
             "a file with the CRDs"
         ) from None
+    _check_size(text, address)
     if hashlib.sha256(text).hexdigest() != checksum:
         raise OxideError(
             f"{_shown(address)} is not the file that was pinned: its SHA-256 differs. If the "
@@ -236,11 +235,9 @@ def _download(address: str, checksum: str, urn: str | None) -> bytes:
     return text
 
 
-def _limited_content(stream: BinaryIO, source: str) -> bytes:
-    content = stream.read(MAX_MANIFEST_SIZE + 1)
+def _check_size(content: bytes, source: str) -> None:
     if len(content) > MAX_MANIFEST_SIZE:
         raise OxideError(oversized_manifest(_shown(source)).text())
-    return content
 
 
 def _shown(source: str | None) -> str:

@@ -4,11 +4,11 @@ import asyncio
 import contextlib
 import http.client
 import ipaddress
-import urllib.request
 from collections.abc import Callable, Iterable, Sequence
 
 import pulumi
 
+from oxide_components.clients.downloads import download
 from oxide_components.common.facts.firewall_rules import CURRENT, OPEN_FIREWALL, covers_port
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.common.facts.ports import TALOS_API_PORT
@@ -32,15 +32,14 @@ _NO_ANSWER = (OSError, ValueError, http.client.HTTPException)
 
 
 def _fetch(url: str) -> str:
-    with urllib.request.urlopen(url, timeout=LOOKUP_TIMEOUT) as response:  # noqa: S310  # constant https URLs
-        return str(response.read(64), "ascii", errors="replace")
+    return download(url, max_bytes=64, timeout=LOOKUP_TIMEOUT).decode("ascii", errors="replace")
 
 
 def _public_cidr(url: str, prefix: int, fetch: Callable[[str], str]) -> str:
     try:
         address = ipaddress.ip_address(fetch(url).strip())
     except _NO_ANSWER as error:
-        raise OxideError(f"{url}: {getattr(error, 'reason', error)}") from None
+        raise OxideError(f"{url}: {error}") from None
     version = 4 if url == _IPV4_SERVICE else 6
     if not address.is_global or address.version != version:
         raise OxideError(f"{url}: {address} is not a public IPv{version} address")

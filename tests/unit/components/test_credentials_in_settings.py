@@ -15,6 +15,7 @@ from oxide_components.provider.backups.etcd_snapshot import make_directory
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support import ROOT
 from tests.support.recording import record
+from tests.support.serving import serving_files
 from tests.support.stack_values import raw
 
 BUCKET = {"endpoint": "https://s3.example.com", "bucket": "etcd"}
@@ -129,7 +130,8 @@ def test_a_variable_in_an_address_is_not_expanded_in_messages(
 
 
 def test_a_failed_download_shows_no_credentials(tmp_path: Path) -> None:
-    reason = unavailable_reason("", f"{tmp_path.as_uri()}/hush/a.yaml#sha256={'0' * 64}", None)
+    with serving_files(tmp_path) as root:
+        reason = unavailable_reason("", f"{root}/hush/a.yaml#sha256={'0' * 64}", None)
 
     assert "a.yaml cannot be downloaded" in str(reason)
     assert "hush" not in str(reason)

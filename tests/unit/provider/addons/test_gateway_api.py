@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +18,7 @@ from oxide_components.provider.addons.random_secrets import IpsecKeyLifeCycle, k
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support.by_text import ByText
 from tests.support.certificates import kubeconfig
+from tests.support.serving import serving_files
 
 DEFINITION = "kind: CustomResourceDefinition\nmetadata: {name: gateways.example.com}\n"
 VERSION, CHANNEL = "gateway.networking.k8s.io/bundle-version", "gateway.networking.k8s.io/channel"
@@ -26,6 +28,12 @@ VERSION, CHANNEL = "gateway.networking.k8s.io/bundle-version", "gateway.networki
 def _kept_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "kept").mkdir()
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path / "kept"))
+
+
+@pytest.fixture
+def url(tmp_path: Path) -> Iterator[str]:
+    with serving_files(tmp_path) as root:
+        yield f"{root}/crds.yaml"
 
 
 def test_every_cilium_has_a_version_whose_files_are_pinned() -> None:
@@ -58,16 +66,16 @@ def test_a_file_without_definitions_is_rejected(tmp_path: Path, text: str) -> No
         definitions("v1.4.1", str(file), None)
 
 
-def test_another_file_than_the_pinned_one_is_rejected(tmp_path: Path) -> None:
+def test_another_file_than_the_pinned_one_is_rejected(tmp_path: Path, url: str) -> None:
     file = tmp_path / "crds.yaml"
     file.write_text(DEFINITION)
     checksum = hashlib.sha256(DEFINITION.encode()).hexdigest()
-    assert definitions("v1.4.1", f"{file.as_uri()}#sha256={checksum}", None)
+    assert definitions("v1.4.1", f"{url}#sha256={checksum}", None)
     with pytest.raises(OxideError, match="is not the file that was pinned"):
-        definitions("v1.4.1", f"{file.as_uri()}#sha256={'0' * 64}", None)
+        definitions("v1.4.1", f"{url}#sha256={'0' * 64}", None)
 
 
-def test_a_manifest_is_limited_to_four_mib(tmp_path: Path) -> None:
+def test_a_manifest_is_limited_to_four_mib(tmp_path: Path, url: str) -> None:
     file = tmp_path / "crds.yaml"
     settings = {"cilium": json.dumps({"gatewayApi": True, "gatewayApiManifest": str(file)})}
     file.write_text(DEFINITION.ljust(4 * 2**20))
@@ -79,7 +87,7 @@ def test_a_manifest_is_limited_to_four_mib(tmp_path: Path) -> None:
     refusal = "gatewayApiManifest: .* is larger than 4 MiB; use a file"
     with pytest.raises(ConfigError, match=refusal):
         ClusterConfig.parse(settings)
-    for source in (str(file), f"{file.as_uri()}#sha256={gateway_api.digest(str(file))}"):
+    for source in (str(file), f"{url}#sha256={gateway_api.digest(str(file))}"):
         with pytest.raises(OxideError, match=refusal):
             definitions("v1.4.1", source, None)
 
@@ -88,18 +96,18 @@ def _refusals(olds: dict[str, Any], news: dict[str, Any]) -> list[str]:
     return [one.reason for one in ByText(GatewayApiLifeCycle()).check(olds, news).failures]
 
 
-def test_the_preview_has_the_files_that_the_run_applies(tmp_path: Path) -> None:
+def test_the_preview_has_the_files_that_the_run_applies(tmp_path: Path, url: str) -> None:
     """Regression: their download failed after four workers had been wiped."""
     file = tmp_path / "crds.yaml"
     file.write_text(DEFINITION)
     checksum = hashlib.sha256(DEFINITION.encode()).hexdigest()
-    address = f"{file.as_uri()}#sha256={checksum}"
+    address = f"{url}#sha256={checksum}"
     news = {"version": "v1.4.1", "manifest": address, "kubeconfig": Unknown()}
     assert _refusals({}, news) == []
     # Neither the run nor an unrelated change downloads the file again.
     file.unlink()
     assert definitions("v1.4.1", address, None)
-    gone = {**news, "manifest": f"{file.as_uri()}#sha256={'0' * 64}"}
+    gone = {**news, "manifest": f"{url}#sha256={'0' * 64}"}
     assert _refusals(gone, gone) == []
 
     (reason,) = _refusals(news, gone)
@@ -108,22 +116,24 @@ def test_the_preview_has_the_files_that_the_run_applies(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "something else"])
-def test_a_kept_file_that_a_user_has_changed_is_fetched_again(tmp_path: Path, text: str) -> None:
+def test_a_kept_file_that_a_user_has_changed_is_fetched_again(
+    tmp_path: Path, url: str, text: str
+) -> None:
     file = tmp_path / "crds.yaml"
     file.write_text(DEFINITION)
     checksum = hashlib.sha256(DEFINITION.encode()).hexdigest()
     for _ in range(2):
-        assert definitions("v1.4.1", f"{file.as_uri()}#sha256={checksum}", None)
+        assert definitions("v1.4.1", f"{url}#sha256={checksum}", None)
         (kept,) = (tmp_path / "kept").iterdir()
         assert kept.read_text() == DEFINITION
         kept.write_text(text)
 
 
-def test_the_cache_is_not_written_through_a_symlink(tmp_path: Path) -> None:
+def test_the_cache_is_not_written_through_a_symlink(tmp_path: Path, url: str) -> None:
     file, other = tmp_path / "crds.yaml", tmp_path / "other"
     file.write_text(DEFINITION)
     other.write_text("mine")
-    address = f"{file.as_uri()}#sha256={hashlib.sha256(DEFINITION.encode()).hexdigest()}"
+    address = f"{url}#sha256={hashlib.sha256(DEFINITION.encode()).hexdigest()}"
     definitions("v1.4.1", address, None)
     (kept,) = (tmp_path / "kept").iterdir()
     kept.unlink()

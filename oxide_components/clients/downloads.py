@@ -1,0 +1,43 @@
+"""Downloads small files over HTTP or HTTPS."""
+
+import ssl
+from typing import Any
+
+import requests
+import urllib3
+from requests.adapters import HTTPAdapter
+
+
+class _SystemTrustAdapter(HTTPAdapter):
+    """
+    Trusts the system's CAs in addition to the bundle of requests.
+
+    A company's CA is often only in the system's store, which is empty for some builds of Python.
+    """
+
+    def build_connection_pool_key_attributes(self, *args: Any, **options: Any) -> Any:
+        host, pool = super().build_connection_pool_key_attributes(*args, **options)
+        return host, {**pool, "ssl_context": ssl.create_default_context()}
+
+
+def download(url: str, *, max_bytes: int, timeout: float) -> bytes:
+    """Return the first `max_bytes` of a file, or raise OSError with a short reason."""
+    try:
+        with requests.Session() as session:
+            session.mount("https://", _SystemTrustAdapter())
+            with session.get(url, timeout=timeout, stream=True) as response:
+                if not response.ok:
+                    raise OSError(f"HTTP status {response.status_code}")
+                return bytes(response.raw.read(max_bytes, decode_content=True))
+    except (requests.RequestException, urllib3.exceptions.HTTPError) as error:
+        raise OSError(str(_first_cause(error))) from None
+
+
+def _first_cause(error: BaseException) -> BaseException:
+    """The errors that wrap the cause quote the URL's path, which may have a token."""
+    while isinstance(error, requests.RequestException | urllib3.exceptions.HTTPError):
+        cause = error.__cause__ or error.__context__
+        if cause is None:
+            break
+        error = cause
+    return error
