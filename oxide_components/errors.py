@@ -55,6 +55,10 @@ def listed(names: Sequence[str], most: int = 5, before_count: str = ", ") -> str
     return ", ".join(names[:most]) + more
 
 
+def counted(number: int, noun: str) -> str:
+    return f"{number} {noun}{'' if number == 1 else 's'}"
+
+
 class OxideError(Exception):
     """An error with a user-facing message, shown without a traceback."""
 

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 from oxide_components.clients.hetzner.billing import BilledServer, Billing
 from oxide_components.common.facts.naming import PLAN_DATA
+from oxide_components.errors import counted
 
 from .catalogue import Catalogue
 from .pool_layout import Group, groups
@@ -121,8 +122,8 @@ def announcement(settings: Settings, catalogue: Catalogue, cost: MonthlyCost | N
         new[kind] += len(group.names - catalogue.servers)
     listed = ", ".join(f"{count} {kind}" for kind, count in new.items() if count)
     parts = ", ".join(f"{name} {span}" for name, span in cost.parts.items())
-    before = f", now {cost.now:.2f}" if cost.now else ""
-    amount = f"{cost.total} {cost.currency} without VAT{before} ({parts})"
+    before = f", compared with {cost.now:.2f} before" if cost.now else ""
+    amount = f"{cost.total} {cost.currency} without VAT ({parts}){before}"
     sentences = [
         listed and f"new servers: {listed}",
         # `oxide plan` prints the cost in a line of its own.
@@ -144,7 +145,8 @@ def _needs(settings: Settings, catalogue: Catalogue) -> str:
         cores += most * max(catalogue.cores.get(one, 0) for one in _types(group, catalogue))
         addresses += most * group.is_public * (1 + settings.network.ipv6)
     balancer = ", and a load balancer" if settings.api.load_balancer != "none" else ""
-    return f"{servers} servers, {cores} cores and {addresses} primary IPs{balancer}"
+    compute = f"{counted(servers, 'server')}, {counted(cores, 'core')}"
+    return f"{compute} and {counted(addresses, 'primary IP')}{balancer}"
 
 
 def _types(group: Group, catalogue: Catalogue) -> list[str]:

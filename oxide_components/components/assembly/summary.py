@@ -12,7 +12,7 @@ from pulumi.runtime import get_root_resource
 
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.engine.component import none_if_skipped, none_if_unknown
-from oxide_components.errors import listed
+from oxide_components.errors import counted, listed
 from oxide_components.own_command import command
 from oxide_components.provider.nodes.node_info import NodeInfo
 from oxide_components.settings.policy import never_failing
@@ -37,7 +37,7 @@ def print_summary(
         # With `--target`, the engine can skip the creation of servers.
         roles = [node["role"] for node, id_ in zip(nodes, server_ids, strict=True) if id_]
         planes = roles.count(ROLE_CONTROL_PLANE)
-        size = f"{_count(planes, 'control plane')} and {_count(len(roles) - planes, 'worker')}"
+        size = f"{counted(planes, 'control plane')} and {counted(len(roles) - planes, 'worker')}"
         versions = "Talos {talos}, Kubernetes {kubernetes}, Cilium {cilium}".format_map(running)
         pulumi.log.info(f"{name}: {size}, {versions}", parent)
         # Repeat the stack output `whatNext` here, because `--suppress-outputs` hides it.
@@ -74,10 +74,6 @@ def with_removals(
 def _access(kubeconfig: pulumi.Output[str]) -> str:
     option = f" --cluster {shlex.quote(exported)}" if (exported := _exported_as(kubeconfig)) else ""
     return f'eval "$({command()} access{option})"'
-
-
-def _count(number: int, noun: str) -> str:
-    return f"{number} {noun}{'' if number == 1 else 's'}"
 
 
 @never_failing()

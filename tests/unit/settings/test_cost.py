@@ -54,6 +54,12 @@ def _control_plane(cloud: Client, server_type: str) -> Any:
     return network
 
 
+def test_a_single_server_is_named_in_the_singular(parse: Parse) -> None:
+    cost = parse({"controlPlanes": 1, "workers": 0, "network.ipv6": False}).cost
+
+    assert cost.endswith("1 server, 4 cores and 1 primary IP")
+
+
 def test_the_default_cluster_is_announced_with_its_cost_and_limits(parse: Parse) -> None:
     assert parse({}).cost == (
         "new servers: 5 cx33. Monthly cost of the cluster: 44.95 EUR without VAT (servers 42.45, "
@@ -99,7 +105,10 @@ def test_a_node_on_a_fallback_type_costs_that_until_the_type_is_unlisted(
 
     unchanged = parse(listed)
     assert (unchanged.cost, unchanged.monthly_cost) == ("", None)
-    assert "44.98 to 71.98 EUR without VAT, now 35.99" in parse({**listed, "workers": 1}).cost
+    assert (
+        "currently 35.99, after this update 44.98 to 71.98 EUR"
+        in parse({**listed, "workers": 1}).cost
+    )
     assert parse(ONE_NODE).cost.startswith("Monthly cost of the cluster: 8.99 EUR")
 
 
