@@ -11,6 +11,8 @@ import sys
 from pathlib import Path
 from typing import Final
 
+_WITH_POETRY: Final = "poetry run oxide"
+
 _QUOTED_OR_COMMAND: Final = re.compile(
     r"""(?<!\S)"(?:[^"\\\n]|\\.)*"(?![^\s,;:.])|`pulumi config set [^`]*`"""
     r"""|(`|&& |eval "\$\(|<\()(?:bin/)?oxide(?= [a-z])"""
@@ -19,20 +21,30 @@ _QUOTED_OR_COMMAND: Final = re.compile(
 
 
 def command() -> str:
-    """Return the path of the `oxide` command, relative to the working directory."""
+    """Return the `oxide` command, as typed in the working directory."""
     here = Path.cwd()
     project = next((one for one in (here, *here.parents) if (one / "Pulumi.yaml").exists()), here)
+    if _needs_poetry(project) and not (project / "bin/oxide").exists():
+        return _WITH_POETRY
     found = (path for root in (project, Path(sys.prefix)) if (path := root / "bin/oxide").exists())
     return shlex.quote(os.path.relpath(next(found, "oxide")))
 
 
 def installed_command(directory: Path) -> str:
     """Return the package's own `oxide`, as typed in `directory`. It works without the launcher."""
+    if _needs_poetry(directory):
+        return _WITH_POETRY
     script = Path(sys.prefix, "bin", "oxide")
     if not script.exists():
         return "oxide"
     is_inside = script.is_relative_to(directory)
     return shlex.quote(str(script.relative_to(directory) if is_inside else script))
+
+
+def _needs_poetry(project: Path) -> bool:
+    """Return whether the virtual environment is in Poetry's cache, whose path differs by user."""
+    roots = [root for root in (project, *project.parents) if (root / "poetry.lock").exists()]
+    return bool(roots) and not Path(sys.prefix).is_relative_to(roots[0])
 
 
 def spelled(message: str) -> str:

@@ -9,7 +9,7 @@ from oxide_components import own_command
 from oxide_components.commands.state.stack import for_stack
 from oxide_components.common.process.progress import log_warning, on_terminal
 from oxide_components.errors import OxideError, Problem, show
-from oxide_components.own_command import command, spelled
+from oxide_components.own_command import command, installed_command, spelled
 from oxide_components.provider.bootstrap.api_gate import ApiGate, ApiGateLifeCycle
 from tests.support.certificates import kubeconfig, talosconfig
 from tests.support.engine import Engine, FailedError
@@ -40,6 +40,19 @@ def test_the_path_depends_on_the_project_and_the_working_directory(
     assert command() == "bin/oxide"
     monkeypatch.chdir(project / ".venv")
     assert command() == "../bin/oxide"
+
+
+def test_the_path_of_poetrys_cache_is_not_shown(
+    project: Path, tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    _touch(project / "poetry.lock")
+    assert command() == ".venv/bin/oxide"
+
+    cache = tmp_path_factory.mktemp("cache")
+    _touch(cache / "bin/oxide")
+    monkeypatch.setattr(sys, "prefix", str(cache))
+
+    assert command() == installed_command(project) == "poetry run oxide"
 
 
 @pytest.mark.parametrize(
