@@ -20,6 +20,9 @@ from .output.streams import filtered_output, unfiltered_stdout
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command, and return its exit code."""
+    if not _has_file_locks():
+        print("oxide: this system is not supported; use Linux, macOS or WSL", file=sys.stderr)
+        return 1
     given = list(sys.argv[1:] if arguments is None else arguments)
     try:
         code = _run_filtered(parse(given))
@@ -33,6 +36,14 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
         print(NO_ACCESS)
     return code
+
+
+def _has_file_locks() -> bool:
+    try:
+        import fcntl  # noqa: F401
+    except ImportError:
+        return False
+    return True
 
 
 def _run_filtered(given: argparse.Namespace) -> int:
