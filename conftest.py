@@ -26,6 +26,9 @@ gc.set_threshold(100_000)
 for _name in ("HCLOUD_TOKEN", "HCLOUD_ENDPOINT"):
     os.environ.pop(_name, None)
 
+# Tests run the suggested commands in bash.
+os.environ["SHELL"] = "/bin/bash"
+
 # Show the compared values when an assertion in a helper of tests/lab fails.
 pytest.register_assert_rewrite("tests.lab")
 

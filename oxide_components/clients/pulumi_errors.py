@@ -11,7 +11,6 @@ from oxide_components.errors import OxideError, without_credentials
 
 PASSPHRASE: Final = "PULUMI_CONFIG_PASSPHRASE"
 _PASSPHRASE_FILE: Final = f"{PASSPHRASE}_FILE"
-_SET_PASSPHRASE: Final = f"run `read -rs {PASSPHRASE} && export {PASSPHRASE}`, and type it"
 
 
 class PulumiError(OxideError):
@@ -24,6 +23,13 @@ class PulumiError(OxideError):
 
 class NoPassphraseError(PulumiError):
     """The stack's secrets need a passphrase, and none is set."""
+
+
+def passphrase_command() -> str:
+    """Return the command with which the user's shell reads and exports the passphrase."""
+    if Path(os.getenv("SHELL", "")).name == "fish":
+        return f"read -gsx {PASSPHRASE}"
+    return f"read -rs {PASSPHRASE} && export {PASSPHRASE}"
 
 
 def error_of(stdout: str, stderr: str) -> PulumiError:
@@ -50,7 +56,9 @@ def reason_in(stderr: str) -> str:
 
 def explanation(reason: str) -> str:
     if _needs_passphrase(reason):
-        return f"the stack's secrets need their passphrase; {_SET_PASSPHRASE}"
+        return (
+            f"the stack's secrets need their passphrase; run `{passphrase_command()}`, and type it"
+        )
     if "incorrect passphrase" in reason:
         return _wrong_passphrase()
     if re.search(r"no Pulumi\.yaml|no project file found", reason):
@@ -80,7 +88,9 @@ def with_size_advice(reason: str) -> str:
 
 def _wrong_passphrase() -> str:
     if PASSPHRASE in os.environ:
-        return f"{PASSPHRASE} is not the stack's passphrase; {_SET_PASSPHRASE}"
+        return (
+            f"{PASSPHRASE} is not the stack's passphrase; run `{passphrase_command()}`, and type it"
+        )
     if os.getenv(_PASSPHRASE_FILE):
         return f"the file in {_PASSPHRASE_FILE} does not have the stack's passphrase; correct it"
     return "that is not the stack's passphrase; run the command again"

@@ -137,7 +137,7 @@ def project(lab: Lab, folder: Path, screen: str) -> Iterator[Stack]:
 
 
 def test_the_screen_has_questions_then_one_line_of_progress_then_readmes_commands(
-    lab: Lab, screen: str
+    lab: Lab, folder: Path, screen: str
 ) -> None:
     own = screen[screen.index("Hetzner API token") :]
     questions, progress, steps = re.split(r"(?m)^(Installing .*)$", own)
@@ -145,8 +145,8 @@ def test_the_screen_has_questions_then_one_line_of_progress_then_readmes_command
     assert re.search(rf"cpx32 +4 +8 GB +35.49 +{NODES * 35.49:.2f}", questions), screen
     assert f"will cost {COST}" in questions
     assert re.fullmatch(r".*\.\.\. done in \d+ s\.", progress)
-    commands = [line.partition("#")[0].strip() for line in steps.splitlines() if line[:1] == " "]
-    assert commands == ["cd prod", *(line.partition("#")[0].strip() for line in OTHERS)]
+    commands = [line.strip() for line in steps.splitlines() if line[:1] == " "]
+    assert commands == [shlex.join(["cd", str(folder / "prod")]), *OTHERS]
     assert len(own.splitlines()) <= 30
     assert max(map(len, own.splitlines())) <= 120
     assert lab.token not in screen
@@ -198,6 +198,8 @@ def test_the_stack_file_stays_valid_and_keeps_its_comments_when_pulumi_edits_it(
         return flagged(schema, yaml.safe_load(file.read_text()))
 
     try:
+        file.write_text(f"{original}  prod:apiHostname: api.example.com\n")
+        assert "api.example.com" in project.ok("config", "get", "apiHostname").text
         assert problems() == []
         for command in (
             "set workers 4",

@@ -83,11 +83,11 @@ Skipped commands, with the reason or a test of a similar command. These patterns
 
 
 def documented() -> dict[str, str]:
-    """Every command without its comment, and its first location."""
+    """Every command, and its first location."""
     found: dict[str, str] = {}
     documents = sorted((ROOT / "docs").glob("*.md"))
     for file in (ROOT / "README.md", ROOT / "SECURITY.md", *documents):
-        for number, command in _commands(file.read_text()):
+        for number, command in commands_in(file.read_text()):
             # Drop the `pulumi up` that follows most settings; it counts as a separate command.
             first = re.sub(r" && pulumi up( --suppress-outputs)?$", "", command)
             found.setdefault(first, f"{file.relative_to(ROOT)}:{number}")
@@ -116,7 +116,7 @@ def position(command: str) -> int:
     return 3 if command == "pulumi preview" else 1
 
 
-def _commands(text: str) -> Iterator[tuple[int, str]]:
+def commands_in(text: str) -> Iterator[tuple[int, str]]:
     fence = None
     lines = enumerate(text.splitlines(), 1)
     for number, first_line in lines:
@@ -128,6 +128,6 @@ def _commands(text: str) -> Iterator[tuple[int, str]]:
         elif fence and line.startswith("#!"):
             fence = "the text of a script, which nobody types"
         elif fence in ("bash", "sh", "shell") or (fence is None and line.startswith("    ")):
-            yield number, re.sub(r"\s+# .*", "", line).strip()
+            yield number, line.strip()
         elif fence is None:
             yield from ((number, command) for command in _INLINE.findall(line))

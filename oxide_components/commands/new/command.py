@@ -13,7 +13,7 @@ from contextlib import chdir, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from oxide_components.clients.pulumi_errors import PulumiError
+from oxide_components.clients.pulumi_errors import PulumiError, passphrase_command
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.errors import OxideError, set_command, without_credentials
 from oxide_components.settings.parsing.unknown_keys import TOKEN
@@ -252,12 +252,17 @@ def _install(project: Path) -> str:
 
 def _next_steps(request: Request, setup: Sequence[str]) -> str:
     commands = [
-        f"cd {shlex.quote(str(request.directory))}",
+        # An absolute path also works after `oxide new prod && cd prod`.
+        f"cd {shlex.quote(str(request.project))}",
         *setup,
-        "pulumi up --suppress-outputs    # creates the cluster; some settings cannot change later",
-        'eval "$(bin/oxide access)"      # sets KUBECONFIG and TALOSCONFIG',
+        "pulumi up --suppress-outputs",
+        'eval "$(bin/oxide access)"',
         "kubectl get nodes",
     ]
-    head = f"\nThe project is ready to commit. Review {request.stack_file.name}, then create the cluster:\n"
+    head = (
+        f"\nThe project is ready to commit. Review {request.stack_file.name}: some settings cannot "
+        "change later. Then run:\n"
+    )
+    hint = "`read` waits for you to type the passphrase.\n" if passphrase_command() in setup else ""
     manual = "Messages cite pages of the manual. To read one: bin/oxide docs docs/production.md"
-    return "\n    ".join([head, *commands]) + f"\n\n{manual}"
+    return "\n    ".join([head, *commands]) + f"\n\n{hint}{manual}"

@@ -4,7 +4,7 @@ import os
 from contextlib import suppress
 from typing import Final
 
-from oxide_components.clients.pulumi_errors import PASSPHRASE
+from oxide_components.clients.pulumi_errors import PASSPHRASE, passphrase_command
 from oxide_components.commands.terminal import wrapped
 from oxide_components.errors import OxideError
 from oxide_components.settings.catalogue import Catalogue
@@ -70,4 +70,4 @@ def _prepare_secrets(secrets_provider: str, *, may_ask: bool) -> list[str]:
     if not may_ask:
         raise OxideError(f"the stack's secrets need a passphrase; set {PASSPHRASE}")
     os.environ[PASSPHRASE] = questions.ask_for_passphrase()
-    return [f"read -rs {PASSPHRASE} && export {PASSPHRASE}    # type the passphrase"]
+    return [passphrase_command()]

@@ -38,3 +38,10 @@ def test_settings_that_are_too_large_to_start_a_process_are_explained():
         assert "128 KiB" in message
         assert "read it from a file" in message
     assert "128 KiB" not in explanation("fork/exec python: no such file or directory")
+
+
+@pytest.mark.parametrize(("shell", "flags"), [("/bin/zsh", "-rs"), ("/usr/bin/fish", "-gsx")])
+def test_the_passphrase_is_read_with_the_flags_of_the_users_shell(monkeypatch, shell, flags):
+    monkeypatch.setenv("SHELL", shell)
+
+    assert f"`read {flags} PULUMI_CONFIG_PASSPHRASE" in explanation("passphrase must be set")
