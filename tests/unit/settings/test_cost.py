@@ -105,10 +105,9 @@ def test_a_node_on_a_fallback_type_costs_that_until_the_type_is_unlisted(
 
     unchanged = parse(listed)
     assert (unchanged.cost, unchanged.monthly_cost) == ("", None)
-    assert (
-        "currently 35.99, after this update 44.98 to 71.98 EUR"
-        in parse({**listed, "workers": 1}).cost
-    )
+    grown = parse({**listed, "workers": 1}).cost
+    assert "cluster: 44.98 to 71.98 EUR without VAT" in grown
+    assert "compared with 35.99 before" in grown
     assert parse(ONE_NODE).cost.startswith("Monthly cost of the cluster: 8.99 EUR")
 
 
