@@ -31,7 +31,9 @@ def start_stack_file(file: Path, project: str) -> None:
     """Write comments and defaults, unless the file exists. Pulumi then sets the other values."""
     if file.exists():
         return
-    lines = ["config:"]
+    # Pulumi fills in or removes these keys. It would append missing ones below `config`, where a
+    # setting that the user adds at the end would then be invalid YAML.
+    lines = ['secretsprovider: ""', 'encryptedkey: ""', 'encryptionsalt: ""', "config:"]
     for key, comment in COMMENTS.items():
         default = first_settings({}).get(key, SETTINGS_BY_KEY[key].default)
         value = "[]" if default == () else default or '""'
