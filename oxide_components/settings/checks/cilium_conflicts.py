@@ -1,8 +1,8 @@
 """
 Detects combinations of Helm values that make Cilium's agent exit at startup.
 
-Helm would not reliably report them: the chart accepts these combinations, and Helm does not wait
-until every agent is ready. The rules come from these directories of cilium/cilium:
+The chart accepts these combinations, and the update would fail only after some nodes have lost
+their agent. The rules come from these directories of cilium/cilium:
 pkg/kpr/initializer, daemon/cmd, pkg/egressgateway and pkg/datapath/linux/bandwidth.
 """
 
