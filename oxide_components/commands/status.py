@@ -104,7 +104,7 @@ def _node(survey: Survey, report: NodeReport) -> dict[str, Any]:
     prices = survey.catalogue.prices if survey.catalogue else {}
     is_compared = report.steps is not None and seen.is_registered is not None
     # For a node that the stack does not declare, take the Talos version from its Kubernetes Node
-    # object, because its Talos API is not queried while it is Ready.
+    # object, because Talos is only asked for its stage while it is Ready.
     reported = node.talos_version if node and not own else None
     return {
         "name": report.name,

@@ -205,10 +205,12 @@ class SurveyedCluster:
             return output(*(json.dumps({"node": address, **one}, indent=4) for one in documents))
 
         failed = {"etcd", "kubelet"} & machine.keys()
+        services = machine.get("services")
         return {
             "etcd": failure("no such file") if "etcd" in failed else _etcd_status(address, machine),
             **{f"service {name}": _service("Failed", machine[name]) for name in failed},
-            "service": _service("Running", "ok"),
+            "service": output(*services) if services else _service("Running", "ok"),
+            "get machinestatus": resources({"spec": {"stage": machine.get("stage", "running")}}),
             "get volumestatus": resources(*machine.get("volumes", ())),
             "get version": resources({"spec": {"version": machine["version"]}}),
             "get machineconfig": resources({"spec": machine["config"]}),

@@ -37,6 +37,9 @@ class TalosNodes:
     def versions(self) -> dict[str, str]:
         return {one["node"]: one["spec"]["version"] for one in self._get("version")}
 
+    def stages(self) -> dict[str, str]:
+        return {status["node"]: status["spec"]["stage"] for status in self._get("machinestatus")}
+
     def schematics(self) -> dict[str, str]:
         """
         Return the Image Factory schematic ID of each node. The ID is empty if the node's image is

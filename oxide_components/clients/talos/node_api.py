@@ -22,6 +22,7 @@ _TAG = re.compile(r"Tag:\s+(\S+)")
 _REFUSED = re.compile(r"^error applying (new )?configuration: ")
 _PUBLIC_IMAGE = re.compile(r"(ghcr\.io/siderolabs|registry\.k8s\.io)/[\w/-]+:[\w.-]+$")
 _LIKE_A_VALUE = re.compile(r'"([^"]*)"|(?<![^\s"])([^\s"]*[\d/=@_][^\s"]*)')
+_SERVICE_ROW = re.compile(r"^\S+ +(\S+) +(\w+) +(OK|Fail|\?) +\S* ago *(.*)$", re.MULTILINE)
 _LOST = re.compile(r"Unavailable|DeadlineExceeded|Canceled|EOF|connection (reset|closed)")
 
 
@@ -41,6 +42,8 @@ class Service:
     Whether the service failed before it could start, for example because its image could not be
     pulled for two minutes. Talos does not retry such a service.
     """
+    awaits_config: bool = False
+    """Whether the service of a system extension waits for its ExtensionServiceConfig."""
 
     @property
     def is_running(self) -> bool:
@@ -62,8 +65,16 @@ def service_of(answer: str) -> Service:
         raise TalosError("talosctl service: the output has no state")
     # The newest event comes first: `[Failed]: Failed to run pre stage: ... (5s ago)`.
     event = values.get("EVENTS", "").partition("]: ")[2].rpartition(" (")[0]
-    is_given_up = values["STATE"] == "Failed" and "run pre stage" in event
-    return Service(state=values["STATE"], event=event, is_given_up=is_given_up)
+    return _service(values["STATE"], event)
+
+
+def _service(state: str, event: str) -> Service:
+    return Service(
+        state=state,
+        event=event,
+        is_given_up=state == "Failed" and "run pre stage" in event,
+        awaits_config=state == "Waiting" and "extension service config" in event,
+    )
 
 
 def schematic_in(extensions: Iterable[Mapping[str, Any]]) -> str:
@@ -90,7 +101,7 @@ class TalosNode:
     ) -> None:
         self.name = name
         self._talosctl = talosctl
-        self._address = address
+        self.address = address
         self._endpoints = sorted(control_planes, key=lambda via: via.name == name)
 
     def silent_reason(self) -> str | None:
@@ -135,20 +146,36 @@ class TalosNode:
                 # Remove values from the error: Talos may quote the config.
                 printed = without_values(error.output or str(error), go_yaml.values(config))
                 reason = _REFUSED.sub("", printed)[:300]
-                raise type(error)(f"talosctl apply-config on {self._address}: {reason}") from None
+                raise type(error)(f"talosctl apply-config on {self.address}: {reason}") from None
         return True
 
     def service(self, name: str) -> Service:
         """Return a service's state, with an event that is safe to show if it is not running."""
-        found = service_of(self.ask("service", name))
-        if found.is_running:
-            return replace(found, event="")
+        service = service_of(self.ask("service", name))
+        return replace(service, event="") if service.is_running else self._redacted(service)
+
+    def pending_services(self) -> dict[str, Service]:
+        """Return the services that have not started, or whose health check fails."""
+        return {
+            name: self._redacted(_service(state, event))
+            for name, state, health, event in _SERVICE_ROW.findall(self.ask("service"))
+            if state not in ("Finished", "Skipped") and (state != "Running" or health == "Fail")
+        }
+
+    def _redacted(self, service: Service) -> Service:
         try:
             values = go_yaml.values(self.config(_PROBE_TIMEOUT))
         except TalosError:
-            values = [quoted or word for quoted, word in _LIKE_A_VALUE.findall(found.event)]
+            values = [quoted or word for quoted, word in _LIKE_A_VALUE.findall(service.event)]
         hidden = [one for one in values if not _PUBLIC_IMAGE.match(one)]
-        return replace(found, event=without_values(found.event, hidden))
+        return replace(service, event=without_values(service.event, hidden))
+
+    def stage(self) -> str:
+        """Return Talos' machine stage, such as "booting" or "running"."""
+        match self.get("machinestatus", what="its stage"):
+            case [{"spec": {"stage": stage}}]:
+                return str(stage)
+        raise TalosError(f"{self.name} did not return its stage")
 
     def boot_id(self) -> str:
         """
@@ -212,7 +239,7 @@ class TalosNode:
         # leave).
         stop_if_interrupted(f"`talosctl {args[0]}` on {self.name}")
         return self._talosctl.run(
-            *args, node=self._address, endpoint=via.public_address, timeout=timeout
+            *args, node=self.address, endpoint=via.public_address, timeout=timeout
         )
 
     def _through(self, *args: str, timeout: float = _PROBE_TIMEOUT) -> tuple[Endpoint, str]:
@@ -227,7 +254,7 @@ class TalosNode:
         for via in self._endpoints:
             try:
                 answer = self._talosctl.run(
-                    *args, node=self._address, endpoint=via.public_address, timeout=timeout
+                    *args, node=self.address, endpoint=via.public_address, timeout=timeout
                 )
             except TalosError as caught:
                 error = caught

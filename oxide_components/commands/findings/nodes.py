@@ -123,6 +123,8 @@ def _health(survey: Survey, report: NodeReport) -> Iterator[Finding]:
                     "which erases the disk"
                 )
         yield Finding(name, report.unhealthy, step)
+    elif report.is_ready and (boot := report.unfinished_boot):
+        yield Finding(name, boot.reason, boot.fix)
     elif seen.node and seen.node.is_cordoned:
         resume = "run `pulumi up`, which resumes the change"
         step = resume if seen.node.has_cordon_annotation else f"run `kubectl uncordon {name}`"

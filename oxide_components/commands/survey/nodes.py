@@ -1,6 +1,6 @@
 """Query all nodes of a cluster in parallel, with few talosctl calls and a time limit."""
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -10,6 +10,7 @@ from typing import Final
 from hcloud.servers import BoundServer
 
 from oxide_components.clients.talos import etcd
+from oxide_components.clients.talos.boot import RUNNING, UnfinishedBoot, explain_stage
 from oxide_components.clients.talos.many_nodes import TalosNodes
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
@@ -39,6 +40,7 @@ class NodeReport:
     unhealthy: str | None = None
     """The reason that the node fails the health check. None if it passes or was not checked."""
     is_healthy: bool | None = None
+    unfinished_boot: UnfinishedBoot | None = None
     member: etcd.MemberStatus | None = None
     given_up: dict[str, str] = field(default_factory=dict)
     """The last event of each failed service that Talos no longer restarts, by service name."""
@@ -119,10 +121,11 @@ class NodeSurvey:
         """Update the reports in place. If `is_reachable`, one call queries several Ready nodes."""
         asked = [one for one in reports if one.address and not one.is_stopped]
         ready = [one for one in asked if one.is_ready and one.recorded and is_reachable]
-        groups = [ready[start : start + _GROUP] for start in range(0, len(ready), _GROUP)]
+        undeclared = [report for report in asked if report.is_ready and not report.recorded]
         others = [one for one in asked if not (one.is_ready and (is_reachable or not one.recorded))]
         with ThreadPoolExecutor(_PROCESSES) as threads:
-            calls = [threads.submit(self._ask_group, group) for group in groups]
+            calls = [threads.submit(self._ask_group, group) for group in _groups(ready)]
+            calls += [threads.submit(self._ask_stages, group) for group in _groups(undeclared)]
             calls += [threads.submit(self._ask_alone, one, self.quick) for one in others]
         for call in calls:
             call.result()
@@ -141,6 +144,23 @@ class NodeSurvey:
         except TalosError as error:
             report.observed = replace(report.observed, talos_error=str(error))
 
+    def _ask_stages(self, group: Sequence[NodeReport]) -> None:
+        """Ask nodes that the stack does not declare. The autoscaler can delete one at any time."""
+        nodes = TalosNodes(self.quick, [report.address for report in group], self.control_planes)
+        try:
+            self._note_stages(group, nodes.stages())
+        except TalosError:
+            if len(group) > 1:
+                _each(lambda report: self._ask_stages([report]), group)
+
+    def _note_stages(self, group: Sequence[NodeReport], stages: Mapping[str, str]) -> None:
+        def note(report: NodeReport) -> None:
+            machine = TalosNode(self.patient, report.name, report.address, self.control_planes)
+            if (stage := stages.get(report.address, "unknown")) != RUNNING:
+                report.unfinished_boot = explain_stage(machine, stage)
+
+        _each(note, group)
+
     def _read(self, group: Sequence[NodeReport], first: Talosctl) -> None:
         addresses = [one.address for one in group]
         versions = TalosNodes(first, addresses, self.control_planes).versions()
@@ -150,9 +170,11 @@ class NodeSurvey:
         disks = TalosNodes(self.patient, with_volumes, self.control_planes)
         with ThreadPoolExecutor() as threads:
             configs = threads.submit(nodes.configs)
+            stages = threads.submit(nodes.stages)
             schematics = threads.submit(nodes.schematics if with_schematic else dict)
             volumes = threads.submit(disks.volumes if with_volumes else dict)
             _each(self._ask_services, group)
+        self._note_stages(group, stages.result())
         for one in group:
             one.volumes = volumes.result().get(one.address, ())
             one.observed = replace(
@@ -191,9 +213,13 @@ def check_health(reports: Sequence[NodeReport], health: Health, skipped: Collect
             return
         with suppress(OxideError):
             report.unhealthy = health.unhealthy_reason_of(report.name, seen.node)
-            report.is_healthy = report.unhealthy is None
+            report.is_healthy = not (report.unhealthy or report.unfinished_boot)
 
     _each(check, reports)
+
+
+def _groups(reports: Sequence[NodeReport]) -> list[Sequence[NodeReport]]:
+    return [reports[start : start + _GROUP] for start in range(0, len(reports), _GROUP)]
 
 
 def _each(action: Callable[[NodeReport], None], reports: Sequence[NodeReport]) -> None:

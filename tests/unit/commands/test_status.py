@@ -28,6 +28,7 @@ from tests.support.surveyed_cluster import NAMES, NOT_READY, SECRETS, SurveyedCl
 
 CP_1, CP_2, CP_3, WORKER_1, WORKER_2 = NAMES
 NO_IMAGE = "Failed to run pre stage: no image"
+NO_CONFIG = "ext-tailscale   Waiting   ?   1m2s ago   Waiting for extension service config"
 
 
 def _row(text: str, name: str) -> str:
@@ -80,6 +81,55 @@ def test_a_disk_that_predates_its_encryption_gets_a_warning(demo: SurveyedCluste
         WORKER_1: "warning: has an unencrypted system disk, unlike its settings -> run "
         f"`oxide replace {WORKER_1}`, which erases the disk\n"
     }
+
+
+def _keep_booting(demo: SurveyedCluster, name: str, service: str) -> None:
+    rows = [
+        "NODE   SERVICE   STATE   HEALTH   LAST CHANGE   LAST EVENT",
+        "10.0.0.14   apid   Running   OK   1m2s ago   Health check successful",
+        "10.0.0.14   dashboard   Running   ?   1m2s ago   Process started",
+        "10.0.0.14   ext-once   Finished   ?   1m2s ago   Service finished successfully",
+        f"10.0.0.14   {service}",
+    ]
+    demo.machine(name).update(stage="booting", services=rows)
+
+
+def test_a_ready_node_that_has_not_finished_booting_is_a_problem(demo: SurveyedCluster) -> None:
+    secret = SECRETS["cluster"]["secret"]
+    _keep_booting(demo, WORKER_1, NO_CONFIG)
+    _keep_booting(demo, WORKER_2, f"ext-agent   Failed   ?   2s ago   Cannot use {secret}")
+    _keep_booting(demo, CP_2, "trustd   Running   Fail   2s ago   Health check failed")
+    demo.machine(CP_3)["stage"] = "shutting down"
+    findings = demo.findings()
+
+    assert findings[WORKER_1] == (
+        "problem: Talos has not finished booting: ext-tailscale (Waiting: Waiting for extension "
+        "service config) -> add an ExtensionServiceConfig named tailscale to this node's "
+        "talos.patches, or remove the extension from talos.extensions\n"
+    )
+    assert "ext-agent (Failed: Cannot use [secret]) -> look at" in findings[WORKER_2]
+    assert findings[CP_2].endswith("check failed) -> look at `talosctl -n 10.0.0.12 service`\n")
+    assert 'is in the stage "shutting down"' in findings[CP_3]
+    assert [node["name"] for node in demo.status()["nodes"] if node["is_healthy"]] == [CP_1]
+
+
+def test_a_booting_node_of_another_stack_is_reported_beside_a_silent_one(
+    demo: SurveyedCluster,
+) -> None:
+    for index in (1, 2, 3):
+        name = f"demo-batch-{index}"
+        address = f"10.0.1.2{index}"
+        demo.add_server(name)
+        demo.talos[address] = {**demo.machine(WORKER_1), "name": name}
+        addresses = [{"type": "InternalIP", "address": address}]
+        status = {**demo.node(WORKER_1)["status"], "addresses": addresses}
+        demo.kubernetes.add("/api/v1/nodes", {"metadata": {"name": name}, "status": status})
+    demo.machine("demo-batch-1")["refuses"] = True
+    _keep_booting(demo, "demo-batch-2", NO_CONFIG)
+    findings = demo.findings()
+
+    assert list(findings) == ["demo-batch-2"]
+    assert "has not finished booting: ext-tailscale" in findings["demo-batch-2"]
 
 
 def _with_volume(demo: SurveyedCluster, name: str, **spec: str) -> None:
