@@ -168,6 +168,8 @@ class FakeTalosctl:
         if words[0] == "machineconfig":
             # JSON is YAML too, and much faster to write.
             return json.dumps({"metadata": {"id": "v1alpha1"}, "spec": server.config})
+        if words[0] == "machinestatus":
+            return json.dumps({"spec": {"stage": "running" if server.has_booted else "booting"}})
         if words[0] == "extensions":
             metadata = {"name": "schematic", "version": server.schematic}
             return json.dumps({"spec": {"metadata": metadata}})
@@ -266,6 +268,12 @@ class FakeTalosctl:
         return ""
 
     def _service(self, server: Server, words: Sequence[str], _flags: dict[str, str]) -> str:
+        if not words:
+            rows = [["NODE", "SERVICE", "STATE", "HEALTH", "LAST CHANGE", "LAST EVENT"]]
+            if self._world.is_broken(server, "service"):
+                event = "Waiting for extension service config"
+                rows.append([server.private, "ext-zfs", "Waiting", "?", "1m2s ago", event])
+            return _table(rows)
         if words == ["kubelet", "restart"]:
             server.registered = False
         if words == ["kubelet"] and self._world.is_broken(server, "kubelet"):

@@ -10,13 +10,18 @@ from .things import FIRST_TALOS, Server
 BAD: Final = 3
 """The number that stands for a setting's bad value in a `Wish`. Lower ones never break a node."""
 
-Part = Literal["kubelet", "etcd", "api", "boot", "installer", "upgrade"]
+Part = Literal["kubelet", "etcd", "api", "boot", "installer", "upgrade", "service"]
 """
 The part of a node that a bad value breaks.
 
 With `boot`, the node's Talos API is unreachable. With `installer`, the registry lacks the image.
-With `upgrade`, the boot loader falls back to the previous system.
+With `upgrade`, the boot loader falls back to the previous system. With `service`, the node works,
+but Talos does not finish booting until the node has `EXTENSION_CONFIG`.
 """
+
+EXTENSION_CONFIG: Final = (
+    "{apiVersion: v1alpha1, kind: ExtensionServiceConfig, name: zfs, environment: [A=b]}"
+)
 
 TYPES: Final = ("cx33", "cx43", "cx53", "cpx42")
 
@@ -68,6 +73,8 @@ class Flaw:
     def breaks(self, server: Server) -> bool:
         """Whether the server runs with the bad value now, and does not tolerate it."""
         if self.node not in (None, server.name):
+            return False
+        if self.part == "service" and "ExtensionServiceConfig" in (server.config or ""):
             return False
         if self.setting == "type":
             return server.type == TYPES[BAD]

@@ -45,7 +45,7 @@ _CAN_BREAK: Final[dict[str, tuple[tuple[str, ...], tuple[Part, ...]]]] = {
     "control_plane_type": (("",), ("boot", "boot", "kubelet", "etcd")),
     "type": (("worker", "a"), ("boot", "kubelet")),
     "talos": (("",), ("kubelet", "etcd", "api", "boot", "installer", "upgrade")),
-    "extensions": (("",), ("kubelet", "etcd", "boot", "installer", "upgrade")),
+    "extensions": (("",), ("kubelet", "etcd", "boot", "installer", "upgrade", "service")),
 }
 
 _EVENTS: Final = (

@@ -15,7 +15,7 @@ _API_SERVER = re.compile(r"image: kube-apiserver:(\S+)")
 def is_ill(world: World, server: Server) -> bool:
     """Whether a bad value keeps the server's node from doing its work."""
     own = ("etcd", "api") if server.labels["role"] == "control-plane" else ()
-    return world.is_broken(server, "boot", "kubelet", *own)
+    return world.is_broken(server, "boot", "kubelet", "service", *own)
 
 
 @dataclass(frozen=True)

@@ -39,6 +39,8 @@ class Server:
     etcd_left: bool = False
     registered: bool = False
     boot: int = 1
+    has_booted: bool = False
+    """Whether Talos' stage is `running`. A service that fails later does not change it."""
     config_version: int = 1
     talos: str = FIRST_TALOS
     installed: str = FIRST_TALOS

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from .flaws import PATCHES, TYPES, extensions, talos_version
+from .flaws import EXTENSION_CONFIG, PATCHES, TYPES, extensions, talos_version
 
 CLUSTER = "demo"
 
@@ -40,6 +40,8 @@ class Wish:
     talos: int = 0
     extensions: int | None = None
     """None for the user's own image. With a number, Oxide builds the images."""
+    extension_config: str = ""
+    """The key below `talos.patches` that has `EXTENSION_CONFIG`, if any."""
     kubernetes: int = 0
     kubernetes_minor: int = 35
     skip: frozenset[str] = frozenset()
@@ -53,7 +55,7 @@ class Wish:
     def settings(self) -> dict[str, Any]:
         """The stack values. Only the default pool's size has settings of its own."""
         default = self.pools["worker"]
-        return {
+        settings: dict[str, Any] = {
             "clusterName": CLUSTER,
             "adminCidrs": ["203.0.113.7/32"],
             **(
@@ -97,10 +99,13 @@ class Wish:
                 if name != "worker"
             ],
         }
+        if self.extension_config:
+            settings[f"talos.patches.{self.extension_config}"].append(EXTENSION_CONFIG)
+        return settings
 
     def nodes(self) -> dict[str, tuple[object, ...]]:
         """Every desired node, with the values that its machine config and server depend on."""
-        patches = (self.sysctl, self.udev, self.kubelet_argument)
+        patches = (self.sysctl, self.udev, self.kubelet_argument, self.extension_config)
         versions = (self.talos, self.extensions, self.kubernetes, self.kubernetes_minor)
         common = (self.control_planes, *patches, *versions, self.fallback_types)
         schedulable = not any(pool.count for pool in self.pools.values())

@@ -130,6 +130,7 @@ class World:
                 self._start_api(server)
             if self.is_broken(server, "kubelet"):
                 continue
+            server.has_booted = server.has_booted or self._has_all_services(server)
             if not server.registered and self.api_serves():
                 self._register(server)
             if server.registered:
@@ -177,6 +178,14 @@ class World:
         """Whether its kubelet works."""
         return self.is_up(server) and not self.is_broken(server, "kubelet")
 
+    def _has_all_services(self, server: Server) -> bool:
+        if self.is_broken(server, "service"):
+            return False
+        if not server.is_control_plane:
+            return True
+        member = self.member_on(server)
+        return member in self.voters() and self.started(member) and self.has_quorum()
+
     def write_image(self, server: Server, image: object) -> None:
         """Put a snapshot on the server's disk."""
         server.talos, server.schematic = self.images[str(image)]
@@ -204,6 +213,7 @@ class World:
         """Start a powered-off server, and activate its staged changes."""
         server.on, server.dead, server.registered = True, False, False
         server.etcd_left = False
+        server.has_booted = False
         server.waits_to_serve = None
         server.boot += 1
         if self.is_bad_image(server, server.installed, server.installed_schematic, "upgrade"):

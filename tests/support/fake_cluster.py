@@ -122,6 +122,8 @@ class FakeCluster(KubernetesApi):
                 return yaml.safe_dump({"node": node, "spec": self.configs[name]})
             case ["get", "machineconfig", "v1alpha1", "-o", "json"]:
                 return json.dumps({"node": node, "spec": self.configs[name]}, indent=4) + "\n"
+            case ["get", "machinestatus", "-o", "yaml"]:
+                return "spec: {stage: running}"
             case ["get", "staticpods", "-o", "yaml"]:
                 return yaml.safe_dump_all(_static_pod(name) for name in _STATIC_PODS)
             case ["get", "extensions", "-o", "yaml"]:

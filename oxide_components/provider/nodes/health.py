@@ -33,7 +33,8 @@ class Health:
 
     A node is *down* if it is not Ready, or if it is a control plane whose API server or etcd member
     is unhealthy. It is *healthy* if it is not down, its pod network is up, and its static pods run
-    the current config.
+    the current config. A node that has not finished booting (`clients/talos/boot`) is not down: it
+    runs pods and votes, so it needs a drain, and must not hold up the repair of its peers.
 
     A check raises ApiUnavailableError or TalosError if it cannot query Kubernetes or Talos.
     """

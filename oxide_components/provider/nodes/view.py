@@ -122,6 +122,12 @@ class NodeView:
         return any(do in RESTARTS for do in self.since(*RETURNS))
 
     @property
+    def may_be_booted_by_oxide(self) -> bool:
+        """Whether this run, or one that did not finish, may have created or restarted the node."""
+        is_resumed = self.recorded is not None and self.recorded.journal is not None
+        return self.is_new or is_resumed or any(do in RESTARTS for do in self.tried)
+
+    @property
     def is_talos_silent(self) -> bool:
         return self.talos_error is not None
 

@@ -7,9 +7,10 @@ from functools import partial
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError
 from oxide_components.clients.talos.blocked_address import blocked_reason
+from oxide_components.clients.talos.boot import unfinished_boot
 from oxide_components.clients.talos.startup import running_api_server
 from oxide_components.clients.talos.talosctl import TalosError
-from oxide_components.common.process.progress import comes_true
+from oxide_components.common.process.progress import comes_true, log_warning
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes import gate, older_releases
 from oxide_components.provider.nodes.journal import Do
@@ -133,6 +134,7 @@ def recover(node: ManagedNode) -> None:
 def finish(node: ManagedNode) -> None:
     """Wait until the node is healthy with its change, then return it to service."""
     revival, found = _revival(node, is_new=node.view.is_new), None
+    awaits_boot = node.view.may_be_booted_by_oxide
 
     def reason() -> str | None:
         nonlocal found
@@ -141,13 +143,24 @@ def finish(node: ManagedNode) -> None:
             if why := node.sign_of_life():
                 return why
             node.sign_of_life = None
-        return node.health.unhealthy_reason_of(node.name, found, node.boot_id)
+        if why := node.health.unhealthy_reason_of(node.name, found, node.boot_id):
+            return why
+        boot = unfinished_boot(node.machine) if awaits_boot else None
+        return str(boot) if boot else None
 
     _wait(node, revival, reason)
+    if not awaits_boot:
+        _warn_of_unfinished_boot(node)
     node.put_back()
     older_releases.remove_annotation(node.api, found)
     if node.view.journal:
         node.record(Do.FINISH, configured_in="")
+
+
+def _warn_of_unfinished_boot(node: ManagedNode) -> None:
+    with suppress(TalosError):
+        if boot := unfinished_boot(node.machine):
+            log_warning(node.urn, f"{node.name}: {boot}")
 
 
 def _down_reason(node: ManagedNode, revival: Revival) -> str | None:

@@ -187,7 +187,7 @@ def test_a_new_node_that_is_healthy_is_only_looked_at(living: Living, server: Fa
     assert living.cluster.done == []
 
 
-def test_a_new_worker_that_is_healthy_is_asked_for_its_boot_and_its_config(
+def test_a_new_worker_that_is_healthy_is_asked_for_its_boot_id_config_and_stage(
     living: Living, server: FakeServer
 ) -> None:
     Owner().create(living.props("demo-worker-1"))
@@ -196,6 +196,7 @@ def test_a_new_worker_that_is_healthy_is_asked_for_its_boot_and_its_config(
     assert living.cluster.calls == [
         "read /proc/sys/kernel/random/boot_id demo-worker-1",
         "get machineconfig v1alpha1 -o yaml demo-worker-1",
+        "get machinestatus -o yaml demo-worker-1",
     ]
     assert server.look_ups == 0
 
