@@ -12,7 +12,7 @@ from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL, node_group
 from oxide_components.provider import cluster_access
-from oxide_components.provider.autoscaling import autoscaled_pool
+from oxide_components.provider.autoscaling import autoscaled_pool, new_nodes
 from tests.support.living import Living
 
 GROUP = node_group("demo", "worker")
@@ -63,7 +63,8 @@ class Pool:
         fakes: Any = self.cluster
         fakes.request = self._request
         self._others, fakes.items = self.cluster.items, self._items
-        monkeypatch.setattr(cluster_access, "Talosctl", lambda _: self.cluster)
+        for module in (cluster_access, new_nodes):
+            monkeypatch.setattr(module, "Talosctl", lambda _: self.cluster)
         monkeypatch.setattr(autoscaled_pool, "KubernetesApi", lambda *_, **__: self.cluster)
         hetzner = SimpleNamespace(servers=SimpleNamespace(get_all=self._listed))
         monkeypatch.setattr(hetzner_api, "client", lambda *_: hetzner)

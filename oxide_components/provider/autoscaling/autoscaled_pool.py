@@ -7,7 +7,7 @@ autoscaler creates new nodes for the pending pods, and Oxide deletes the drained
 """
 
 import threading
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from typing import Annotated
 
@@ -67,6 +67,7 @@ from oxide_components.provider.teardown.stack_objects import destroys_cluster
 
 from . import autoscaler_groups
 from .expected_node import ExpectedNode
+from .new_nodes import wait_for_boot
 from .pending_pods import (
     PendingPodsError,
     owners_of,
@@ -100,7 +101,7 @@ class AutoscaledPoolProps(ChangeInputs):
     hetzner_labels: Labels | None = None
     """The custom labels of the pool's servers. They are applied in place."""
     homeless: Sequence[str] = ()
-    """UIDs of controllers whose evicted pods are still pending. The next drain waits for them."""
+    """UIDs of controllers whose evicted pods have no working node. The next drain waits."""
 
     @property
     def id(self) -> str:
@@ -173,7 +174,7 @@ class AutoscaledNode(ClusterNode):
             self._keep("true")
             self.empty(hint="" if has_room else is_full)
             if has_room:
-                wait_for_places(api, owners, self.urn, pool.node_timeout, waited)
+                _wait_for_replacement(api, pool, owners, waited)
                 # Drain again: the scheduler may have placed a pod here before it saw the cordon.
                 self.empty()
             # Check for local volumes again: a pod may have created one on this node since the
@@ -186,7 +187,7 @@ class AutoscaledNode(ClusterNode):
             # while the pool looks full.
             autoscaler_groups.restart(api)
         if not has_room:
-            wait_for_places(api, owners, self.urn, pool.node_timeout, waited)
+            _wait_for_replacement(api, pool, owners, waited)
 
     def is_in_service(self) -> bool:
         node = self.api.node(self.name)
@@ -294,7 +295,7 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
             # first, so they stay disabled if that deletion was interrupted or was limited by
             # `--target` to the pool's nodes.
             autoscaler_groups.serve(api, props.groups, props.urn)
-            wait_for_places(api, props.homeless, props.urn, props.node_timeout)
+            _wait_for_replacement(api, props, props.homeless)
             for server in servers:
                 if server not in outdated:
                     # Uncordon the node: an interrupted run may have cordoned it for a change that
@@ -419,6 +420,21 @@ def _preview_effects(
         log_warning(props.urn, maybe_local_warning(found.maybe_local))
     if unschedulable:
         log_warning(props.urn, unschedulable)
+
+
+def _wait_for_replacement(
+    api: KubernetesApi, pool: AutoscaledPoolProps, owners: Collection[str], waited: int = 0
+) -> None:
+    """Wait until the evicted pods of `owners` run, and the pool's new nodes are seen to boot."""
+    if not owners:
+        return
+    wait_for_places(api, owners, pool.urn, pool.node_timeout, waited)
+    try:
+        wait_for_boot(
+            api, pool, [server for server in pool.servers() if not pool.is_outdated(server)]
+        )
+    except OxideError as error:
+        raise PendingPodsError(str(error), owners) from None
 
 
 def _refuse_protected(servers: Iterable[BoundServer]) -> None:

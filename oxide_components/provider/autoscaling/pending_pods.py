@@ -18,7 +18,7 @@ _LOOKS: Final = 5
 
 
 class PendingPodsError(OxideError):
-    """Some evicted pods are still pending. `owners` holds the UIDs of their controllers."""
+    """Some evicted pods have no working node. `owners` holds the UIDs of their controllers."""
 
     def __init__(self, reason: str, owners: Collection[str]) -> None:
         super().__init__(reason)

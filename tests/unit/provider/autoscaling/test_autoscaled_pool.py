@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from oxide_components.clients.talos.node_api import Service, TalosNode
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL, node_group
 from oxide_components.engine.life_cycle import UnfinishedError
@@ -212,6 +213,55 @@ def test_a_node_stays_in_service_until_another_has_its_pods(
         assert pool.cluster.cordoned() == []
         assert pool.cluster.nodes["demo-worker-1"]["metadata"]["annotations"] == {}
         assert ByText(AutoscaledPoolLifeCycle()).diff("demo", props, props).changes
+
+
+def _keep_booting(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
+    _leave_pods_without_a_place(monkeypatch, seconds=0)
+    service = Service(state="Waiting", event="", is_given_up=False, awaits_config=True)
+    stages = {name: "booting"}
+    monkeypatch.setattr(TalosNode, "stage", lambda node: stages.get(node.name, "running"))
+    monkeypatch.setattr(TalosNode, "pending_services", lambda _: {"ext-tailscale": service})
+
+
+@pytest.mark.parametrize(("most", "removed"), [(5, []), (3, ["demo-worker-1"])])
+def test_a_new_node_that_keeps_booting_stops_the_replacement_until_the_config_changes(
+    pool: Pool, monkeypatch: pytest.MonkeyPatch, most: int, removed: list[str]
+) -> None:
+    _keep_booting(monkeypatch, "demo-worker-3")
+    pool.most = most
+    life_cycle = ByText(AutoscaledPoolLifeCycle())
+    recorded = pool.props()
+
+    for _ in range(2):
+        with pytest.raises(UnfinishedError, match=r"demo-worker-3: .* ext-tailscale") as failed:
+            life_cycle.update("demo", recorded, pool.props())
+        recorded = dump(failed.value.recorded)
+        assert _removed(pool) == removed
+        assert pool.cluster.cordoned() == []
+
+    life_cycle.update("demo", recorded, pool.props(config="old"))
+    assert _removed(pool) == [*removed, "demo-worker-3"]
+
+
+def test_a_node_that_the_autoscaler_has_just_added_does_not_hold_up_the_replacement(
+    pool: Pool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    _keep_booting(monkeypatch, "demo-worker-3")
+    pool.servers[1].labels["config"] = "new"
+    ByText(AutoscaledPoolLifeCycle()).update("demo", pool.props(), pool.props())
+
+    assert _removed(pool) == ["demo-worker-1"]
+
+
+def test_a_new_node_with_a_silent_talos_api_gets_a_warning(
+    pool: Pool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    _leave_pods_without_a_place(monkeypatch, seconds=0)
+    del pool.cluster.alive["10.0.1.3"]
+    ByText(AutoscaledPoolLifeCycle()).update("demo", pool.props(), pool.props())
+
+    assert _removed(pool) == ["demo-worker-1", "demo-worker-2"]
+    assert "cannot check that demo-worker-3 has finished booting" in str(pool.living.said)
 
 
 def test_pods_that_had_no_node_before_do_not_hold_up_the_replacement(
