@@ -58,6 +58,13 @@ def test_all_nodes_run_the_real_talos(real: Stack) -> None:
     assert "RUNNING" in real.talosctl("-n", "10.0.0.11", "containers", "-k")
 
 
+def test_talos_has_finished_booting_when_the_update_ends(real: Stack) -> None:
+    addresses = ",".join(node["privateAddress"] for node in real.outputs()["nodes"])
+    statuses = real.talosctl("-n", addresses, "get", "machinestatus", "-o", "yaml")
+
+    assert re.findall(r"stage: (.*)", statuses) == ["running", "running"]
+
+
 def test_cilium_takes_the_place_of_kube_proxy(real: Stack) -> None:
     agent = ("-n", "kube-system", "exec", "ds/cilium", "-c", "cilium-agent", "--")
     status = json.loads(real.kubectl(*agent, "cilium-dbg", "status", "-o", "json"))

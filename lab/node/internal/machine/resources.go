@@ -32,6 +32,7 @@ func (b *Boot) watchResources(ctx context.Context) {
 		change := b.changed.Wait()
 
 		if b.Configured() {
+			b.syncExtensionServices()
 			b.finishBoot()
 		}
 

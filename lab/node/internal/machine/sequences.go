@@ -259,6 +259,10 @@ func (b *Boot) finishBoot() {
 		required = append(required, "etcd")
 	}
 
+	for _, service := range b.Services.List() {
+		required = append(required, service.ID)
+	}
+
 	up := !slices.ContainsFunc(required, func(id string) bool {
 		service, known := b.Services.Get(id)
 
