@@ -12,17 +12,20 @@ from functools import partial
 
 import pulumi
 
-from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
+from oxide_components.clients.kubernetes.api import (
+    QUICK_API_TIMEOUT,
+    ApiUnavailableError,
+    KubernetesApi,
+)
 from oxide_components.clients.kubernetes.workloads import Workload, system_workloads
-from oxide_components.common.process.progress import log_warning
+from oxide_components.common.process.progress import log_warning, wait_until
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.properties import Properties, Secret, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
-from oxide_components.provider.nodes.polling import GATE_TIMEOUT, wait_for
 
 from .rollout_status import Nodes
-from .rollout_wait import ADDON_TIMEOUT, RolloutWait, summary
+from .rollout_wait import ADDON_TIMEOUT, FAILURE_TIMEOUT, RolloutWait, summary
 
 Versions = Mapping[str, str]
 """The `Workload.version` of workloads, by UID."""
@@ -118,9 +121,11 @@ def _rolled_out(props: RolloutProps, addons: Collection[str]) -> Sequence[Worklo
 def _listed(api: KubernetesApi, urn: str | None) -> list[Workload]:
     """List the workloads once the API responds. A changed config can just have restarted it."""
     workloads: list[Workload] = []
-    wait_for(
-        "the Kubernetes API", urn, GATE_TIMEOUT, lambda: workloads.extend(system_workloads(api))
-    )
+
+    def fetch() -> None:
+        workloads.extend(system_workloads(api))
+
+    wait_until("the Kubernetes API", urn, FAILURE_TIMEOUT, fetch, silence=(ApiUnavailableError,))
     return workloads
 
 
