@@ -22,7 +22,7 @@ from oxide_components.errors import (
     set_command,
     show,
 )
-from oxide_components.settings.helm_switches import ModeSelection
+from oxide_components.settings.mode_selection import ModeSelection
 from oxide_components.settings.schema import declaration as note
 from oxide_components.settings.schema.declaration import (
     Setting,
