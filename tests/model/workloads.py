@@ -28,6 +28,9 @@ def answer(world: World, method: str, parts: list[str], selector: str) -> tuple[
             return http.HTTPStatus.NOT_FOUND, {}
         case "GET", [*_, "daemonsets", "cilium"]:
             return http.HTTPStatus.OK, {**_DAEMON_SET, "status": {"observedGeneration": 1}}
+        case "GET", ["apis", "apps", "v1", "daemonsets" | "deployments" | "statefulsets"]:
+            # The model runs no pods of releases, so it has no rollout to wait for.
+            return http.HTTPStatus.OK, {"items": []}
         case "POST", [*_, "daemonsets"]:
             world.has_cilium = True
             return http.HTTPStatus.CREATED, {}
