@@ -13,7 +13,7 @@ import pulumi
 
 _T = TypeVar("_T")
 
-_RUNTIME_PACKAGES = ("pulumi", "grpc", "oxide_components")
+_RUNTIME_PACKAGES = ("asyncio", "pulumi", "grpc", "oxide_components")
 
 
 def at_program_end(
@@ -112,9 +112,9 @@ def _main_coroutine(program: Any) -> Any:
 def _users_task() -> Any:
     """Return a coroutine besides the main one that runs the user's code, or None."""
     for coroutine in _coroutines():
-        frames = list(_awaiting(coroutine))
-        callers = [*frames[:1], *(frame for frame in frames if not _is_event_loop(frame))]
-        if not (all(map(_is_runtime, callers)) or _is_main(coroutine)):
+        if coroutine.cr_code is asyncio.to_thread.__code__:
+            return coroutine
+        if not (all(map(_is_runtime, _awaiting(coroutine))) or _is_main(coroutine)):
             return coroutine
     return None
 

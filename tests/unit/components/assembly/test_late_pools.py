@@ -215,3 +215,14 @@ def test_a_program_that_awaits_its_incomplete_cluster_ends(monkeypatch: pytest.M
 
     with pytest.raises(pulumi.RunError, match="is not part of a complete cluster"):
         testing.run(program)
+
+
+def test_a_task_that_only_sleeps_does_not_make_the_end_uncertain() -> None:
+    """Oxide starts such a task itself."""
+
+    def program() -> None:
+        plane = compose()
+        sleep = asyncio.create_task(asyncio.sleep(60))
+        plane.identity.urn.apply(lambda _: sleep.cancel())
+
+    assert _Engine().pools_so_far(program) is None
