@@ -22,8 +22,8 @@ _CERTIFICATE_JOB: Final = Minor(1, 19)
 """
 The first Cilium version in which a job can create Hubble's TLS certificates.
 
-In older charts, Helm waits for Hubble Relay before it starts the job, while the relay waits for the
-job's certificates.
+In older charts, the job is a hook. With Helm's own wait, it starts only after Hubble Relay, while
+the relay waits for the job's certificates.
 """
 
 HUBBLE_SECRETS: Final = {
