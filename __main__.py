@@ -1,10 +1,9 @@
-"""The Oxide program: one cluster for each stack. See oxide_components/components for its parts."""
+"""One stack, one cluster. `pulumi config set` changes it."""
 
 import pulumi
 
-from oxide_components.programs.program import cluster_of_stack
+import oxide_components as oxide
 
-# Every stack uses the same name, so that renaming a stack does not replace its resources.
-cluster = cluster_of_stack("cluster")
+cluster = oxide.Cluster("cluster", oxide.load_config())
 for name, value in cluster.outputs.items():
     pulumi.export(name, value)

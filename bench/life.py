@@ -67,7 +67,7 @@ class Life:
 
 
 def oxide(_project: Path) -> None:
-    """Use this checkout's program unchanged."""
+    """Use this checkout's program, which is the same as the template's."""
 
 
 def flat(project: Path) -> None:

@@ -15,7 +15,6 @@ from oxide_components.errors import Form
 from .dependencies import without_dependencies
 from .life_cycle import LifeCycle, P
 from .own_plugin import explain_missing_plugin, warn_of_missing_plugin
-from .own_process import owns_process
 from .properties import inputs_of
 from .stack_traces import without_stack_traces
 
@@ -142,39 +141,6 @@ def configured_account(values: Mapping[str, Any]) -> Account:
     return Account(token=token, endpoint=endpoint, provider=provider).with_environment()
 
 
-_started: dict[str, Provider] = {}
-"""
-The providers that `start_plugin` created ahead of their components, by component name.
-`with_own_provider` removes an entry when it assigns the provider to its component.
-"""
-
-
-def start_plugin(name: str, *, protected: bool) -> None:
-    """
-    Declare the provider of the component `name` ahead of the component, so that the engine starts
-    Oxide's plugin early.
-
-    Otherwise the plugin starts only after the program has declared all resources, which delays the
-    run.
-    """
-    if not owns_process():
-        return
-    _started[name] = Provider(name, None, account_of(None), protected=protected)
-    # `_sync_await` is private to the SDK and may disappear. It is only used as an optimization, so
-    # continue without it.
-    with suppress(ImportError):
-        from pulumi.runtime.sync_await import _sync_await
-
-        _sync_await(_send_registrations())
-
-
-async def _send_registrations() -> None:
-    """Wait until the stack is registered, then let the SDK send the requests that waited for it."""
-    if stack := runtime.get_root_resource():
-        await stack.urn.future()
-    await asyncio.sleep(0.005)
-
-
 def with_own_provider(
     name: str,
     opts: pulumi.ResourceOptions | None,
@@ -195,9 +161,7 @@ def with_own_provider(
         return opts
     require("pulumi", pulumi.Output, "future", "is_known", "is_secret", "resources")
     _wait_in_turn()
-    own = _started.pop(name, None) or Provider(
-        name, parent, account or account_of(opts), protected=protected, form=form
-    )
+    own = Provider(name, parent, account or account_of(opts), protected=protected, form=form)
     # Merge `opts` last, so that a provider in the caller's options takes precedence.
     return pulumi.ResourceOptions.merge(pulumi.ResourceOptions(providers=[own]), opts)
 

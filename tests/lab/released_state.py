@@ -62,8 +62,6 @@ def use_release(project: Path, version: str = LAST) -> None:
     """
     (project / "oxide_components").unlink()
     zipfile.ZipFile(WHEELS[version]).extractall(project)
-    # Use the template's program, because the checkout's may need newer features.
-    shutil.copy(ROOT / "template" / "__main__.py", project)
     file = project / "Pulumi.yaml"
     described = yaml.safe_load(file.read_text())
     # Its defaults include settings that the release rejects as unknown.

@@ -34,6 +34,10 @@ def test_the_checkout_is_no_older_than_the_last_release_and_has_one_version() ->
     assert by_number(plugin.VERSION) >= by_number(LAST)
 
 
+def test_a_clone_runs_the_same_program_as_a_new_project() -> None:
+    assert (ROOT / "__main__.py").read_text() == (TEMPLATE / "__main__.py").read_text()
+
+
 def test_the_documents_show_its_program() -> None:
     _, _, program = (TEMPLATE / "__main__.py").read_text().partition("\n\n")
 
