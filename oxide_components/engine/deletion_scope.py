@@ -4,8 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from .command_options import has_switch, matches_urn, option_values
-from .refused_destroy import is_destroy
+from .command_line import has_switch, is_destroy, matches_urn, option_values
 
 StateResource = Mapping[str, Any]
 """A resource in the output of `pulumi stack export`, which lists it after its dependencies."""

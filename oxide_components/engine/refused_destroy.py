@@ -6,13 +6,11 @@ Pulumi's own error about protected resources does not mention Oxide's `deletionP
 advice is logged from that call.
 """
 
-import os
 from collections.abc import Sequence
-from contextlib import suppress
-from pathlib import Path
 
-from oxide_components.common.process.orphans import processes
 from oxide_components.common.process.progress import log_warning
+
+from .command_line import engine_command, is_destroy
 
 # The advice starts with the command to run, because terminals cut off the end of the line.
 _ADVICE = (
@@ -20,17 +18,6 @@ _ADVICE = (
     "cluster. If your program sets deletionProtection in its code, set it to false there instead "
     "and run `pulumi up`"
 )
-
-_NAMES = {"destroy", "down", "dn"}
-"""The name and the aliases of `pulumi destroy`."""
-
-_SWITCHES = {
-    *("-e", "--emoji", "-Q", "--fully-qualify-stack-names", "--disable-integrity-checking"),
-    *("--logflow", "--logtostderr", "--non-interactive"),
-}
-"""
-Pulumi's global command-line options that take no value. Every other global option takes a value.
-"""
 
 _IN_PARTS = ("-t", "--target", "-x", "--exclude", "--ignore-protect")
 """
@@ -44,30 +31,6 @@ def explain_protection() -> None:
         log_warning(None, _ADVICE)
 
 
-def engine_command() -> list[str]:
-    """Return the command line of the engine that has started this plugin."""
-    return _words(os.getppid())
-
-
 def destroys_all(command: Sequence[str]) -> bool:
     """Return whether a command line is a `pulumi destroy` of the whole stack."""
     return is_destroy(command) and not any(word.startswith(_IN_PARTS) for word in command)
-
-
-def is_destroy(command: Sequence[str]) -> bool:
-    words = list(command[1:])
-    while words and words[0].startswith("-"):
-        option = words.pop(0)
-        is_alone = "=" in option or option in _SWITCHES
-        if not is_alone and (option.startswith("--") or len(option) == 2):
-            del words[:1]
-    return bool(words) and words[0] in _NAMES
-
-
-def _words(process: int) -> list[str]:
-    """Return the command-line arguments of the process with this PID."""
-    with suppress(OSError):
-        return Path(f"/proc/{process}/cmdline").read_text(errors="replace").split("\0")
-    # Without /proc, split the output of ps. This also splits arguments that contain spaces.
-    lines = (line.split() for line in processes().splitlines())
-    return next((words for number, *words in lines if number == str(process)), [])

@@ -2,8 +2,7 @@
 
 from typing import Final
 
-from .command_options import matches_urn, option_values
-from .refused_destroy import engine_command
+from .command_line import engine_command, matches_urn, option_values
 
 _OPTIONS: Final = ("replace", "target-replace")
 

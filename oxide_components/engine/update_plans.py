@@ -3,7 +3,7 @@
 import os
 from typing import Final
 
-from .refused_destroy import engine_command
+from .command_line import engine_command
 
 _FLAGS: Final = ("--save-plan", "--plan", "--strict")
 _VARIABLES: Final = (

@@ -26,9 +26,9 @@ from oxide_components.clients.hetzner.api import (
 from oxide_components.clients.hetzner.client import by_id
 from oxide_components.common.facts import naming
 from oxide_components.common.process.progress import log_info, log_warning
+from oxide_components.engine.command_line import engine_command
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import Properties, is_known, record
-from oxide_components.engine.refused_destroy import engine_command
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, listed
 from oxide_components.provider.run_data.caches import HetznerCache

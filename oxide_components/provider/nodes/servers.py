@@ -5,7 +5,7 @@ from hcloud.servers import BoundServer
 from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT, REQUEST_TIMEOUT, explained
 from oxide_components.clients.hetzner.client import by_id
 from oxide_components.common.process.progress import log_warning
-from oxide_components.engine.refused_destroy import engine_command
+from oxide_components.engine.command_line import engine_command
 from oxide_components.errors import OxideError
 from oxide_components.provider.cluster_access import ClusterAccess
 from oxide_components.provider.hetzner import ownership

@@ -30,9 +30,9 @@ from oxide_components.common.process.progress import (
     log_progress,
     log_warning,
 )
+from oxide_components.engine.command_line import engine_command
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import Properties, record
-from oxide_components.engine.refused_destroy import engine_command
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner.address_swap import unfinished_swaps

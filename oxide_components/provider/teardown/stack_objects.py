@@ -12,9 +12,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from oxide_components.clients.hetzner.api import LOAD_BALANCER, SERVER, Kind
-from oxide_components.engine.command_options import option_values
+from oxide_components.engine.command_line import engine_command, is_destroy, option_values
 from oxide_components.engine.deletion_scope import DeletionScope, StateResource, deletion_scope
-from oxide_components.engine.refused_destroy import engine_command, is_destroy
 from oxide_components.provider.hetzner.deletion_refusals import is_protected
 
 _TIMEOUT: Final = 60.0

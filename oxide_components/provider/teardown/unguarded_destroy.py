@@ -9,8 +9,8 @@ import threading
 from contextlib import suppress
 
 from oxide_components.clients.hetzner import api
+from oxide_components.engine.command_line import engine_command, is_destroy
 from oxide_components.engine.properties import Properties
-from oxide_components.engine.refused_destroy import engine_command, is_destroy
 from oxide_components.errors import OxideError
 
 from .destroy_guard import DestroyGuardProps

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from oxide_components.engine import refused_destroy
+from oxide_components.engine import command_line, refused_destroy
 from oxide_components.engine.refused_destroy import destroys_all, explain_protection
 
 TERMINAL = 120
@@ -56,7 +56,7 @@ def test_the_words_of_the_parent_count_and_the_fix_comes_first(
             assert engine.stdout is not None
             engine.stdout.readline()
             monkeypatch.setattr("os.getppid", lambda pid=engine.pid: pid)
-            command = refused_destroy._words(engine.pid)
+            command = command_line._words(engine.pid)
             # Python's -c consumes the program text, just as Pulumi's options consume their values.
             assert command[3:-1] == words
             explain_protection()

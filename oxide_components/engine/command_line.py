@@ -4,8 +4,12 @@ import csv
 import os
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from itertools import pairwise
+from pathlib import Path
 from typing import Final
+
+from oxide_components.common.process.orphans import processes
 
 _SHORT_SWITCHES: Final = "defjyQ"
 """These options take no value, so another option can follow in the same word, as in `-yt`."""
@@ -42,3 +46,39 @@ def matches_urn(patterns: Sequence[str], urn: str) -> bool:
 
 def _variable(name: str) -> str:
     return os.environ.get(f"PULUMI_OPTION_{name.upper().replace('-', '_')}", "")
+
+
+_NAMES = {"destroy", "down", "dn"}
+"""The name and the aliases of `pulumi destroy`."""
+
+_SWITCHES = {
+    *("-e", "--emoji", "-Q", "--fully-qualify-stack-names", "--disable-integrity-checking"),
+    *("--logflow", "--logtostderr", "--non-interactive"),
+}
+"""
+Pulumi's global command-line options that take no value. Every other global option takes a value.
+"""
+
+
+def engine_command() -> list[str]:
+    """Return the command line of the engine that has started this plugin."""
+    return _words(os.getppid())
+
+
+def is_destroy(command: Sequence[str]) -> bool:
+    words = list(command[1:])
+    while words and words[0].startswith("-"):
+        option = words.pop(0)
+        is_alone = "=" in option or option in _SWITCHES
+        if not is_alone and (option.startswith("--") or len(option) == 2):
+            del words[:1]
+    return bool(words) and words[0] in _NAMES
+
+
+def _words(process: int) -> list[str]:
+    """Return the command-line arguments of the process with this PID."""
+    with suppress(OSError):
+        return Path(f"/proc/{process}/cmdline").read_text(errors="replace").split("\0")
+    # Without /proc, split the output of ps. This also splits arguments that contain spaces.
+    lines = (line.split() for line in processes().splitlines())
+    return next((words for number, *words in lines if number == str(process)), [])
