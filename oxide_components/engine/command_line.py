@@ -1,39 +1,77 @@
-"""Reads options from the engine's command line. Pulumi does not pass them to a provider."""
+"""
+Reads the command line of the Pulumi engine, which tells a provider none of its options.
+
+Add no new uses: see "Workarounds" in docs/architecture.md.
+"""
 
 import csv
 import os
 import re
 from collections.abc import Sequence
-from contextlib import suppress
-from itertools import pairwise
-from pathlib import Path
-from typing import Final
+from dataclasses import dataclass
+from typing import Final, Literal
 
-from oxide_components.common.process.orphans import processes
+from oxide_components.common.process.process_table import arguments_of
 
-_SHORT_SWITCHES: Final = "defjyQ"
-"""These options take no value, so another option can follow in the same word, as in `-yt`."""
+Operation = Literal["update", "refresh", "destroy", "unknown"]
+
+_OPERATIONS: Final[dict[str, Operation]] = {
+    **dict.fromkeys(("up", "update", "preview", "pre", "watch"), "update"),
+    **dict.fromkeys(("destroy", "down", "dn"), "destroy"),
+    "refresh": "refresh",
+}
+
+_LONG_NAMES: Final = {"r": "refresh", "s": "stack", "t": "target", "x": "exclude"}
+
+_WITH_VALUE: Final = {
+    *("stack", "target", "exclude", "replace", "target-replace", "plan", "save-plan"),
+    *("C", "cwd", "c", "config", "config-file", "m", "message", "p", "parallel", "v", "verbose"),
+    *("color", "memprofilerate", "otel-traces", "profiling", "tracing", "tracing-header"),
+}
 
 
-def option_values(command: Sequence[str], name: str, letter: str = "") -> list[str]:
-    """Return the values of an option, from the command line or else from its variable."""
-    values = []
-    for word, following in pairwise([*command, ""]):
-        match = re.fullmatch(f"--{name}(?:=(.*))?", word)
-        if letter and not match:
-            match = re.fullmatch(f"-[{_SHORT_SWITCHES}]*{letter}=?(.*)", word)
-        if match:
-            values.append(match[1] or following)
-    return values or [value for row in csv.reader(_variable(name).splitlines()) for value in row]
+@dataclass(frozen=True)
+class EngineCommand:
+    operation: Operation = "unknown"
+    """A preview counts as an update. If this is unknown, the other fields mean nothing."""
+    executable: str = ""
+    stack: str | None = None
+    targets: Sequence[str] = ()
+    excludes: Sequence[str] = ()
+    replacements: Sequence[str] = ()
+    refreshes: bool = False
+    excludes_protected: bool = False
+    ignores_protection: bool = False
+    may_use_plan: bool = True
+    """With an update plan, Pulumi fails an update whose outputs differ from its preview's."""
+
+    def replaces(self, urn: str) -> bool:
+        return matches_urn(self.replacements, urn)
 
 
-def has_switch(command: Sequence[str], name: str) -> bool:
-    value = _variable(name)
-    for word in command:
-        option, _, given = word.partition("=")
-        if option == f"--{name}":
-            value = given or "true"
-    return value.lower() in ("true", "t", "1")
+def engine_command() -> EngineCommand:
+    """Return the command of the engine that has started this plugin."""
+    return parse_command(arguments_of(os.getppid()))
+
+
+def parse_command(words: Sequence[str]) -> EngineCommand:
+    arguments = _Arguments(words[1:])
+    if arguments.subcommand not in _OPERATIONS:
+        return EngineCommand()
+    stacks = arguments.values("stack")
+    plans = arguments.values("plan") + arguments.values("save-plan")
+    return EngineCommand(
+        operation=_OPERATIONS[arguments.subcommand],
+        executable=words[0],
+        stack=stacks[-1] if stacks else None,
+        targets=arguments.values("target"),
+        excludes=arguments.values("exclude"),
+        replacements=arguments.values("replace") + arguments.values("target-replace"),
+        refreshes=arguments.is_on("refresh"),
+        excludes_protected=arguments.is_on("exclude-protected"),
+        ignores_protection=arguments.is_on("ignore-protect"),
+        may_use_plan=bool(plans or arguments.is_on("strict") or os.getenv("PULUMI_EXPERIMENTAL")),
+    )
 
 
 def matches_urn(patterns: Sequence[str], urn: str) -> bool:
@@ -44,41 +82,41 @@ def matches_urn(patterns: Sequence[str], urn: str) -> bool:
     )
 
 
-def _variable(name: str) -> str:
-    return os.environ.get(f"PULUMI_OPTION_{name.upper().replace('-', '_')}", "")
+class _Arguments:
+    """Follows Go's pflag. Unlike argparse, it takes `--switch=false` and values such as `-x`."""
 
+    def __init__(self, words: Sequence[str]) -> None:
+        self.subcommand = ""
+        self._options: dict[str, list[str]] = {}
+        self._words = iter(words)
+        for word in self._words:
+            if word.startswith("--"):
+                name, equals, value = word[2:].partition("=")
+                self._add(name, value if equals else None)
+            elif word.startswith("-"):
+                self._add_letters(word[1:])
+            elif not self.subcommand:
+                self.subcommand = word
 
-_NAMES = {"destroy", "down", "dn"}
-"""The name and the aliases of `pulumi destroy`."""
+    def values(self, name: str) -> list[str]:
+        """Return the values of an option, from the command line or else from its variable."""
+        variable = os.environ.get(f"PULUMI_OPTION_{name.upper().replace('-', '_')}", "")
+        return self._options.get(name) or next(csv.reader(variable.splitlines()), [])
 
-_SWITCHES = {
-    *("-e", "--emoji", "-Q", "--fully-qualify-stack-names", "--disable-integrity-checking"),
-    *("--logflow", "--logtostderr", "--non-interactive"),
-}
-"""
-Pulumi's global command-line options that take no value. Every other global option takes a value.
-"""
+    def is_on(self, name: str) -> bool:
+        values = self.values(name)
+        return bool(values) and values[-1].lower() in ("true", "t", "1")
 
+    def _add_letters(self, letters: str) -> None:
+        for index, letter in enumerate(letters):
+            name = _LONG_NAMES.get(letter, letter)
+            rest = letters[index + 1 :]
+            if name in _WITH_VALUE or rest.startswith("="):
+                self._add(name, rest.removeprefix("=") or None)
+                return
+            self._add(name, None)
 
-def engine_command() -> list[str]:
-    """Return the command line of the engine that has started this plugin."""
-    return _words(os.getppid())
-
-
-def is_destroy(command: Sequence[str]) -> bool:
-    words = list(command[1:])
-    while words and words[0].startswith("-"):
-        option = words.pop(0)
-        is_alone = "=" in option or option in _SWITCHES
-        if not is_alone and (option.startswith("--") or len(option) == 2):
-            del words[:1]
-    return bool(words) and words[0] in _NAMES
-
-
-def _words(process: int) -> list[str]:
-    """Return the command-line arguments of the process with this PID."""
-    with suppress(OSError):
-        return Path(f"/proc/{process}/cmdline").read_text(errors="replace").split("\0")
-    # Without /proc, split the output of ps. This also splits arguments that contain spaces.
-    lines = (line.split() for line in processes().splitlines())
-    return next((words for number, *words in lines if number == str(process)), [])
+    def _add(self, name: str, value: str | None) -> None:
+        if value is None:
+            value = next(self._words, "") if name in _WITH_VALUE else "true"
+        self._options.setdefault(name, []).append(value)

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from .command_line import has_switch, is_destroy, matches_urn, option_values
+from .command_line import EngineCommand, matches_urn
 
 StateResource = Mapping[str, Any]
 """A resource in the output of `pulumi stack export`, which lists it after its dependencies."""
@@ -22,15 +22,15 @@ class DeletionScope:
         return resource["urn"] in self.urns and not is_skipped
 
 
-def deletion_scope(command: Sequence[str], resources: Sequence[StateResource]) -> DeletionScope:
+def deletion_scope(command: EngineCommand, resources: Sequence[StateResource]) -> DeletionScope:
     everything = frozenset(resource["urn"] for resource in resources)
-    if not is_destroy(command):
+    if command.operation != "destroy":
         # Only the program knows what an update keeps.
         return DeletionScope(everything)
-    if targets := option_values(command, "target", "t"):
-        return DeletionScope(_with_dependents(targets, resources), is_certain=True)
-    excludes = option_values(command, "exclude", "x")
-    keeps_protected = has_switch(command, "exclude-protected")
+    if command.targets:
+        return DeletionScope(_with_dependents(command.targets, resources), is_certain=True)
+    excludes = command.excludes
+    keeps_protected = command.excludes_protected
     kept = set[str]()
     for resource in reversed(resources):
         urn = resource["urn"]

@@ -6,11 +6,9 @@ Pulumi's own error about protected resources does not mention Oxide's `deletionP
 advice is logged from that call.
 """
 
-from collections.abc import Sequence
-
 from oxide_components.common.process.progress import log_warning
 
-from .command_line import engine_command, is_destroy
+from .command_line import engine_command
 
 # The advice starts with the command to run, because terminals cut off the end of the line.
 _ADVICE = (
@@ -19,18 +17,10 @@ _ADVICE = (
     "and run `pulumi up`"
 )
 
-_IN_PARTS = ("-t", "--target", "-x", "--exclude", "--ignore-protect")
-"""
-Prefixes of the `pulumi destroy` options that limit it to some resources or that ignore protection.
-"""
-
 
 def explain_protection() -> None:
     """Log how to disable deletion protection if the engine is destroying the whole stack."""
-    if destroys_all(engine_command()):
+    command = engine_command()
+    is_partial = command.targets or command.excludes or command.excludes_protected
+    if command.operation == "destroy" and not is_partial and not command.ignores_protection:
         log_warning(None, _ADVICE)
-
-
-def destroys_all(command: Sequence[str]) -> bool:
-    """Return whether a command line is a `pulumi destroy` of the whole stack."""
-    return is_destroy(command) and not any(word.startswith(_IN_PARTS) for word in command)

@@ -90,7 +90,7 @@ class Engine:
         self._excluded = exclude
         run = self.last = Run()
         self._goals, first = goals, len(self.world.touched)
-        self.world.has_replace_option = bool(replace)
+        self.world.replacements = list(replace)
         with self.in_place():
             try:
                 new_run().has_program = True

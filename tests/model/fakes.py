@@ -18,11 +18,11 @@ from oxide_components.clients.talos.talosctl import Talosctl, client_problem
 from oxide_components.commands.recovery import recover
 from oxide_components.common.formats import go_yaml
 from oxide_components.common.process import lock, progress
+from oxide_components.engine.command_line import EngineCommand, engine_command
 from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner import image_builder
 from oxide_components.provider.machine_config import config_diff
 from oxide_components.provider.machine_config.admin_kubeconfig import admin_kubeconfig
-from oxide_components.provider.nodes.servers import may_replace_servers
 from tests.support.recording import KUBECONFIG
 
 from .cloud import Client
@@ -65,7 +65,9 @@ def in_place(world: World) -> Iterator[None]:
         id(image_builder.talos_snapshot): functools.partial(_snapshot, world),
         id(image_builder.is_gone): lambda _account, image, *_: image not in world.images,
         id(image_builder.remove_snapshots): lambda *_, **_options: None,
-        id(may_replace_servers): lambda: world.has_replace_option,
+        id(engine_command): lambda: EngineCommand(
+            "update", replacements=world.replacements, may_use_plan=False
+        ),
         id(recover.end_orphans): list,
         id(recover.remove_leftovers): lambda *_, **_options: None,
         # The model's machine configs have no CA.

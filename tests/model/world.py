@@ -63,7 +63,7 @@ class World:
         self.violations: list[str] = []
         self.touched: list[tuple[str, str]] = []
         self.calls_until_kill: int | None = None
-        self.has_replace_option = False
+        self.replacements: list[str] = []
         """Whether the last `pulumi up` was started with `--replace`."""
         self.calls = 0
         self.no_stock = 0

@@ -1,28 +1,20 @@
 """
 Terminates the provider plugins, language hosts and programs that are still running after their
 Pulumi engine was killed. They could interfere with the next run.
-
-This module does not use psutil. If psutil were installed, OpenTelemetry would import it in every
-Pulumi process.
 """
 
 import contextlib
 import os
 import re
 import signal
-import subprocess
 from dataclasses import dataclass
-from pathlib import Path
 
+from .process_table import processes, shares_network
 from .progress import comes_true
 from .watchdog import is_gone
 
 GRACE = 5.0
 """The seconds to wait for a plugin to exit after each signal."""
-
-_PROC = Path("/proc")
-
-_ONE_LINE = str.maketrans("\0\n", "  ")
 
 _ENGINE = r"(?P<host>127\.0\.0\.1|\[::1\]):(?P<port>\d+)"
 
@@ -60,7 +52,7 @@ def end_orphans() -> list[str]:
     orphans = [
         plugin
         for plugin in plugins(processes())
-        if _shares_network(plugin.pid) and is_gone(plugin.engine)
+        if shares_network(plugin.pid) and is_gone(plugin.engine)
     ]
     for number in (signal.SIGTERM, signal.SIGKILL):
         for plugin in orphans:
@@ -68,23 +60,6 @@ def end_orphans() -> list[str]:
                 _signal(plugin.pid, number)
         comes_true(lambda: not any(_runs(plugin.pid) for plugin in orphans), GRACE, interval=0.1)
     return [f"{plugin.name} (pid {plugin.pid})" for plugin in orphans]
-
-
-def processes() -> str:
-    """Return one line per running process, with its PID and full command line."""
-    if _PROC.is_dir():
-        return "\n".join(
-            f"{entry.name} {_command(entry)}" for entry in _PROC.iterdir() if entry.name.isdecimal()
-        )
-    try:
-        # Without -ww, ps truncates the lines and cuts off the engine's address.
-        return subprocess.run(
-            ["ps", "-axww", "-o", "pid=,command="], check=True, capture_output=True, text=True
-        ).stdout
-    except (OSError, subprocess.CalledProcessError):
-        # Without a process list, no plugins are found. That is acceptable, because orphaned plugins
-        # exit by themselves within minutes.
-        return ""
 
 
 def _signal(pid: int, number: int) -> None:
@@ -97,26 +72,6 @@ def _signal(pid: int, number: int) -> None:
         os.killpg(pid, number)
     else:
         os.kill(pid, number)
-
-
-def _command(entry: Path) -> str:
-    try:
-        return (entry / "cmdline").read_text(errors="replace").translate(_ONE_LINE)
-    except OSError:
-        return ""
-
-
-def _shares_network(pid: int) -> bool:
-    """
-    Return whether a process is in the same network namespace as this one. Only then can the
-    loopback address of its engine be checked from here.
-    """
-    try:
-        return os.readlink(f"/proc/{pid}/ns/net") == os.readlink("/proc/self/ns/net")
-    except OSError:
-        # Without /proc, the system has no network namespaces, so the answer is yes. With /proc, the
-        # process belongs to another user, so leave it alone.
-        return not _PROC.is_dir()
 
 
 def _runs(pid: int) -> bool:

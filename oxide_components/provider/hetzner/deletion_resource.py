@@ -18,6 +18,7 @@ from hcloud.servers import BoundServer
 from oxide_components.clients.hetzner.api import (
     KINDS,
     LOOKUP_TIMEOUT,
+    SERVER,
     Kind,
     explained,
     noun,
@@ -366,14 +367,6 @@ def _delete(props: DeletionProps, thing: Any) -> None:
 
 
 def _is_replaced_without_refresh(props: DeletionProps) -> bool:
-    """
-    Return whether the running `pulumi` command has `--replace` for this server, but not
-    `--refresh`.
-    """
-    words = engine_command()
-    server = "Server::" + (props.urn or "").rpartition("::")[2].removesuffix(SUFFIX)
-    return (
-        any(word.startswith("--replace") for word in words)
-        and any(word.endswith(server) for word in words)
-        and not {"--refresh", "--refresh=true", "-r"} & set(words)
-    )
+    command = engine_command()
+    server_urn = (props.urn or "").replace(Deletion.type_token, SERVER).removesuffix(SUFFIX)
+    return command.replaces(server_urn) and not command.refreshes

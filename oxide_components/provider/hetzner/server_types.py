@@ -34,9 +34,9 @@ from oxide_components.clients.hetzner.client import ACTION_TIMEOUT, by_id
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.nodes import PlannedNode
 from oxide_components.common.process.progress import log_progress, log_warning, stop_if_interrupted
+from oxide_components.engine.command_line import engine_command
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import Properties, record
-from oxide_components.engine.replace_option import is_replaced
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.settings.catalogue import catalogue_of
@@ -53,6 +53,16 @@ IGNORE_STOCK: Final = "OXIDE_IGNORE_STOCK"
 
 def is_stock_ignored() -> bool:
     return os.environ.get(IGNORE_STOCK, "").lower() in ("1", "true")
+
+
+def refuse_unchecked_replacement(node_name: str) -> None:
+    """Raise if `--replace` cannot have had its trial, which needs the engine's command line."""
+    if engine_command().operation == "unknown" and not is_stock_ignored():
+        raise OxideError(
+            f"{node_name} keeps its server: Oxide cannot read Pulumi's command line, and so has "
+            "not checked that a new server is in stock. To delete the server anyway, set "
+            f"{IGNORE_STOCK}=true in the environment"
+        )
 
 
 class NoTrialServerError(OxideError):
@@ -157,7 +167,8 @@ class ServerTypesLifeCycle(LifeCycle[ServerTypesProps]):
     def call(self, props: ServerTypesProps) -> dict[str, Any]:
         """Choose types for the servers that `--replace` is about to delete, or refuse it."""
         prefix = props.server_urn_prefix
-        named = [node for node in props.nodes if is_replaced(f"{prefix}{node.index}")]
+        command = engine_command()
+        named = [node for node in props.nodes if command.replaces(f"{prefix}{node.index}")]
         if not named:
             return {}
         # Return errors as a result, because Pulumi wraps those of a function in its own text.

@@ -5,7 +5,6 @@ from hcloud.servers import BoundServer
 from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT, REQUEST_TIMEOUT, explained
 from oxide_components.clients.hetzner.client import by_id
 from oxide_components.common.process.progress import log_warning
-from oxide_components.engine.command_line import engine_command
 from oxide_components.errors import OxideError
 from oxide_components.provider.cluster_access import ClusterAccess
 from oxide_components.provider.hetzner import ownership
@@ -20,11 +19,6 @@ _IF_UNFINISHED = (
     "The update checks again, and may restart any node that has one. If an earlier run has wiped a "
     "node that you still want, its server will be rebuilt"
 )
-
-
-def may_replace_servers() -> bool:
-    """Return whether Pulumi runs with `--replace`, which it does not tell a provider."""
-    return any(word.startswith(("--replace", "--target-replace")) for word in engine_command())
 
 
 class Servers:

@@ -337,7 +337,7 @@ class CloudCleanupLifeCycle(LifeCycle[CloudCleanupProps]):
 
     def read(self, props: CloudCleanupProps) -> CloudCleanupProps:
         """In `pulumi refresh`, log what a destroy would do with load balancers and volumes."""
-        if is_update():
+        if engine_command().operation == "update":
             return props
         # A refresh must succeed even if the cluster is down.
         with suppress(OxideError):
@@ -373,11 +373,6 @@ class CloudCleanup(Resource[CloudCleanupProps], life_cycle=CloudCleanupLifeCycle
     A destroy has to delete it after the servers and before the subnets. So the servers must depend
     on this resource, and this resource on the subnets.
     """
-
-
-def is_update() -> bool:
-    """Return whether a refresh is part of `pulumi up` or `pulumi preview`, not of a teardown."""
-    return not {"up", "update", "preview", "pre"}.isdisjoint(engine_command()[1:])
 
 
 def _may_keep_volumes(olds: CloudCleanupProps | None, news: CloudCleanupProps) -> bool:

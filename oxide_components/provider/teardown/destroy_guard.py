@@ -17,6 +17,7 @@ from hcloud.servers import BoundServer
 from oxide_components.clients.hetzner.api import HetznerObject, Kind
 from oxide_components.common.facts import naming
 from oxide_components.common.process.progress import log_info
+from oxide_components.engine.command_line import engine_command
 from oxide_components.engine.history import HistoryProps
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import record
@@ -31,7 +32,7 @@ from oxide_components.provider.hetzner.ownership import belongs
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.run_data.handovers import Handovers
 
-from .cloud_cleanup import ClusterNetwork, is_update
+from .cloud_cleanup import ClusterNetwork
 from .missing_objects import missing_objects
 from .stack_objects import StackObjects, read_stack_objects
 
@@ -215,8 +216,9 @@ class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
         with suppress(OxideError):
             project = Project.for_preview(props.run, props.cluster_name)
             found = obstacles(project, props, is_forecast=True)
-            for line in () if is_update() else found:
-                log_info(props.urn, f"a destroy would be refused: {line}")
+            if engine_command().operation != "update":
+                for line in found:
+                    log_info(props.urn, f"a destroy would be refused: {line}")
             return replace(props, is_gone=_is_cluster_missing(project, props) or None)
         return props
 

@@ -12,7 +12,10 @@ from pathlib import Path
 from typing import Any, Final
 
 from oxide_components.clients.hetzner.api import LOAD_BALANCER, SERVER, Kind
-from oxide_components.engine.command_line import engine_command, is_destroy, option_values
+from oxide_components.engine.command_line import (
+    EngineCommand,
+    engine_command,
+)
 from oxide_components.engine.deletion_scope import DeletionScope, StateResource, deletion_scope
 from oxide_components.provider.hetzner.deletion_refusals import is_protected
 
@@ -77,7 +80,7 @@ def read_stack_objects(urn: str | None, *, is_forecast: bool = False) -> StackOb
 
 def destroys_cluster(urn: str | None, cluster: str) -> bool:
     """Return whether the running command destroys all of a cluster, and not only some servers."""
-    if not is_destroy(engine_command()):
+    if engine_command().operation != "destroy":
         return False
     state = read_stack_state(urn)
     return any(
@@ -102,11 +105,12 @@ def read_stack_state(urn: str | None) -> StackState:
     return StackState(resources, deletion_scope(engine, resources), deleting)
 
 
-def _exported_deployment(engine: Sequence[str]) -> dict[str, Any]:
-    if not engine or Path(engine[0]).name != "pulumi":
+def _exported_deployment(engine: EngineCommand) -> dict[str, Any]:
+    if Path(engine.executable).name != "pulumi":
         return {}
-    command = [engine[0], "stack", "export", "--non-interactive"]
-    command += [f"--stack={name}" for name in option_values(engine, "stack", "s")]
+    command = [engine.executable, "stack", "export", "--non-interactive"]
+    if engine.stack:
+        command.append(f"--stack={engine.stack}")
     try:
         export = subprocess.run(
             command, stdin=subprocess.DEVNULL, capture_output=True, check=True, timeout=_TIMEOUT

@@ -9,7 +9,7 @@ import threading
 from contextlib import suppress
 
 from oxide_components.clients.hetzner import api
-from oxide_components.engine.command_line import engine_command, is_destroy
+from oxide_components.engine.command_line import engine_command
 from oxide_components.engine.properties import Properties
 from oxide_components.errors import OxideError
 
@@ -33,7 +33,7 @@ class UnguardedDestroy:
 
 
 def _problems(props: Properties) -> list[str]:
-    if is_destroy(engine_command()) and not isinstance(props, DestroyGuardProps):
+    if engine_command().operation == "destroy" and not isinstance(props, DestroyGuardProps):
         # If Hetzner is unreachable, the deletions that need it report that.
         with suppress(OxideError):
             return missing_objects(api.client(props.run.account, api.LOOKUP_TIMEOUT), props.urn)

@@ -2,6 +2,7 @@
 
 import pytest
 
+from oxide_components.engine.command_line import parse_command
 from oxide_components.engine.deletion_scope import deletion_scope
 
 STATE = [
@@ -31,7 +32,7 @@ EVERYTHING = "provider cluster network subnet database bastion record"
     ],
 )
 def test_the_options_limit_the_scope(command: str, deleted: str, *, is_certain: bool) -> None:
-    scope = deletion_scope(["pulumi", *command.split()], STATE)
+    scope = deletion_scope(parse_command(["pulumi", *command.split()]), STATE)
 
     assert (scope.urns, scope.is_certain) == (set(deleted.split()), is_certain)
 
@@ -39,5 +40,7 @@ def test_the_options_limit_the_scope(command: str, deleted: str, *, is_certain: 
 def test_a_variable_applies_unless_its_option_is_given(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PULUMI_OPTION_TARGET", "subnet,record")
 
-    assert deletion_scope(["pulumi", "destroy"], STATE).urns == {"subnet", "record"}
-    assert deletion_scope(["pulumi", "destroy", "-t", "database"], STATE).urns == {"database"}
+    assert deletion_scope(parse_command(["pulumi", "destroy"]), STATE).urns == {"subnet", "record"}
+    assert deletion_scope(parse_command(["pulumi", "destroy", "-t", "database"]), STATE).urns == {
+        "database"
+    }

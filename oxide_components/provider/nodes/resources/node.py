@@ -12,12 +12,14 @@ from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, Kubernete
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.common.process.progress import log_info, log_warning
+from oxide_components.engine.command_line import engine_command
 from oxide_components.engine.compression import pack, unpack
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import cast_input, dump, is_known
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner.attachment import ServerDrift
+from oxide_components.provider.hetzner.server_types import refuse_unchecked_replacement
 from oxide_components.provider.nodes import (
     config_change,
     journal,
@@ -34,7 +36,7 @@ from oxide_components.provider.nodes.preview.announcement import (
     announce,
 )
 from oxide_components.provider.nodes.preview.restarts import announce_repairs, preview_restart
-from oxide_components.provider.nodes.servers import Servers, may_replace_servers
+from oxide_components.provider.nodes.servers import Servers
 from oxide_components.provider.nodes.steps import config_changes, needs_type
 from oxide_components.provider.nodes.view import NodeView
 from oxide_components.provider.run_data.deletion_blocks import require_removed
@@ -71,7 +73,8 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
         """Report the node's changes in the preview. Raise if a change cannot be applied."""
         if not (is_known(news.server_id) or news.kubeconfig):
             # With `--replace`, Pulumi calls `diff` without the program's inputs before it deletes
-            # the server. Skip the checks: Pulumi calls `diff` again later, with the inputs.
+            # the server. The other checks run in a later call, which has the inputs.
+            refuse_unchecked_replacement(olds.node_name)
             return True
         needs_record = bool(news.wanted.config) and not olds.machine_configuration
         olds = _with_journal(_with_older_record(olds))
@@ -242,7 +245,11 @@ def _warn_if_unrecorded(props: NodeProps) -> None:
     if is_known(props.server_id) or not all(map(is_known, (props.cluster_name, props.node_name))):
         return
     listing = Handovers.of(props).server_listing()
-    if listing is not None and props.node_name in listing.nodes and not may_replace_servers():
+    if (
+        listing is not None
+        and props.node_name in listing.nodes
+        and not engine_command().replacements
+    ):
         log_warning(
             props.urn,
             f"{props.node_name} has a server that is not in the state, so creating one will fail. "

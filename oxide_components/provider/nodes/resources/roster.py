@@ -23,10 +23,10 @@ from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT, REQUEST_TIMEOUT
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
 from oxide_components.common.facts.nodes import Endpoint, PlannedNode
 from oxide_components.common.process.progress import log_info
+from oxide_components.engine.command_line import engine_command
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.properties import is_known
 from oxide_components.engine.resource import Resource
-from oxide_components.engine.update_plans import may_use_update_plan
 from oxide_components.errors import OxideError, UntouchedError
 from oxide_components.provider.nodes.connection import answering, working_api
 from oxide_components.provider.nodes.journal import Do
@@ -116,7 +116,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         if olds.names == news.names and not olds.superseded:
             return replace(news, superseded=())
         are_known = is_known(news.nodes) and all(is_known(node.name) for node in news.planned)
-        if not are_known or may_use_update_plan():
+        if not are_known or engine_command().may_use_plan:
             return news
         nodes = [*olds.planned, *olds.with_server(olds.superseded or ())]
         return replace(news, to_remove=[node.name for node in nodes if node.name not in news.names])

@@ -16,6 +16,7 @@ from oxide_components.clients.talos import etcd
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.common.process.progress import is_interrupted, log_warning
+from oxide_components.engine.command_line import engine_command
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes import journal, older_releases, unreachable
@@ -23,7 +24,7 @@ from oxide_components.provider.nodes.connection import fetched_kubeconfig, issue
 from oxide_components.provider.nodes.inputs import ChangeInputs
 from oxide_components.provider.nodes.loop import repair
 from oxide_components.provider.nodes.preview.restarts import announce_repairs
-from oxide_components.provider.nodes.servers import Servers, may_replace_servers
+from oxide_components.provider.nodes.servers import Servers
 from oxide_components.provider.run_data.handovers import Handovers
 
 from .node_config import is_resolved
@@ -120,7 +121,11 @@ def _repair(talosctl: Talosctl, cluster: ChangeInputs, names: Collection[str]) -
     # Give the advice now: the run may fail because of these nodes before it reaches them. With
     # `--replace`, it could name a server that this run deletes.
     api = KubernetesApi(kubeconfig, QUICK_API_TIMEOUT)
-    if left and not may_replace_servers() and (fix := unreachable.advice(talosctl, api, cluster)):
+    if (
+        left
+        and not engine_command().replacements
+        and (fix := unreachable.advice(talosctl, api, cluster))
+    ):
         log_warning(cluster.urn, fix)
     # A journal entry already causes another try, and may be closed later in this run.
     missed = (one for one in left if one.error or one.is_talos_silent)

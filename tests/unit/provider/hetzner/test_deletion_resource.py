@@ -21,6 +21,7 @@ from oxide_components.provider.hetzner.deletion_resource import DeletionLifeCycl
 from oxide_components.provider.nodes.resources import node
 from oxide_components.provider.run_data import deletion_blocks
 from tests.support.by_text import ByText, new_run, this_run
+from tests.support.engine_command import set_engine_command
 from tests.support.hetzner_steps import client, finish, new_network, new_server
 from tests.support.recording import record
 
@@ -214,6 +215,9 @@ def test_a_placement_group_is_deleted_once(cloud: Client, is_renamed: bool) -> N
         (["--replace", "**Server::cluster-worker-1", "--refresh"], False),
         (["--replace", "**Server::cluster-worker-1", "--refresh=true"], False),
         (["--replace", "**Server::cluster-worker-2"], False),
+        (["--target-replace=**Server::cluster-worker-*"], True),
+        (["--replace", "**Server::cluster-worker-1", "-yr"], False),
+        (["--replace", "**Server::other", "--target", "**Server::cluster-worker-1"], False),
         ([], False),
     ],
 )
@@ -221,7 +225,7 @@ def test_a_placement_group_is_deleted_once(cloud: Client, is_renamed: bool) -> N
 def test_the_replacement_of_a_server_that_is_gone_names_the_refresh(
     warnings: list[str], monkeypatch: pytest.MonkeyPatch, options: list[str], is_warned: bool
 ) -> None:
-    monkeypatch.setattr(deletion, "engine_command", lambda: ["pulumi", "up", *options])
+    set_engine_command(monkeypatch, ["pulumi", "up", *options])
     LIFE_CYCLE.check(PROPS, PROPS)
 
     assert ["`pulumi up --refresh`" in text for text in warnings] == [True] * is_warned

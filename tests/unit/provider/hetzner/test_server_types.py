@@ -11,12 +11,12 @@ from lab.hetzner.testing import TOKEN, running
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.common.facts import naming
 from oxide_components.common.process import progress
-from oxide_components.engine import replace_option
 from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner import server_types
 from oxide_components.provider.hetzner.image_builder import remove_snapshots
 from tests.support.by_text import ByText, this_run
+from tests.support.engine_command import set_engine_command
 from tests.support.hetzner_project import Hetzner
 
 LIFE_CYCLE = ByText(server_types.ServerTypesLifeCycle())
@@ -139,7 +139,7 @@ PREFIX = "urn:pulumi:prod::demo::oxide:index:WorkerPool$hcloud:index/server:Serv
 
 
 def _replacing(monkeypatch: pytest.MonkeyPatch, *options: str, **props: str) -> dict[str, Any]:
-    monkeypatch.setattr(replace_option, "engine_command", lambda: ["pulumi", "up", *options])
+    set_engine_command(monkeypatch, ["pulumi", "up", *options])
     values = {**WANTED, **props, "server_urn_prefix": PREFIX, "run": this_run()}
     return server_types.ServerTypesLifeCycle().call(load(server_types.ServerTypesProps, values))
 

@@ -12,6 +12,7 @@ from oxide_components.errors import OxideError
 from oxide_components.provider.teardown import cloud_cleanup
 from oxide_components.provider.teardown.cloud_cleanup import CloudCleanupLifeCycle
 from tests.support.by_text import ByText
+from tests.support.engine_command import set_engine_command
 
 PROPS: dict[str, Any] = {
     "cluster_name": "demo",
@@ -290,7 +291,7 @@ def test_a_released_state_needs_no_update_for_the_protection() -> None:
 def test_the_refresh_of_a_plan_or_an_update_says_nothing_about_a_destroy(
     cloud: Cloud, said: list[str], monkeypatch: pytest.MonkeyPatch, command: str
 ) -> None:
-    monkeypatch.setattr(cloud_cleanup, "engine_command", lambda: ["pulumi", command, "--refresh"])
+    set_engine_command(monkeypatch, ["pulumi", command, "--refresh"])
     ByText(CloudCleanupLifeCycle()).read("demo", {**PROPS, "encrypted_volumes": True})
 
     assert said == []

@@ -11,9 +11,10 @@ from requests import ConnectTimeout
 
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.errors import OxideError
-from oxide_components.provider.teardown import destroy_guard, stack_objects
+from oxide_components.provider.teardown import destroy_guard
 from oxide_components.provider.teardown.destroy_guard import DestroyGuardLifeCycle
 from tests.support.by_text import ByText
+from tests.support.engine_command import set_engine_command
 
 PROPS: dict[str, Any] = {
     "cluster_name": "demo",
@@ -300,9 +301,7 @@ def state(monkeypatch, tmp_path):
     pulumi.chmod(0o755)
 
     def write(*resources, options=("--stack", "org/prod"), guard="urn", verb="destroy"):
-        monkeypatch.setattr(
-            stack_objects, "engine_command", lambda: [str(pulumi), verb, *options, "--yes"]
-        )
+        set_engine_command(monkeypatch, [str(pulumi), verb, *options, "--yes"])
         entries = [{"urn": guard, "type": "oxide:index:DestroyGuard"}]
         entries += [{"urn": f"urn-{n}", **resource} for n, resource in enumerate(resources)]
         (tmp_path / "pulumi.json").write_text(json.dumps({"deployment": {"resources": entries}}))

@@ -15,6 +15,7 @@ from oxide_components.errors import OxideError
 from oxide_components.provider.teardown import stack_objects, unguarded_destroy
 from oxide_components.provider.teardown.destroy_guard import DestroyGuardLifeCycle
 from tests.support.by_text import ByText, this_run
+from tests.support.engine_command import set_engine_command
 from tests.support.hetzner_steps import client, finish, new_network, new_server
 
 SUBNET = "hcloud:index/networkSubnet:NetworkSubnet"
@@ -51,8 +52,7 @@ def stack(monkeypatch: pytest.MonkeyPatch) -> Iterator[Stack]:
     with running(Settings(token=TOKEN, action_seconds=0)) as root:
         this_run().account = Account(token=TOKEN, endpoint=f"{root}/v1")
         stack = Stack(client(root))
-        for module in (stack_objects, unguarded_destroy):
-            monkeypatch.setattr(module, "engine_command", lambda: stack.command)
+        set_engine_command(monkeypatch, stack.command)
         monkeypatch.setattr(stack_objects, "_exported_deployment", lambda _: stack.deployment)
         yield stack
 

@@ -12,7 +12,6 @@ from pulumi.output import Unknown
 from oxide_components.clients.talos.talosctl import TalosError
 from oxide_components.common.facts import naming
 from oxide_components.common.process import progress
-from oxide_components.engine import update_plans
 from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError, UntouchedError
 from oxide_components.provider.hetzner.project import Project
@@ -24,6 +23,7 @@ from oxide_components.provider.nodes.resources.roster_props import RosterProps
 from oxide_components.provider.nodes.resources.roster_quota import make_room
 from oxide_components.provider.run_data.handovers import Handovers
 from tests.support.by_text import ByText, this_run
+from tests.support.engine_command import set_engine_command
 from tests.support.fake_cluster import FakeCluster, address_of
 from tests.support.leaving_cluster import (
     LeavingCluster,
@@ -766,7 +766,7 @@ def test_a_preview_knows_that_a_change_of_the_nodes_replaces_no_worker() -> None
 def test_a_preview_outputs_the_removals_unless_an_update_plan_would_record_them(
     monkeypatch: pytest.MonkeyPatch, flag: str, names: list[str] | None
 ) -> None:
-    monkeypatch.setattr(update_plans, "engine_command", lambda: ["pulumi", "up", flag])
+    set_engine_command(monkeypatch, ["pulumi", "up", flag])
     olds, news = (load(RosterProps, roster_props(1, workers)) for workers in (2, 1))
 
     assert RosterLifeCycle().previewed(olds, news).to_remove == names
