@@ -11,6 +11,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable
+from contextlib import chdir
 from importlib.metadata import version
 from pathlib import Path
 from typing import Any
@@ -248,7 +249,8 @@ def test_recover_ends_what_outlives_a_killed_engine(
 
         # It may only just be starting.
         assert wait_until(lambda: not runs("toy.py"), 20), helpers(env)
-        end_orphans()
+        with chdir(env["PWD"]):
+            end_orphans()
         assert helpers(env) == []
         engine.communicate()
 

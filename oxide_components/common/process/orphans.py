@@ -8,8 +8,11 @@ import os
 import re
 import signal
 from dataclasses import dataclass
+from pathlib import Path
 
-from .process_table import processes, shares_network
+from oxide_components.common.formats.project_file import find_project_file
+
+from .process_table import processes, shares_network, working_directory
 from .progress import comes_true
 from .watchdog import is_gone
 
@@ -48,11 +51,11 @@ def plugins(processes: str) -> list[Plugin]:
 
 
 def end_orphans() -> list[str]:
-    """Terminate the plugins whose engine has exited, and return their names and PIDs."""
+    """Terminate this project's plugins whose engine has exited, and return their names and PIDs."""
     orphans = [
         plugin
         for plugin in plugins(processes())
-        if shares_network(plugin.pid) and is_gone(plugin.engine)
+        if _is_of_this_project(plugin.pid) and shares_network(plugin.pid) and is_gone(plugin.engine)
     ]
     for number in (signal.SIGTERM, signal.SIGKILL):
         for plugin in orphans:
@@ -60,6 +63,13 @@ def end_orphans() -> list[str]:
                 _signal(plugin.pid, number)
         comes_true(lambda: not any(_runs(plugin.pid) for plugin in orphans), GRACE, interval=0.1)
     return [f"{plugin.name} (pid {plugin.pid})" for plugin in orphans]
+
+
+def _is_of_this_project(pid: int) -> bool:
+    """Judge by the working directory: Pulumi starts each plugin in its project."""
+    directory = working_directory(pid)
+    project = find_project_file(Path.cwd())
+    return bool(directory and project and find_project_file(directory) == project)
 
 
 def _signal(pid: int, number: int) -> None:

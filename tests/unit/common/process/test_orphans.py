@@ -1,13 +1,15 @@
 """Plugins that outlived their engine."""
 
+import shutil
 import socket
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import ExitStack
 
 import pytest
 
-from oxide_components.common.process import orphans
+from oxide_components.common.process import orphans, process_table
 from oxide_components.common.process.orphans import Plugin, end_orphans, plugins
 
 LISTING = """\
@@ -29,6 +31,15 @@ def test_plugins_are_told_by_name_and_engine() -> None:
         Plugin(105, "pulumi-language-python", ("127.0.0.1", 40001)),
         Plugin(106, "pulumi-language-python-exec", ("127.0.0.1", 40001)),
     ]
+
+
+@pytest.fixture(autouse=True)
+def project(tmp_path, monkeypatch):
+    folder = tmp_path / "my project"
+    folder.mkdir()
+    (folder / "Pulumi.yaml").touch()
+    monkeypatch.chdir(folder)
+    return folder
 
 
 @pytest.fixture
@@ -94,3 +105,47 @@ def test_the_children_of_a_plugin_are_ended_with_it(monkeypatch: pytest.MonkeyPa
 
         # The output ends only when the child has exited too.
         assert plugin.communicate(timeout=10) == (b"", None)
+
+
+@pytest.fixture
+def start_orphan(monkeypatch):
+    """Starts a process in a directory, under the name of a plugin whose engine is gone."""
+    monkeypatch.setattr(orphans, "GRACE", 0.2)
+    with socket.socket() as engine, ExitStack() as running:
+        engine.bind(("127.0.0.1", 0))
+        address = f"127.0.0.1:{engine.getsockname()[1]}"
+        command = ["pulumi-resource-aws", "-c", "echo; read line", address]
+
+        def start(directory):
+            directory.mkdir(exist_ok=True)
+            pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+            process = subprocess.Popen(command, executable="sh", cwd=directory, **pipes)
+            running.enter_context(process).stdout.readline()
+            return process
+
+        yield start
+
+
+@pytest.mark.parametrize("proc", ["/proc", "/no-proc"])
+def test_only_the_orphans_of_this_project_are_ended(start_orphan, project, monkeypatch, proc):
+    if proc != "/proc" and not shutil.which("lsof"):
+        pytest.skip("needs lsof")
+    monkeypatch.setattr(process_table, "_PROC", project / proc)
+    own = [start_orphan(project), start_orphan(project / "src")]
+    others = [start_orphan(project.parent)]
+    for folder in (project / "nested", project.with_name("my project 2")):
+        others.append(start_orphan(folder))
+        (folder / "Pulumi.yaml").touch()
+    monkeypatch.chdir(project / "src")
+
+    assert set(end_orphans()) == {f"pulumi-resource-aws (pid {process.pid})" for process in own}
+    assert all(process.wait(timeout=5) for process in own)
+    assert [process.poll() for process in others] == [None] * 3
+
+
+def test_an_orphan_whose_directory_is_unknown_is_left_alone(start_orphan, project, monkeypatch):
+    orphan = start_orphan(project)
+    monkeypatch.setattr(orphans, "working_directory", lambda _pid: None)
+
+    assert end_orphans() == []
+    assert orphan.poll() is None
