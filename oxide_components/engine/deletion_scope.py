@@ -1,6 +1,6 @@
 """Determines which resources of a stack's state a Pulumi command deletes."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -29,16 +29,24 @@ def deletion_scope(command: EngineCommand, resources: Sequence[StateResource]) -
         return DeletionScope(everything)
     if command.targets:
         return DeletionScope(_with_dependents(command.targets, resources), is_certain=True)
-    excludes = command.excludes
-    keeps_protected = command.excludes_protected
-    kept = set[str]()
-    for resource in reversed(resources):
-        urn = resource["urn"]
-        is_excluded = matches_urn(excludes, urn) or (keeps_protected and resource.get("protect"))
-        if is_excluded or urn in kept:
-            kept |= {urn, *_dependencies(resource)}
+    excluded = {
+        resource["urn"]
+        for resource in resources
+        if matches_urn(command.excludes, resource["urn"])
+        or (command.excludes_protected and resource.get("protect"))
+    }
     # With an excluded resource, Pulumi also keeps some children of the components that it needs.
-    return DeletionScope(everything - kept, is_certain=not (excludes or keeps_protected))
+    is_certain = not (command.excludes or command.excludes_protected)
+    return DeletionScope(everything - with_dependencies(excluded, resources), is_certain)
+
+
+def with_dependencies(urns: Iterable[str], resources: Sequence[StateResource]) -> set[str]:
+    """Add the resources that Pulumi can delete only after these."""
+    closure = set(urns)
+    for resource in reversed(resources):
+        if resource["urn"] in closure:
+            closure |= _dependencies(resource)
+    return closure
 
 
 def _with_dependents(targets: Sequence[str], resources: Sequence[StateResource]) -> frozenset[str]:

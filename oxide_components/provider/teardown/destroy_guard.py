@@ -34,7 +34,7 @@ from oxide_components.provider.run_data.handovers import Handovers
 
 from .cloud_cleanup import ClusterNetwork
 from .missing_objects import missing_objects
-from .stack_objects import StackObjects, read_stack_objects
+from .stack_objects import StackObjects, read_stack_objects, read_stack_state
 
 _LABELLED: Final[tuple[Kind, ...]] = ("load balancer", "primary IP", "firewall", "placement group")
 """
@@ -226,7 +226,8 @@ class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
         """Raise if anything would block the destroy, or if Hetzner is unreachable."""
         project = Project.of(props.run, props.cluster_name)
         try:
-            found = obstacles(project, props) + missing_objects(project.client, props.urn)
+            found = obstacles(project, props)
+            found += missing_objects(project.client, read_stack_state(props.urn), [props.urn or ""])
             is_cluster_missing = not props.is_gone and _is_cluster_missing(project, props)
         except OxideError as error:
             raise OxideError(

@@ -6,7 +6,7 @@ and on a subnet, network attachment or IP address that its owner no longer has. 
 other object is gone.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Set
 from ipaddress import ip_address, ip_network
 from typing import Any, Final
 
@@ -14,14 +14,13 @@ from hcloud import Client
 from hcloud.servers import BoundServer
 
 from oxide_components.clients.hetzner import api
-from oxide_components.engine.deletion_scope import StateResource
+from oxide_components.engine.deletion_scope import StateResource, with_dependencies
 from oxide_components.errors import listed
 
 from .stack_objects import (
     LOAD_BALANCER_NETWORK,
     SERVER_NETWORK,
     StackState,
-    read_stack_state,
 )
 
 _SUBNET: Final = "hcloud:index/networkSubnet:NetworkSubnet"
@@ -36,9 +35,13 @@ _Objects = Mapping[tuple[str, str], Any]
 """The objects of a Hetzner project, by Pulumi type and ID."""
 
 
-def missing_objects(client: Client, urn: str | None) -> list[str]:
-    """Return an error message if the run that deletes the resource `urn` needs a refresh."""
-    state = read_stack_state(urn)
+def missing_objects(client: Client, state: StackState, held_urns: Iterable[str]) -> list[str]:
+    """
+    Return an error message if the run needs a refresh.
+
+    `held_urns` are the resources whose deletion waits for this check. Only their dependencies are
+    checked, because the run itself may have deleted any other object.
+    """
     if not any(resource["type"] in api.KINDS for resource in state.resources):
         return []
     with api.explained("the stack's resources"):
@@ -47,8 +50,7 @@ def missing_objects(client: Client, urn: str | None) -> list[str]:
             for type_token, kind in api.KINDS.items()
             for hetzner_object in api.listing(client, kind).get_all()
         }
-    # Read the state again, because the destroy itself may have deleted an object since.
-    names = _missing(state, objects) and _missing(read_stack_state(urn), objects)
+    names = _missing(state, objects, with_dependencies(held_urns, state.resources))
     if not names:
         return []
     return [
@@ -57,12 +59,14 @@ def missing_objects(client: Client, urn: str | None) -> list[str]:
     ]
 
 
-def _missing(state: StackState, objects: _Objects) -> list[str]:
+def _missing(state: StackState, objects: _Objects, urns: Set[str]) -> list[str]:
     providers = _providers_of_project(state, objects)
     names = (
         _name_if_missing(resource, objects)
         for resource in state.resources
-        if resource.get("provider") in providers and state.awaits_provider(resource)
+        if resource["urn"] in urns
+        and resource.get("provider") in providers
+        and state.calls_provider(resource)
     )
     return sorted(filter(None, names))
 

@@ -2,6 +2,7 @@
 
 A destroy runs no program, and Pulumi tells a provider nothing about other resources. The only
 source is the stack's state, which `pulumi stack export` prints even while the stack is locked.
+It can still list resources that the run has deleted, for example with PULUMI_SKIP_CHECKPOINTS.
 """
 
 import json
@@ -52,16 +53,10 @@ class StackState:
 
     resources: Sequence[StateResource] = ()
     scope: DeletionScope = field(default_factory=DeletionScope)
-    deleting: frozenset[str] = frozenset()
-    """The URNs of the resources whose deletion has begun."""
 
-    def awaits_provider(self, resource: StateResource) -> bool:
-        """Return whether Pulumi has yet to ask the resource's provider to delete it."""
-        return (
-            self.scope.deletes(resource)
-            and resource.get("deletedWith") not in self.scope.urns
-            and resource["urn"] not in self.deleting
-        )
+    def calls_provider(self, resource: StateResource) -> bool:
+        """Return whether Pulumi asks the resource's provider to delete it."""
+        return self.scope.deletes(resource) and resource.get("deletedWith") not in self.scope.urns
 
 
 def read_stack_objects(urn: str | None, *, is_forecast: bool = False) -> StackObjects:
@@ -93,16 +88,10 @@ def destroys_cluster(urn: str | None, cluster: str) -> bool:
 def read_stack_state(urn: str | None) -> StackState:
     """Read the state that contains the resource `urn`. If that fails, the result is empty."""
     engine = engine_command()
-    deployment = _exported_deployment(engine)
-    resources = deployment.get("resources") or []
+    resources = _exported_deployment(engine).get("resources") or []
     if urn not in {resource["urn"] for resource in resources}:
         return StackState()
-    deleting = frozenset(
-        operation["resource"]["urn"]
-        for operation in deployment.get("pending_operations") or ()
-        if operation["type"] == "deleting"
-    )
-    return StackState(resources, deletion_scope(engine, resources), deleting)
+    return StackState(resources, deletion_scope(engine, resources))
 
 
 def _exported_deployment(engine: EngineCommand) -> dict[str, Any]:

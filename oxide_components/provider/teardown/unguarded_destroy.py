@@ -15,6 +15,7 @@ from oxide_components.errors import OxideError
 
 from .destroy_guard import DestroyGuardProps
 from .missing_objects import missing_objects
+from .stack_objects import StackState, read_stack_state
 
 
 class UnguardedDestroy:
@@ -36,8 +37,17 @@ def _problems(props: Properties) -> list[str]:
     if engine_command().operation == "destroy" and not isinstance(props, DestroyGuardProps):
         # If Hetzner is unreachable, the deletions that need it report that.
         with suppress(OxideError):
-            return missing_objects(api.client(props.run.account, api.LOOKUP_TIMEOUT), props.urn)
+            client = api.client(props.run.account, api.LOOKUP_TIMEOUT)
+            state = read_stack_state(props.urn)
+            return missing_objects(client, state, _own_deletions(state, props.urn))
     return []
+
+
+def _own_deletions(state: StackState, urn: str | None) -> list[str]:
+    """Return the URNs that the provider of `urn`, which is this process, will delete."""
+    deleted = filter(state.calls_provider, state.resources)
+    providers = {resource["urn"]: resource.get("provider") for resource in deleted}
+    return [other for other, provider in providers.items() if provider == providers.get(urn)]
 
 
 check_deletion = UnguardedDestroy().check

@@ -30,13 +30,20 @@ class Stack:
         self.cloud = cloud
         self.command = ["pulumi", "destroy"]
         self.network = new_network(cloud, "10.0.0.0/24")
-        self.resources: list[Any] = [{"urn": "guard", "type": "oxide:index:DestroyGuard"}]
+        self.guard = {
+            "urn": "guard",
+            "type": "oxide:index:DestroyGuard",
+            "provider": "oxide::1",
+            "dependencies": [],
+        }
+        self.resources: list[Any] = [self.guard]
         self.deployment = {"resources": self.resources}
         self.add(api.NETWORK, self.network.id, "lab")
 
     def add(self, type_token: str, id_: object, name: str = "old", **options: Any) -> None:
         resource = {"urn": name, "type": type_token, "id": str(id_), "outputs": {"name": name}}
-        self.resources.append({**resource, "provider": "hcloud::1", **options})
+        self.resources.insert(-1, {**resource, "provider": "hcloud::1", **options})
+        self.guard["dependencies"].append(name)
 
     def refusal(self) -> str:
         props = {"cluster_name": "lab", "network_id": str(self.network.id), "urn": "guard"}
@@ -94,20 +101,26 @@ def test_what_the_provider_accepts_or_never_deletes_is_no_obstacle(stack: Stack)
     stack.add(api.SERVER, 404, provider="other-project::1")
     for option in ("external", "retainOnDelete", "pendingReplacement"):
         stack.add(api.SERVER, 404, **{option: True})
-    stack.add(api.SERVER, 404, "busy")
-    stack.deployment["pending_operations"] = [{"type": "deleting", "resource": {"urn": "busy"}}]
 
     assert stack.refusal() == ""
 
 
-def test_an_object_that_the_destroy_has_just_deleted_is_no_obstacle(
-    stack: Stack, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    stack.add(api.SERVER, 404)
-    exports = iter([stack.deployment, {"resources": stack.resources[:-1]}])
-    monkeypatch.setattr(stack_objects, "_exported_deployment", lambda _: next(exports))
+def test_an_object_that_the_destroy_may_have_deleted_is_no_obstacle(stack: Stack) -> None:
+    stack.add(api.FIREWALL, 404, "beside")
+    stack.guard["dependencies"].remove("beside")
+    other_cluster = {"urn": "other", "provider": "oxide::2", "dependencies": ["beside"]}
+    stack.resources.append({**stack.guard, **other_cluster})
 
     assert stack.refusal() == ""
+    unguarded_destroy.UnguardedDestroy().check(Properties(urn="guard", run=this_run()))
+
+
+def test_without_a_guard_the_first_deletion_checks_for_the_later_ones(stack: Stack) -> None:
+    stack.add(api.FIREWALL, 404)
+    stack.resources.append({"urn": "first", "type": "oxide:index:Node", "provider": "oxide::1"})
+
+    with pytest.raises(OxideError, match="the firewall old"):
+        unguarded_destroy.UnguardedDestroy().check(Properties(urn="first", run=this_run()))
 
 
 def test_only_the_targets_count(stack: Stack) -> None:
