@@ -114,6 +114,34 @@ def test_a_server_is_replaced_only_after_a_delivered_order(
     assert not stack.planned()
 
 
+def test_a_replacement_stops_if_the_engines_command_line_cannot_be_read(
+    new_cluster: Callable[..., Stack], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    stack = new_cluster("wrapped", controlPlanes=1, workers=1)
+    launcher = stack.project / "bin" / "pulumi-resource-oxide"
+    # Without `exec`, the plugin's parent is the shell.
+    wrapper = f'#!/bin/sh\n"{launcher.resolve()}" "$@"\nexit\n'
+    launcher.parent.unlink()
+    launcher.parent.mkdir()
+    launcher.write_text(wrapper)
+    launcher.chmod(0o755)
+    stack.up()
+    name = "wrapped-worker-1"
+    urn = stack.server_urn(name)
+    first = stack.cloud.servers.get_by_name(name).id
+
+    for option in ("--replace", "--target-replace"):
+        run = stack.run("up", "--yes", "--skip-preview", option, urn)
+        assert run.code != 0, run.text
+        assert "set OXIDE_IGNORE_STOCK=true" in run.text, run.text
+    stack.ok("up", "--yes", "--refresh")
+    assert stack.cloud.servers.get_by_name(name).id == first
+
+    monkeypatch.setenv("OXIDE_IGNORE_STOCK", "true")
+    stack.ok("up", "--yes", "--skip-preview", "--replace", urn)
+    assert stack.cloud.servers.get_by_name(name).id != first
+
+
 def test_a_protected_cluster_moves_and_then_shrinks_to_its_limit(
     new_cluster: Callable[..., Stack],
 ) -> None:
