@@ -18,7 +18,6 @@ from oxide_components.settings.outputs import after_outputs, hetzner_labels
 from . import resource_args
 from .context import Assembly
 from .permanent_settings import announce_permanent
-from .unread_settings import warn_of_unread_settings
 from .warnings import first_history, unmet_needs
 
 
@@ -28,8 +27,6 @@ def declare_identity(cluster: Assembly) -> ClusterIdentity:
     exit_on_interrupt()
     word_warnings_for(config.form)
     _log_cost(config, scope.parent)
-    if config.form != "stack":
-        warn_of_unread_settings()
     profiles: pulumi.Input[str]
     if _has_own_check(cluster):
         outputs = after_outputs(config.network)

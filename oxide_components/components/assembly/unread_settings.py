@@ -1,53 +1,100 @@
-"""Warns if the stack has Oxide's settings, but the program reads none of them."""
+"""Finds the settings of the stack that a program does not pass to its cluster."""
 
 import json
-from contextlib import suppress
+from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
+from typing import Any, Final
 
 import pulumi
 
 from oxide_components.common.formats.paths import value_at
 from oxide_components.common.formats.project_file import find_project_file, read_project
-from oxide_components.engine.program_data import program_data
-from oxide_components.engine.program_end import at_program_end
-from oxide_components.engine.program_source import calling_files, may_read
-from oxide_components.errors import OxideError
-from oxide_components.settings.parsing.misplaced_keys import setting_paths
-from oxide_components.settings.policy import never_failing, only_warns
+from oxide_components.errors import inside
+from oxide_components.settings.checks.all_checks import with_defaults
+from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.parsing.reader import Reader
+from oxide_components.settings.policy import History, never_failing
+from oxide_components.settings.schema.declaration import settings_of
+from oxide_components.settings.schema.invalid_values import Placeholder, SettingsGroup
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 
+_POOL_FIELDS: Final = {
+    "workers": "count",
+    "workersWithout": "without",
+    "workerServerType": "server_type",
+    "fallbackServerTypes": "fallback_server_types",
+    "rollout.workersGeneration": "generation",
+}
+"""A program may pass these settings to any pool."""
 
-def warn_of_unread_settings() -> None:
-    files = calling_files()
-    run = program_data("unread_settings")
-    if not files or run or not (paths := list(_chosen_settings())):
+
+@never_failing()
+def warn_of_unread_settings(
+    config: ClusterConfig, history: History, parent: pulumi.Resource
+) -> None:
+    """Warn only a new cluster, because the difference may be intended."""
+    has_servers = config.catalogue and config.catalogue.servers
+    if config.form == "stack" or history or has_servers:
         return
-
-    @never_failing()
-    def warn() -> None:
-        if not may_read(files, SETTINGS_BY_KEY):
-            pulumi.log.warn(
-                "These settings have no effect, because the program does not read them: "
-                f"{', '.join(paths)}. Pass them to the components as arguments (docs/reference.md), "
-                f"and remove them from Pulumi.{pulumi.get_stack()}.yaml or Pulumi.yaml. A new "
-                'cluster can use them all with oxide.Cluster("cluster", oxide.load_config()).'
-            )
-
-    # By then, the program has imported all its modules.
-    run["check"] = at_program_end(warn)
+    if paths := differing_settings(config):
+        pulumi.log.warn(
+            "These settings of the stack differ from what the program passes to the cluster "
+            f"{config.cluster_name}: {', '.join(paths)}. To apply them, pass them as arguments "
+            '(docs/reference.md), or use oxide.Cluster("cluster", oxide.load_config()).',
+            parent,
+        )
 
 
-@only_warns
-def _chosen_settings() -> list[str]:
-    """Return the paths of the stack's settings, without the defaults that Pulumi.yaml declares."""
-    project = {}
-    with suppress(OSError, OxideError):
-        if file := find_project_file(Path.cwd()):
-            project = read_project(file)
+def differing_settings(config: ClusterConfig) -> list[str]:
+    reader = Reader()
+    stack = with_defaults(reader.settings(_chosen_values(), (), config.cluster_name))
     paths = []
+    for path, value, argument in _value_pairs("", stack, config, reader.set_paths):
+        arguments = [argument]
+        if path in _POOL_FIELDS:
+            arguments += [pool.given(_POOL_FIELDS[path]) for pool in config.pools]
+        if not any(_includes(argument, value) for argument in arguments):
+            paths.append(path)
+    return paths
+
+
+def _chosen_values() -> dict[str, str]:
+    """Return the stack's settings, without the defaults that Pulumi.yaml declares."""
+    file = find_project_file(Path.cwd())
+    project = read_project(file) if file else {}
+    values = {}
     for key in SETTINGS_BY_KEY:
         value = pulumi.Config().get(key)
         default = value_at(project, f"config.{key}.default")
-        if value not in (default, json.dumps(default, separators=(",", ":"), default=str)):
-            paths += setting_paths(key, value)
-    return paths
+        if value and value not in (
+            default,
+            json.dumps(default, separators=(",", ":"), default=str),
+        ):
+            values[key] = value
+    return values
+
+
+def _value_pairs(
+    above: str, stack: SettingsGroup, cluster: SettingsGroup, set_paths: Collection[str]
+) -> Iterator[tuple[str, Any, Any]]:
+    """Yield the path of each setting that the stack sets, its value, and the cluster's value."""
+    for setting in settings_of(type(stack)):
+        path = inside(above, setting.key)
+        value = stack.given(setting.name)
+        argument = cluster.given(setting.name)
+        if isinstance(value, SettingsGroup) and isinstance(argument, SettingsGroup):
+            yield from _value_pairs(path, value, argument, set_paths)
+        elif path in set_paths:
+            yield path, value, argument
+
+
+def _includes(argument: Any, value: Any) -> bool:
+    """Allow for added entries, and for an invalid value, which may have another purpose."""
+    match argument, value:
+        case (Placeholder(), _) | (_, Placeholder()):
+            return True
+        case tuple(), (_, *_):
+            return all(entry in argument for entry in value)
+        case Mapping(), Mapping():
+            return all(_includes(argument.get(key), value[key]) for key in value)
+    return bool(argument == value)

@@ -23,6 +23,7 @@ from oxide_components.settings.outputs import input_of, pending_paths
 from oxide_components.settings.policy import fingerprints, judge
 
 from .context import Assembly
+from .unread_settings import warn_of_unread_settings
 
 
 def first_history(config: ClusterConfig) -> pulumi.Input[str]:
@@ -70,6 +71,7 @@ def log_warnings(cluster: Assembly, last: pulumi.Resource) -> None:
         # Log at once what is new, because this run may fail before its last resource.
         begun = await previous_history(cluster.check)
         log_new(config.warned_of, begun)
+        warn_of_unread_settings(config, begun, parent)
 
         applied = await previous_history(last)
         log_new(config.warned_of, applied)

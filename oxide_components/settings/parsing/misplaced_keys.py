@@ -127,20 +127,6 @@ class _Search:
         )
 
 
-def setting_paths(key: str, value: str | None) -> list[str]:
-    """Return the settings in a top-level config value. Empty if it is not meant for Oxide."""
-    if not value:
-        return []
-    setting = SETTINGS_BY_KEY[key]
-    if setting.members:
-        return [
-            f"{key}.{member.key}" for member in setting.members if member.key in _keys_of(value)
-        ]
-    if key in _COMMON_KEYS:
-        return [key] if Reader.accepts(setting, value) else []
-    return [key] if _is_distinctive(key, value) else []
-
-
 def _has_only_settings(values: Mapping[str, Any]) -> bool:
     return values.keys() <= SETTINGS_BY_KEY.keys()
 

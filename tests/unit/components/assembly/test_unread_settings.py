@@ -1,91 +1,95 @@
-"""A program that ignores the stack's settings gets a warning, and no other program does."""
+"""A new cluster is told which settings of its stack differ from the program's arguments."""
 
+import re
 import shutil
-import sys
 
 import pytest
+import yaml
 
-from oxide_components import testing
+from oxide_components import ClusterConfig, testing
+from oxide_components.components.assembly.unread_settings import differing_settings
+from oxide_components.engine.history import PREVIOUS_HISTORY
 from tests.support import ROOT
 from tests.support.recipes import code
 
 (COMPOSED,) = code((ROOT / "README.md").read_text(), "python")
 SETTINGS = {"workers": 5, "talos": {"diskEncryption": True}}
-
-CHECK = """\
-import os, pulumi, yaml
-import oxide_components as oxide
-from oxide_components.components.assembly.unread_settings import warn_of_unread_settings
-warn_of_unread_settings()
-"""
-READER = "import pulumi\ncount = pulumi.Config().get_int('workers')\n"
+PATCH = {"machine": {"sysctls": {"vm.swappiness": "1"}}}
 
 
-def _warnings(folder, program, config=SETTINGS):
-    (folder / "__main__.py").write_text(program)
-    warnings = testing.run(folder / "__main__.py", config=config).warnings
-    return [warning for warning in warnings if "have no effect" in warning]
+@pytest.fixture(autouse=True)
+def _outside_of_a_project(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def _paths(warnings):
+    return re.findall(r"passes to the cluster \S+: (.*?)\. ", "\n".join(warnings))
+
+
+def _differences(settings, arguments):
+    paths = []
+
+    def program():
+        paths.extend(differing_settings(ClusterConfig.of("c", arguments)))
+
+    testing.run(program, config=settings)
+    return paths
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "program",
-    [
-        COMPOSED,
-        "from oxide_components import Cluster\nfor name in 'ab': Cluster(name, {'workers': 0})",
-        f'"""See Pulumi.prod.yaml."""\n{CHECK}# oxide.load_config()',
-        f"{CHECK}pulumi.Config().get('domain')",
-        f"{CHECK}import pulumi_hcloud",
-    ],
-    ids=["README", "two clusters", "comments", "own key", "provider"],
-)
-def test_one_warning_names_the_ignored_settings(tmp_path, program):
-    (warning,) = _warnings(tmp_path, program)
+def test_the_warning_ends_with_the_first_update(tmp_path):
+    (tmp_path / "__main__.py").write_text(COMPOSED)
 
-    assert ": workers, talos.diskEncryption. " in warning
+    first = testing.run("__main__.py", config=SETTINGS)
+    (identity,) = first.of_type("oxide:index:ClusterIdentity")
+    mocks = testing.Mocks({PREVIOUS_HISTORY: {"history": identity.inputs["history"]}})
+    second = testing.run("__main__.py", config=SETTINGS, mocks=mocks)
+
+    assert _paths(first.warnings) == ["workers, talos.diskEncryption"]
+    assert _paths(second.warnings) == []
 
 
 @pytest.mark.parametrize(
-    "reading",
+    ("settings", "arguments", "path"),
     [
-        "oxide.load_config()",
-        "pulumi.Config().require_int('workers') * 2",
-        "pulumi.Config().get_secret_object(key='talos')",
-        "from pulumi import Config as C\nC().get('work' + 'ers')",
-        "list(map(pulumi.Config().get, ['workers']))",
-        "getattr(pulumi.Config(), 'get')('workers')",
-        "pulumi.runtime.get_config('project:workers')",
-        "os.environ.get('PULUMI_CONFIG')",
-        "with open(f'Pulumi.{pulumi.get_stack()}.yaml', 'a+') as file: yaml.safe_load(file)",
-        "from own.settings import count",
-        "import importlib\nimportlib.import_module('own.settings')",
-        "import pulumi_company",
+        (SETTINGS, {"workers": 5}, "talos.diskEncryption"),
+        ({"controlPlanes": 3}, {"control_planes": 1}, "controlPlanes"),
+        ({"adminCidrs": ["192.0.2.1"]}, {}, "adminCidrs"),
+        ({"addons": {"metricsServer": True}}, {}, "addons.metricsServer"),
+        ({"firewall": {"workerPorts": []}}, {}, "firewall.workerPorts"),
+        ({"talos": {"patches": {"all": [PATCH]}}}, {}, "talos.patches.all"),
+        ({"workerPools": [{"name": "a", "count": 1}]}, {}, "workerPools"),
     ],
 )
-def test_any_way_to_read_a_setting_counts(tmp_path, monkeypatch, reading):
-    for name in ("own/settings.py", "site-packages/pulumi_company.py"):
-        (tmp_path / name).parent.mkdir()
-        (tmp_path / name).write_text(READER)
-    (tmp_path / "own" / "__init__.py").touch()
-    monkeypatch.syspath_prepend(tmp_path / "site-packages")
-
-    warnings = _warnings(tmp_path, CHECK + reading)
-    sys.modules.pop("pulumi_company", None)
-
-    assert warnings == []
+def test_a_setting_that_the_cluster_lacks_is_named(settings, arguments, path):
+    assert _differences(settings, arguments) == [path]
 
 
-def test_keys_that_only_resemble_settings_are_not_reported(tmp_path):
-    config = {
-        **{"workerCount": 3, "app:workers": 3, "workers": ["mail"]},
-        **{"location": "westeurope", "network": "default", "backup": {"days": 3}},
-    }
+@pytest.mark.parametrize(
+    ("settings", "arguments"),
+    [
+        ({"workers": 2}, {}),
+        ({"workers": 5}, {"workers": 0, "worker_pools": [{"name": "a", "count": 5}]}),
+        ({"adminCidrs": ["192.0.2.1"]}, {"admin_cidrs": ["192.0.2.2", "192.0.2.1/32"]}),
+        ({"hetznerLabels": {"a": "b"}}, {"hetzner_labels": {"a": "b", "c": "d"}}),
+        ({"workerCount": 3, "app:workers": 3, "workers": ["mail"]}, {}),
+        ({"location": "westeurope", "network": "default", "backup": {"days": 3}}, {}),
+    ],
+)
+def test_passed_settings_and_keys_with_another_purpose_are_not_named(settings, arguments):
+    assert _differences(settings, arguments) == []
 
-    assert _warnings(tmp_path, CHECK, config) == []
+
+@pytest.mark.parametrize("file", sorted(ROOT.glob("tests/corpus/*.yaml")), ids=lambda f: f.stem)
+def test_a_program_that_passes_all_settings_gets_no_warning(file, monkeypatch):
+    monkeypatch.setenv("HCLOUD_TOKEN", "planted")
+    config = yaml.safe_load(file.read_text().replace("{secure: ciphertext}", "planted"))["config"]
+    settings = {key[5:]: value for key, value in config.items() if key.startswith("prod:")}
+
+    assert _differences(settings, settings) == []
 
 
-def test_declared_defaults_are_not_reported(tmp_path):
+def test_declared_defaults_are_not_named(tmp_path):
     shutil.copy(ROOT / "Pulumi.yaml", tmp_path)
 
-    assert _warnings(tmp_path, CHECK, {}) == []
-    assert ": workers, talos.diskEncryption. " in _warnings(tmp_path, CHECK)[0]
+    assert _differences({"controlPlanes": 3, "workers": 5}, {"control_planes": 1}) == ["workers"]
