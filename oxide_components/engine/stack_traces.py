@@ -3,6 +3,8 @@ Keeps Python frames out of the errors of Oxide's resources, and out of the state
 
 The SDK sends the call stack with each resource, and the engine prints it if that resource fails.
 With `sys.tracebacklimit = 1`, the SDK finds no frame to send.
+
+SDK 3.280 ignores the limit, and labels its frames. Delete this module once that version is locked.
 """
 
 import sys

@@ -33,6 +33,7 @@ from oxide_components.engine.shared_credentials import CREDENTIALS
 from oxide_components.provider.nodes.connection import issued_kubeconfig
 from tests.support import ROOT, recipes, vault
 from tests.support.documented_commands import position, runnable
+from tests.support.sdk import SDK_LABELS_FRAMES
 
 from .stacks import NODE, SERVER, TRACEBACK, Stack, ready_rows, typed
 
@@ -221,7 +222,8 @@ def test_a_changed_identity_is_rejected_in_the_preview_with_the_fix(life: Stack)
     assert run.code != 0
     assert "oxide:podCidr: 10.0.16.0/20 cannot become 10.8.0.0/16" in run.text
     assert "second cluster" in run.text
-    assert not re.search(r"\.py:\d+", run.text), "Pulumi has appended a stack trace"
+    frame = r"/(pulumi|asyncio)/\S+\.py:\d+" if SDK_LABELS_FRAMES else r"\.py:\d+"
+    assert not re.search(frame, run.text), "Pulumi has appended a stack trace"
     assert TRACEBACK not in run.text
 
 

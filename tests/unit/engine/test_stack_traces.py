@@ -10,19 +10,21 @@ import oxide_components as oxide
 from oxide_components.engine import own_process
 from tests.support.composed_cluster import ADMINS, compose
 from tests.support.recording import JOIN, Recorder, record_with_stack_traces
+from tests.support.sdk import SDK_LABELS_FRAMES
 
 pytestmark = pytest.mark.usefixtures("offline")
 
 
 @pytest.fixture
 def traced(monkeypatch):
-    """The names of the resources that were registered with frames, in a process of Pulumi's."""
+    """The names of the resources with unlabelled frames, in a process of Pulumi's."""
     names = []
     register = Recorder.RegisterResource
 
     def observe(self, request):
         has_frames = request.stackTrace.frames or request.sourcePosition.uri
-        if has_frames and request.type != "pulumi:pulumi:Stack":
+        is_labelled = any(getattr(frame, "origin", "") for frame in request.stackTrace.frames)
+        if has_frames and not is_labelled and request.type != "pulumi:pulumi:Stack":
             names.append(request.name)
         return register(self, request)
 
@@ -52,13 +54,13 @@ def joined_pool():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("declare", [cluster, cluster_in_a_callback, compose, joined_pool])
-def test_only_the_programs_own_resources_have_frames(traced, declare):
+def test_only_the_programs_own_resources_have_unlabelled_frames(traced, declare):
     def program():
         declare()
         Own()
 
     assert record_with_stack_traces(program).of_type("hcloud:index/server:Server")
-    assert traced == ["own"]
+    assert traced == ([] if SDK_LABELS_FRAMES else ["own"])
     assert not hasattr(sys, "tracebacklimit")
 
 
