@@ -3,7 +3,7 @@
 import json
 from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, cast
 
 import pulumi
 
@@ -78,7 +78,7 @@ def _value_pairs(
     above: str, stack: SettingsGroup, cluster: SettingsGroup, set_paths: Collection[str]
 ) -> Iterator[tuple[str, Any, Any]]:
     """Yield the path of each setting that the stack sets, its value, and the cluster's value."""
-    for setting in settings_of(type(stack)):
+    for setting in settings_of(cast(type, type(stack))):
         path = inside(above, setting.key)
         value = stack.given(setting.name)
         argument = cluster.given(setting.name)
