@@ -30,6 +30,7 @@ signal.signal(signal.SIGINT, lambda *_: os._exit(32))
 import pulumi
 import oxide_components.components
 config = pulumi.Config()
+exec(config.get("fault") or "")
 if config.get("raises"):
     raise eval(config.get("raises"))
 if config.get("wrong"):
@@ -176,6 +177,25 @@ def test_an_error_that_the_program_has_shown_stands_alone(pulumi: Pulumi, stack:
     assert diagnostics.count("error:") == 1
     assert "error: size: 'x' is not a number" in diagnostics
     assert "Traceback" not in result.stdout + result.stderr
+
+
+def test_a_failed_program_deletes_nothing_if_its_host_is_not_recognized(
+    pulumi: Pulumi, stack: str
+) -> None:
+    assert up(pulumi).returncode == 0
+    fault = (
+        "from oxide_components.engine import host_errors, own_process",
+        "host_errors._NEWER_NAME = 'renamed'",
+        "own_process.owns_process = lambda: False",
+        "own_process.fail_program('too big')",
+    )
+    pulumi("config", "set", "--plaintext", "fault", "; ".join(fault))
+
+    result = up(pulumi)
+
+    assert result.returncode != 0
+    assert "too big" in result.stdout
+    assert "::thing-0" in pulumi("stack", "export").stdout
 
 
 @pytest.mark.parametrize(

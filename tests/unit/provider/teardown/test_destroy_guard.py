@@ -11,7 +11,7 @@ from requests import ConnectTimeout
 
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.errors import OxideError
-from oxide_components.provider.teardown import destroy_guard
+from oxide_components.provider.teardown import destroy_guard, stack_objects
 from oxide_components.provider.teardown.destroy_guard import DestroyGuardLifeCycle
 from tests.support.by_text import ByText
 from tests.support.engine_command import set_engine_command
@@ -389,4 +389,17 @@ def test_a_declared_server_that_may_stay_is_an_obstacle(monkeypatch, state, reas
         options=("--stack", "unknown" if reason == "error" else "org/prod"),
     )
 
+    assert "server bastion does not" in refusal(monkeypatch, server("demo-cp-1", **NODE), bastion)
+
+
+@pytest.mark.parametrize("fault", [{"verb": "unknown"}, {"options": ("--stack", "unknown")}])
+def test_without_the_command_or_the_state_no_check_is_waived(monkeypatch, state, fault):
+    bastion = server("bastion")
+    identity = {"type": "oxide:index:ClusterIdentity", "inputs": {"cluster_name": "demo"}}
+    state(declared(bastion), identity)
+    assert stack_objects.destroys_cluster("urn", "demo")
+
+    state(declared(bastion), identity, **fault)
+
+    assert not stack_objects.destroys_cluster("urn", "demo")
     assert "server bastion does not" in refusal(monkeypatch, server("demo-cp-1", **NODE), bastion)

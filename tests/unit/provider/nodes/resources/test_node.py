@@ -8,6 +8,7 @@ from pulumi.output import Unknown
 
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.errors import OxideError
+from tests.support.engine_command import set_engine_command
 from tests.support.fake_cluster import address_of
 from tests.support.fake_hetzner import FakeServer
 from tests.support.living import LABELS, SECRETS, Living, Owner, config
@@ -46,6 +47,22 @@ def test_the_stock_list_does_not_stop_a_replacement(
     server.offers.available = False
 
     assert living.preview(Owner(), olds, {**olds, "server_id": Unknown()})
+
+
+def test_a_server_is_not_deleted_for_a_replacement_if_the_command_is_unknown(
+    living: Living, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    olds = living.props("demo-worker-1")
+    before_deletion = {**olds, "server_id": Unknown(), "kubeconfig": ""}
+    set_engine_command(monkeypatch, ["pulumi", "up", "--replace=**"])
+    assert living.preview(Owner(), olds, before_deletion)
+
+    set_engine_command(monkeypatch, [])
+    with pytest.raises(OxideError, match=r"demo-worker-1 keeps its server.*OXIDE_IGNORE_STOCK"):
+        living.preview(Owner(), olds, before_deletion)
+
+    monkeypatch.setenv("OXIDE_IGNORE_STOCK", "true")
+    assert living.preview(Owner(), olds, before_deletion)
 
 
 def test_another_server_type_is_announced_with_what_it_does(
