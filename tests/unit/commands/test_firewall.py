@@ -2,6 +2,7 @@
 
 import json
 import shlex
+import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -130,6 +131,20 @@ def test_status_shows_access_and_warns_once_it_has_expired(demo: SurveyedCluster
     assert finding["severity"] == "warning"
     _follow(demo, finding["next_step"])
     assert [access["address"] for access in demo.status()["temporary_access"]] == [RUNNER]
+
+
+@pytest.mark.parametrize(
+    ("flags", "seconds"), [((), 21_600), (("--hours", "0.5"), 1_800), (("--hours", "168"), 604_800)]
+)
+def test_access_expires_after_the_given_hours(
+    demo: SurveyedCluster, flags: tuple[str, ...], seconds: int
+) -> None:
+    start = int(time.time())
+    text = _ok(demo, "open", *flags)
+
+    (access,) = TemporaryFirewalls(demo.cloud, STACK, ["demo"]).accesses()
+    assert start <= access.expiry.timestamp() - seconds <= time.time()
+    assert f"After {access.expiry:%Y-%m-%d %H:%M} UTC" in text
 
 
 @pytest.mark.parametrize("action", ["open", "close"])
