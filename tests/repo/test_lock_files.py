@@ -8,7 +8,9 @@ from pathlib import Path
 
 import pytest
 from packaging.requirements import Requirement
+from packaging.specifiers import SpecifierSet
 from packaging.utils import canonicalize_name
+from packaging.version import Version
 
 from tests.support import ROOT
 
@@ -70,6 +72,24 @@ def test_every_imported_package_is_declared() -> None:
 
     assert "pulumi" in third_party
     assert undeclared == set()
+
+
+def test_an_importer_can_use_the_next_minor_version_of_each_stable_dependency() -> None:
+    locked = _locked("requirements.txt")
+    for requirement in map(Requirement, PROJECT["dependencies"]):
+        version = Version(locked[canonicalize_name(requirement.name)])
+        if version.major > 0:
+            assert f"{version.major}.{version.minor + 1}" in requirement.specifier, requirement
+
+
+def test_only_a_locked_project_excludes_future_pythons() -> None:
+    template = tomllib.loads((ROOT / "template" / "pyproject.toml").read_text())["project"]
+    of_projects = SpecifierSet(template["requires-python"])
+    of_library = SpecifierSet(PROJECT["requires-python"])
+
+    assert "3.99" in of_library
+    assert "3.99" not in of_projects
+    assert set(of_library) < set(of_projects)
 
 
 def test_every_dependency_has_a_lower_bound() -> None:
