@@ -19,7 +19,11 @@ from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError, ask, write_private
 from oxide_components.common.facts.kubernetes_labels import CONTROL_PLANE
 from oxide_components.common.facts.nodes import Endpoint
-from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION, TALOS_ETCD, parse_talos
+from oxide_components.common.facts.versions import (
+    DEFAULT_TALOS_VERSION,
+    TALOS_RELEASES,
+    parse_talos,
+)
 from oxide_components.common.formats import go_yaml
 from oxide_components.common.formats.paths import value_at
 from oxide_components.common.formats.user_files import secrets_problem, whole_path
@@ -221,7 +225,7 @@ def differences(
     yield _address(server)
     yield Difference("nodes", "their names", "new names: check your nodeSelectors")
     talos, version = node.talos_version or "", parse_talos(node.talos_version or "")
-    wanted = talos if version and version.series in TALOS_ETCD else DEFAULT_TALOS_VERSION
+    wanted = talos if version and version.series in TALOS_RELEASES else DEFAULT_TALOS_VERSION
     yield Difference("Talos", talos, wanted, {"talosVersion": wanted})
     kubernetes = node.kubelet_version.removeprefix("v")
     yield Difference("Kubernetes", kubernetes, kubernetes, {"kubernetesVersion": kubernetes})

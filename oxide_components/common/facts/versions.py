@@ -121,10 +121,14 @@ this table with the Talos Go library in Oxide's test environment (lab/), for the
 library knows.
 """
 
-TALOS_ETCD: Final[dict[Minor, Minor]] = {Minor(1, 13): Minor(3, 6), Minor(1, 14): Minor(3, 7)}
+TALOS_ETCD: Final[dict[Minor, Minor]] = {
+    Minor(1, 13): Minor(3, 6),
+    Minor(1, 14): Minor(3, 7),
+    Minor(1, 15): Minor(3, 7),
+}
 """
 The etcd minor version of each Talos minor version. Source: `DefaultEtcdVersion` in
-pkg/machinery/constants of siderolabs/talos.
+pkg/machinery/constants of siderolabs/talos; for 1.15, on the main branch before its release.
 """
 
 CILIUM_KUBERNETES: Final[dict[Minor, tuple[Minor, ...]]] = {

@@ -90,7 +90,7 @@ def kubernetes_step_problem(current: str, wanted: str) -> str | None:
 
 def talos_with_etcd(minor: Minor) -> str | None:
     """Return the oldest suggested Talos release with etcd `minor` or newer, if there is one."""
-    for release in _UNTESTED_RELEASES[0]:
+    for release in _RELEASES[0]:
         etcd = versions.etcd_of(release)
         if etcd and etcd >= minor:
             return release
@@ -105,10 +105,7 @@ def etcd_fix(minor: Minor) -> str:
             "Update Oxide (docs/upgrades.md) and set talosVersion to the version that the node ran "
             "before, or restore a snapshot (docs/backups.md)"
         )
-    command = set_command("talosVersion", release)
-    if release in _RELEASES[0]:
-        return f"Run {command}"
-    return f"Run {set_command(UNTESTED, 'true')} and {command}"
+    return f"Run {set_command('talosVersion', release)}"
 
 
 def talos_step_problem(current: str, wanted: str, *, runs_etcd: bool = True) -> str | None:
@@ -124,16 +121,10 @@ def talos_step_problem(current: str, wanted: str, *, runs_etcd: bool = True) -> 
     if source.major == target.major and abs(source.minor - target.minor) <= 1:
         etcd = versions.etcd_of(wanted)
         oldest = _READY_FOR_ETCD.get(etcd) if etcd else None
-        verb = "is"
-        newest = max(TALOS_RELEASES)
-        if target.series == newest.successor:
-            # What the next etcd requires is unknown, so require the newest known patch release.
-            oldest = version_of(TALOS_RELEASES[newest])
-            verb = "may be"
         if not runs_etcd or oldest is None or source.numbers >= oldest.numbers:
             return None
         return (
-            f"Talos {current} cannot go directly to {wanted}: its etcd {verb} too old to upgrade to "
+            f"Talos {current} cannot go directly to {wanted}: its etcd is too old to upgrade to "
             f"etcd {etcd}; set talosVersion to v{TALOS_RELEASES[oldest.series]} first, then to "
             f"{wanted}, and run `pulumi up` after each"
         )

@@ -233,7 +233,7 @@ def test_a_talos_version_without_its_v_passes_no_check() -> None:
 
 
 def test_it_is_known_which_etcd_a_talos_brings() -> None:
-    assert {talos for talos in TALOS_KUBERNETES if talos >= MINIMUM_TALOS} == set(TALOS_ETCD)
+    assert {talos for talos in TALOS_KUBERNETES if talos >= MINIMUM_TALOS} <= set(TALOS_ETCD)
     for minor in TALOS_ETCD.values():
         assert etcd_of(talos_with_etcd(minor) or "") == minor
     assert etcd_of("v1.12.0") is None
@@ -244,17 +244,13 @@ def test_the_next_talos_is_assumed_to_have_the_next_etcd() -> None:
     etcd = max(TALOS_ETCD.values()).successor
 
     assert etcd_of(talos) == etcd
-    assert talos_with_etcd(etcd) == talos
-    assert talos_with_etcd(etcd.successor) is None
+    assert talos_with_etcd(etcd) is None
 
 
-def test_control_planes_need_the_newest_known_patch_before_an_unknown_talos() -> None:
-    problem = talos_step_problem("v1.14.2", "v1.15.0") or ""
-
-    assert f"set talosVersion to {DEFAULT_TALOS_VERSION} first" in problem
-    assert talos_step_problem(DEFAULT_TALOS_VERSION, "v1.15.0") is None
-    assert talos_step_problem("v1.14.2", "v1.15.0", runs_etcd=False) is None
-    assert talos_step_problem("v1.15.0", "v1.15.1") is None
+@pytest.mark.parametrize("current", ["v1.14.0", "v1.14.8", DEFAULT_TALOS_VERSION])
+def test_every_patch_release_can_upgrade_to_a_talos_with_the_same_etcd(current: str) -> None:
+    assert talos_step_problem(current, "v1.15.0") is None
+    assert etcd_of("v1.15.0") == etcd_of(current)
 
 
 @pytest.mark.parametrize(
