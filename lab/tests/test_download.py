@@ -60,6 +60,11 @@ def test_upstream_publishes_under_these_names(monkeypatch: pytest.MonkeyPatch) -
     etcd = "github.com/etcd-io/etcd/releases/download/v3.6.9"
     kubectl = "dl.k8s.io/release/v1.35.4/bin/linux/amd64/kubectl"
 
+    yaml_host = "github.com/pulumi/pulumi-yaml/releases/download/v1.36.0"
+    assert releases.pulumi_yaml("v1.36.0") == Release(
+        f"{yaml_host}/pulumi-language-yaml-v1.36.0-linux-amd64.tar.gz",
+        f"{yaml_host}/pulumi-yaml-1.36.0-checksums.txt",
+    )
     assert releases.pulumi("v3.250.0") == Release(
         f"{pulumi}/pulumi-v3.250.0-linux-x64.tar.gz", f"{pulumi}/pulumi-3.250.0-checksums.txt"
     )

@@ -121,6 +121,7 @@ def makers_tools() -> list[Tool]:
     kubernetes = pinned("k8s.io/kubernetes")
     newer = pinned("k8s.io/kubernetes", _NEWER)
     pulumi = f"v{PULUMI_VERSION}"
+    yaml_host = pinned("github.com/pulumi/pulumi-yaml", _OLDER_PULUMI)
     return [
         Tool(
             name="tools",
@@ -158,8 +159,8 @@ def makers_tools() -> list[Tool]:
                 Executable(
                     package="github.com/pulumi/pulumi-yaml/cmd/pulumi-language-yaml",
                     file=paths.BIN / "pulumi-language-yaml",
-                    version=pinned("github.com/pulumi/pulumi-yaml", _OLDER_PULUMI),
-                    release=releases.pulumi(pulumi),
+                    version=yaml_host,
+                    release=releases.pulumi_yaml(yaml_host),
                 )
             ],
             on_demand=True,

@@ -43,10 +43,17 @@ def address(path: str) -> str:
 
 
 def pulumi(version: str) -> Release:
-    """The CLI with its language hosts."""
+    """The CLI with its language host for Python."""
     name = f"pulumi-{version}-linux-{_architecture().replace('amd64', 'x64')}.tar.gz"
     sums = f"pulumi-{version.removeprefix('v')}-checksums.txt"
     return _github("pulumi/pulumi", version, name, sums)
+
+
+def pulumi_yaml(version: str) -> Release:
+    """The language host for YAML, which the CLI's archive lacks."""
+    name = f"pulumi-language-yaml-{version}-linux-{_architecture()}.tar.gz"
+    sums = f"pulumi-yaml-{version.removeprefix('v')}-checksums.txt"
+    return _github("pulumi/pulumi-yaml", version, name, sums)
 
 
 def plugin(name: str, version: str, server: str = "") -> Release:
