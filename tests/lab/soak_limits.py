@@ -4,7 +4,6 @@ Limits of the project, of a disk and of etcd, with the fixes that `oxide diagnos
 The tests share one cluster and build on each other.
 """
 
-import json
 import os
 import re
 import shlex
@@ -17,7 +16,7 @@ from hcloud.server_types import ServerType
 
 from lab import api
 
-from .stacks import Stack
+from .stacks import Stack, findings_in
 from .talos_support import eventually
 
 PATCH = "talos.patches.controlPlanes[0]"
@@ -39,7 +38,7 @@ def tight(new_stack: Callable[..., Stack]) -> Stack:
 def _findings(stack: Stack) -> dict[str, dict[str, str]]:
     done = stack.diagnose("--json")
     assert done.stderr == ""
-    return {one["subject"]: one for one in json.loads(done.stdout) if one["subject"] != "support"}
+    return {finding["subject"]: finding for finding in findings_in(done.stdout)}
 
 
 def _talosctl(stack: Stack, advice: str) -> None:

@@ -20,7 +20,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from lab.api import clear_faults, plan_fault
 
-from .stacks import HEALTHY, Stack
+from .stacks import HEALTHY, Stack, findings_in
 from .talos_support import eventually
 
 DRIFT = "plan", "--refresh", "--detailed-exitcode"
@@ -90,7 +90,7 @@ def test_a_closed_firewall(prod: Stack) -> None:
     assert "health unknown" in _screen(prod, "closed-firewall", 1)
     assert "drift unknown" in _plan(prod, 1)
 
-    (found,) = json.loads(prod.diagnose("--json").stdout)
+    (found,) = findings_in(prod.diagnose("--json").stdout)
     prod.ok(*shlex.split(found["next_step"].split("`")[1])[1:], "--yes")
     assert HEALTHY in prod.assert_healthy()
 

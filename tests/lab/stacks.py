@@ -37,6 +37,11 @@ SERVER = "hcloud:index/server:Server"
 NODE = "oxide:index:Node"
 
 
+def findings_in(diagnosis: str) -> list[dict[str, str]]:
+    """Parse `oxide diagnose --json`, without the ends of support, which come with the date."""
+    return [finding for finding in json.loads(diagnosis) if finding["subject"] != "support"]
+
+
 class Run:
     """The exit code and output of one pulumi command."""
 

@@ -14,7 +14,7 @@ from lab.api import clear_faults, plan_fault
 from oxide_components.commands.new.ci_files import add_ci_files
 from tests.support.soak import only_in_soak
 
-from .stacks import HEALTHY, Stack
+from .stacks import HEALTHY, Stack, findings_in
 from .workflows import RUNNER, on_runner, run_workflow
 
 OFFICE = "93.184.216.34"
@@ -98,7 +98,7 @@ def test_a_stack_file_that_pulumi_cannot_read(stack: Stack, stack_file: Path) ->
 
 
 def test_a_person_with_a_new_address_follows_the_advice(stack: Stack) -> None:
-    (finding,) = json.loads(on_runner(stack, "bin/oxide diagnose --json").stdout)
+    (finding,) = findings_in(on_runner(stack, "bin/oxide diagnose --json").stdout)
     opened = on_runner(stack, finding["next_step"].split("`")[1])
     assert stack.ready_nodes() == ["jobs-cp-1"]
 

@@ -135,7 +135,8 @@ def test_ctrl_c_stops_a_scale_up(terminal: Terminal, stack: Stack) -> None:
 def test_the_command_that_diagnose_prints_finishes_it(terminal: Terminal, stack: Stack) -> None:
     screen = terminal.run("bin/oxide diagnose", code=1)
     print(screen)
-    findings = screen.partition("Checked:")[0]
+    # The ends of support come last, from some date on.
+    findings = re.split("warning: support:|Checked:", screen)[0]
     (command,) = re.findall(r"`([^`]+)`", findings)
 
     terminal.run(command, YES)

@@ -1,5 +1,6 @@
 """A warning about a value lasts until an update has applied it. The tests build on each other."""
 
+import re
 from collections.abc import Callable
 
 import pytest
@@ -12,11 +13,16 @@ def stack(new_stack: Callable[..., Stack]) -> Stack:
     return new_stack("warned", controlPlanes=1, workers=0)
 
 
+def _warnings(text: str) -> list[str]:
+    """Omit the end of life of Kubernetes, which each run repeats from some date on."""
+    return [line for line in re.findall("warning: (.*)", text) if "its end of life" not in line]
+
+
 def test_a_new_cluster_warns_once(stack: Stack) -> None:
     stack.set("adminCidrs[1]", "192.168.1.0/24")
 
-    assert "192.168.1.0/24 is a private CIDR" in stack.up().text
-    assert "warning" not in stack.ok("preview", "--refresh", "--expect-no-changes").text
+    assert "192.168.1.0/24 is a private CIDR" in "".join(_warnings(stack.up().text))
+    assert _warnings(stack.ok("preview", "--refresh", "--expect-no-changes").text) == []
 
 
 def test_a_failed_update_repeats_the_warnings_of_its_changes(stack: Stack) -> None:
@@ -40,4 +46,4 @@ def test_an_update_without_a_changed_resource_also_ends_a_warning(stack: Stack) 
     stack.ok("config", "set", "cilium:hubble", "ui")
 
     assert "is ignored" in stack.ok("up", "--yes", "--skip-preview", "--expect-no-changes").text
-    assert "warning" not in stack.ok("preview", "--expect-no-changes").text
+    assert _warnings(stack.ok("preview", "--expect-no-changes").text) == []
