@@ -46,27 +46,27 @@ def test_a_section_has_the_usage_and_every_argument(name: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("arguments", "error", "meaning"),
+    ("arguments", "error", "code"),
     [
-        (["--help"], None, "Success"),
-        (["status"], OxideError("failed"), "An error occurred"),
-        (["status", "--timeout=0"], None, "The command line is invalid"),
-        (["status"], KeyboardInterrupt(), "Ctrl-C"),
+        (["--help"], None, 0),
+        (["status"], OxideError("failed"), 1),
+        (["status", "--timeout=0"], None, 2),
+        (["status"], KeyboardInterrupt(), 130),
     ],
 )
-def test_the_common_exit_codes(
-    arguments: list[str], error: BaseException, meaning: str, monkeypatch: pytest.MonkeyPatch
+def test_the_common_exit_codes_are_documented(
+    arguments: list[str], error: BaseException, code: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def fail(*_: object) -> None:
         raise error
 
     monkeypatch.setattr(dispatch, "PulumiCli", fail)
 
-    assert meaning in _rows(HEAD, "exit code")[str(entry.main(arguments))]
+    assert entry.main(arguments) == code
+    assert str(code) in _rows(HEAD, "exit code")
 
 
-def test_the_exit_codes_of_plan() -> None:
+def test_the_exit_codes_of_plan_are_documented() -> None:
     codes = _rows(SECTIONS["plan"], "exit code")
 
-    assert "rejected" in codes[str(plan.REFUSED)]
-    assert "there are changes" in codes[str(plan.CHANGED)]
+    assert list(codes) == [str(plan.REFUSED), str(plan.CHANGED)]

@@ -143,8 +143,6 @@ def test_the_pod_range_for_large_clusters_has_room_for_a_hundred_nodes() -> None
 
 
 def test_the_versions_of_a_new_cluster_are_documented() -> None:
-    said = (
-        f"gets Talos {DEFAULT_TALOS_VERSION}, Kubernetes {DEFAULT_KUBERNETES_VERSION} and Cilium "
-        f"{DEFAULT_CILIUM_VERSION}"
-    )
-    assert said in TEXT
+    assert f"Talos {DEFAULT_TALOS_VERSION}" in TEXT
+    assert f"Kubernetes {DEFAULT_KUBERNETES_VERSION}" in TEXT
+    assert f"Cilium {DEFAULT_CILIUM_VERSION}" in TEXT

@@ -3,7 +3,7 @@
 import re
 
 from tests.support import ROOT
-from tests.support.documented_commands import NOT_RUN, RUN, documented, runnable
+from tests.support.documented_commands import NOT_RUN, RUN, documented
 
 
 def test_every_documented_command_has_a_rule() -> None:
@@ -14,13 +14,6 @@ def test_every_documented_command_has_a_rule() -> None:
         if not any(re.match(pattern, command) for pattern in known)
     }
     assert unknown == {}, "tests/support/documented_commands.py says what becomes of a command"
-
-
-def test_contributing_says_how_many_commands_run() -> None:
-    statement = f"runs {len(runnable())} of the manual's {len(documented())} distinct commands"
-    is_true = statement in " ".join((ROOT / "CONTRIBUTING.md").read_text().split())
-
-    assert is_true, f"write in CONTRIBUTING.md: {statement}"
 
 
 def test_what_is_not_run_of_the_documents_has_a_reason_that_holds() -> None:

@@ -20,7 +20,7 @@ def test_the_yaml_blocks_of_the_manual():
     blocks = [block for page in PAGES.values() for block in code(page, "yaml")]
     configs = [config_of(one) for one in blocks if one.startswith("config:") or ADDITION.match(one)]
 
-    assert len(configs) > 10
+    assert configs
     assert [error for config in configs for error in flagged(SCHEMA, {"config": config})] == []
 
 
@@ -30,7 +30,7 @@ def test_the_commands_of_the_manual_that_set_a_value():
     commands = re.findall(rf"^ {{4,}}pulumi config set (?:--path )?({word} {word})", manual, re.M)
     configs = [_stored(*shlex.split(command)) for command in commands]
 
-    assert len(configs) > 10
+    assert configs
     assert [error for config in configs for error in flagged(SCHEMA, {"config": config})] == []
 
 

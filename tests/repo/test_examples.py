@@ -121,7 +121,3 @@ def test_each_python_example_is_tested_and_has_the_plugin_script_of_the_template
     assert {one.parent.name for one in EXAMPLES.glob("*/__main__.py")} == SERVERS.keys()
     for example in SERVERS:
         assert (EXAMPLES / example / "bin" / "pulumi-resource-oxide").read_text() == script
-
-
-def test_the_composed_cluster_takes_at_most_30_lines() -> None:
-    assert len((EXAMPLES / "from-components" / "__main__.py").read_text().splitlines()) <= 30

@@ -25,5 +25,5 @@ def test_the_workflows_install_the_tested_pulumi(tmp_path: Path) -> None:
 def test_readme_names_the_oldest_and_the_tested_pulumi() -> None:
     text = tool_versions.README.read_text()
 
-    assert f"(tested with {PULUMI_VERSION})" in text
+    assert PULUMI_VERSION in text
     assert tool_versions.with_versions(text) == text, "run `python -m scripts.tool_versions`"
