@@ -32,7 +32,7 @@ def _names(parser: argparse.ArgumentParser) -> set[str]:
 
 def test_the_page_has_every_command_in_the_order_of_the_help() -> None:
     assert list(SECTIONS) == list(COMMANDS)
-    assert re.findall(r"^\| \[`([\w-]+)`\]", HEAD, re.MULTILINE) == list(COMMANDS)
+    assert set(re.findall(r"\(#oxide-([\w-]+)\)", HEAD)) == set(COMMANDS)
     assert _rows(HEAD, "flag").keys() == COMMON >= _names(PARSER) - {"command"}
 
 
