@@ -15,7 +15,7 @@ config:
     workloadIsolation: true
     filesystemTrim: true
   production:cilium:
-    version: 1.20.5
+    version: 1.20.6
     encryption: wireguard
   production:backup:
     schedule: 0 3 * * *

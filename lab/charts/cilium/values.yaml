@@ -3,7 +3,7 @@
 
 image:
   repository: quay.io/cilium/cilium
-  tag: v1.20.5
+  tag: v1.20.6
   pullPolicy: IfNotPresent
 priorityClassName: system-node-critical
 rollOutCiliumPods: false
@@ -212,7 +212,7 @@ operator:
   rollOutPods: false
   image:
     repository: quay.io/cilium/operator-generic
-    tag: v1.20.5
+    tag: v1.20.6
   priorityClassName: system-cluster-critical
   hostNetwork: true
   updateStrategy:
@@ -280,7 +280,7 @@ hubble:
     replicas: 1
     image:
       repository: quay.io/cilium/hubble-relay
-      tag: v1.20.5
+      tag: v1.20.6
     nodeSelector:
       kubernetes.io/os: linux
     tolerations: []

@@ -8,7 +8,7 @@ from typing import Final, Self
 
 DEFAULT_TALOS_VERSION: Final = "v1.14.9"
 DEFAULT_KUBERNETES_VERSION: Final = "1.36.8"
-DEFAULT_CILIUM_VERSION: Final = "1.20.5"
+DEFAULT_CILIUM_VERSION: Final = "1.20.6"
 
 HCLOUD_CCM_CHART_VERSION: Final = "1.39.2"
 """
@@ -196,7 +196,7 @@ KUBERNETES_RELEASES: Final = {
     Minor(1, 37): "1.37.4",
 }
 
-CILIUM_RELEASES: Final = {Minor(1, 18): "1.18.17", Minor(1, 19): "1.19.11", Minor(1, 20): "1.20.5"}
+CILIUM_RELEASES: Final = {Minor(1, 18): "1.18.17", Minor(1, 19): "1.19.11", Minor(1, 20): "1.20.6"}
 
 TALOS_RELEASES: Final = {Minor(1, 13): "1.13.14", Minor(1, 14): "1.14.9"}
 """
