@@ -7,8 +7,9 @@ from oxide_components.clients.hetzner.client import ERRORS, suggested_fix
 from oxide_components.clients.pulumi_errors import PulumiError, explanation
 from oxide_components.errors import OxideError
 
+from .advice import for_stack
 from .output.streams import unfiltered_stdout
-from .state.stack import PulumiCli, for_stack
+from .state.stack import PulumiCli
 
 
 def run_at_hetzner(given: argparse.Namespace) -> int:

@@ -12,6 +12,7 @@ from oxide_components.common.facts.versions import KUBERNETES_ENDS, TALOS_ENDS, 
 from oxide_components.settings.catalogue import Catalogue
 from oxide_components.settings.cost import current_cost
 
+from .advice import for_stack
 from .diagnose import grouped
 from .findings.cluster import credentials_of, findings, verdict
 from .findings.finding import Finding
@@ -19,7 +20,7 @@ from .findings.hetzner import kind_of
 from .findings.production import PAGE, production_gaps, state_backend
 from .report_blocks import Block, Line, Styled, Table, Tone
 from .state.recorded_cluster import recorded_cluster
-from .state.stack import PulumiCli, for_stack
+from .state.stack import PulumiCli
 from .survey.cluster import Survey, Topic, brief_timeout
 from .survey.nodes import NodeReport
 from .terminal import print_report

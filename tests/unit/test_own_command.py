@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from oxide_components import own_command
-from oxide_components.commands.state.stack import for_stack
+from oxide_components.commands.advice import for_stack
 from oxide_components.common.process.progress import log_warning, on_terminal
 from oxide_components.errors import OxideError, Problem, show
 from oxide_components.own_command import command, installed_command, spelled

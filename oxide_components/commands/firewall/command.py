@@ -7,7 +7,8 @@ from collections.abc import Iterable
 from hcloud.servers import BoundServer
 
 from oxide_components.clients.hetzner.api import HetznerError, explained
-from oxide_components.commands.state.stack import PulumiCli, for_stack
+from oxide_components.commands.advice import for_stack
+from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.common.facts.hetzner_limits import MAX_FIREWALLS_PER_SERVER
 from oxide_components.common.process.progress import comes_true
 from oxide_components.errors import OxideError, listed

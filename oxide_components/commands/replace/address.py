@@ -3,8 +3,9 @@
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
+from oxide_components.commands.advice import for_stack
 from oxide_components.commands.recovery.recover import record_addresses
-from oxide_components.commands.state.stack import PulumiCli, for_stack
+from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.common.process.progress import on_terminal
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes.new_address import NewAddress

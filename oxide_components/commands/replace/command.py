@@ -7,7 +7,8 @@ from dataclasses import dataclass, replace
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.kubernetes.stale_nodes import delete_node_of
-from oxide_components.commands.state.stack import PulumiCli, for_stack
+from oxide_components.commands.advice import for_stack
+from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.common.process.progress import on_terminal
 from oxide_components.errors import OxideError, listed
 from oxide_components.provider.hetzner.server_types import NoTrialServerError

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import Any, Final, cast
 
 from oxide_components.clients.hetzner.api import FIREWALL, SERVER
+from oxide_components.commands.advice import for_stack
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.firewall_rules import FOR_ADMINISTRATORS, FOR_CURRENT
 from oxide_components.common.facts.nodes import Endpoint, WantedNode
@@ -25,7 +26,6 @@ from .stack import (
     TYPE_PREFIX,
     PulumiCli,
     Resource,
-    for_stack,
     identities_of,
     initial_state,
     of_type,

@@ -2,8 +2,6 @@
 
 import json
 import os
-import re
-import shlex
 import shutil
 import signal
 import subprocess
@@ -20,22 +18,11 @@ from oxide_components.clients.pulumi_errors import PASSPHRASE, NoPassphraseError
 from oxide_components.commands.output.relay import run_relayed
 from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
 from oxide_components.errors import OxideError
-from oxide_components.own_command import spelled
 
 Resource = Mapping[str, Any]
 """A resource in an exported state."""
 
 TYPE_PREFIX: Final = "oxide:index:"
-
-_ADVISED: Final = re.compile(
-    r"(?:`pulumi (?:config (?:set|rm)|up|refresh|destroy|state unprotect)"
-    r"|(?:`|&& )oxide (?:recover|replace|plan|firewall (?:open|close))"
-    r"|(`oxide (?:diagnose|status|verify)|\$\((?:bin/)?oxide access))\b(?! --stack)"
-)
-"""
-Matches the start of a suggested command that acts on a stack and does not name one yet. Group 1
-matches if the command also accepts `--cluster`.
-"""
 
 
 class PulumiCli:
@@ -154,20 +141,6 @@ def _is_confirmed(verb: str) -> bool:
     except (EOFError, KeyboardInterrupt):
         print()
         return False
-
-
-def for_stack(advice: str, stack: str | None, cluster: str | None = None) -> str:
-    """
-    Complete the `pulumi` and `oxide` commands that a message suggests, so that users can paste
-    them: add `--stack` and `--cluster`, and the path of `oxide`.
-    """
-
-    def completed(command: re.Match[str]) -> str:
-        options = {"--stack": stack, "--cluster": command[1] and cluster}
-        given = (f" {name} {shlex.quote(value)}" for name, value in options.items() if value)
-        return command[0] + "".join(given)
-
-    return spelled(_ADVISED.sub(completed, advice))
 
 
 def outputs_of(

@@ -11,7 +11,8 @@ from typing import Any
 import pytest
 
 from oxide_components.commands.__main__ import main
-from oxide_components.commands.state.stack import PulumiCli, for_stack, outputs_of
+from oxide_components.commands.advice import for_stack
+from oxide_components.commands.state.stack import PulumiCli, outputs_of
 from oxide_components.errors import OxideError
 from tests.support import ROOT
 
