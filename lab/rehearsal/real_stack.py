@@ -12,7 +12,8 @@ from typing import Any
 import yaml
 
 from lab.errors import LabError
-from oxide_components.commands.state.stack import PulumiCli, exported, resources_of
+from oxide_components.commands.state.deployment import resources_of
+from oxide_components.commands.state.stack import PulumiCli, exported
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
 from oxide_components.provider.nodes.resources.kubernetes_version import KubernetesVersion
 from oxide_components.provider.nodes.resources.node import Node

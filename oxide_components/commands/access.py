@@ -20,9 +20,10 @@ from oxide_components.own_command import spelled
 from oxide_components.provider.machine_config.secret_drift import as_secrets_file, secrets_patch
 
 from .advice import for_stack
+from .state.deployment import identities_of
 from .state.recorded_cluster import recorded_cluster
 from .state.rotated import current_outputs, keyring_of, with_keyrings
-from .state.stack import PulumiCli, identities_of
+from .state.stack import PulumiCli
 
 _FILES = {"kubeconfig": "KUBECONFIG", "talosconfig": "TALOSCONFIG"}
 """

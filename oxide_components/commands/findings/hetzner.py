@@ -12,7 +12,7 @@ from oxide_components.clients.hetzner.api import FIREWALL, SERVER
 from oxide_components.clients.hetzner.client import suggested_fix
 from oxide_components.clients.talos.etcd import Quorum
 from oxide_components.commands.state.accounts import token_fix, token_source
-from oxide_components.commands.state.stack import of_type, resources_of
+from oxide_components.commands.state.deployment import of_type, resources_of
 from oxide_components.commands.survey.cluster import Survey, Topic
 from oxide_components.commands.survey.hetzner import image_ids
 from oxide_components.commands.survey.nodes import NodeReport

@@ -14,14 +14,9 @@ from oxide_components.commands.state.accounts import (
     token_fix,
     token_source,
 )
+from oxide_components.commands.state.deployment import of_type, resources_of, unwrapped
 from oxide_components.commands.state.lost_objects import View
-from oxide_components.commands.state.stack import (
-    PulumiCli,
-    initial_state,
-    of_type,
-    resources_of,
-    unwrapped,
-)
+from oxide_components.commands.state.stack import PulumiCli, initial_state
 from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner.ownership import stack_label_for, stack_label_in
 from oxide_components.provider.hetzner.temporary_access import TemporaryFirewalls

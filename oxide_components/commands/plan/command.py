@@ -10,8 +10,9 @@ from typing import Any, Final
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT
 from oxide_components.commands.advice import for_stack
 from oxide_components.commands.report_blocks import Block, Line, Styled, Table, Tone
+from oxide_components.commands.state.deployment import apis_of
 from oxide_components.commands.state.recorded_cluster import recorded_clusters
-from oxide_components.commands.state.stack import PulumiCli, apis_of, initial_state
+from oxide_components.commands.state.stack import PulumiCli, initial_state
 from oxide_components.commands.survey.cluster import THOROUGH_TIMEOUT, Survey, Topic
 from oxide_components.commands.terminal import plain_text, print_report, spans
 from oxide_components.common.facts.versions import KUBERNETES_ENDS, parse

@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from oxide_components.commands.state.stack import resources_of
+from oxide_components.commands.state.deployment import resources_of
 from oxide_components.common.process.private_files import remove_abandoned
 from oxide_components.errors import listed
 from oxide_components.settings.schema.settings import BackupSettings

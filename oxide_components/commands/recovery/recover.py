@@ -27,6 +27,7 @@ from oxide_components.clients.hetzner.api import KINDS, PRIMARY_IP, SERVER, noun
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.pulumi_errors import PulumiError
 from oxide_components.commands.state.accounts import Accounts, token_fix, token_source
+from oxide_components.commands.state.deployment import apis_of, resources_of
 from oxide_components.commands.state.lost_objects import View
 from oxide_components.commands.state.pending_creates import (
     SAFE_TO_RECREATE,
@@ -34,12 +35,7 @@ from oxide_components.commands.state.pending_creates import (
     existing_ids,
     pending_resources,
 )
-from oxide_components.commands.state.stack import (
-    PulumiCli,
-    apis_of,
-    exported,
-    resources_of,
-)
+from oxide_components.commands.state.stack import PulumiCli, exported
 from oxide_components.common.facts.naming import KUBERNETES_OBJECTS
 from oxide_components.common.process.orphans import end_orphans
 from oxide_components.common.process.progress import comes_true

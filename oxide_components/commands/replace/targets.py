@@ -8,16 +8,15 @@ from hcloud.servers import BoundServer
 
 from oxide_components.clients.hetzner.api import PRIMARY_IP, SERVER
 from oxide_components.commands.state.accounts import Accounts
-from oxide_components.commands.state.stack import (
-    PulumiCli,
+from oxide_components.commands.state.deployment import (
     Resource,
-    exported,
     identities_of,
     of_type,
     require_cluster,
     resources_of,
     unwrapped,
 )
+from oxide_components.commands.state.stack import PulumiCli, exported
 from oxide_components.common.facts.certificates import has_expired
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.engine.properties import load

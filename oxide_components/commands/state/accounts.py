@@ -13,8 +13,9 @@ from oxide_components.clients.hetzner.account import Account
 from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
 from oxide_components.engine.resource import HCLOUD_PROVIDER, PACKAGE, TOKEN
 
+from .deployment import Resource, of_type, resources_of, secret_value
 from .lost_objects import View
-from .stack import PulumiCli, Resource, of_type, resources_of, secret_value, stack_config
+from .stack import PulumiCli, stack_config
 
 _HCLOUD: Final = "pulumi:providers:hcloud"
 _OXIDE: Final = f"pulumi:providers:{PACKAGE}"

@@ -6,7 +6,7 @@ from typing import Any
 from oxide_components.clients.pulumi_errors import is_cancellation
 from oxide_components.engine.life_cycle import INTERRUPTED
 
-from .stack import TYPE_PREFIX, Resource, of_type, unwrapped
+from .deployment import TYPE_PREFIX, Resource, of_type, unwrapped
 
 
 class LastUpdate:

@@ -20,20 +20,19 @@ from oxide_components.settings.schema.charts import CloudController
 from oxide_components.settings.schema.wait_conditions import WaitCondition
 
 from .accounts import Accounts
-from .last_update import LastUpdate
-from .rotated import current_outputs, keyring_of
-from .stack import (
+from .deployment import (
     TYPE_PREFIX,
-    PulumiCli,
     Resource,
     identities_of,
-    initial_state,
     of_type,
     outputs_of,
     require_cluster,
     resources_of,
     unwrapped,
 )
+from .last_update import LastUpdate
+from .rotated import current_outputs, keyring_of
+from .stack import PulumiCli, initial_state
 
 _NEEDED: Final = ("nodes", "kubeconfig", "talosconfig")
 

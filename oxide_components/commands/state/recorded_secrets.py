@@ -8,8 +8,7 @@ from typing import Any, Final, NamedTuple
 from oxide_components.common.formats import go_yaml
 from oxide_components.engine.compression import unpack
 
-from .secret_strings import credentials_in
-from .stack import (
+from .deployment import (
     TYPE_PREFIX,
     Resource,
     is_secret,
@@ -18,6 +17,7 @@ from .stack import (
     secret_value,
     unwrapped,
 )
+from .secret_strings import credentials_in
 
 _GENERATED: Final = re.compile(
     r"kubeconfig|talosconfig|machine_?configuration|userData"

@@ -14,7 +14,8 @@ from oxide_components.provider.rotation.keyring import (
     rotated_talosconfig,
 )
 
-from .stack import PulumiCli, exported, identities_of, of_type, resources_of, secret_value
+from .deployment import identities_of, of_type, resources_of, secret_value
+from .stack import PulumiCli, exported
 
 
 def with_keyrings(pulumi: PulumiCli) -> dict[str, Any]:

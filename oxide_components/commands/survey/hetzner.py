@@ -10,8 +10,8 @@ from hcloud import Client
 
 from oxide_components.clients.hetzner.billing import look_up_billing
 from oxide_components.clients.hetzner.client import by_id
+from oxide_components.commands.state.deployment import of_type, resources_of, unwrapped
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
-from oxide_components.commands.state.stack import of_type, resources_of, unwrapped
 from oxide_components.common.facts.naming import LABEL_CLUSTER
 from oxide_components.provider.hetzner.ownership import stack_label_in
 from oxide_components.provider.hetzner.temporary_access import Access, TemporaryFirewalls

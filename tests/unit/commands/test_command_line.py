@@ -12,7 +12,8 @@ import pytest
 
 from oxide_components.commands.__main__ import main
 from oxide_components.commands.advice import for_stack
-from oxide_components.commands.state.stack import PulumiCli, outputs_of
+from oxide_components.commands.state.deployment import outputs_of
+from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.errors import OxideError
 from tests.support import ROOT
 

@@ -21,7 +21,6 @@ from oxide_components.commands.recovery.recover import (
     wait_for_api,
     with_lost,
 )
-from oxide_components.commands.state import stack
 from oxide_components.commands.state.accounts import Accounts
 from oxide_components.commands.state.lost_objects import View
 from oxide_components.commands.state.pending_creates import (
@@ -350,7 +349,7 @@ def _with_gate(
         assert kubeconfig == "planted-kubeconfig"
         return api
 
-    monkeypatch.setattr(stack, "KubernetesApi", client)
+    monkeypatch.setattr("oxide_components.commands.state.deployment.KubernetesApi", client)
     kubeconfig = {"plaintext": '"planted-kubeconfig"'}
     inputs = {"cluster_name": "prod", "kubeconfig": kubeconfig}
     gate = {"type": "oxide:index:ApiGate", "inputs": inputs}
