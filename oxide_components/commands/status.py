@@ -1,6 +1,5 @@
 """`oxide status`: show a cluster's current state, and its drift since the last `pulumi up`."""
 
-import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict
 from datetime import UTC, date, datetime
@@ -18,6 +17,7 @@ from .findings.cluster import credentials_of, findings, verdict
 from .findings.finding import Finding
 from .findings.hetzner import kind_of
 from .findings.production import PAGE, production_gaps, state_backend
+from .output.streams import print_json, publishable, unmasked
 from .report_blocks import Block, Line, Styled, Table, Tone
 from .state.recorded_cluster import recorded_cluster
 from .state.stack import PulumiCli
@@ -56,13 +56,14 @@ def status(pulumi: PulumiCli, *, as_json: bool, timeout: float | None) -> int:
     cluster = recorded_cluster(pulumi, partial=True)
     survey = Survey(cluster, timeout or brief_timeout(len(cluster.nodes)))
     survey.await_starting_pods()
-    found = findings(survey, pulumi.cluster)
+    found = [finding.masked() for finding in findings(survey, pulumi.cluster)]
     gaps = production_gaps(cluster, backend.result(), pulumi.cluster)
     data = {**_data(survey, found), "production_gaps": [asdict(one) for one in gaps]}
-    if as_json:
-        print(json.dumps(data, indent=2))
-    else:
-        print_report(_blocks(data, found, pulumi))
+    with unmasked():
+        if as_json:
+            print_json(data)
+        else:
+            print_report(_blocks(data, found, pulumi))
     return int(data["health"] != "healthy")
 
 
@@ -96,7 +97,9 @@ def _data(survey: Survey, found: list[Finding]) -> dict[str, Any]:
         "monthly_cost": _cost(survey.catalogue),
         "temporary_access": _temporary_access(survey),
         "findings": [asdict(one) for one in found],
-        "not_checked": {topic: survey.unknown[topic] for topic in Topic if topic in survey.unknown},
+        "not_checked": {
+            topic: publishable(survey.unknown[topic]) for topic in Topic if topic in survey.unknown
+        },
     }
 
 
@@ -107,6 +110,7 @@ def _node(survey: Survey, report: NodeReport) -> dict[str, Any]:
     # For a node that the stack does not declare, take the Talos version from its Kubernetes Node
     # object, because Talos is only asked for its stage while it is Ready.
     reported = node.talos_version if node and not own else None
+    drift = {kind: publishable(text) for kind, text in report.drift.items()}
     return {
         "name": report.name,
         "kind": kind_of(survey, report),
@@ -121,7 +125,7 @@ def _node(survey: Survey, report: NodeReport) -> dict[str, Any]:
         "is_cordoned": node and node.is_cordoned,
         "is_healthy": False if report.is_stopped else report.is_healthy,
         "is_etcd_healthy": seen.is_voting and not seen.has_etcd_alarm,
-        "drift": report.drift if report.drift or is_compared else None,
+        "drift": drift if drift or is_compared else None,
         "is_fully_compared": is_compared,
     }
 

@@ -42,7 +42,7 @@ def _publishable_block(block: Block) -> Block:
 
 def _publishable_part(part: str) -> str:
     """
-    Mask the secrets in a part of a report.
+    Filter a part of a report.
 
     Also remove newlines, with which text from the cluster could forge a line of a CI log.
     """

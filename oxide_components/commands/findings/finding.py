@@ -1,7 +1,9 @@
 """The `Finding` type: one problem or warning that `oxide status` and `oxide diagnose` report."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
+
+from oxide_components.commands.output.streams import publishable
 
 
 class Severity(StrEnum):
@@ -19,8 +21,12 @@ class Finding:
     subject: str
     """The affected node, object or part of the cluster."""
     problem: str
+    """The only field that may quote an error, because only this one is masked."""
     next_step: str
     severity: Severity = Severity.PROBLEM
+
+    def masked(self) -> "Finding":
+        return replace(self, problem=publishable(self.problem))
 
     def as_consequence(self, *, when: bool) -> "Finding":
         return Consequence(**vars(self)) if when else self

@@ -8,8 +8,6 @@ from contextlib import suppress
 from tempfile import TemporaryFile
 from typing import IO, TextIO
 
-from .streams import publishable
-
 
 def run_relayed(command: Sequence[str], environment: Mapping[str, str]) -> int:
     # Use files without a name. If this process is killed, a pipe would kill the program too.
@@ -39,6 +37,5 @@ class _Relay:
         if not has_ended:
             content = content[: content.rfind(b"\n") + 1]
         self._position += len(content)
-        # The stream would take a line with only a quoted object for the command's own JSON.
-        self._stream.write(publishable(content.decode(errors="replace")))
+        self._stream.write(content.decode(errors="replace"))
         self._stream.flush()

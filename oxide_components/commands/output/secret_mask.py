@@ -14,15 +14,18 @@ from urllib.parse import quote, quote_plus
 
 from oxide_components.errors import SECRET_TEXT
 
-from .public_values import NAME, WORD, PublicValues
+from .names import name_spans
 
 _SHORTEST: Final = 4
 _SHORTEST_INSIDE_WORD: Final = 8
 _FRAGMENT: Final = 12
 """The length from which a part of a secret is recognized."""
-_LONG: Final = 64
-"""The length from which a part of a secret is masked even if all its words are ordinary."""
+_TEXT_FRAGMENT: Final = 24
+"""The same for a secret with whitespace, such as a patch, which shares phrases with messages."""
 
+_TRIVIAL: Final = re.compile(
+    r"(?i:true|false|null)|kube-system|v?[0-9]{1,5}(?:\.[0-9]{1,3}){0,2}(?:[smh%]|[KMGT]i?B?)?"
+)
 _COMPARED: Final = re.compile(r"[^\s\\\x00-\x1f]")
 _INSIDE_WORD: Final = re.compile(r"(?<=[^\W_])(?<!\\[nrt])(?<!%[0-9A-F]{2})[^\W_]")
 _BASE64: Final = re.compile(
@@ -38,36 +41,37 @@ _Span = tuple[int, int]
 
 class SecretMask:
     def __init__(self) -> None:
-        self._public = PublicValues()
+        self.names: set[str] = set()
+        """These stay readable."""
         self._fragments: set[str] = set()
-        self._short_secrets: set[str] = set()
-        """Each with single spaces, and without any."""
         self._lengths: dict[str, set[int]] = {}
-        """The numbers of compared characters in the short secrets, by their first characters."""
-
-    def allow(self, public_values: Iterable[str]) -> None:
-        self._public.add(public_values)
+        """The lengths of the fragments, by their first characters."""
+        self._words: set[str] = set()
 
     def hide(self, secrets: Iterable[str]) -> None:
-        for secret in secrets:
-            if len(secret.strip()) >= _SHORTEST and secret.strip() not in self._public:
-                for form in _escaped_forms(secret.strip()):
-                    self._index(form)
+        for secret in map(str.strip, secrets):
+            if len(secret) >= _SHORTEST and not _TRIVIAL.fullmatch(secret):
+                self._index(secret)
 
     def masked(self, text: str) -> str:
+        readable = {index for span in name_spans(text, self.names) for index in range(*span)}
         parts = []
         position = 0
         for start, end in _merged(self._spans(text)):
-            parts += [text[position:start], SECRET_TEXT]
-            position = end
+            if not readable.issuperset(range(start, end)):
+                parts += [text[position:start], SECRET_TEXT]
+                position = end
         return "".join([*parts, text[position:]])
 
     def _index(self, secret: str) -> None:
-        compared = "".join(_COMPARED.findall(secret))
-        self._fragments.update(_windows(compared, _FRAGMENT))
-        if len(compared) < _LONG:
-            self._short_secrets |= {_with_single_spaces(secret), compared}
-            self._lengths.setdefault(compared[:_SHORTEST], set()).add(len(compared))
+        if secret.isalpha() and len(secret) < _FRAGMENT:
+            self._words.add(secret)
+        length = _TEXT_FRAGMENT if len(secret.split()) > 1 else _FRAGMENT
+        for form in _escaped_forms(secret):
+            compared = "".join(_COMPARED.findall(form))
+            for fragment in _windows(compared, min(length, len(compared))):
+                self._fragments.add(fragment)
+                self._lengths.setdefault(fragment[:_SHORTEST], set()).add(len(fragment))
 
     def _spans(self, text: str, layers: int = 2) -> Iterator[_Span]:
         """
@@ -84,44 +88,20 @@ class SecretMask:
     def _plain_spans(self, text: str) -> Iterator[_Span]:
         positions = [match.start() for match in _COMPARED.finditer(text)]
         compared = "".join(text[position] for position in positions)
-        for first, after in self._candidates(compared):
-            start = positions[first]
-            end = positions[after - 1] + 1
-            if self._is_secret(text, start, end) and not self._is_public(text, start, end):
-                yield start, end
-
-    def _candidates(self, compared: str) -> Iterator[_Span]:
-        for start, beginning in enumerate(_windows(compared, _SHORTEST)):
+        for first, beginning in enumerate(_windows(compared, _SHORTEST)):
             for length in self._lengths.get(beginning, ()):
-                if compared[start : start + length] in self._short_secrets:
-                    yield start, min(start + length, len(compared))
-        windows = enumerate(_windows(compared, _FRAGMENT))
-        yield from _merged(
-            (start, start + _FRAGMENT) for start, window in windows if window in self._fragments
-        )
+                if (fragment := compared[first : first + length]) in self._fragments:
+                    start = positions[first]
+                    end = positions[first + len(fragment) - 1] + 1
+                    if not self._is_coincidence(fragment, text, start, end):
+                        yield start, end
 
-    def _is_secret(self, text: str, start: int, end: int) -> bool:
-        """Whether a match is more than a coincidence."""
-        match = text[start:end]
-        length = len(_COMPARED.findall(match))
-        cuts_first_word = _INSIDE_WORD.match(text, start)
-        cuts_last_word = _INSIDE_WORD.match(text, end)
-        if length < _SHORTEST_INSIDE_WORD and (cuts_first_word or cuts_last_word):
-            return False
-        if length >= _LONG or _with_single_spaces(match) in self._short_secrets:
+    def _is_coincidence(self, fragment: str, text: str, start: int, end: int) -> bool:
+        """Whether a short secret matches only across two words, or inside one."""
+        if fragment in self._words and re.search(r"\w \w", text[start:end]):
             return True
-        return any(
-            word[0] not in self._public
-            for word in _around(WORD, text, start, end)
-            if min(word.end(), end) - max(word.start(), start) >= min(len(word[0]), _SHORTEST)
-        )
-
-    def _is_public(self, text: str, start: int, end: int) -> bool:
-        """Whether a match is a public value, or a part of a public name."""
-        return text[start:end] in self._public or any(
-            name.start() <= start and end <= name.end() and name[0] in self._public
-            for name in _around(NAME, text, start, end)
-        )
+        cuts_word = _INSIDE_WORD.match(text, start) or _INSIDE_WORD.match(text, end)
+        return bool(cuts_word) and len(fragment) < _SHORTEST_INSIDE_WORD
 
 
 def _escaped_forms(secret: str) -> set[str]:
@@ -149,16 +129,8 @@ def _decoded(digits: str) -> str:
     return b"\xff".join(map(base64.b64decode, padded)).decode(errors="replace")
 
 
-def _with_single_spaces(text: str) -> str:
-    return " ".join(text.replace("\\", "").split())
-
-
 def _windows(text: str, length: int) -> Iterator[str]:
     return (text[start : start + length] for start in range(len(text) - length + 1))
-
-
-def _around(pattern: re.Pattern[str], text: str, start: int, end: int) -> Iterator[re.Match[str]]:
-    return pattern.finditer(text, max(start - _LONG, 0), end + _LONG)
 
 
 def _merged(spans: Iterable[_Span]) -> list[_Span]:

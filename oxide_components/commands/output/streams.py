@@ -6,18 +6,15 @@ Code that wraps, colors or escapes text calls `publishable` first, while the tex
 
 import io
 import json
-import re
 import sys
 import threading
 import traceback
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, redirect_stderr, redirect_stdout
-from typing import Final, TextIO
+from typing import TextIO
 
 from .quoted_objects import without_objects
 from .secret_mask import SecretMask
-
-_JSON_STRING: Final = re.compile(r'"(?:[^"\\]|\\.)*+"')
 
 _masks = [SecretMask()]
 """The last one belongs to the running command."""
@@ -27,14 +24,20 @@ def hide(secrets: Iterable[str]) -> None:
     _masks[-1].hide(secrets)
 
 
-def allow(public_values: Iterable[str]) -> None:
-    """Keep values readable even if a secret contains them."""
-    _masks[-1].allow(public_values)
+def allow(names: Iterable[str]) -> None:
+    """Keep names readable even if they contain a secret."""
+    _masks[-1].names.update(names)
 
 
 def publishable(text: str) -> str:
     """Drop quoted objects, mask secrets, and escape control characters except newline and tab."""
     return "".join(map(_printable, _masks[-1].masked(without_objects(text))))
+
+
+def print_json(data: object) -> None:
+    """Print a report whose messages have passed `publishable`. JSON escapes control characters."""
+    with unfiltered_stdout():
+        print(json.dumps(data, indent=2), flush=True)
 
 
 @contextmanager
@@ -53,6 +56,16 @@ def filtered_output() -> Iterator[None]:
     finally:
         stdout.pass_on()
         stderr.pass_on()
+        _masks.pop()
+
+
+@contextmanager
+def unmasked() -> Iterator[None]:
+    """Print whole lines of names and own text. Pass quoted messages to `publishable` before."""
+    _masks.append(SecretMask())
+    try:
+        yield
+    finally:
         _masks.pop()
 
 
@@ -86,9 +99,7 @@ class _FilteredStream(io.TextIOBase):
         with self._lock:
             text = "".join(self._pieces)
             self._pieces.clear()
-            if _is_json(text):
-                self.target.write(_JSON_STRING.sub(_publishable_string, text))
-            elif text:
+            if text:
                 self.target.write(publishable(text))
 
     def flush(self) -> None:
@@ -100,17 +111,6 @@ class _FilteredStream(io.TextIOBase):
 
     def isatty(self) -> bool:
         return self.target.isatty()
-
-
-def _is_json(text: str) -> bool:
-    try:
-        return isinstance(json.loads(text), dict | list)
-    except (ValueError, RecursionError):
-        return False
-
-
-def _publishable_string(literal: re.Match[str]) -> str:
-    return json.dumps(publishable(json.loads(literal[0])))
 
 
 def _printable(character: str) -> str:

@@ -1,6 +1,5 @@
 """`oxide plan`: summarize the next `pulumi up` as text, Markdown or JSON."""
 
-import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from functools import cache
@@ -9,6 +8,7 @@ from typing import Any, Final
 
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT
 from oxide_components.commands.advice import for_stack
+from oxide_components.commands.output.streams import print_json, publishable, unmasked
 from oxide_components.commands.report_blocks import Block, Line, Styled, Table, Tone
 from oxide_components.commands.state.deployment import apis_of
 from oxide_components.commands.state.recorded_cluster import recorded_clusters
@@ -109,7 +109,7 @@ class Plan:
 def plan_of(preview: Preview) -> Plan:
     """Summarize a Pulumi preview as a `Plan`."""
     if preview.refusals:
-        return Plan(preview.refusals)
+        return Plan([*map(publishable, preview.refusals)])
     changed = {urn: step for urn, step in preview.steps.items() if _is_change(step)}
     nodes = [step.both(NodeProps) for step in preview.of(Node.type_token)]
     steps = node_steps(preview)
@@ -123,7 +123,7 @@ def plan_of(preview: Preview) -> Plan:
     return Plan(
         refused=(),
         has_changes=bool(changed),
-        nodes=steps,
+        nodes=[replace(step, change=publishable(step.change)) for step in steps],
         minutes=round(minutes),
         others=other_changes(changed),
         monthly_price=[now, lowest] if nodes else [],
@@ -153,7 +153,7 @@ def _notes(preview: Preview, steps: Sequence[NodeStep]) -> Iterator[str]:
         is_of_node = urn in preview.steps and preview.steps[urn].kind in READERS
         if not is_of_node or (text in preview.warnings and text not in in_rows):
             tone = Tone.WARNING if text in preview.warnings else Tone.PLAIN
-            yield Styled(text, tone)
+            yield Styled(publishable(text), tone)
 
 
 def _amounts(
@@ -213,7 +213,7 @@ def as_text(plan: Plan, *, markdown: bool) -> str:
     return _as_markdown(plan) if markdown else plain_text(_blocks(plan))
 
 
-def _as_json(plan: Plan) -> str:
+def _as_data(plan: Plan) -> dict[str, Any]:
     data = asdict(plan)
     # Scripts depend on the values of earlier releases.
     data["others"] = [change.text for change in plan.others]
@@ -221,7 +221,7 @@ def _as_json(plan: Plan) -> str:
         step["etcd"] = node.votes_text
         if step["effect"] in (Effect.UNCERTAIN, Effect.SERVING):
             step["effect"] = "changed in service"
-    return json.dumps(data, indent=2)
+    return data
 
 
 def _as_markdown(plan: Plan) -> str:
@@ -314,12 +314,13 @@ def plan(
     found = _refreshed(pulumi) if refresh else plan_of(next_run(pulumi))
     if found.has_changes or not (found.refused or found.unknown):
         found = replace(found, obstacles=[*_obstacles(pulumi, found.nodes)])
-    if as_json:
-        print(_as_json(found))
-    elif markdown:
-        print(as_text(found, markdown=True))
-    else:
-        print_report(_blocks(found))
+    with unmasked():
+        if as_json:
+            print_json(_as_data(found))
+        elif markdown:
+            print(as_text(found, markdown=True))
+        else:
+            print_report(_blocks(found))
     if found.refused or found.unknown:
         return REFUSED
     return CHANGED if detailed and found.has_changes else UNCHANGED
@@ -339,7 +340,7 @@ def _refreshed(pulumi: PulumiCli) -> Plan:
         gaps = (
             one for one in survey.unknown if one in (Topic.SERVERS, Topic.DRIFT, Topic.COMPONENTS)
         )
-        unknown += [f"{cluster.name}: {one}: {survey.unknown[one]}" for one in gaps]
+        unknown += [f"{cluster.name}: {one}: {publishable(survey.unknown[one])}" for one in gaps]
         # Skip the refresh if the API is down: the Kubernetes provider would fail after a long wait.
         can_refresh &= not all(survey.api_errors.values())
     found = plan_of(next_run(pulumi, refresh=True)) if can_refresh else Plan(refused=())
@@ -362,4 +363,5 @@ def _obstacles(pulumi: PulumiCli, steps: Sequence[NodeStep]) -> Iterator[str]:
         try:
             yield from drain_obstacles(api, [step for step in steps if step.cluster == name])
         except OxideError as error:
-            yield f"PDBs and pods were not checked, because {name} does not answer: {error}"
+            reason = publishable(str(error))
+            yield f"PDBs and pods were not checked, because {name} does not answer: {reason}"

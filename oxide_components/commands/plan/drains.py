@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.drain import pods_to_move
 from oxide_components.clients.kubernetes.scheduling import Place
+from oxide_components.commands.output.streams import publishable
 from oxide_components.common.facts.naming import ROLE_WORKER
 from oxide_components.errors import listed
 from oxide_components.provider.nodes.preview.announcement import Effect
@@ -59,7 +60,7 @@ def _blocked_drains(
             if namespace not in namespaces:
                 continue
             if reason := api.evict(namespace, pod["metadata"]["name"], is_trial=True):
-                nodes_by_reason[f"{namespace}{unless}: {reason}"][step.node] = None
+                nodes_by_reason[f"{namespace}{unless}: {publishable(reason)}"][step.node] = None
     for reason, nodes in nodes_by_reason.items():
         yield f"The drain of {listed([*nodes])} will wait for pods in namespace {reason}"
 
@@ -82,7 +83,9 @@ def _namespaces_that_can_block(api: KubernetesApi) -> set[str]:
 
 def _disrupted_pods(reboots: Sequence[Placement]) -> Iterator[str]:
     verdicts = [verdict for pods in reboots for verdict in pods.verdicts]
-    if down := [str(verdict) for verdict in verdicts if verdict.stays or verdict.needs]:
+    if down := [
+        publishable(str(verdict)) for verdict in verdicts if verdict.stays or verdict.needs
+    ]:
         yield f"Down while their node restarts, because no other node can run them: {listed(down)}"
     if lost := [pod for pods in reboots for pod in pods.lone_pods]:
         yield f"Lost when their node restarts, because they have no controller: {listed(lost)}"

@@ -8,8 +8,8 @@ from typing import Any, Final, TypeVar
 
 from oxide_components.clients.hetzner.api import FIREWALL, SERVER
 from oxide_components.clients.pulumi_errors import PulumiError, with_size_advice
+from oxide_components.commands.output.streams import allow
 from oxide_components.commands.state.stack import PulumiCli
-from oxide_components.commands.state.stack_secrets import allow_plain_values
 from oxide_components.common.facts.firewall_rules import FOR_CURRENT
 from oxide_components.common.facts.naming import PLAN_DATA
 from oxide_components.components.machine_config.dry_run import strings_in
@@ -78,8 +78,8 @@ def next_run(pulumi: PulumiCli, *, refresh: bool = False) -> Preview:
     except PulumiError as error:
         if not (error.output.startswith("{") and (preview := read(error.output)).refusals):
             raise
-    # The state does not have the names and types of new servers yet.
-    allow_plain_values(strings_in([step.wanted for step in preview.of(SERVER)]))
+    # The state does not have the names of new servers yet.
+    allow(strings_in([step.wanted.get("name") for step in preview.of(SERVER)]))
     return preview
 
 

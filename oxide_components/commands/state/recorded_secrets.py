@@ -21,14 +21,16 @@ from .secret_strings import credentials_in
 
 _GENERATED: Final = re.compile(
     r"kubeconfig|talosconfig|machine_?configuration|userData"
-    r"|^(?:join|node_profiles|expected|cluster\.json)$",
+    r"|/(?:join|node_profiles|expected|cluster\.json|secretKeyRef|existingSecret)/"
+    r"|/(?:in|out)puts/(?:__inputs|history|objects|crds)/",
     re.IGNORECASE,
 )
 """Properties that are secret as a whole, but consist mostly of addresses, names and defaults."""
 
 
 class _Leaf(NamedTuple):
-    path: tuple[str, ...]
+    path: str
+    """The keys, each between slashes."""
     text: str
     is_secret: bool
 
@@ -37,8 +39,8 @@ def recorded_secrets(deployment: Mapping[str, Any]) -> set[str]:
     secrets = set(secret_patches(deployment))
     generated_lines = set()
     for leaf in {leaf for leaf in _leaves(deployment) if leaf.is_secret}:
-        if any(map(_GENERATED.search, leaf.path)):
-            text = f"{leaf.path[-1]}: {unpack(leaf.text)}"
+        if _GENERATED.search(leaf.path):
+            text = f"{leaf.path.split('/')[-2]}: {unpack(leaf.text)}"
             generated_lines.update(text.replace(r"\n", "\n").splitlines())
         else:
             secrets.add(leaf.text)
@@ -60,7 +62,7 @@ def secret_patches(deployment: Mapping[str, Any]) -> Iterator[str]:
 def recorded_plain_values(deployment: Mapping[str, Any]) -> set[str]:
     """Return names, IDs, addresses and versions."""
     leaves = _leaves([*map(_public_properties, resources_of(deployment))])
-    return {leaf.text for leaf in leaves if not leaf.is_secret and "\n" not in leaf.text}
+    return {leaf.text for leaf in leaves if not leaf.is_secret}
 
 
 def _public_properties(resource: Resource) -> list[Any]:
@@ -70,19 +72,18 @@ def _public_properties(resource: Resource) -> list[Any]:
     Errors can quote a secret, and a Helm value may have been plain in the last update.
     """
     inputs = resource.get("inputs") or {}
-    if resource["type"].startswith("hcloud:"):
-        return [resource["urn"], inputs, resource.get("id"), resource.get("outputs")]
-    if resource["type"].startswith(TYPE_PREFIX):
-        return [resource["urn"], inputs]
-    return [resource["urn"], *map(inputs.get, ("name", "namespace", "metadata"))]
+    name = resource["urn"].rpartition("::")[2]
+    if resource["type"].startswith(("hcloud:", TYPE_PREFIX)):
+        return [name, inputs]
+    return [name, *map(inputs.get, ("name", "namespace", "metadata", "chart"))]
 
 
-def _leaves(value: Any, path: tuple[str, ...] = (), *, in_secret: bool = False) -> Iterator[_Leaf]:
+def _leaves(value: Any, path: str = "/", *, in_secret: bool = False) -> Iterator[_Leaf]:
     if is_secret(value):
         yield from _leaves(secret_value(value), path, in_secret=True)
     elif isinstance(value, dict):
         for key, entry in value.items():
-            yield from _leaves(entry, (*path, key), in_secret=in_secret)
+            yield from _leaves(entry, f"{path}{key}/", in_secret=in_secret)
     elif isinstance(value, list):
         for entry in value:
             yield from _leaves(entry, path, in_secret=in_secret)

@@ -5,6 +5,7 @@ import re
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final
+from urllib.parse import unquote
 
 from oxide_components.common.formats import go_yaml
 
@@ -18,11 +19,16 @@ _CREDENTIAL: Final = re.compile(
     r"""["']?(?:: |=)["']?([^\s"',]++)""",
     re.IGNORECASE,
 )
+_MAP: Final = re.compile(
+    r"(?:labels|annotations|taints|selector|env|variables|args|sysctls|sysfs|config|mirrors|data)$",
+    re.IGNORECASE,
+)
+"""The fields in which users choose the keys."""
 _LONG_WORD: Final = re.compile(r"[A-Za-z0-9+/]{24,}={0,2}")
 
 
 def parts_of(text: str, depth: int = _DEEPEST) -> Iterator[str]:
-    """Yield a string, and the keys, values, lines and decoded Base64 in it."""
+    """Yield a string, and the values, chosen keys, lines and decoded Base64 in it."""
     yield text
     if not depth:
         return
@@ -47,9 +53,19 @@ def random_words(text: str) -> list[str]:
 
 def _direct_parts(text: str) -> list[str]:
     if ":" in text and len(scalars := list(go_yaml.scalars(text))) > 1:
-        return [node.value for _, node, _ in scalars]
+        return [node.value for path, node, is_key in scalars if _is_chosen(path, is_key=is_key)]
     if len(lines := text.splitlines()) > 1:
         return [line.strip() for line in lines]
     with suppress(ValueError):
-        return [base64.b64decode(text, validate=True).decode()]
-    return [value or password for value, password in _ASSIGNED.findall(text)]
+        decoded = base64.b64decode(text, validate=True).decode()
+        # A line of a certificate can decode to control characters around a word such as "talos".
+        return [decoded] if "".join(decoded.split()).isprintable() else []
+    assigned = [value or password for value, password in _ASSIGNED.findall(text)]
+    return [*assigned, *map(unquote, assigned), *re.findall(r"\S{12,}", text)]
+
+
+def _is_chosen(path: tuple[str, ...], *, is_key: bool) -> bool:
+    """Whether a YAML scalar is the user's, and not the name of a field or a type."""
+    if is_key:
+        return not path[-1].isalpha() or bool(_MAP.search(".".join(path[:-1])))
+    return path not in (("apiVersion",), ("kind",))

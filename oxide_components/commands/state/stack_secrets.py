@@ -13,11 +13,15 @@ from oxide_components.clients.pulumi_errors import PASSPHRASE, PulumiError
 from oxide_components.commands.output.streams import allow, hide
 from oxide_components.common.formats.patch_text import patch_text
 from oxide_components.components.machine_config.dry_run import strings_in
+from oxide_components.settings.cilium_values import cilium_values
+from oxide_components.settings.schema.charts import CiliumModes
 
+from .deployment import of_type, resources_of
 from .recorded_secrets import recorded_plain_values, recorded_secrets
 from .secret_strings import parts_of, random_words
 from .stack import PulumiCli, initial_state, stack_config
 
+_NODE_NAMES: Final = ("node_name", "public_address", "private_address")
 _VARIABLES: Final = (
     "HCLOUD_TOKEN",
     "AWS_SECRET_ACCESS_KEY",
@@ -55,42 +59,41 @@ class StackSecrets:
 
 def hide_stack_secrets(pulumi: PulumiCli, *, needs_config: bool) -> None:
     """Mask the secrets of the config, the state and the environment in all further output."""
-    _hide_with_parts(os.getenv(name, "") for name in _VARIABLES)
+    secrets = _with_parts(os.getenv(name, "") for name in _VARIABLES)
+    hide(secrets)
     state = initial_state(pulumi)
-    allow_plain_values(recorded_plain_values(state))
+    plain = recorded_plain_values(state) | _own_helm_values()
     try:
-        _hide_configured(pulumi)
+        configured = stack_secrets(pulumi)
+        entries = stack_config(pulumi)
+        secrets |= _with_parts([*configured.encrypted, *strings_in(entries.get("hcloud:token"))])
+        plain_entries = [entry for entry in entries.values() if not entry.get("secret")]
+        plain |= _with_parts([*configured.plain, *strings_in(plain_entries)])
     except PulumiError:
         if needs_config:
             raise
     finally:
-        _hide_with_parts(recorded_secrets(state))
+        # The state encrypts whole properties, with the plain values in them. A generated key stays
+        # secret even if the stack also has it in plain text.
+        plain = {value for value in plain if not random_words(value)}
+        secrets |= _with_parts(recorded_secrets(state)) - plain
+        hide(secrets)
+    allow(plain - secrets)
+    for node in of_type(resources_of(state), "Node", "NodeConfig"):
+        allow(strings_in([node["inputs"].get(key) for key in _NODE_NAMES]))
 
 
-def _hide_configured(pulumi: PulumiCli) -> None:
-    configured = stack_secrets(pulumi)
-    secrets = {*configured.encrypted}
-    plain = {*configured.plain}
-    for key, entry in stack_config(pulumi).items():
-        if key == "hcloud:token":
-            secrets.update(strings_in(entry))
-        elif not entry.get("secret"):
-            plain.update(strings_in(entry))
-    allow_plain_values(part for text in plain for part in parts_of(text))
-    _hide_with_parts(secrets)
+def _with_parts(texts: Iterable[str]) -> set[str]:
+    return {part for text in texts for part in parts_of(text)}
 
 
-def _hide_with_parts(secrets: Iterable[str]) -> None:
-    hide({part for secret in secrets for part in parts_of(secret)})
-
-
-def allow_plain_values(values: Iterable[str]) -> None:
-    """
-    Exempt values from masking.
-
-    A key stays secret even if the stack also has it in plain text.
-    """
-    allow(value for value in set(values) if not random_words(value))
+def _own_helm_values() -> set[str]:
+    """Return Oxide's values for Cilium, which the state encrypts together with the user's."""
+    modes = CiliumModes(encryption="wireguard")
+    values = cilium_values(
+        control_plane_count=1, worker_count=1, network_cidr="", pod_cidr="", modes=modes
+    )
+    return _with_parts(strings_in(values))
 
 
 @lru_cache(maxsize=1)

@@ -13,6 +13,7 @@ from oxide_components.clients.kubernetes.release_objects import (
     ready_pods,
     release_objects,
 )
+from oxide_components.commands.output.streams import publishable
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.common.facts.naming import ETCD_BACKUP
 
@@ -94,7 +95,7 @@ def _component(
         exists=live is not None,
         ready=ready,
         desired=desired,
-        version=image.partition("@")[0].rpartition("/")[2].partition(":")[2],
+        version=publishable(image.partition("@")[0].rpartition("/")[2].partition(":")[2]),
     )
 
 

@@ -1,12 +1,12 @@
 """The report of `oxide verify`, as text or JSON. It has no secrets."""
 
-import json
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 
 from oxide_components.commands.diagnose import findings_with_fixes
 from oxide_components.commands.findings.finding import Finding
+from oxide_components.commands.output.streams import publishable
 from oxide_components.commands.report_blocks import Block, Line, Styled, Table, Tone
 from oxide_components.commands.terminal import spans
 from oxide_components.errors import listed, without_credentials
@@ -27,7 +27,9 @@ class Report:
         for one in results:
             found = [self._shown(finding) for finding in one.findings]
             subjects = listed(spans(dict.fromkeys(finding.subject for finding in found)))
-            summary = without_credentials(": ".join(filter(None, (one.summary, subjects))))
+            summary = without_credentials(
+                ": ".join(filter(None, (publishable(one.summary), subjects)))
+            )
             self.results.setdefault(one.check, replace(one, summary=summary, findings=found))
 
     @property
@@ -37,10 +39,10 @@ class Report:
             return "failed"
         return "incomplete" if any(one.findings for one in self.results.values()) else "passed"
 
-    def as_json(self) -> str:
+    def as_data(self) -> dict[str, object]:
         checks = [asdict(self.results[check]) for check in Check]
         data = {"cluster": self.cluster, "result": self.verdict, "checks": checks}
-        return json.dumps({**data, "nodes": self.nodes}, indent=2)
+        return {**data, "nodes": self.nodes}
 
     def blocks(self) -> Iterator[Block]:
         results = [self.results[check] for check in Check]
@@ -58,7 +60,7 @@ class Report:
         yield Line(Styled(f"Cluster {self.cluster}: {summary}.", tone[self.verdict], bold=True))
 
     def _shown(self, finding: Finding) -> Finding:
-        problem = without_credentials(finding.problem)
+        problem = without_credentials(finding.masked().problem)
         return replace(finding, problem=problem, next_step=self.spell(finding.next_step))
 
 

@@ -1,18 +1,25 @@
 """What commands print after a failure. tests/lab/test_secret_patches.py has a real API server."""
 
+import io
 import json
 import re
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import pytest
+import yaml
 
 from oxide_components.commands import dispatch
 from oxide_components.commands.__main__ import main
+from oxide_components.commands.replace import command as replace_command
+from oxide_components.commands.survey import cluster as survey
 from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
 from oxide_components.common.process.progress import comes_true
 from oxide_components.engine.compression import pack
 from oxide_components.errors import OxideError
+from oxide_components.provider.nodes.replacement import Loss
+from oxide_components.provider.nodes.rescheduling import Placement
 from tests.support import ROOT
 from tests.support.previews import FOLDER
 from tests.support.surveyed_cluster import NOT_READY, SECRETS
@@ -88,20 +95,113 @@ def test_a_plan_does_not_name_the_keys_of_a_secret_patch(demo):
     assert "changes machine.nodeLabels.[secret]" in demo.run("plan", "--markdown")[1]
 
 
+@pytest.mark.parametrize("command", REPORTS)
+def test_drift_does_not_name_the_keys_of_a_secret_patch(demo, command):
+    _configure(demo, PATCH)
+    machine = demo.machine("demo-worker-1")
+    config = yaml.safe_load(machine["config"])
+    config["machine"]["nodeLabels"] = {"zqkey": "zqvalue"}
+    machine["config"] = yaml.safe_dump(config)
+
+    _, text = demo.run(*command.split())
+
+    assert "machine.nodeLabels.[secret]" in text
+    assert "zq" not in text
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("command", REPORTS + PLANS)
 def test_ordinary_values_in_a_secret_change_nothing(demo, command):
     demo.node("demo-worker-1")["status"]["conditions"] = NOT_READY
-    _fail(demo, f"run `kubectl -n kube-system get pods -s https://{demo.hosts[0]}:6443` for acme")
+    _fail(demo, f"run `kubectl -n kube-system get pods -s https://{demo.hosts[0]}:6443`")
     demo.preview["steps"] = json.loads((FOLDER / "generation.json").read_text())["steps"]
-    demo.config["demo:team"] = {"value": "acme"}
     before = demo.run(*command.split())
-    words = ["true", "null", "1", "6443", "kube-system", "demo-worker-1", "mo-worker-1", "cx33"]
-    words += ["acme", "pulumi", "problem", "Ready", "v1.14.8", demo.hosts[0], "", " ", '"']
+    words = ["true", "null", "1", "6443", "kube-system", "demo-worker-1", "mo-worker-1"]
+    words += ["production", "pulumi", "problem", "demo", "v1.14.8", demo.hosts[0], "", " ", '"']
     words += re.findall(r"lab-worker-g2-\d", before[1])
+    words += ["worker", "name", "subject", "unhealthy", "created", "pods"]
     _configure(demo, *words, json.dumps({"machine": words}))
 
     assert demo.run(*command.split()) == before
+
+
+STORED = {
+    "a setting": "{}",
+    "a patch": "kind: RegistryAuthConfig\nname: registry.example.com\npassword: {}",
+    "Helm values": '{{"auth": {{"password": "{}"}}}}',
+    "a URL": "postgres://app:{}@orders-postgresql:5432/orders",
+}
+
+
+@pytest.mark.parametrize("place", STORED)
+def test_a_word_is_masked_even_if_the_stack_also_has_it_in_plain_text(demo, place):
+    words = ["admin", "production", "demo", "kubernetes"]
+    demo.config["demo:stage"] = {"value": "production"}
+    _configure(demo, *map(STORED[place].format, words))
+    _fail(demo, f"wrong password or name: {' '.join(words)}")
+
+    assert f"wrong password or name:{' [secret]' * 4}" in demo.run("plan")[1]
+
+
+@pytest.mark.parametrize("command", REPORTS + PLANS)
+def test_the_same_word_is_readable_as_a_name_and_masked_as_a_value(demo, monkeypatch, command):
+    monkeypatch.setenv("COLUMNS", "500")
+    _configure(demo, "bookshop", "demo", STORED["a URL"].format("admin"))
+    budget = {"metadata": {"name": "admin", "namespace": "bookshop"}, "status": {"expectedPods": 1}}
+    demo.kubernetes.add("/apis/policy/v1/poddisruptionbudgets", budget)
+    claims = [("bookshop", "data-orders-postgresql-0"), ("bookshop", "admin")]
+    refusal = Placement(erased=dict.fromkeys(claims, "demo-worker-1")).erased_reason()
+    _fail(demo, f"{refusal}. Rejected bookshop, admin, demo")
+
+    _, text = demo.run(*command.split(), "--stack=bookshop")
+
+    assert f"{refusal}. Rejected [secret], [secret], [secret]" in text
+    assert text.count("[secret]") == 3
+    assert ("PDB bookshop/admin" in text) == (command in REPORTS)
+
+
+@pytest.mark.parametrize("options", [[], ["--yes"]])
+def test_replace_names_what_it_would_erase(demo, monkeypatch, capsys, options):
+    _configure(demo, "bookshop", "demo", "erase", "replace", STORED["a URL"].format("admin"))
+    demo.run("--help")
+    target = SimpleNamespace(wanted=SimpleNamespace(name="demo-worker-1", talos_version="v1"))
+    loss = Loss(volumes={"bookshop/admin", "bookshop/data-orders-postgresql-0"})
+    monkeypatch.setattr(replace_command, "targets_of", lambda *_: [target])
+    monkeypatch.setattr(replace_command, "_checked", lambda *_: ({"demo-worker-1": loss}, []))
+    monkeypatch.setattr(sys, "stdin", io.StringIO("no"))
+
+    assert main(["replace", "demo-worker-1", "--stack=bookshop", *options]) == 1
+
+    text = "".join(capsys.readouterr())
+    claims = "PVC bookshop/admin, bookshop/data-orders-postgresql-0"
+    assert f"{claims} is on the local disk of demo-worker-1" in text
+    advice = "oxide replace --stack bookshop demo-worker-1 --yes --erase-local-volumes`"
+    assert (advice in text) == bool(options)
+
+
+@pytest.mark.parametrize("command", [*REPORTS, "plan --refresh", "plan --refresh --json"])
+def test_the_reason_for_a_missing_check_is_masked(demo, monkeypatch, command):
+    def reject(*_):
+        raise OxideError("rejected:zqsecret")
+
+    _configure(demo, "zqsecret")
+    monkeypatch.setattr(survey, "components_of", reject)
+
+    _, text = demo.run(*command.split())
+
+    assert "rejected:[secret]" in text
+    assert "zq" not in text
+
+
+def test_plain_arguments_and_defaults_in_encrypted_helm_values_stay_readable(demo):
+    reference = {"secretKeyRef": {"name": "hcloud", "key": "token"}}
+    values = {"a": ["demo", "kubernetes", "wireguard", reference], "password": "admin"}
+    release = demo.resource("Release", "cilium")
+    release["inputs"]["values"] = _recorded(values)
+    release["outputs"] = {"__inputs": _recorded({"description": "bookshop"})}
+    _fail(demo, "demo kubernetes wireguard hcloud:token bookshop admin")
+
+    assert "demo kubernetes wireguard hcloud:token bookshop [secret]" in demo.run("plan")[1]
 
 
 def test_text_from_the_cluster_cannot_begin_a_line(demo):

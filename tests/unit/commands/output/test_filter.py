@@ -75,6 +75,8 @@ def test_random_secrets_are_masked_in_each_form(form):
         (_base64("zqpassword"), "got zqpassword", "got [secret]"),
         ("the secret of the cluster", "got the secret of\n  the cluster", "got [secret]"),
         ("zqone\nzqtwo", r'"a\nzqtwo"', r'"a\n[secret]"'),
+        (f"Bearer {KEY[:16]}", f"got {KEY[:16]}", "got [secret]"),
+        ("https://me:zq%40pw@host", "got zq@pw", "got [secret]"),
         ("ubern", "Kubernetes, ubern", "Kubernetes, [secret]"),
     ],
 )
@@ -116,6 +118,39 @@ def test_an_object_is_dropped_and_the_reason_stays(quoted):
 )
 def test_advice_and_coincidences_stay(text):
     assert _published(text, "cilium-operator-config", "lastupdate", "zq: did not finish it") == text
+
+
+@pytest.mark.parametrize("word", ["admin", "production", "bookshop", "orders-postgresql"])
+@pytest.mark.parametrize(
+    "text",
+    [
+        "PDB NAME/NAME: rejects VALUE",
+        "waiting for pod NAME/NAME-0 (The disruption budget NAME needs VALUE)",
+        "the user volume NAME is not ready: wrong key VALUE",
+        "No other node accepts NAME/NAME-0, NAME/web yet",
+        'Deployment NAME in namespace NAME: namespace "VALUE" not found',
+        "run `bin/oxide recover --stack NAME`, not VALUE",
+        "run `kubectl -n NAME logs NAME-0 -c NAME`",
+        "run `pulumi state unprotect 'urn:pulumi:NAME::NAME::a:b/c:D::NAME'`",
+        "`pulumi config set --stack NAME --path NAME.key VALUE`",
+        "`kubectl create secret generic NAME --from-literal=a=VALUE`, `kubectl --token VALUE`",
+        "login of me/VALUE with key-VALUE or VALUE-2 at https://me:VALUE@host/VALUE/a",
+        'cannot pull example.com/VALUE/api or "VALUE/api"',
+    ],
+)
+def test_the_place_of_a_word_tells_a_name_from_a_value(text, word):
+    text = text.replace("NAME", word)
+
+    assert _published(text.replace("VALUE", word), word) == text.replace("VALUE", "[secret]")
+
+
+@pytest.mark.parametrize("text", ["pod {}", "`kubectl get {}`", "{}/name"])
+def test_a_key_that_cannot_be_a_name_is_masked_in_the_place_of_one(text):
+    assert _published(text.format(KEY), KEY) == text.format("[secret]")
+
+
+def test_the_issuer_in_a_certificate_is_no_secret():
+    assert _published("talos.patches", _base64("\x13\x05talos")) == "talos.patches"
 
 
 def test_the_troubleshooting_page_passes_unchanged():

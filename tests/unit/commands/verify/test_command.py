@@ -59,6 +59,19 @@ def test_a_healthy_cluster_passes_only_the_checks_that_ran(demo: VerifiedCluster
     assert not [path for path in demo.objects if path.startswith(NAMESPACE_PATH)]
 
 
+@pytest.mark.parametrize("options", [(), ("--json",)])
+def test_a_secret_is_masked_in_an_error_but_not_in_a_name(
+    demo: VerifiedCluster, options: tuple[str, ...]
+) -> None:
+    demo.config["demo:password"] = {"secret": True, "value": "demo"}
+    demo.probe = lambda _, name: "1 rejected demo" if name == "egress" else None
+
+    _, text, _ = demo.verify_text(*options)
+
+    assert text.count("[secret]") == text.count("rejected") > 0
+    assert "demo-worker-1" in text
+
+
 def test_a_skipped_probe_is_in_no_pod(demo: VerifiedCluster) -> None:
     demo.verify_text("--skip=egress,metadata")
 
