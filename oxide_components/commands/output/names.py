@@ -5,10 +5,10 @@ from collections.abc import Container, Iterator
 from typing import Final
 
 _NAME: Final = r"[a-z0-9]++(?:[./-][a-z0-9]++)*+"
-_KIND: Final = "PVC|PDB|budget|[Pp]od|namespace|volume|release|Deployment|DaemonSet|StatefulSet"
+_KIND: Final = "PVCs?|PDB|budget|[Pp]od|namespace|volume|release|Deployment|DaemonSet|StatefulSet"
 _PLACES: Final = re.compile(
     rf"""
-    \b(?:{_KIND})s?\ ({_NAME}(?:,\ [a-z0-9-]++/{_NAME})*+:?)
+    (?<![^\s(])(?:{_KIND})\ ({_NAME}(?:,\ [a-z0-9-]++/{_NAME})*+:?)
     # Without a kind, `a/b` could be a user and a password. The last character is left out, so a
     # secret that ends there is masked.
     | (?<![^\s(])([a-z0-9-]++/[a-z0-9-]*)[a-z0-9](?![^\s,;.)])

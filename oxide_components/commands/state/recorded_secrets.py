@@ -22,6 +22,7 @@ from .secret_strings import credentials_in
 _GENERATED: Final = re.compile(
     r"kubeconfig|talosconfig|machine_?configuration|userData"
     r"|/(?:join|node_profiles|expected|cluster\.json|secretKeyRef|existingSecret)/"
+    r"|tolerations/(?:key|operator|effect)/|/storageClasses/(?:name|reclaimPolicy)/"
     r"|/(?:in|out)puts/(?:__inputs|history|objects|crds)/",
     re.IGNORECASE,
 )

@@ -196,12 +196,15 @@ def test_the_reason_for_a_missing_check_is_masked(demo, monkeypatch, command):
 def test_plain_arguments_and_defaults_in_encrypted_helm_values_stay_readable(demo):
     reference = {"secretKeyRef": {"name": "hcloud", "key": "token"}}
     values = {"a": ["demo", "kubernetes", "wireguard", reference], "password": "admin"}
+    values["storageClasses"] = [{"name": "hcloud-volumes", "reclaimPolicy": "Delete"}]
+    values["additionalTolerations"] = [{"key": "node.kubernetes.io/not-ready"}]
     release = demo.resource("Release", "cilium")
     release["inputs"]["values"] = _recorded(values)
     release["outputs"] = {"__inputs": _recorded({"description": "bookshop"})}
-    _fail(demo, "demo kubernetes wireguard hcloud:token bookshop admin")
+    plain = "demo kubernetes.io/hostname wireguard hcloud:token bookshop Delete hcloud-volumes"
+    _fail(demo, f"{plain} admin")
 
-    assert "demo kubernetes wireguard hcloud:token bookshop [secret]" in demo.run("plan")[1]
+    assert f"{plain} [secret]" in demo.run("plan")[1]
 
 
 def test_text_from_the_cluster_cannot_begin_a_line(demo):
