@@ -11,7 +11,7 @@ from .findings.blocked_addresses import with_blocked_addresses
 from .findings.cluster import findings, verdict
 from .findings.finding import Finding, Severity
 from .findings.production import PAGE, Gap, production_gaps, state_backend
-from .output.streams import print_json, unmasked
+from .output.streams import print_json
 from .report_blocks import Line, Styled, Tone
 from .state.recorded_cluster import recorded_cluster
 from .state.stack import PulumiCli
@@ -35,12 +35,11 @@ def diagnose(pulumi: PulumiCli, *, as_json: bool) -> int:
     survey.await_starting_pods()
     found = with_blocked_addresses(survey, findings(survey, pulumi.cluster))
     found = [finding.masked() for finding in found]
-    with unmasked():
-        if as_json:
-            print_json([asdict(finding) for finding in found])
-        else:
-            gaps = production_gaps(survey.cluster, backend.result(), pulumi.cluster)
-            print_report([*_lines(survey, found), *_gap_lines(gaps)])
+    if as_json:
+        print_json([asdict(finding) for finding in found])
+    else:
+        gaps = production_gaps(survey.cluster, backend.result(), pulumi.cluster)
+        print_report([*_lines(survey, found), *_gap_lines(gaps)])
     return int(verdict(found) != "healthy")
 
 

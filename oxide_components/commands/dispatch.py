@@ -8,7 +8,7 @@ from oxide_components.clients.pulumi_errors import PulumiError, explanation
 from oxide_components.errors import OxideError
 
 from .advice import for_stack
-from .output.streams import unfiltered_stdout
+from .output.streams import print_unfiltered
 from .state.stack import PulumiCli
 
 
@@ -33,7 +33,7 @@ def _run(given: argparse.Namespace) -> int:
     if given.command == "move-in":
         from .move_in import move_in
 
-        _print_unfiltered(move_in(given.file, given.node))
+        print_unfiltered(move_in(given.file, given.node))
         return 0
     commands = {
         "access": _access,
@@ -63,15 +63,10 @@ def _run(given: argparse.Namespace) -> int:
         raise OxideError(for_stack(str(error), given.stack, cluster)) from None
 
 
-def _print_unfiltered(text: str) -> None:
-    with unfiltered_stdout():
-        print(text)
-
-
 def _access(pulumi: PulumiCli, given: argparse.Namespace) -> int:
     from .access import access
 
-    _print_unfiltered(access(pulumi))
+    print_unfiltered(access(pulumi))
     if sys.stdout.isatty():
         hint = '# To run these lines in this shell: eval "$(oxide access)"'
         print(for_stack(hint, given.stack, given.cluster), file=sys.stderr)
@@ -101,7 +96,7 @@ def _config(pulumi: PulumiCli, given: argparse.Namespace) -> int:
 def _secrets(pulumi: PulumiCli, given: argparse.Namespace) -> int:
     from .access import secrets
 
-    _print_unfiltered(secrets(pulumi, given.patch))
+    print_unfiltered(secrets(pulumi, given.patch))
     return 0
 
 

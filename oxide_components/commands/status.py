@@ -17,7 +17,7 @@ from .findings.cluster import credentials_of, findings, verdict
 from .findings.finding import Finding
 from .findings.hetzner import kind_of
 from .findings.production import PAGE, production_gaps, state_backend
-from .output.streams import print_json, publishable, unmasked
+from .output.streams import print_json, publishable
 from .report_blocks import Block, Line, Styled, Table, Tone
 from .state.recorded_cluster import recorded_cluster
 from .state.stack import PulumiCli
@@ -59,11 +59,10 @@ def status(pulumi: PulumiCli, *, as_json: bool, timeout: float | None) -> int:
     found = [finding.masked() for finding in findings(survey, pulumi.cluster)]
     gaps = production_gaps(cluster, backend.result(), pulumi.cluster)
     data = {**_data(survey, found), "production_gaps": [asdict(one) for one in gaps]}
-    with unmasked():
-        if as_json:
-            print_json(data)
-        else:
-            print_report(_blocks(data, found, pulumi))
+    if as_json:
+        print_json(data)
+    else:
+        print_report(_blocks(data, found, pulumi))
     return int(data["health"] != "healthy")
 
 

@@ -13,7 +13,7 @@ from shutil import get_terminal_size
 from textwrap import fill, wrap
 from typing import Final
 
-from .output.streams import publishable, unfiltered_stdout
+from .output.streams import printable, unfiltered_stdout
 from .report_blocks import Block, Line, Styled, Table
 
 _WIDTH: Final = 120
@@ -21,32 +21,33 @@ _WIDTH: Final = 120
 _NARROWEST: Final = 60
 
 
+@unfiltered_stdout()
 def print_report(blocks: Iterable[Block]) -> None:
-    blocks = [*map(_publishable_block, blocks)]
+    """Print a report whose messages have passed `publishable`."""
+    blocks = [*map(_printable_block, blocks)]
     if sys.stdout.isatty() and not os.getenv("NO_COLOR") and os.getenv("TERM") != "dumb":
         # `rich` is slow to import.
         from .colored import print_colored
 
-        with unfiltered_stdout():
-            print_colored(blocks, _terminal_width())
+        print_colored(blocks, _terminal_width())
     else:
         print(plain_text(blocks), flush=True)
 
 
-def _publishable_block(block: Block) -> Block:
+def _printable_block(block: Block) -> Block:
     if isinstance(block, Table):
-        return Table([[*map(_publishable_part, row)] for row in block.rows])
-    parts = map(_publishable_part, block.parts)
+        return Table([[*map(_printable_part, row)] for row in block.rows])
+    parts = map(_printable_part, block.parts)
     return Line(*parts, indent=block.indent, always_wrap=block.always_wrap)
 
 
-def _publishable_part(part: str) -> str:
+def _printable_part(part: str) -> str:
     """
-    Filter a part of a report.
+    Escape a part of a report.
 
     Also remove newlines, with which text from the cluster could forge a line of a CI log.
     """
-    text = publishable(part.replace("\n", " ").replace("\t", " "))
+    text = printable(part.replace("\n", " ").replace("\t", " "))
     return Styled(text, part.tone, bold=part.bold) if isinstance(part, Styled) else text
 
 

@@ -9,6 +9,7 @@ import base64
 import json
 import re
 from collections.abc import Iterable, Iterator
+from itertools import groupby
 from typing import Final
 from urllib.parse import quote, quote_plus
 
@@ -55,13 +56,13 @@ class SecretMask:
 
     def masked(self, text: str) -> str:
         readable = {index for span in name_spans(text, self.names) for index in range(*span)}
+        hidden = {index for span in self._spans(text) for index in range(*span)}
         parts = []
-        position = 0
-        for start, end in _merged(self._spans(text)):
-            if not readable.issuperset(range(start, end)):
-                parts += [text[position:start], SECRET_TEXT]
-                position = end
-        return "".join([*parts, text[position:]])
+        for is_hidden, run in groupby(range(len(text)), lambda index: index in hidden):
+            indexes = list(run)
+            is_masked = is_hidden and not readable.issuperset(indexes)
+            parts.append(SECRET_TEXT if is_masked else text[indexes[0] : indexes[-1] + 1])
+        return "".join(parts)
 
     def _index(self, secret: str) -> None:
         if secret.isalpha() and len(secret) < _FRAGMENT:
@@ -131,13 +132,3 @@ def _decoded(digits: str) -> str:
 
 def _windows(text: str, length: int) -> Iterator[str]:
     return (text[start : start + length] for start in range(len(text) - length + 1))
-
-
-def _merged(spans: Iterable[_Span]) -> list[_Span]:
-    merged: list[_Span] = []
-    for start, end in sorted(spans):
-        if merged and start <= merged[-1][1]:
-            merged[-1] = merged[-1][0], max(merged[-1][1], end)
-        else:
-            merged.append((start, end))
-    return merged

@@ -1,7 +1,7 @@
 """
 Filters standard output and standard error, so a command only has to call `print`.
 
-Code that wraps, colors or escapes text calls `publishable` first, while the text is still whole.
+Reports bypass the streams, so they pass each message that they quote to `publishable`.
 """
 
 import io
@@ -30,14 +30,22 @@ def allow(names: Iterable[str]) -> None:
 
 
 def publishable(text: str) -> str:
-    """Drop quoted objects, mask secrets, and escape control characters except newline and tab."""
-    return "".join(map(_printable, _masks[-1].masked(without_objects(text))))
+    return printable(_masks[-1].masked(without_objects(text)))
+
+
+def printable(text: str) -> str:
+    """Drop quoted objects, and escape control characters except newline and tab."""
+    return "".join(map(_escaped, without_objects(text)))
 
 
 def print_json(data: object) -> None:
     """Print a report whose messages have passed `publishable`. JSON escapes control characters."""
+    print_unfiltered(json.dumps(data, indent=2))
+
+
+def print_unfiltered(text: str) -> None:
     with unfiltered_stdout():
-        print(json.dumps(data, indent=2), flush=True)
+        print(text, flush=True)
 
 
 @contextmanager
@@ -56,16 +64,6 @@ def filtered_output() -> Iterator[None]:
     finally:
         stdout.pass_on()
         stderr.pass_on()
-        _masks.pop()
-
-
-@contextmanager
-def unmasked() -> Iterator[None]:
-    """Print whole lines of names and own text. Pass quoted messages to `publishable` before."""
-    _masks.append(SecretMask())
-    try:
-        yield
-    finally:
         _masks.pop()
 
 
@@ -113,7 +111,7 @@ class _FilteredStream(io.TextIOBase):
         return self.target.isatty()
 
 
-def _printable(character: str) -> str:
+def _escaped(character: str) -> str:
     if character.isprintable() or character in "\n\t":
         return character
     return character.encode("unicode_escape").decode()

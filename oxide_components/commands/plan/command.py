@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT
 from oxide_components.commands.advice import for_stack
-from oxide_components.commands.output.streams import print_json, publishable, unmasked
+from oxide_components.commands.output.streams import print_json, print_unfiltered, publishable
 from oxide_components.commands.report_blocks import Block, Line, Styled, Table, Tone
 from oxide_components.commands.state.deployment import apis_of
 from oxide_components.commands.state.recorded_cluster import recorded_clusters
@@ -314,13 +314,12 @@ def plan(
     found = _refreshed(pulumi) if refresh else plan_of(next_run(pulumi))
     if found.has_changes or not (found.refused or found.unknown):
         found = replace(found, obstacles=[*_obstacles(pulumi, found.nodes)])
-    with unmasked():
-        if as_json:
-            print_json(_as_data(found))
-        elif markdown:
-            print(as_text(found, markdown=True))
-        else:
-            print_report(_blocks(found))
+    if as_json:
+        print_json(_as_data(found))
+    elif markdown:
+        print_unfiltered(as_text(found, markdown=True))
+    else:
+        print_report(_blocks(found))
     if found.refused or found.unknown:
         return REFUSED
     return CHANGED if detailed and found.has_changes else UNCHANGED

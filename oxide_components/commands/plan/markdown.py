@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from oxide_components.commands.output.streams import publishable
+from oxide_components.commands.output.streams import printable
 
 _CODE_SPAN: Final = re.compile(r"(?<!`)(`[^`]+`)(?!`)")
 
@@ -28,7 +28,7 @@ def inline(text: str) -> str:
     Escape text as one line of Markdown. Code spans are left unchanged, because Markdown does not
     interpret their content.
     """
-    parts = _CODE_SPAN.split(publishable(" ".join(text.split())))
+    parts = _CODE_SPAN.split(printable(" ".join(text.split())))
     parts[::2] = map(_escaped, parts[::2])
     return _BLOCK_MARKER.sub(r"\1\\\2", "".join(parts))
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.kubernetes.stale_nodes import delete_node_of
 from oxide_components.commands.advice import for_stack
-from oxide_components.commands.output.streams import unmasked
+from oxide_components.commands.output.streams import unfiltered_stdout
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.common.process.progress import on_terminal
 from oxide_components.errors import OxideError, listed
@@ -172,7 +172,7 @@ def _refuse_without_stock(request: Request, batch: Sequence[Target]) -> None:
         ) from None
 
 
-@unmasked()
+@unfiltered_stdout()
 def _is_agreed(request: Request, targets: Sequence[Target], losses: Mapping[str, Loss]) -> bool:
     _refuse_volumes(request, losses)
     what = "deletes its server" if request.new_server else "erases its disk"

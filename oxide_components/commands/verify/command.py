@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.kubernetes.objects import KubeNode
-from oxide_components.commands.output.streams import print_json, unmasked
+from oxide_components.commands.output.streams import print_json
 from oxide_components.commands.state.recorded_cluster import RecordedCluster, recorded_cluster
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.commands.survey import verify_leftovers
@@ -60,7 +60,6 @@ def verify(pulumi: PulumiCli, request: Request, *, as_json: bool) -> int:
     return int(report.verdict != "passed")
 
 
-@unmasked()
 def _print(report: Report, *, as_json: bool) -> None:
     if as_json:
         print_json(report.as_data())
