@@ -38,6 +38,11 @@ if TYPE_CHECKING:
         NetworkSpec,
         TalosSecretsSpec,
     )
+    from oxide_components.components.arguments.standalone_args import (
+        CiliumReleaseArgs,
+        NetworkArgs,
+        TalosSecretsArgs,
+    )
     from oxide_components.components.arguments.typed_arguments import (
         AddonsDict,
         ApiDict,
@@ -68,14 +73,14 @@ if TYPE_CHECKING:
         ApiLoadBalancerArgs,
         LoadBalancerAccess,
     )
-    from .components.cilium_release import CiliumRelease, CiliumReleaseArgs, CiliumReleaseSpec
+    from .components.cilium_release import CiliumRelease, CiliumReleaseSpec
     from .components.cluster import Cluster
     from .components.control_plane import ControlPlane, ControlPlaneSpec
     from .components.firewall import Firewall
     from .components.image import Image
-    from .components.network import Network, NetworkArgs
+    from .components.network import Network
     from .components.servers.join import JoinArgs
-    from .components.talos_secrets import TalosSecrets, TalosSecretsArgs
+    from .components.talos_secrets import TalosSecrets
     from .components.worker_pool import TaintArgs, WorkerPool, WorkerPoolArgs, WorkerPoolSpec
     from .errors import ConfigError, OxideError
     from .programs.program import load_config

@@ -5,9 +5,9 @@ Installs Cilium, the cluster's CNI, as a Helm release.
 point Cilium at KubePrism, the API server proxy that Talos runs on each node.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from functools import partial
-from typing import Any, NotRequired, Self, TypedDict
+from typing import Any, Self
 
 import pulumi
 import pulumi_kubernetes as kubernetes
@@ -32,6 +32,7 @@ from oxide_components.settings.cilium_values import HUBBLE_SECRETS, IPSEC_SECRET
 from oxide_components.settings.outputs import input_of
 
 from .arguments.spec_types import CiliumReleaseSettings
+from .arguments.standalone_args import CiliumReleaseArgs
 from .assembly.composition import compose
 from .assembly.context import Assembly
 from .assembly.steps import declare_cluster
@@ -48,39 +49,6 @@ class CiliumReleaseSpec(CiliumReleaseSettings):
 
     control_plane: ControlPlane
     """The control plane of the cluster. Its `WorkerPool`s must already be declared."""
-
-
-class CiliumReleaseArgs(TypedDict):
-    """
-    The arguments of a standalone `CiliumRelease`, which only installs Cilium. Pass a Kubernetes
-    provider in the resource options.
-    """
-
-    version: pulumi.Input[str]
-    """Chart version, such as `1.19.6`."""
-    values: pulumi.Input[Mapping[str, Any]]
-    """The complete Helm values. Call `cilium_values` to get the values that Oxide would use."""
-    chart: NotRequired[pulumi.Input[str]]
-    """Chart name, path or `oci://` reference. Default: `cilium`."""
-    repository: NotRequired[pulumi.Input[str] | None]
-    """Helm repository, needed if `chart` is a name. Default: none."""
-    timeout: NotRequired[int]
-    """How long Helm waits for Cilium's pods, in seconds. Default: 900."""
-    kubeconfig: NotRequired[pulumi.Input[str] | None]
-    """
-    Kubeconfig with which Oxide repairs the Helm release history if an earlier Helm operation was
-    killed. Default: no repair.
-    """
-    take_ownership: NotRequired[bool]
-    """
-    Whether Helm adopts Cilium objects that already exist, as they do after an etcd restore.
-    Default: false.
-    """
-    metadata_access: NotRequired[Sequence[Mapping[str, Any]]]
-    """
-    Pods that are allowed to reach Hetzner's metadata service. Each entry has a `namespace` and
-    optional pod `labels`. Default: none.
-    """
 
 
 class CiliumRelease(pulumi.ComponentResource):

@@ -1,7 +1,5 @@
 """Declares the private network of a cluster, with a subnet for each role."""
 
-from typing import NotRequired, TypedDict
-
 import pulumi
 import pulumi_hcloud as hcloud
 
@@ -9,34 +7,10 @@ from oxide_components.common.facts import naming
 from oxide_components.engine.stack_traces import without_stack_traces
 
 from .arguments.spec_types import NetworkSpec
+from .arguments.standalone_args import NetworkArgs
 from .base.part import Part
 from .guards.moved import refuse_if_moved
 from .standalone.forms import standalone_arguments
-
-
-class NetworkArgs(TypedDict):
-    """
-    The arguments of a standalone `Network`. The CIDRs cannot be changed later. A `Network` that you
-    pass to a `ControlPlane` takes `NetworkSpec` instead of these arguments.
-    """
-
-    cluster_name: str
-    """Name of the cluster, and of the network."""
-    cidr: str
-    """CIDR of the whole network."""
-    control_subnet_cidr: str
-    """Subnet with the fixed IP addresses of the control planes and the API load balancer."""
-    worker_subnet_cidr: str
-    """Subnet in which Hetzner assigns the IP addresses of the workers."""
-    network_zone: str
-    """Hetzner network zone, such as `eu-central`."""
-    network_id: NotRequired[int | None]
-    """
-    ID of an existing network to use. Its CIDR must equal `cidr`. A destroy does not delete it.
-    Default: a new network.
-    """
-    nat_gateway: NotRequired[str | None]
-    """Private IP address of a NAT gateway, for the network's default route. Default: no route."""
 
 
 class Network(Part):

@@ -6,7 +6,7 @@ Generates a cluster's CAs, tokens and client credentials with the Talos provider
 passes to Hetzner as `user_data`.
 """
 
-from typing import NotRequired, TypedDict, cast
+from typing import cast
 
 import pulumi
 import pulumiverse_talos as talos
@@ -17,27 +17,10 @@ from oxide_components.engine.component import unknown_if_skipped
 from oxide_components.engine.stack_traces import without_stack_traces
 
 from .arguments.spec_types import TalosSecretsSpec
+from .arguments.standalone_args import TalosSecretsArgs
 from .base.part import Part
 from .machine_config.provider_functions import ClientConfiguration, MachineSecrets
 from .standalone.forms import standalone_arguments
-
-
-class TalosSecretsArgs(TypedDict):
-    """
-    The arguments of a standalone `TalosSecrets`. A `TalosSecrets` that you pass to a
-    `ControlPlane` takes `TalosSecretsSpec` instead of these arguments.
-    """
-
-    config_contract: pulumi.Input[str]
-    """
-    The Talos version whose machine config format the cluster uses, such as `v1.13`. Changes after
-    creation are ignored.
-    """
-    secrets_file: NotRequired[str | None]
-    """
-    Path of a Talos `secrets.yaml` to import. If the component already has secrets, the file's
-    secrets replace them. Default: none.
-    """
 
 
 class TalosSecrets(Part):

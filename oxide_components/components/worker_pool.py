@@ -56,10 +56,6 @@ class WorkerPoolSpec(WorkerPoolSettings, total=False):
     """
 
 
-WorkerPoolArgs = WorkerPoolSpec
-TaintArgs = TaintDict
-
-
 class WorkerPool(Part):
     """
     A group of workers with the same server type, labels and config patches.
@@ -151,3 +147,7 @@ def open_control_plane(title: str, args: Mapping[str, Any]) -> ControlPlane:
         )
         raise plane.order_error
     return plane
+
+
+WorkerPoolArgs = WorkerPoolSpec
+TaintArgs = TaintDict

@@ -9,10 +9,9 @@ import pulumi
 from oxide_components.common.facts.firewall_rules import normalise
 from oxide_components.components.api_load_balancer import ApiLoadBalancer, ApiLoadBalancerArgs
 from oxide_components.components.arguments.firewall_args import FirewallArgs
+from oxide_components.components.arguments.standalone_args import NetworkArgs, TalosSecretsArgs
 from oxide_components.components.guards.new_secrets import unless_running
-from oxide_components.components.network import NetworkArgs
 from oxide_components.components.servers.image_selection import NO_IMAGE, Images, given_images
-from oxide_components.components.talos_secrets import TalosSecretsArgs
 from oxide_components.engine.component import (
     child_options,
     computed,
