@@ -17,9 +17,6 @@ import pulumi_kubernetes.meta.v1.outputs
 
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.versions import gateway_api_of
-from oxide_components.components.addons.helm_release import RELEASE_TIMEOUT, helm_release
-from oxide_components.components.addons.objects import named, options_after
-from oxide_components.components.addons.wiring import Addons
 from oxide_components.engine.component import child_options, computed
 from oxide_components.engine.options import warn_of_ignored_options
 from oxide_components.engine.properties import cast_input
@@ -31,6 +28,9 @@ from oxide_components.provider.addons.random_secrets import IpsecKey, IpsecKeyPr
 from oxide_components.settings.cilium_values import HUBBLE_SECRETS, IPSEC_SECRET, cilium_values
 from oxide_components.settings.outputs import input_of
 
+from .addons.helm_release import RELEASE_TIMEOUT, helm_release
+from .addons.objects import named, options_after
+from .addons.wiring import Addons
 from .arguments.spec_types import CiliumReleaseSettings
 from .arguments.standalone_args import CiliumReleaseArgs
 from .assembly.composition import compose
@@ -39,7 +39,7 @@ from .assembly.steps import declare_cluster
 from .base.provider_modules import load_provider_modules
 from .control_plane import ControlPlane
 from .guards.update_warnings import with_update_warnings
-from .standalone.forms import standalone_arguments
+from .standalone.forms import is_composed, validated
 
 _POLICIES = "ciliumclusterwidenetworkpolicies.cilium.io"
 
@@ -71,18 +71,15 @@ class CiliumRelease(pulumi.ComponentResource):
         self, name: str, args: CiliumReleaseSpec, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         load_provider_modules()
-        if standalone := standalone_arguments(
-            f"CiliumRelease {name}",
-            args,
-            CiliumReleaseSpec,
-            CiliumReleaseArgs,
-            link="control_plane",
-        ):
+        title = f"CiliumRelease {name}"
+        has_spec = is_composed(title, args, CiliumReleaseSpec, CiliumReleaseArgs)
+        if has_spec and "control_plane" in args:
+            # This component comes last in a composed program, so the whole cluster is known now.
+            declare_cluster(compose(name, args), partial(self._install, name, opts))
+        else:
+            standalone = validated(title, args, CiliumReleaseArgs)
             super().__init__(naming.TYPE_CILIUM_RELEASE, name, {}, opts)
             self._declare(name, standalone, opts)
-            return
-        # This component comes last in a composed program, so the whole cluster is known now.
-        declare_cluster(compose(name, args), partial(self._install, name, opts))
 
     @classmethod
     def of_cluster(cls, name: str, opts: pulumi.ResourceOptions, cluster: Assembly) -> Self:
@@ -127,12 +124,12 @@ class CiliumRelease(pulumi.ComponentResource):
             shared_secrets=HUBBLE_SECRETS,
             take_ownership=args.get("take_ownership", False),
         )
-        running = addons.await_cilium(release) if addons else release
+        rollout = addons.await_cilium(release) if addons else release
         # Through the policies, whatever depends on this component also waits for Cilium's pods.
-        after = child_options(self, opts, depends_on=[running])
-        self._declare_metadata_policies(prefix, args, after, retain)
-        reported = running.urn.apply(lambda _: release.status)
-        self.status = reported.apply(lambda status: status.status if status else "unknown")
+        policy_options = child_options(self, opts, depends_on=[rollout])
+        self._declare_metadata_policies(prefix, args, policy_options, retain)
+        helm_status = rollout.urn.apply(lambda _: release.status)
+        self.status = helm_status.apply(lambda status: status.status if status else "unknown")
         self.values = pulumi.Output.from_input(args["values"])
         self.register_outputs({"status": self.status, "values": self.values})
 
@@ -179,12 +176,12 @@ def _options(cluster: Assembly, given: pulumi.ResourceOptions | None) -> pulumi.
     This also declares the Gateway API CRDs and the IPsec Secret if they are enabled. The options
     depend on them, because Cilium reads them at startup.
     """
-    needs = list(cluster.addons.before_cilium)
+    prerequisites = list(cluster.addons.before_cilium)
     if cluster.config.cilium.gateway_api:
-        needs.append(_gateway_api(cluster))
+        prerequisites.append(_gateway_api(cluster))
     if cluster.config.cilium.encryption == "ipsec":
-        needs.append(_ipsec_secret(cluster))
-    options = options_after(cluster.in_cluster, needs)
+        prerequisites.append(_ipsec_secret(cluster))
+    options = options_after(cluster.in_cluster, prerequisites)
     options.parent = None
     return options.merge(given)
 

@@ -17,8 +17,6 @@ import pulumi_hcloud as hcloud
 
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.nodes import Endpoint, PlannedNode
-from oxide_components.components.servers.join import JoinArgs
-from oxide_components.components.servers.server import ServerPool
 from oxide_components.engine.component import apply_all
 from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import cast_input, dump, load
@@ -54,9 +52,11 @@ from .machine_config.documents import NodeFacts, api_certificate_patch
 from .machine_config.given_patches import patch_entries
 from .machine_config.provider_functions import talosconfig
 from .network import Network
+from .servers.join import JoinArgs
 from .servers.nodes import declare_node, machine_configuration
-from .standalone.control_plane import control_plane_problems, declare_control_plane
-from .standalone.forms import standalone_arguments
+from .servers.server import ServerPool
+from .standalone.control_plane import declare_standalone
+from .standalone.forms import is_composed
 from .talos_secrets import TalosSecrets
 
 
@@ -171,19 +171,16 @@ class ControlPlane(Part):
         self._is_protected = protect
         self._after = list(after)
         self.pools: list[Part] = []
-        if standalone := standalone_arguments(
-            f"ControlPlane {name}", args, ControlPlaneSpec, ControlPlaneArgs, control_plane_problems
-        ):
-            super().__init__(name, with_own_provider(name, opts))
-            declare_control_plane(self, standalone, self.declare)
-            return
-        if args.get("credentials"):
-            # Start to watch for Kubernetes providers now. The program can declare one with this
-            # cluster's kubeconfig before the settings are parsed.
-            self.provider_guard.watch()
-        is_protected = args.get("deletion_protection") is not False
-        opts = with_own_provider(name, opts, protected=is_protected, form="composed")
-        super().__init__(name, opts, args)
+        if is_composed(f"ControlPlane {name}", args, ControlPlaneSpec, ControlPlaneArgs):
+            if args.get("credentials"):
+                # The program can declare a Kubernetes provider with this cluster's kubeconfig
+                # before the settings are parsed.
+                self.provider_guard.watch()
+            is_protected = args.get("deletion_protection") is not False
+            opts = with_own_provider(name, opts, protected=is_protected, form="composed")
+            super().__init__(name, opts, args)
+        else:
+            declare_standalone(self, name, args, opts, self.declare)
 
     @cached_property
     def provider_guard(self) -> ProviderGuard:
@@ -210,7 +207,7 @@ class ControlPlane(Part):
             upgrade_held: The name of the setting that pauses the Kubernetes upgrade, or "" if the
                 upgrade is not paused.
         """
-        planned = _planned(args)
+        planned = _planned_nodes(args)
         all_nodes = [*planned, *(load(PlannedNode, worker) for worker in args.get("workers", ()))]
         servers = self._server_pool(args)
         is_protected = protect or self._is_protected
@@ -225,6 +222,14 @@ class ControlPlane(Part):
         self._declare_targets(args, bootstrap)
         self._declare_access(args, bootstrap, [node.name for node in all_nodes])
         self.rollout = replace(rollout, kubeconfig=cast_input(self.provider_kubeconfig))
+        self.register_outputs(
+            {
+                "endpoint": self.endpoint,
+                "kubeconfig": self.kubeconfig,
+                "provider_kubeconfig": self.provider_kubeconfig,
+                "talosconfig": self.talosconfig,
+            }
+        )
         return self
 
     @property
@@ -327,8 +332,8 @@ class ControlPlane(Part):
         for node, endpoint, primary_ip in zip(planned, self.endpoints, primary_ips, strict=True):
             facts = NodeFacts(name=node.name, pool=node.pool, public=primary_ip is not None)
             config = machine_configuration("controlplane", cluster, facts, patches, self)
-            fixed = replace(node, private_address=endpoint.private_address)
-            self.nodes.append(declare_node(servers, fixed, config, after_roster, primary_ip))
+            with_address = replace(node, private_address=endpoint.private_address)
+            self.nodes.append(declare_node(servers, with_address, config, after_roster, primary_ip))
 
     def _declare_bootstrap(self, args: ControlPlaneArgs) -> Bootstrap:
         nodes = self._nodes_by_name
@@ -393,17 +398,9 @@ class ControlPlane(Part):
         self.kubeconfig = access.kubeconfig
         self.provider_kubeconfig = access.provider_kubeconfig
         self.endpoint = access.endpoint
-        self.register_outputs(
-            {
-                "endpoint": self.endpoint,
-                "kubeconfig": self.kubeconfig,
-                "provider_kubeconfig": self.provider_kubeconfig,
-                "talosconfig": self.talosconfig,
-            }
-        )
 
 
-def _planned(args: ControlPlaneArgs) -> list[PlannedNode]:
+def _planned_nodes(args: ControlPlaneArgs) -> list[PlannedNode]:
     cluster = args["cluster"]
     locations = args.get("locations") or [args["location"]]
     return [

@@ -15,8 +15,8 @@ from .arguments.firewall_args import FirewallArgs, finished_rules
 from .arguments.spec_types import FirewallSpec
 from .base.part import Part
 from .guards.moved import refuse_if_moved
-from .standalone.firewall import argument_problems, warn_of_risks
-from .standalone.forms import standalone_arguments
+from .standalone.firewall import register_standalone
+from .standalone.forms import is_composed
 
 
 class Firewall(Part):
@@ -39,14 +39,10 @@ class Firewall(Part):
     def __init__(
         self, name: str, args: FirewallSpec, opts: pulumi.ResourceOptions | None = None
     ) -> None:
-        title = f"Firewall {name}"
-        standalone = standalone_arguments(
-            title, args, FirewallSpec, FirewallArgs, argument_problems
-        )
-        super().__init__(name, opts, None if standalone else args)
-        if standalone:
-            warn_of_risks(self, standalone)
-            self.declare(standalone)
+        if is_composed(f"Firewall {name}", args, FirewallSpec, FirewallArgs):
+            super().__init__(name, opts, args)
+        else:
+            self.declare(register_standalone(self, name, args, opts))
 
     def declare(self, args: FirewallArgs, current: pulumi.Input[str] = "") -> None:
         """

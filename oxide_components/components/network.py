@@ -10,7 +10,7 @@ from .arguments.spec_types import NetworkSpec
 from .arguments.standalone_args import NetworkArgs
 from .base.part import Part
 from .guards.moved import refuse_if_moved
-from .standalone.forms import standalone_arguments
+from .standalone.forms import is_composed, validated
 
 
 class Network(Part):
@@ -46,9 +46,11 @@ class Network(Part):
                 `deletion_protection` also enables this protection.
         """
         self._is_protected = protect
-        standalone = standalone_arguments(f"Network {name}", args, NetworkSpec, NetworkArgs)
-        super().__init__(name, opts, None if standalone else args)
-        if standalone:
+        if is_composed(f"Network {name}", args, NetworkSpec, NetworkArgs):
+            super().__init__(name, opts, args)
+        else:
+            standalone = validated(f"Network {name}", args, NetworkArgs)
+            super().__init__(name, opts)
             self.declare(standalone)
 
     def declare(self, args: NetworkArgs, *, protect: bool = False) -> None:

@@ -20,7 +20,7 @@ from .arguments.spec_types import TalosSecretsSpec
 from .arguments.standalone_args import TalosSecretsArgs
 from .base.part import Part
 from .machine_config.provider_functions import ClientConfiguration, MachineSecrets
-from .standalone.forms import standalone_arguments
+from .standalone.forms import is_composed, validated
 
 
 class TalosSecrets(Part):
@@ -56,10 +56,11 @@ class TalosSecrets(Part):
                 `deletion_protection` also enables this protection.
         """
         self._is_protected = protect
-        title = f"TalosSecrets {name}"
-        standalone = standalone_arguments(title, args, TalosSecretsSpec, TalosSecretsArgs)
-        super().__init__(name, opts, None if standalone else args)
-        if standalone:
+        if is_composed(f"TalosSecrets {name}", args, TalosSecretsSpec, TalosSecretsArgs):
+            super().__init__(name, opts, args)
+        else:
+            standalone = validated(f"TalosSecrets {name}", args, TalosSecretsArgs)
+            super().__init__(name, opts)
             self.declare(standalone)
 
     def declare(

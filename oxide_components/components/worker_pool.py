@@ -13,7 +13,6 @@ from typing import Any
 import pulumi
 
 from oxide_components.common.facts import naming
-from oxide_components.components.servers.join import JoinArgs
 from oxide_components.engine.argument_keys import require_mapping
 from oxide_components.engine.component import with_run_error
 from oxide_components.engine.dependencies import waits_for
@@ -28,6 +27,7 @@ from .base.operations import providers_of
 from .base.part import Part
 from .control_plane import ControlPlane
 from .servers.image_selection import image_for
+from .servers.join import JoinArgs
 from .servers.nodes import declare_node, machine_configuration
 from .servers.server import ServerPool
 from .servers.workers import PlannedPool, worker_facts, worker_patches

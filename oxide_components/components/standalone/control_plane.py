@@ -23,6 +23,7 @@ from oxide_components.components.rolling_update import (
 from oxide_components.engine.argument_keys import missing_arguments
 from oxide_components.engine.dependencies import waits_for
 from oxide_components.engine.properties import cast_input, load
+from oxide_components.engine.resource import with_own_provider
 from oxide_components.errors import Problem
 from oxide_components.provider.bootstrap.api_gate import ApiGate
 from oxide_components.provider.nodes.inputs import DRAIN_TIMEOUT, ChangeInputs
@@ -33,6 +34,7 @@ from oxide_components.settings.schema.settings import BackupSettings
 from oxide_components.settings.schema.wait_conditions import WaitCondition
 
 from .config_check import check_config_first
+from .forms import validated
 from .ignored_deletions import without_ignored_deletions
 from .updates import ends_of_pools, updates_of, wanted_system
 
@@ -52,13 +54,17 @@ _Declare = Callable[
 ]
 
 
-def declare_control_plane(component: Part, args: ControlPlaneArgs, declare: _Declare) -> None:
-    """Declare the check of the machine config, the nodes, and their rolling update."""
+def declare_standalone(
+    component: Part, name: str, given: Any, opts: pulumi.ResourceOptions | None, declare: _Declare
+) -> None:
+    """Register the component, and declare its config check, nodes and rolling update."""
+    args = validated(f"ControlPlane {name}", given, ControlPlaneArgs, _argument_problems)
+    Part.__init__(component, name, with_own_provider(name, opts))
     cluster = without_ignored_deletions(args["cluster"])
     args = {**without_ignored_deletions(args), "cluster": cluster}
-    name = naming.server_name(cluster["name"], naming.CONTROL_PLANE_POOL, 1)
+    node_name = naming.server_name(cluster["name"], naming.CONTROL_PLANE_POOL, 1)
     node = NodeFacts(
-        name=name, pool=naming.CONTROL_PLANE_POOL, public=bool(args.get("public", True))
+        name=node_name, pool=naming.CONTROL_PLANE_POOL, public=bool(args.get("public", True))
     )
     refuse_in_preview(component, cluster, is_restored=bool(args.get("restore_from")))
     check_config_first(component, cluster, node, patch_entries(args.get("config_patches", ())))
@@ -88,13 +94,13 @@ def _rollout(args: ControlPlaneArgs) -> ChangeInputs:
     return ChangeInputs(
         cluster_name=name,
         drain_timeout=args.get("drain_timeout", DRAIN_TIMEOUT),
-        wait_for=[load(WaitCondition, one) for one in args.get("wait_for", ())],
+        wait_for=[load(WaitCondition, condition) for condition in args.get("wait_for", ())],
         load_balancer=naming.api_load_balancer_name(name) if args.get("load_balancer") else "",
         etcd_snapshot_directory=BackupSettings.directory,
     )
 
 
-def control_plane_problems(args: Mapping[str, Any]) -> Iterator[Problem]:
+def _argument_problems(args: Mapping[str, Any]) -> Iterator[Problem]:
     """Yield the mistakes that would otherwise fail only after the servers have been created."""
     if (cluster := args.get("cluster")) is None:
         return

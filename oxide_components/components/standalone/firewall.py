@@ -1,6 +1,6 @@
-"""Validates a standalone `Firewall`."""
+"""Validates and registers a standalone `Firewall`."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 import pulumi
 
@@ -19,10 +19,18 @@ from oxide_components.settings.checks.node_traffic import hetzner_firewall_probl
 from oxide_components.settings.policy import only_warns
 from oxide_components.settings.schema.settings import ExtraRule
 
+from .forms import validated
 
-def warn_of_risks(firewall: Part, args: FirewallArgs) -> None:
+
+def register_standalone(
+    firewall: Part, name: str, given: Mapping[str, object], opts: pulumi.ResourceOptions | None
+) -> FirewallArgs:
+    """Register the component, and return its validated arguments."""
+    args = validated(f"Firewall {name}", given, FirewallArgs, _argument_problems)
+    Part.__init__(firewall, name, opts)
     for problem in dict.fromkeys(_risks(args)):
         pulumi.log.warn(problem.as_argument().text(firewall.title), firewall)
+    return args
 
 
 @only_warns
@@ -45,7 +53,7 @@ def _risks(args: FirewallArgs) -> Iterator[Problem]:
         yield from hetzner_firewall_problems(valid_rules(extra, role), VXLAN_PORT, (), None)
 
 
-def argument_problems(args: FirewallArgs) -> list[Problem]:
+def _argument_problems(args: FirewallArgs) -> list[Problem]:
     """
     Return the problems of the arguments, including rules that open an API to the internet by
     mistake.

@@ -22,29 +22,20 @@ _ALTERNATIVES: Final = {
 """The advice for a missing standalone argument, in case the user meant the composed form."""
 
 
-def standalone_arguments(
+def validated(
     title: str,
     args: Mapping[str, Any],
-    composed: type,
     standalone: type[_Args],
     check: Callable[[_Args], Iterable[Problem]] = lambda _args: (),
-    *,
-    link: str | None = None,
-) -> _Args | None:
-    """
-    Return the validated `args` if they are of the TypedDict `standalone`, and otherwise None.
-
-    `link` is a key without which the arguments cannot be of the TypedDict `composed`.
-    """
-    if not _is_standalone(title, args, composed, standalone) and (link is None or link in args):
-        return None
+) -> _Args:
+    """Return `args` as the TypedDict `standalone`. Raises RunError with all problems."""
     arguments = cast(_Args, args)
     problems = key_problems(args, standalone, _ALTERNATIVES[standalone.__name__])
     with_run_error(refuse)(title, [*problems, *check(arguments)])
     return arguments
 
 
-def _is_standalone(title: str, args: Mapping[str, Any], composed: Any, standalone: Any) -> bool:
+def is_composed(title: str, args: Mapping[str, Any], composed: Any, standalone: Any) -> bool:
     """Raises RunError if the arguments mix the keys of both forms."""
     require_mapping(title, args)
     composed_keys = set(composed.__annotations__)
@@ -52,12 +43,12 @@ def _is_standalone(title: str, args: Mapping[str, Any], composed: Any, standalon
     only_composed = [key for key in args if key in composed_keys - standalone_keys]
     only_standalone = [key for key in args if key in standalone_keys - composed_keys]
     if not only_standalone:
-        return False
+        return True
     is_meant = standalone.__required_keys__ <= args.keys() or len(only_standalone) > max(
         1, len(only_composed)
     )
     if is_meant and not only_composed:
-        return True
+        return False
     if is_meant:
         key, reason = only_composed[0], "is not supported by a standalone component"
         fix = f"remove it, or remove {listed(only_standalone)} to compose the component"
