@@ -34,9 +34,9 @@ _HEAD = """\
 
 # Component reference
 
-Call each [component](components.md) of `oxide_components` as `Component(name, args, opts)`. `args` is a
-dictionary of its `...Spec` type, in which `None` selects a default, and `opts` is an optional
-`pulumi.ResourceOptions`. Only arguments of type `Input[...]` accept
+Call each [component](components.md) as `Component(name, args, opts)`. Use its `...Spec` type for `args`,
+or `ClusterDict` for `Cluster`, rather than the older `...Args` types. `None` selects a default.
+Only arguments of type `Input[...]` accept
 [an Output](components.md#pass-outputs-as-arguments). Most arguments link to their setting, which
 has the details and the effect of a later change."""
 

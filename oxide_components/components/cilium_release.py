@@ -45,7 +45,7 @@ _POLICIES = "ciliumclusterwidenetworkpolicies.cilium.io"
 
 
 class CiliumReleaseSpec(CiliumReleaseSettings):
-    """The arguments of a `CiliumRelease` that forms a cluster together with other components."""
+    """The arguments of a `CiliumRelease`."""
 
     control_plane: ControlPlane
     """The control plane of the cluster. Its `WorkerPool`s must already be declared."""
@@ -57,8 +57,8 @@ class CiliumRelease(pulumi.ComponentResource):
 
         CiliumRelease("cilium", {"control_plane": plane, "hubble": "ui"})
 
-    Declare it after all other components of the cluster. They create their resources only at this
-    point, once the arguments of the whole cluster have been validated together.
+    Declare it last: its constructor completes the cluster, by validating the arguments of all
+    components and declaring their children and its own.
     """
 
     status: pulumi.Output[str]

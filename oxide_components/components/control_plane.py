@@ -1,10 +1,9 @@
 """
 Declares the control planes' servers, the etcd bootstrap and the cluster's credentials.
 
-`args["cluster"]` carries the secrets of `TalosSecrets`. `machine_configuration` generates each
-node's config from them, and `declare_node` passes it to a Hetzner server as `user_data` (both in
-`servers/nodes`). Once the servers exist, `Bootstrap` starts etcd on one of them, unless any has
-etcd data (`provider/bootstrap/bootstrap`). In a cluster, `assembly/steps` calls `declare`.
+Start at `ControlPlane.declare`, which `assembly/steps` calls. It generates each node's machine
+config from `TalosSecrets`, and passes it to a Hetzner server as `user_data` (`servers/nodes`).
+`Bootstrap` then starts etcd on one server, unless any has etcd data.
 """
 
 from collections.abc import Mapping, Sequence
@@ -61,10 +60,7 @@ from .talos_secrets import TalosSecrets
 
 
 class ControlPlaneSpec(ControlPlaneSettings):
-    """
-    The arguments of a `ControlPlane` that is built from a `Network`, a `Firewall`, an `Image` and
-    `TalosSecrets`. The cluster-wide settings are among these arguments.
-    """
+    """The arguments of a `ControlPlane`. These include the cluster-wide settings."""
 
     network: Network
     """The cluster's network."""
@@ -85,16 +81,15 @@ class ControlPlaneSpec(ControlPlaneSettings):
 
 class ControlPlane(Part):
     """
-    The control plane nodes of a cluster. This component bootstraps etcd and provides the cluster's
-    credentials.
+    A cluster's control plane nodes, etcd bootstrap and credentials.
 
         plane = ControlPlane(
             "cp", {"network": network, "firewall": firewall, "image": image, "secrets": secrets}
         )
 
-    A new version, config patch or server type is applied in place, to one node at a time. No server
-    is replaced. After this component, declare the `WorkerPool`s and then the `CiliumRelease`, which
-    completes the cluster.
+    Its children are declared when `CiliumRelease` completes the cluster.
+
+    A new version, config patch or server type is applied in place, to one node at a time.
     """
 
     _type_token = naming.TYPE_CONTROL_PLANE

@@ -25,7 +25,9 @@ class Firewall(Part):
 
         firewall = Firewall("firewall", {"admin_cidrs": ["203.0.113.7/32"]})
 
-    Hetzner firewalls filter only public IP addresses, not the traffic in the private network.
+    Its children are declared when `CiliumRelease` completes the cluster.
+
+    Hetzner firewalls do not filter the private network.
     """
 
     _type_token = naming.TYPE_FIREWALL

@@ -25,12 +25,14 @@ from .standalone.forms import is_composed, validated
 
 class TalosSecrets(Part):
     """
-    The machine secrets of a cluster, and the Talos client credentials that its Talos CA signs.
+    A cluster's machine secrets and Talos client credentials.
 
         secrets = TalosSecrets("secrets", {})
 
-    The secrets are stored only in the stack's state, encrypted. If you lose them, you lose access
-    to the cluster and to the Kubernetes Secrets in its etcd snapshots. Save a copy with
+    Its children are declared when `CiliumRelease` completes the cluster.
+
+    The secrets are stored only in the stack's state, encrypted. Without them, you lose access to
+    the cluster and to the Kubernetes Secrets in its etcd snapshots. Save a copy with
     `oxide secrets`.
     """
 

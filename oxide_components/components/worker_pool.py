@@ -1,10 +1,9 @@
 """
 Declares the servers of a group of workers.
 
-`join` carries the secrets of `TalosSecrets`. `machine_configuration` generates each worker's config
-from them, and `declare_node` passes it to a Hetzner server as `user_data` (both in
-`servers/nodes`). Each server depends on the `Roster`, which drains and resets a worker before
-Pulumi deletes its server (`provider/nodes/resources/roster`).
+`WorkerPool.declare` generates each worker's machine config from `TalosSecrets`, and passes it to a
+Hetzner server as `user_data` (`servers/nodes`). Each server depends on the `Roster`, which drains
+and resets a worker before Pulumi deletes its server (`provider/nodes/resources/roster`).
 """
 
 from collections.abc import Mapping, Sequence
@@ -63,9 +62,11 @@ class WorkerPool(Part):
         WorkerPool("worker", {"control_plane": plane, "count": 2})
         WorkerPool("batch", {"join": cluster.join, "count": 2})
 
+    Its children are declared when `CiliumRelease` completes the cluster, or at once with `join`.
+
     The workers use the cluster's Talos and Kubernetes versions. A new version, config patch or
-    server type is applied in place, in a rolling update. No server is replaced. When you scale
-    down, the workers with the highest numbers are drained and removed.
+    server type is applied in place, in a rolling update. Scaling down drains and removes the
+    workers with the highest numbers.
     """
 
     _type_token = naming.TYPE_WORKER_POOL
@@ -149,5 +150,6 @@ def open_control_plane(title: str, args: Mapping[str, Any]) -> ControlPlane:
     return plane
 
 
+# Use `WorkerPoolSpec` and `TaintDict`. These are their earlier names.
 WorkerPoolArgs = WorkerPoolSpec
 TaintArgs = TaintDict

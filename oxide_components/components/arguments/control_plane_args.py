@@ -13,10 +13,7 @@ from oxide_components.provider.nodes.node_info import RosterNode
 
 
 class ControlPlaneArgs(TypedDict):
-    """
-    The arguments of a standalone `ControlPlane`, which gets IDs and credentials instead of other
-    components.
-    """
+    """Use `ControlPlaneSpec` instead. This older, standalone form takes IDs and credentials."""
 
     cluster: ClusterArgs
     """

@@ -17,10 +17,7 @@ from oxide_components.settings.schema.settings import ExtraRule, Role
 
 
 class FirewallArgs(TypedDict):
-    """
-    The arguments of a standalone `Firewall`. A `Firewall` that you pass to a `ControlPlane` takes
-    `FirewallSpec` instead of these arguments.
-    """
+    """Use `FirewallSpec` instead. This is the older, standalone form."""
 
     cluster_name: str
     """Name of the cluster. The names of the firewalls begin with it."""

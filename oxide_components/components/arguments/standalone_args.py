@@ -7,10 +7,7 @@ import pulumi
 
 
 class NetworkArgs(TypedDict):
-    """
-    The arguments of a standalone `Network`. The CIDRs cannot be changed later. A `Network` that you
-    pass to a `ControlPlane` takes `NetworkSpec` instead of these arguments.
-    """
+    """Use `NetworkSpec` instead. This is the standalone form, whose CIDRs are permanent too."""
 
     cluster_name: str
     """Name of the cluster, and of the network."""
@@ -32,10 +29,7 @@ class NetworkArgs(TypedDict):
 
 
 class TalosSecretsArgs(TypedDict):
-    """
-    The arguments of a standalone `TalosSecrets`. A `TalosSecrets` that you pass to a
-    `ControlPlane` takes `TalosSecretsSpec` instead of these arguments.
-    """
+    """Use `TalosSecretsSpec` instead. This is the older, standalone form."""
 
     config_contract: pulumi.Input[str]
     """
@@ -51,8 +45,8 @@ class TalosSecretsArgs(TypedDict):
 
 class CiliumReleaseArgs(TypedDict):
     """
-    The arguments of a standalone `CiliumRelease`, which only installs Cilium. Pass a Kubernetes
-    provider in the resource options.
+    Use `CiliumReleaseSpec` instead. This older, standalone form only installs Cilium, and needs a
+    Kubernetes provider in the resource options.
     """
 
     version: pulumi.Input[str]

@@ -10,12 +10,7 @@ from .provider_functions import MachineSecrets
 
 
 class ClusterArgs(ClusterFacts):
-    """
-    The cluster-wide values that go into every node's machine config.
-
-    Despite the name, these are not the arguments of the `Cluster` component. For those, see
-    `ClusterDict`.
-    """
+    """Use `ClusterDict` for a `Cluster`. These are the values that all machine configs share."""
 
     kubernetes_version: pulumi.Input[str]
     """Kubernetes version without the `v` prefix, for example 1.35.4."""
