@@ -140,16 +140,15 @@ class Place:
 
 def tolerations_of(pod: Pod, taint: Taint) -> list[Mapping[str, Any]]:
     """Return the pod's tolerations that match a taint."""
-    return [
-        toleration
-        for toleration in pod.get("spec", {}).get("tolerations") or []
-        if toleration.get("key") in (None, "", taint["key"])
-        and toleration.get("effect") in (None, "", taint["effect"])
-        and (
-            toleration.get("operator") == "Exists"
-            or (toleration.get("value") or "") == (taint.get("value") or "")
-        )
-    ]
+    tolerations = pod.get("spec", {}).get("tolerations") or []
+    return [toleration for toleration in tolerations if tolerates(toleration, taint)]
+
+
+def tolerates(toleration: Mapping[str, Any], taint: Taint) -> bool:
+    if any(toleration.get(name) not in (None, "", taint[name]) for name in ("key", "effect")):
+        return False
+    is_equal = (toleration.get("value") or "") == (taint.get("value") or "")
+    return toleration.get("operator") == "Exists" or is_equal
 
 
 def demands(term: Mapping[str, Any]) -> list[Mapping[str, Any]]:

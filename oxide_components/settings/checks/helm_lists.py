@@ -4,6 +4,7 @@ import json
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
+from oxide_components.clients.kubernetes.scheduling import tolerates
 from oxide_components.common.formats.paths import find, value_at
 from oxide_components.errors import ONLY_NEW, WARNING, Problem, show
 from oxide_components.settings.chart_lists import (
@@ -79,7 +80,7 @@ def toleration_warnings(addon: Chart, settings: "Settings") -> Iterator[Problem]
         path: str, taints: Sequence[Mapping[str, str]], own: Mapping[str, str], harm: str
     ) -> Iterator[Problem]:
         given = mappings_in(value_at(addon.values, path))
-        missed = [taint for taint in taints if not any(_tolerates(entry, taint) for entry in given)]
+        missed = [taint for taint in taints if not any(tolerates(entry, taint) for entry in given)]
         if missed and find(addon.values, path):
             reason = f"replaces Oxide's tolerations, so {harm}"
             fix = f"add {json.dumps(own)} to the list"
@@ -94,13 +95,6 @@ def toleration_warnings(addon: Chart, settings: "Settings") -> Iterator[Problem]
     blocking = [taint for taint in taints if taint["effect"] != "PreferNoSchedule"]
     harm = "pods cannot mount volumes in a pool with other taints"
     yield from dropped("node.tolerations", blocking, TOLERATE_ALL, harm)
-
-
-def _tolerates(toleration: Mapping[str, Any], taint: Mapping[str, str]) -> bool:
-    if any(toleration.get(name) not in (None, "", taint[name]) for name in ("key", "effect")):
-        return False
-    is_equal = (toleration.get("value") or "") == (taint.get("value") or "")
-    return toleration.get("operator") == "Exists" or is_equal
 
 
 @only_warns
