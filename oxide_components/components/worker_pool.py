@@ -121,7 +121,7 @@ class WorkerPool(Part):
             generation=pool.generation,
             server_type=pool.server_type,
             fallback_types=pool.fallback_types,
-            image=image_for(join["images"], pool.server_type),
+            image=image_for(join["images"], pool.server_type, self),
             subnet_id=join["subnet_id"],
             firewall_ids=join["firewall_ids"],
             public=join.get("public", True),

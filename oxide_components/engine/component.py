@@ -11,6 +11,8 @@ from oxide_components.common.formats.secret_patches import talos_reason
 from oxide_components.common.private_names import replace_output
 from oxide_components.errors import OxideError
 
+from .wording import worded_for
+
 _LONGEST = 400
 
 _NO_PROVIDER = re.compile(r"failed: Invoke: |rpc error: code = (Unavailable|Canceled)")
@@ -149,17 +151,20 @@ def secret_after(
     return pulumi.Output.secret(pulumi.Output.all(text, *ids).apply(lambda values: values[0]))
 
 
-def with_run_error(function: Callable[_P, _R]) -> Callable[_P, _R]:
+def with_run_error(
+    function: Callable[_P, _R], component: pulumi.Resource | None = None
+) -> Callable[_P, _R]:
     """
     Wrap an `apply` callback so that an OxideError from it becomes a `pulumi.RunError`, which Pulumi
-    shows without a traceback.
+    shows without a traceback. Pass the `component` if the error can name a setting.
     """
 
     def wrapper(*args: _P.args, **kwargs: _P.kwargs) -> _R:
         try:
             return function(*args, **kwargs)
         except OxideError as error:
-            raise pulumi.RunError(str(error)) from None
+            text = worded_for(component, str(error)) if component else str(error)
+            raise pulumi.RunError(text) from None
 
     return wrapper
 

@@ -115,6 +115,7 @@ class Provider(pulumi.ProviderResource):
         form: Form = "stack",
     ) -> None:
         warn_of_missing_plugin()
+        self.form = form
         properties = {
             TOKEN: pulumi.Output.secret(account.token) if account.token else None,
             ENDPOINT: account.endpoint or None,

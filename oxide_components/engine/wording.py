@@ -3,8 +3,12 @@
 import re
 from typing import Final
 
+import pulumi
+
 from oxide_components.errors import Form
 from oxide_components.own_command import spelled
+
+from .resource import PACKAGE
 
 _NAMESPACE: Final = re.compile(r"(?<!\S)oxide(?=:(?!index:)[a-z])")
 """Matches the config namespace of a setting in a message, such as `oxide:podCidr`."""
@@ -19,3 +23,12 @@ def worded(message: str, urn: str | None = None, *, form: Form) -> str:
     from oxide_components.settings.argument_messages import with_arguments
 
     return with_arguments(spelled(message), form)
+
+
+def worded_for(component: pulumi.Resource, message: str, urn: str | None = None) -> str:
+    """Word a program's own message as the component's provider words those of the plugin."""
+    provider = component.get_provider(f"{PACKAGE}:index:Node")
+    # Only some composed components have no provider. Only other languages can pass their own.
+    form: Form = getattr(provider, "form", "schema") if provider else "composed"
+    urn_prefix = f"urn:pulumi:{pulumi.get_stack()}::{pulumi.get_project()}"
+    return worded(message, urn or urn_prefix, form=form)

@@ -83,13 +83,11 @@ def construct(
         opts = pulumi.ResourceOptions.merge(opts, after_cluster)
         pool = WorkerPool(name, cast(WorkerPoolSpec, args), opts)
         return ConstructResult(pool.urn, {"serverIds": pool.server_ids})
-    cluster = Cluster(
-        name,
-        ClusterConfig.of(
-            name, plain_args, given.secret_keys, account_of(opts), talos_check=talos_problems
-        ),
-        opts,
+    account = account_of(opts)
+    config = ClusterConfig.of(
+        name, plain_args, given.secret_keys, account, form="schema", talos_check=talos_problems
     )
+    cluster = Cluster(name, config, opts)
     shown = cluster.outputs
     return ConstructResult(cluster.urn, {name: shown[name] for name in _CLUSTER_OUTPUTS})
 

@@ -49,6 +49,7 @@ def with_arguments(message: str, form: Form) -> str:
         return message
     if form == "pool":
         # All other settings belong to the cluster, which may have any form.
+        message = message.replace("hetznerLabels", "hetzner_labels")
         return message.replace("rollout.skipNodes", "skip_nodes")
 
     def renamed(found: re.Match[str]) -> str:

@@ -30,7 +30,7 @@ from oxide_components.errors import (
     without_credentials,
 )
 
-from .argument_messages import for_program
+from .argument_messages import for_program, with_arguments
 from .catalogue import Catalogue, Hetzner
 from .checks.all_checks import problems, with_defaults
 from .cost import MonthlyCost, announcement, monthly_cost, worker_prices
@@ -179,6 +179,7 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         account: Account | None = None,
         told: Reword | None = None,
         *,
+        form: Form = "cluster",
         talos_check: TalosCheck | None = None,
     ) -> Self:
         """
@@ -193,8 +194,6 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         Raises one ConfigError that lists all problems.
         """
         title = f"Cluster {name}"
-        is_python = secret_keys is None and all(key.islower() for key in args)
-        form: Form = "cluster" if is_python else "schema"
         reword = told or partial(for_program, form=form)
         arguments = from_program(title, args)
         has_outputs = bool(outputs_in(arguments))
@@ -226,7 +225,9 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         from .outputs import validated_later
 
         validate_again = partial(validate, earlier=config.catalogue)
-        return config.with_values(late=validated_later(config, arguments, validate_again, title))
+        argument_of = partial(with_arguments, form=form)
+        late = validated_later(config, arguments, validate_again, title, argument_of)
+        return config.with_values(late=late)
 
     @classmethod
     def parse(

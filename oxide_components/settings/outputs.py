@@ -15,7 +15,7 @@ from typing import Any, Final, TypeVar, cast
 import pulumi
 
 from oxide_components.common.formats.wire_values import with_integers, with_sorted_keys
-from oxide_components.errors import OxideError, listed
+from oxide_components.errors import OxideError, listed, snake_case
 
 from .schema.declaration import Unresolved
 from .schema.invalid_values import InvalidSettingError, Pending, Resolved, SettingsGroup
@@ -33,6 +33,7 @@ def validated_later(
     given: Mapping[str, Any],
     read: Callable[[Mapping[str, Any], Mapping[str, Resolved]], _P],
     title: str,
+    argument_of: Callable[[str], str] = snake_case,
 ) -> "pulumi.Output[_P] | None":
     """
     Start the second pass, and return its result. Return None if no argument has an Output.
@@ -46,7 +47,13 @@ def validated_later(
     outputs = {one: _output(one) for pending in found for one in pending.outputs}
 
     async def second_pass() -> _P:
-        await _wait(outputs, found, title)
+        if late_paths := await _late_paths(outputs, found):
+            # Pulumi cannot detect such a cycle.
+            pulumi.log.warn(
+                f"{title} still waits for the Output in {listed([*map(argument_of, late_paths)])}. "
+                "An Output that depends on the same cluster, such as on one of its servers, never "
+                "resolves. In that case, press Ctrl-C twice and remove the dependency"
+            )
         known = {one: await _literal(out) for one, out in outputs.items() if await out.is_known()}
         secret = {one for one, out in outputs.items() if await out.is_secret()}
         empty = {one for one, value in known.items() if value is None}
@@ -130,20 +137,15 @@ async def _literal(output: pulumi.Output[Any]) -> Any:
     return with_sorted_keys(value) if await output.resources() else value
 
 
-async def _wait(
-    outputs: Mapping[Unresolved, pulumi.Output[Any]], found: list[Pending], title: str
-) -> None:
-    """Warn of a possible cycle, which Pulumi cannot detect."""
+async def _late_paths(
+    outputs: Mapping[Unresolved, pulumi.Output[Any]], settings: list[Pending]
+) -> list[str]:
+    """Wait for the Outputs, and return the settings that keep a preview waiting for too long."""
     tasks = {one: asyncio.ensure_future(out.is_known()) for one, out in outputs.items()}
     timeout = HINT_AFTER if pulumi.runtime.is_dry_run() else None
     _, waiting = await asyncio.wait(tasks.values(), timeout=timeout)
-    if waiting:
-        paths = [one.path for one in found if any(tasks[own] in waiting for own in one.outputs)]
-        pulumi.log.warn(
-            f"{title} still waits for the Output in {listed(paths)}. An Output that depends on "
-            "the same cluster, such as on one of its servers, never resolves. In that case, "
-            "press Ctrl-C twice and remove the dependency"
-        )
+    late = {output for output, task in tasks.items() if task in waiting}
+    return [setting.path for setting in settings if late.intersection(setting.outputs)]
 
 
 def _value_of(

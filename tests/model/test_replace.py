@@ -15,6 +15,7 @@ from .flaws import talos_version
 from .life import Life
 from .program import wanted
 from .replacing import Result, oxide_replace
+from .state import State
 from .stock import SIZES, Stock
 from .wish import Wish
 
@@ -252,3 +253,22 @@ def test_a_node_that_is_two_minor_versions_away_returns_to_the_settings(name):
 
     assert result.code == 0, result.text
     assert life.world.nodes[name].talos == desired
+
+
+def test_the_advice_names_the_argument_of_a_composed_program(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    life = _started()
+    state = life.engine.state.exported()
+    resources = state["deployment"]["resources"]
+    kind = "pulumi:providers:oxide"
+    urn = f"urn:pulumi:demo::oxide::{kind}::own"
+    for resource in resources:
+        if resource["type"] == "oxide:index:Roster":
+            resource["provider"] = f"{urn}::1"
+    resources.append({"urn": urn, "id": "1", "type": kind, "inputs": {"settings_form": "composed"}})
+    monkeypatch.setattr(State, "exported", lambda _: state)
+
+    result = _replace(life, WORKER, "--new-server", "--yes")
+
+    assert "add it to ControlPlane.fallback_server_types and" in result.text

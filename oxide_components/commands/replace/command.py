@@ -15,6 +15,7 @@ from oxide_components.errors import OxideError, listed
 from oxide_components.provider.hetzner.server_types import NoTrialServerError
 from oxide_components.provider.nodes.replacement import Loss, Replacement, Target
 from oxide_components.provider.nodes.rescheduling import maybe_local_warning
+from oxide_components.settings.argument_messages import with_arguments
 
 from . import address as replace_address
 from .stock import require_stock
@@ -92,8 +93,11 @@ def _change_addresses(pulumi: PulumiCli, request: Request) -> int:
 
 @contextmanager
 def _replacing(target: Target) -> Iterator[Replacement]:
-    with on_terminal(), target.props.locked() as talosctl:
-        yield Replacement(talosctl, target)
+    try:
+        with on_terminal(), target.props.locked() as talosctl:
+            yield Replacement(talosctl, target)
+    except OxideError as error:
+        raise OxideError(with_arguments(str(error), target.form)) from None
 
 
 def _checked(
@@ -163,10 +167,11 @@ def _refuse_without_stock(request: Request, batch: Sequence[Target]) -> None:
         with on_terminal():
             require_stock(batch)
     except NoTrialServerError as error:
-        keep = replace(request, new_server=False).command()
+        rebuild = replace(request, new_server=False).command()
+        setting = with_arguments("fallbackServerTypes", batch[0].form)
         raise OxideError(
             f"{error}, so {error.node.name} keeps its server. To reinstall the node on that "
-            f"server, run `{keep}`. To allow another server type, add it to fallbackServerTypes "
+            f"server, run `{rebuild}`. To allow another server type, add it to {setting} "
             "and run `pulumi up`. To delete the server anyway, run "
             f"`{request.command('--ignore-stock')}`"
         ) from None

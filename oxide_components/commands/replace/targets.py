@@ -20,8 +20,9 @@ from oxide_components.commands.state.stack import PulumiCli, exported
 from oxide_components.common.facts.certificates import has_expired
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.engine.properties import load
+from oxide_components.engine.resource import FORM
 from oxide_components.engine.run import Run
-from oxide_components.errors import OxideError, listed
+from oxide_components.errors import Form, OxideError, listed
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.nodes.connection import (
     DESTROY,
@@ -35,6 +36,7 @@ from oxide_components.provider.nodes.resources.node_config import NodeConfigProp
 from oxide_components.provider.nodes.resources.node_props import NodeProps
 from oxide_components.provider.nodes.resources.roster_props import RosterProps
 from oxide_components.provider.run_data.handovers import Handovers
+from oxide_components.settings.argument_messages import with_arguments
 
 
 def targets_of(
@@ -83,11 +85,12 @@ class _TargetFinder:
             cluster = replace(cluster, kubeconfig=issued)
         if not cluster.kubeconfig:
             fix = RESTORE if self._is_bootstrapped(cluster.cluster_name) else DESTROY
-            raise OxideError(
+            text = (
                 f"{name} cannot be replaced, because no control plane answers. Nothing was changed. "
                 "Check that your IP address is in adminCidrs. If Hetzner's console shows that no "
                 f"control plane boots, {fix}"
             )
+            raise OxideError(with_arguments(text, self._form(roster)))
         skipped = [one for one in cluster.skip_nodes if one != name]
         props = inputs_of_server(replace(cluster, skip_nodes=skipped), config.wanted, server)
         if (recorded := self._recorded(name, server)) and recorded.private_address:
@@ -98,12 +101,18 @@ class _TargetFinder:
             wanted=config.wanted,
             location=server.location.name,
             recorded=recorded,
+            form=self._form(roster),
             is_bootstrapped=self._is_bootstrapped(cluster.cluster_name),
             retains_address=any(
                 one.get("retainOnDelete") and one["inputs"].get("name") == f"{name}-ipv4"
                 for one in of_type(self._resources, PRIMARY_IP)
             ),
         )
+
+    def _form(self, roster: Mapping[str, Any]) -> Form:
+        urn = roster.get("provider", "").rpartition("::")[0]
+        providers = (resource for resource in self._resources if resource["urn"] == urn)
+        return next((provider["inputs"].get(FORM) for provider in providers), None) or "stack"
 
     def _by_node(self, kind: str) -> dict[str, Resource]:
         return {one["inputs"]["node_name"]: one for one in of_type(self._resources, kind)}

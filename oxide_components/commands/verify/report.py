@@ -27,9 +27,8 @@ class Report:
         for one in results:
             found = [self._shown(finding) for finding in one.findings]
             subjects = listed(spans(dict.fromkeys(finding.subject for finding in found)))
-            summary = without_credentials(
-                ": ".join(filter(None, (publishable(one.summary), subjects)))
-            )
+            reason = publishable(self.spell(one.summary))
+            summary = without_credentials(": ".join(filter(None, (reason, subjects))))
             self.results.setdefault(one.check, replace(one, summary=summary, findings=found))
 
     @property

@@ -124,7 +124,9 @@ def _node_group(cluster: Assembly, pool: WorkerPoolConfig, join: JoinArgs) -> No
     own_image = (
         "" if config.talos.given("image") else owned_by(config.cluster_name, pool.architecture)
     )
-    image = pulumi.Output.from_input(image_for(cluster.images, pool.server_type))
+    image = pulumi.Output.from_input(
+        image_for(cluster.images, pool.server_type, cluster.scope.parent)
+    )
     least = config.memory.get(pool.server_type, 0)
 
     def expected(text: str) -> pulumi.Input[dict[str, Any]]:
@@ -140,7 +142,7 @@ def _node_group(cluster: Assembly, pool: WorkerPoolConfig, join: JoinArgs) -> No
             name for name in pool.fallback_types if config.memory.get(name, inf) >= least
         ],
         image=without_dependencies(image.apply(lambda id_: own_image or id_)),
-        user_data=machine_config.apply(with_run_error(user_data)),
+        user_data=machine_config.apply(with_run_error(user_data, cluster.scope.parent)),
         expected=machine_config.apply(expected),
         # The hash need not be secret: the machine config contains long random keys, so it cannot be
         # guessed from the hash.

@@ -59,14 +59,14 @@ def declare_firewalls(cluster: Assembly) -> pulumi.Input[Sequence[str]]:
     if config.given("admin_cidrs"):
         fixed = input_of(config, lambda resolved: resolved.fixed_admin_cidrs)
 
-    @with_run_error
     def look_up(resolved: ClusterConfig) -> str:
         if not resolved.allows_current:
             return ""
         others = resolved.fixed_admin_cidrs
-        return lasting_cidr(cluster.account, config.cluster_name, current_cidr(), others)
+        own = current_cidr()
+        return lasting_cidr(cluster.account, config.cluster_name, own, others, config.form)
 
-    current = input_of(config, look_up)
+    current = input_of(config, with_run_error(look_up, cluster.control_plane))
     args = FirewallArgs(
         cluster_name=config.cluster_name,
         admin_cidrs=fixed,

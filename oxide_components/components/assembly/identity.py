@@ -6,7 +6,6 @@ import pulumi
 
 from oxide_components.common.facts.naming import CONTROL_PLANE_POOL, server_name
 from oxide_components.common.process.progress import fact_text
-from oxide_components.components.guards.update_warnings import word_warnings_for
 from oxide_components.components.machine_config.secret_patch_gate import generate_after
 from oxide_components.engine.own_process import exit_on_interrupt
 from oxide_components.engine.properties import cast_input
@@ -25,7 +24,6 @@ def declare_identity(cluster: Assembly) -> ClusterIdentity:
     config = cluster.config
     scope = cluster.scope
     exit_on_interrupt()
-    word_warnings_for(config.form)
     _log_cost(config, scope.parent)
     profiles: pulumi.Input[str]
     if _has_own_check(cluster):

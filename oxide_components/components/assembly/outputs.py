@@ -45,5 +45,5 @@ def set_outputs(
     if config.given("admin_cidrs") is None:
         account = cluster.account.with_environment()
         temporary = partial(temporary_cidrs, account, stack_label(), config.cluster_name)
-        warn_of_new_address(cluster.identity.admin_cidrs, temporary)
+        warn_of_new_address(cluster.identity.admin_cidrs, temporary, config.form)
     print_summary(config.cluster_name, cluster.nodes, plane.outputs, after, cluster.scope.parent)

@@ -261,7 +261,7 @@ def control_plane(cluster: Assembly) -> ControlPlaneArgs:
         fallback_server_types=config.control_plane_fallback_types,
         location=config.location,
         locations=config.control_plane_locations,
-        image_id=image_for(cluster.images, config.control_plane_server_type),
+        image_id=image_for(cluster.images, config.control_plane_server_type, cluster.control_plane),
         subnet_id=cluster.network.control_subnet_id,
         firewall_ids=[firewall.control_plane_id for firewall in cluster.firewalls],
         public=config.network.public_control_planes,
@@ -277,13 +277,12 @@ def control_plane(cluster: Assembly) -> ControlPlaneArgs:
         ],
         autoscaled_pools=[pool.name for pool in config.autoscaled_pools],
         restore_from=config.backup.restore_from
-        and cast_input(config.once_validated(_snapshot_file)),
+        and cast_input(config.once_validated(with_run_error(_snapshot_file, cluster.scope.parent))),
         moved_from=config.backup.moved_from,
         addons=guarded_addons(config),
     )
 
 
-@with_run_error
 def _snapshot_file(config: ClusterConfig) -> str | None:
     return snapshot_file(config.backup)
 

@@ -81,6 +81,7 @@ class Specs:
                 self._settings,
                 account=account,
                 told=self._translated,
+                form="composed",
                 talos_check=talos_problems,
             )
         except ConfigError as error:

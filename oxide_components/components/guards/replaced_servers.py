@@ -8,10 +8,10 @@ import pulumi
 
 from oxide_components.clients.hetzner.api import SERVER
 from oxide_components.common.mocked import is_offline
-from oxide_components.engine.component import apply_all
+from oxide_components.engine.component import apply_all, with_run_error
 from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.engine.properties import dump
-from oxide_components.own_command import spelled
+from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner.server_types import ServerTypes, ServerTypesProps
 
 
@@ -37,12 +37,13 @@ def replacement_types(
         )
 
     answer: pulumi.Output[Any] = apply_all(call, pool.urn, after)
-    return without_dependencies(pulumi.Output.unsecret(answer.apply(_chosen)))
+    chosen = answer.apply(with_run_error(_chosen, pool))
+    return without_dependencies(pulumi.Output.unsecret(chosen))
 
 
 def _chosen(answer: Mapping[str, Any] | None) -> Mapping[str, str]:
     # Pulumi turns an empty result into None.
     answer = answer or {}
     if "error" in answer:
-        raise pulumi.RunError(spelled(answer["error"]))
+        raise OxideError(answer["error"])
     return dict(answer.get("chosen", {}))

@@ -16,8 +16,7 @@ from oxide_components.clients.hetzner.api import KINDS, SERVER
 from oxide_components.common.facts.naming import LABEL_CLUSTER, LABEL_UID
 from oxide_components.engine.program_data import program_data
 from oxide_components.engine.properties import is_fully_known
-from oxide_components.engine.wording import worded
-from oxide_components.errors import Form
+from oxide_components.engine.wording import worded_for
 from oxide_components.provider.hetzner.manual_changes import Addition, is_generated, overwritten
 from oxide_components.provider.hetzner.ownership import belongs
 from oxide_components.provider.identity import protections
@@ -34,11 +33,6 @@ _TYPES: Final = _OVERWRITTEN | {kind for kind in protections.TYPES if not kind.s
 def with_update_warnings(opts: pulumi.ResourceOptions | None) -> pulumi.ResourceOptions:
     """Return a component's options, with a transformation that adds the hook to its resources."""
     return pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(transformations=[_add_hook]))
-
-
-def word_warnings_for(form: Form) -> None:
-    """Name the settings in the warnings as a program of this form gives them."""
-    program_data("update_warnings")["form"] = form
 
 
 def _add_hook(
@@ -59,18 +53,17 @@ def _add_hook(
     if name in names:
         name = f"{name}-{len(names)}"
     names[name] = True
-    wording = program_data("update_warnings")
 
     async def warn(update: pulumi.ResourceHookArgs) -> None:
-        await _warn(parent, wording.get("form", "cluster"), update)
+        await _warn(parent, update)
 
     hook = pulumi.ResourceHook(name, warn, pulumi.ResourceHookOptions(on_dry_run=True))
     own = pulumi.ResourceOptions(hooks=pulumi.ResourceHookBinding(before_update=[hook]))
     return pulumi.ResourceTransformationResult(args.props, args.opts.merge(own))
 
 
-async def _warn(parent: pulumi.Resource, form: Form, update: pulumi.ResourceHookArgs) -> None:
-    word = partial(worded, urn=update.urn, form=form)
+async def _warn(parent: pulumi.Resource, update: pulumi.ResourceHookArgs) -> None:
+    word = partial(worded_for, parent, urn=update.urn)
     both = [*(update.old_inputs or {}).items(), *(update.new_inputs or {}).items()]
     secrets = {key for key, value in both if isinstance(value, pulumi.Output)}
     olds, news = await _plain(update.old_inputs), await _plain(update.new_inputs)
@@ -86,14 +79,14 @@ async def _warn(parent: pulumi.Resource, form: Form, update: pulumi.ResourceHook
         pulumi.log.warn(f"could not check {subject} for manual changes: {reason}", parent)
     elif all(str(thing.id) != update.id for thing in things):
         await _refuse_missing(parent, subject, olds["labels"])
-    for thing in (one for one in things or () if str(one.id) == update.id):
+    for thing in (thing for thing in things or () if str(thing.id) == update.id):
         unrecorded = list(overwritten(thing, olds, news, declared=olds))
-        for one in unrecorded:
-            text = f"this update removes {one.description}, which was added to {subject} at Hetzner"
-            pulumi.log.warn(word(f"{text}; to keep it, {one.fix}"), parent)
-        for one in () if secrets else _recorded_losses(thing, olds, news, unrecorded):
-            text = f"this update removes {one.description} from {subject}"
-            pulumi.log.info(word(f"{text}; to keep it, {one.fix}"), parent)
+        for addition in unrecorded:
+            text = f"this update removes {addition.description}, which was added to {subject}"
+            pulumi.log.warn(word(f"{text} at Hetzner; to keep it, {addition.fix}"), parent)
+        for addition in () if secrets else _recorded_losses(thing, olds, news, unrecorded):
+            text = f"this update removes {addition.description} from {subject}"
+            pulumi.log.info(word(f"{text}; to keep it, {addition.fix}"), parent)
 
 
 async def _refuse_missing(parent: pulumi.Resource, subject: str, labels: Mapping[str, str]) -> None:
@@ -125,7 +118,7 @@ def _recorded_losses(
         return []
     generated = {"rules": list(filter(is_generated, olds.get("rules") or ()))}
     removed = overwritten(thing, olds, news, declared=generated)
-    return [one for one in removed if one not in unrecorded]
+    return [addition for addition in removed if addition not in unrecorded]
 
 
 async def _plain(inputs: Mapping[str, Any] | None) -> dict[str, Any]:

@@ -25,6 +25,7 @@ from oxide_components.engine.component import (
 )
 from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.engine.properties import cast_input
+from oxide_components.engine.wording import worded_for
 from oxide_components.errors import OxideError
 from oxide_components.provider.rotation.keyring import rotation_patches, without_rotation
 
@@ -57,7 +58,7 @@ def generate_config(
     newer: list[str] = []
 
     what = f"Talos refuses the machine config of a {machine_type} node"
-    fix = "correct talos.patches or the pool's configPatches"
+    fix = worded_for(parent, "correct talos.patches or the pool's configPatches")
 
     @with_run_error
     def for_provider(

@@ -44,9 +44,11 @@ def given_images(image: str, parent: pulumi.Resource) -> pulumi.Input[Images]:
     )
 
 
-def image_for(images: pulumi.Input[Images], server_type: pulumi.Input[str]) -> pulumi.Input[str]:
+def image_for(
+    images: pulumi.Input[Images], server_type: pulumi.Input[str], component: pulumi.Resource
+) -> pulumi.Input[str]:
     """Return the ID of the snapshot that a server of this type boots from."""
-    return computed(with_run_error(_chosen), images, server_type)
+    return computed(with_run_error(_chosen, component), images, server_type)
 
 
 def _chosen(images: Images, server_type: str) -> Any:

@@ -27,6 +27,7 @@ from oxide_components.engine.component import (
 )
 from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import cast_input
+from oxide_components.engine.wording import worded_for
 from oxide_components.provider.hetzner.attachment import ServerDrift
 from oxide_components.provider.hetzner.custom_labels import Labels, with_custom
 from oxide_components.provider.hetzner.deletion_resource import SUFFIX, Deletion, DeletionProps
@@ -223,7 +224,7 @@ class ServerPool:
             location=node.location,
             image=self._image_after_stock_check,
             # The secret machine config, with the cluster's CAs. Talos reads it at its first boot.
-            user_data=without_dependencies(config.apply(with_run_error(user_data))),
+            user_data=without_dependencies(config.apply(with_run_error(user_data, self.parent))),
             ssh_keys=computed(lambda key: [key] if key else None, ssh_key_id),
             # No direct dependency on the subnet and the firewalls is needed: the server's
             # `Deletion` resource has it.
@@ -402,7 +403,7 @@ class ServerPool:
         """Log a warning once for the whole pool."""
         if text not in self._warnings:
             self._warnings.add(text)
-            pulumi.log.warn(f"{self.parent.title}: {text}", self.parent)
+            pulumi.log.warn(f"{self.parent.title}: {worded_for(self.parent, text)}", self.parent)
 
     def _all_labels(self, node: PlannedNode) -> pulumi.Input[Mapping[str, str]]:
         return computed(

@@ -13,8 +13,8 @@ from oxide_components.common.facts.firewall_rules import CURRENT, OPEN_FIREWALL,
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.common.facts.ports import TALOS_API_PORT
 from oxide_components.common.mocked import ADDRESS, is_offline
-from oxide_components.errors import OxideError
-from oxide_components.own_command import spelled
+from oxide_components.engine.wording import worded
+from oxide_components.errors import Form, OxideError
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.settings.policy import never_failing
 
@@ -121,7 +121,9 @@ def stranger_address(cidrs: Iterable[str], fetch: Callable[[str], str] = _fetch)
 
 
 def warn_of_new_address(
-    recorded: pulumi.Output[list[str]], temporary: Callable[[], list[str]] = list
+    recorded: pulumi.Output[list[str]],
+    temporary: Callable[[], list[str]] = list,
+    form: Form = "stack",
 ) -> None:
     """
     Warn if this machine's public IPv4 address is not in `recorded`, the admin CIDRs that were
@@ -135,11 +137,11 @@ def warn_of_new_address(
         with never_failing():
             address = await asyncio.wait_for(looked_up, ADDRESS_WAIT)
             if address and f"{address}/32" not in await asyncio.to_thread(temporary):
-                pulumi.log.warn(
+                text = (
                     f"the firewall allows {', '.join(cidrs)}, but your address is {address}; "
-                    "if the cluster is unreachable, set adminCidrs, or run "
-                    + spelled("`oxide firewall open`")
+                    "if the cluster is unreachable, set adminCidrs, or run `oxide firewall open`"
                 )
+                pulumi.log.warn(worded(text, form=form))
 
     # `apply` also accepts an async function, although the Pulumi SDK's type hints do not say so.
     recorded.apply(compare)  # type: ignore[arg-type]

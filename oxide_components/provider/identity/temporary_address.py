@@ -11,8 +11,8 @@ from oxide_components.clients.hetzner import api
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.common.facts.firewall_rules import CURRENT, FOR_CURRENT
 from oxide_components.common.mocked import is_offline
-from oxide_components.errors import OxideError
-from oxide_components.own_command import spelled
+from oxide_components.engine.wording import worded
+from oxide_components.errors import Form, OxideError
 from oxide_components.provider.hetzner.ownership import stack_label, stack_label_in
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.hetzner.temporary_access import TemporaryFirewalls
@@ -42,7 +42,7 @@ def detection_refusal(olds: IdentityProps | None, news: IdentityProps) -> str | 
     return _refusal("is not set") if is_temporary else None
 
 
-def lasting_cidr(account: Account, cluster: str, own: str, fixed: Sequence[str]) -> str:
+def lasting_cidr(account: Account, cluster: str, own: str, fixed: Sequence[str], form: Form) -> str:
     """Return the value of `current`: `own`, or the previous value or "" if `own` is temporary."""
     account = account.with_environment()
     if is_offline() or not (account.token and account.is_known):
@@ -51,13 +51,12 @@ def lasting_cidr(account: Account, cluster: str, own: str, fixed: Sequence[str])
         return own
     previous = _previous_cidr(Project(cluster, api.client(account)))
     if not previous and all(":" in cidr for cidr in fixed):
-        raise OxideError(spelled(_refusal(f"has no IPv4 address besides {CURRENT}")))
-    pulumi.log.info(
-        spelled(
-            f"adminCidrs: {CURRENT} is not updated, because {own} has temporary access. To update "
-            "it, first run `oxide firewall close`"
-        )
+        raise OxideError(_refusal(f"has no IPv4 address besides {CURRENT}"))
+    text = (
+        f"adminCidrs: {CURRENT} is not updated, because {own} has temporary access. To update "
+        "it, first run `oxide firewall close`"
     )
+    pulumi.log.info(worded(text, form=form))
     return previous
 
 

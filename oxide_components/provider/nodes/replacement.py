@@ -12,7 +12,7 @@ from oxide_components.common.process.progress import (
     log_warning,
     stop_if_interrupted,
 )
-from oxide_components.errors import OxideError, UntouchedError
+from oxide_components.errors import Form, OxideError, UntouchedError
 
 from .actions import rebuild
 from .actions.managed_node import ManagedNode
@@ -48,6 +48,7 @@ class Target:
     is_bootstrapped: bool = True
     retains_address: bool = False
     """Whether its primary IP has the option `retain_on_delete`."""
+    form: Form = "stack"
 
 
 @dataclass(frozen=True, kw_only=True)

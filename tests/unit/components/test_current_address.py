@@ -70,7 +70,7 @@ def test_the_firewall_allows_the_address_of_this_run(
 def test_a_failed_look_up_ends_the_run(monkeypatch: pytest.MonkeyPatch, answer: str) -> None:
     monkeypatch.setattr(admin_address, "_fetch", lambda _url: answer)
 
-    with pytest.raises(Exception, match=r"adminCidrs: current: .* replace current with"):
+    with pytest.raises(Exception, match=r"admin_cidrs: current: .* replace current with"):
         _program("current")
 
 

@@ -256,4 +256,4 @@ def test_a_preview_names_the_output_that_it_waits_for(monkeypatch: pytest.Monkey
     args = {"admin_cidrs": [slow()], "network": {"id": output(12)}}
     pulumi.runtime.test(lambda: oxide.ClusterConfig.of("c", args).late)()
 
-    assert logged[0].startswith("Cluster c still waits for the Output in adminCidrs. ")
+    assert logged[0].startswith("Cluster c still waits for the Output in admin_cidrs. ")
