@@ -22,7 +22,7 @@ from .stacks import Stack
 _CHARTS = os.environ.get("OXIDE_CHARTS")
 
 
-def test_they_are_installed_and_stay_and_go_with_the_cluster(
+def test_the_charts_are_installed_and_stay_and_go_with_the_cluster(
     new_stack: Callable[..., Stack],
 ) -> None:
     stack = new_stack("recipes", controlPlanes="1", workers="1", cilium__gatewayApi="true")

@@ -92,7 +92,7 @@ def test_add_ons_work(addons: Stack) -> None:
     )
 
 
-def test_they_are_disabled_only_when_nothing_needs_them(addons: Stack) -> None:
+def test_add_ons_are_disabled_only_when_nothing_needs_them(addons: Stack) -> None:
     (volume,) = addons.cloud.volumes.get_all()
     switch_off(addons, *ALL)
     for arguments in (["preview"], ["up", "--yes", "--skip-preview"]):

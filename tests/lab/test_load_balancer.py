@@ -135,7 +135,7 @@ def test_losing_any_control_plane_leaves_clients_their_api(edge: Stack, lost: st
 
 
 @only_in_soak
-def test_control_planes_that_let_strangers_ask_are_healthy_too(edge: Stack) -> None:
+def test_control_planes_that_allow_anonymous_requests_are_healthy(edge: Stack) -> None:
     edge.set("talos.patches.controlPlanes[1]", STRANGERS)
     edge.up()
     # Each control plane would have dropped out by then.
@@ -145,7 +145,7 @@ def test_control_planes_that_let_strangers_ask_are_healthy_too(edge: Stack) -> N
     assert HEALTHY in edge.assert_healthy()
 
 
-def test_it_can_be_taken_away_and_set_up_again_on_a_running_cluster(edge: Stack) -> None:
+def test_a_running_cluster_can_lose_and_regain_its_load_balancer(edge: Stack) -> None:
     before = node_events.last_order(edge.lab)
     edge.set("api.loadBalancer", "none")
     edge.up()

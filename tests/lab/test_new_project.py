@@ -161,7 +161,7 @@ def test_load_balancers_and_volumes_work_after_the_first_up(project: Stack) -> N
     deploy_web(project)
 
 
-def test_it_locks_the_tested_versions(project: Stack) -> None:
+def test_a_new_project_locks_the_tested_versions(project: Stack) -> None:
     packages = tomllib.loads((project.project / "uv.lock").read_text())["package"]
     locked = {(one["name"], one["version"]) for one in packages}
 
@@ -264,7 +264,7 @@ def test_a_fresh_clone_needs_no_wheel_file_and_no_usable_python3(
 
 @only_in_soak
 @pytest.mark.parametrize("layout", ["workspace", "activated"])
-def test_it_runs_with_an_environment_elsewhere(
+def test_a_project_runs_with_an_environment_elsewhere(
     project: Stack, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, layout: str
 ) -> None:
     clone = _fresh_clone(project, tmp_path)

@@ -75,7 +75,7 @@ def _run(stack: Stack, command: str) -> str:
     return text
 
 
-def test_these_are_all_that_oxide_spells_out() -> None:
+def test_every_targeted_command_that_oxide_suggests_is_tested() -> None:
     pattern = r"pulumi [a-z]+ [^`]*--(target|exclude)(-protected| '[^'{]*')"
     paths = ("docs", "examples", "template", "oxide_components")
     text = git(ROOT, "grep", "-hE", pattern, "--", *paths)

@@ -92,7 +92,7 @@ def test_a_healthy_node_is_drained_and_restarted_once(node: str, *, refresh: boo
 
 @pytest.mark.parametrize("end", ["kill", "Ctrl-C"])
 @pytest.mark.parametrize("node", NODES)
-def test_it_resumes_after_an_end_at_any_step(node: str, end: str) -> None:
+def test_an_address_change_resumes_after_an_end_at_any_step(node: str, end: str) -> None:
     wish, name = NODES[node]
     start = _started(wish)
     for call in _calls_to_try(start, name):

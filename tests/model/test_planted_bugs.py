@@ -249,7 +249,7 @@ def test_a_planted_bug_is_found(bug: str, monkeypatch: pytest.MonkeyPatch) -> No
 @pytest.mark.parametrize(
     "steps", sorted({steps for _, steps, _ in BUGS.values()}, key=repr), ids=repr
 )
-def test_the_same_life_passes_without_a_bug(
+def test_a_life_passes_without_its_planted_bug(
     steps: tuple[Step, ...], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     _live(_nothing, monkeypatch, steps)

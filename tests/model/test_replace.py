@@ -73,7 +73,7 @@ def test_a_node_is_rebuilt_on_its_server(
 
 @pytest.mark.parametrize("name", [WORKER, CONTROL_PLANE])
 @pytest.mark.parametrize("end", ["kill", "Ctrl-C"])
-def test_it_resumes_after_an_end_at_any_call(name: str, end: str) -> None:
+def test_a_replacement_resumes_after_an_end_at_any_call(name: str, end: str) -> None:
     life = _started()
     world, begin = life.world, life.world.calls
     assert _replace(life, name, "--yes").code == 0

@@ -105,7 +105,7 @@ def test_type_talos_and_config_together_cost_one_drain_and_one_reboot() -> None:
     life.check_agreement()
 
 
-def test_a_repair_whose_run_fails_before_the_nodes_turn_is_reverted_too() -> None:
+def test_a_repair_whose_run_fails_before_the_nodes_turn_is_reverted() -> None:
     stays_down = Flaw("kubelet_argument", "kubelet", "demo-cp-2")
     life = started(THREE, Flaw("talos", "upgrade"), stays_down)
     # Without a Node object it is down, goes first, and cannot be marked.

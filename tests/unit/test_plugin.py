@@ -149,7 +149,7 @@ def test_an_unfinished_creation_tells_the_engine_what_to_record(toy: Any) -> Non
     assert json_format.MessageToDict(failed.properties) == {"size": 3.0, "list": [{"a": None}]}
 
 
-def test_so_does_an_unfinished_update(toy: Any) -> None:
+def test_an_unfinished_update_tells_the_engine_what_to_record(toy: Any) -> None:
     request = provider_pb2.UpdateRequest(
         urn=_URN, id="id", olds=_struct(size="old"), news=_struct(size="new")
     )

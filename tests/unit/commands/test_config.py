@@ -86,7 +86,7 @@ def test_the_environment_is_not_changed_while_threads_start_processes(run, monke
     ("options", "node"),
     [((), "prod-cp-1"), (("prod-worker-10",), "prod-worker-10"), (("worker",), "prod-worker-2")],
 )
-def test_it_prints_one_node(run: Run, options: tuple[str, ...], node: str) -> None:
+def test_oxide_config_prints_one_node(run: Run, options: tuple[str, ...], node: str) -> None:
     code, out, err = run(*options)
 
     assert (code, err) == (0, "")

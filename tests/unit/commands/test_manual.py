@@ -52,7 +52,7 @@ def _manual(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
 
 
-def test_it_lists_the_pages_with_their_titles(capsys):
+def test_oxide_docs_lists_the_pages_with_their_titles(capsys):
     assert main(["docs"]) == 0
 
     rows = [line.split(maxsplit=1) for line in capsys.readouterr().out.splitlines()]

@@ -20,7 +20,7 @@ def _printed(capsys) -> dict[str, Any]:
     return json.loads(capsys.readouterr().out)
 
 
-def test_it_is_a_schema_with_descriptions_defaults_and_choices():
+def test_the_schema_is_valid_and_has_descriptions_defaults_and_choices():
     Draft7Validator.check_schema(SCHEMA)
     encryption = SCHEMA["definitions"]["CiliumSettings"]["properties"]["encryption"]
 
@@ -59,7 +59,7 @@ def test_each_setting_may_be_a_secret_or_empty_and_is_flagged_if_misspelt():
         "config: {'prod:cilium': {values: {any: {thing: [1]}}}, 'prod:location': ber1}",
     ],
 )
-def test_it_accepts(text):
+def test_the_schema_accepts_a_correct_stack_file(text):
     assert flagged(SCHEMA, yaml.safe_load(text)) == []
 
 
@@ -74,7 +74,7 @@ def test_it_accepts(text):
         "config: {'prod:talos': {secure: x, imge: 1}}",
     ],
 )
-def test_it_flags_a_misplaced_or_misspelt_key(text):
+def test_the_schema_flags_a_misplaced_or_misspelt_key(text):
     assert flagged(SCHEMA, yaml.safe_load(text))
 
 
@@ -96,7 +96,7 @@ def test_it_flags_a_misplaced_or_misspelt_key(text):
         ("clusterName", {"name": "prod"}),
     ],
 )
-def test_it_flags_a_wrong_value(path, value):
+def test_the_schema_flags_a_wrong_value(path, value):
     assert flagged(SCHEMA, stack_file(path, value))
 
 

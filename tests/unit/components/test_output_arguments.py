@@ -47,7 +47,7 @@ def test_outputs_give_the_same_resources_as_plain_values() -> None:
     assert inputs(cluster(lambda: everything(output))) == plain
 
 
-def test_that_test_covers_every_setting_that_may_be_an_output() -> None:
+def test_the_sample_arguments_cover_every_setting_that_may_be_an_output() -> None:
     def missing(kind: Any, given: list[dict[str, Any]], above: str) -> Iterator[str]:
         for one in settings_of(kind):
             values = [entry[one.name] for entry in given if one.name in entry]

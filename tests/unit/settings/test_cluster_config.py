@@ -319,7 +319,7 @@ def test_the_same_traffic_for_different_roles_is_no_duplicate() -> None:
     assert len(parse(firewall__rules=both).firewall.rules) == 2
 
 
-def test_the_internet_may_be_let_in_to_the_api_explicitly_by_a_rule_too() -> None:
+def test_a_rule_may_open_the_api_to_the_internet_if_that_is_allowed() -> None:
     rule = {"protocol": "tcp", "port": "6443", "sourceCidrs": ["0.0.0.0/0"]}
     assert parse(firewall__rules=[rule], api__allowPublic="true").firewall.rules
 

@@ -21,7 +21,7 @@ def test_a_whole_snapshot_has_no_problem(file: Path, pages: int) -> None:
     assert not is_copied(str(file))
 
 
-def test_a_copied_data_file_serves_as_well(file: Path) -> None:
+def test_a_copied_data_file_serves_as_a_snapshot(file: Path) -> None:
     file.write_bytes(etcd_data())
 
     assert snapshot_problem(str(file)) == ""

@@ -116,7 +116,7 @@ def test_pods_that_belong_to_the_node_or_are_finished_stay(pod: Any) -> None:
     assert api.evicted == []
 
 
-def test_a_pod_without_owner_goes_too() -> None:
+def test_a_pod_without_an_owner_is_evicted() -> None:
     pod = _pod("lonely")
     del pod["metadata"]["ownerReferences"]
 
@@ -159,7 +159,7 @@ def test_a_pod_that_comes_back_because_it_tolerates_everything_is_evicted_once()
     assert api.evicted == ["operator-1"]
 
 
-def test_a_late_pod_that_does_not_belong_on_a_cordoned_node_goes_too() -> None:
+def test_a_late_pod_that_does_not_belong_on_a_cordoned_node_is_evicted() -> None:
     api = FakeApi(_pod("one", uid="1"))
     api.successors = [_pod("late", uid="2")]
 

@@ -34,7 +34,7 @@ def test_a_403_of_the_kubernetes_registry_is_a_blocked_address(error: str) -> No
         'failed to resolve reference "registry.k8s.io/pause:403": not found',
     ],
 )
-def test_other_failures_are_not(error: str) -> None:
+def test_an_unrelated_failure_is_not_taken_for_a_blocked_address(error: str) -> None:
     assert not is_blocked(error)
 
 

@@ -491,7 +491,7 @@ def recovered(monkeypatch: pytest.MonkeyPatch) -> Callable[[_Commands, Any], int
     return run
 
 
-def test_what_a_preview_rejects_does_not_begin_without_a_question_either(
+def test_a_confirmed_recovery_does_not_skip_the_preview(
     recovered: Callable[[_Commands, Any], int],
 ) -> None:
     stack = _Commands()

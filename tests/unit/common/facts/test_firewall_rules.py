@@ -35,7 +35,7 @@ def test_workers_open_the_talos_api_to_administrators_and_ingress_to_the_interne
     assert all(r.direction == "in" and r.description for r in rules)
 
 
-def test_control_planes_that_take_pods_open_ingress_too() -> None:
+def test_control_planes_that_take_pods_open_the_apis_and_ingress() -> None:
     assert [r.port for r in rules_for("controlPlane", ADMINS, [80])] == ["6443", "50000", "80"]
 
 

@@ -73,7 +73,7 @@ def test_a_key_that_was_split_comes_with_the_commands_that_set_it(
     assert f"`pulumi config set --path '{whole}' " in problem
 
 
-def test_the_host_of_a_registry_is_a_key_too() -> None:
+def test_the_split_host_of_a_registry_is_reported_as_one_key() -> None:
     mirror = {"endpoints": ["https://mirror.example.com"]}
     registries = {"mirrors": {"docker": {"io": mirror}, "ghcr.io": mirror}}
 

@@ -81,7 +81,7 @@ def test_who_waits_for_one_cluster_holds_up_no_change_of_another(holder: IO[str]
 
 
 @pytest.mark.usefixtures("holder")
-def test_one_that_never_lets_go_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_lock_that_is_never_released_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(lock, "LOCK_TIMEOUT", 0.0)
     with pytest.raises(OxideError, match="process on this machine may be stuck"):  # noqa: SIM117
         with lock.cluster_lock(TESTED):

@@ -32,7 +32,7 @@ def test_a_value_that_newly_undoes_a_protection_is_rejected(
             _checked(monkeypatch, storage, AUDITED)
 
 
-def test_a_value_that_the_release_has_since_earlier_is_not(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_weakness_that_the_release_has_is_accepted(monkeypatch: pytest.MonkeyPatch) -> None:
     storage = Storage("deployed", config=AUDITED)
 
     assert _checked(monkeypatch, storage, {**AUDITED, "debug": {}}) == {**AUDITED, "debug": {}}

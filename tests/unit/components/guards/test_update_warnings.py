@@ -260,7 +260,7 @@ def test_an_address_that_was_added_to_an_api_belongs_in_admin_cidrs(preview: Pre
     assert preview.of_update(state, Program({"hetznerLabels": {"a": "b"}})) == []
 
 
-def test_a_rule_that_a_refresh_has_recorded_is_named_too(preview: Preview) -> None:
+def test_the_removal_of_a_rule_that_a_refresh_has_recorded_is_announced(preview: Preview) -> None:
     rule = {"protocol": "tcp", "port": 8883, "sourceCidrs": ["0.0.0.0/0"]}
     state = Program({"firewall.rules": [rule]}).inputs
     preview.at_hetzner["firewall"] = [_firewall(state)]

@@ -57,7 +57,7 @@ def test_a_cluster_without_one_gets_a_new_one(
     assert drawn[0] != drawn[1]
 
 
-def test_none_is_drawn_while_the_cluster_is_silent(cluster: type[_Api]) -> None:
+def test_no_passphrase_is_generated_while_the_cluster_is_silent(cluster: type[_Api]) -> None:
     cluster.secrets = None
 
     with pytest.raises(
@@ -66,7 +66,7 @@ def test_none_is_drawn_while_the_cluster_is_silent(cluster: type[_Api]) -> None:
         ByText(PassphraseLifeCycle()).create(PROPS)
 
 
-def test_a_recorded_one_stays_whatever_the_kubeconfig_is() -> None:
+def test_a_recorded_passphrase_stays_whatever_the_kubeconfig_is() -> None:
     news = {**PROPS, "kubeconfig": "renewed"}
 
     assert not ByText(PassphraseLifeCycle()).diff("passphrase", {"value": "planted"}, news).changes

@@ -170,7 +170,7 @@ def test_a_node_that_is_out_of_service_only_causes_a_warning(
 
 
 @pytest.mark.parametrize("node", ["booting", "cordoned"])
-def test_such_a_node_is_no_excuse_if_the_new_pods_work_nowhere(cluster, node):
+def test_a_node_out_of_service_is_no_excuse_if_the_new_pods_work_nowhere(cluster, node):
     cluster.node("b", node)
     cluster.pod("a", template="old")
     cluster.pod("b", CRASH)

@@ -88,7 +88,7 @@ def test_without_a_control_plane_there_is_no_snapshot() -> None:
         _take_once(FakeTalosctl(), etcd_snapshot_directory="kept", control_planes=[])
 
 
-def test_a_run_takes_one(said: list[str]) -> None:
+def test_a_run_takes_only_one_snapshot(said: list[str]) -> None:
     talosctl = FakeTalosctl()
     for _ in range(3):
         _take_once(talosctl, etcd_snapshot_directory="kept")

@@ -69,7 +69,7 @@ def test_a_snapshot_becomes_a_file_that_only_its_owner_can_read(
     assert [*Path("etcd-snapshots").iterdir()] == [found]
 
 
-def test_it_lies_where_git_does_not_look_also_where_no_snapshots_are_kept(
+def test_a_fetched_snapshot_stays_out_of_git_even_without_a_backup_directory(
     storage: ObjectStorage,
 ) -> None:
     found = _fetched(storage, "s3://backups/prod/latest", directory="")
@@ -77,7 +77,7 @@ def test_it_lies_where_git_does_not_look_also_where_no_snapshots_are_kept(
     assert found.startswith("etcd-snapshots/new.snap-")
 
 
-def test_it_is_fetched_once(storage: ObjectStorage) -> None:
+def test_a_snapshot_is_fetched_once(storage: ObjectStorage) -> None:
     """Each preview and each run requests it."""
     for _ in range(2):
         _fetched(storage, "s3://backups/prod/old.snap.age")
@@ -85,7 +85,7 @@ def test_it_is_fetched_once(storage: ObjectStorage) -> None:
     assert storage.requests.count("GET /backups/prod/old.snap.age") == 1
 
 
-def test_another_snapshot_of_the_same_name_is_fetched_too(storage: ObjectStorage) -> None:
+def test_different_snapshots_of_the_same_name_are_each_fetched(storage: ObjectStorage) -> None:
     """It may be that of another cluster, or a newer one."""
     storage.put("backups", "other/old.snap.age", ENCRYPTED)
     addresses = ["s3://backups/prod/old.snap.age", "s3://backups/other/old.snap.age"]

@@ -82,7 +82,7 @@ def test_a_taken_name_is_rejected_before_addresses_are_paid_for(
     assert new[-1].reason.startswith("load balancer demo-api has a name")
 
 
-def test_a_new_workers_name_may_be_taken_as_well(hetzner: dict[str, list[Any]]) -> None:
+def test_a_new_worker_whose_name_is_taken_is_rejected(hetzner: dict[str, list[Any]]) -> None:
     hetzner["servers"] = [
         _thing("demo-worker-2", "", 8),
         _thing("demo-worker-3", "", cluster="demo"),

@@ -67,7 +67,7 @@ def test_a_finished_snapshot_of_an_earlier_run_is_used(snapshot: int) -> None:
     assert engine.outputs["image_id"] == str(snapshot)
 
 
-def test_one_that_hetzner_is_still_copying_is_not(
+def test_a_snapshot_that_hetzner_is_still_copying_is_not_used(
     snapshot: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     get_all = ImagesClient.get_all

@@ -79,7 +79,7 @@ def test_a_replaced_worker_stays_until_the_new_ones_are_there(cluster: LeavingCl
     _delete()
 
 
-def test_a_worker_of_the_same_name_leaves_as_well(cluster: LeavingCluster) -> None:
+def test_a_worker_leaves_although_its_name_was_removed_before(cluster: LeavingCluster) -> None:
     """After switching to another generation and back, the same names must be removed again."""
     superseded = BEFORE["nodes"][-1:]
     ByText(RosterLifeCycle()).diff("demo", BEFORE, AFTER)

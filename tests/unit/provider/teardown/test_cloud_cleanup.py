@@ -273,7 +273,7 @@ def test_the_update_that_exposes_the_passphrase_to_a_destroy_warns(
     assert [cloud_cleanup.SAVE_PASSPHRASE in line for line in said] == [True] * warns
 
 
-def test_a_protected_volume_is_worth_the_warning_too(cloud: Cloud, said: list[str]) -> None:
+def test_a_protected_volume_causes_the_passphrase_warning(cloud: Cloud, said: list[str]) -> None:
     cloud.volume_objects[0].protection = {"delete": True}
     before = {**PROPS, "encrypted_volumes": True, "delete_volumes": True, "is_protected": True}
     ByText(CloudCleanupLifeCycle()).check(before, {**before, "is_protected": False})

@@ -317,7 +317,7 @@ def test_a_refresh_notices_a_missing_node_object(living: Living) -> None:
     assert Owner().read(name, living.props(name)).outs["pending"] is True
 
 
-def test_the_other_control_planes_get_theirs_back_as_well(
+def test_a_change_of_one_control_plane_restores_the_node_objects_of_the_others(
     living: Living, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     restarted = _delete_node(living, "demo-cp-3", monkeypatch)

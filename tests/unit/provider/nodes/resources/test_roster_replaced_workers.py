@@ -361,7 +361,7 @@ def test_nodes_whose_servers_are_deleted_are_recreated(
     assert cluster.done == []
 
 
-def test_too_many_control_planes_are_rejected_after_a_failed_run_as_well(
+def test_removing_too_many_control_planes_is_rejected_after_a_failed_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cluster = leaving_cluster(monkeypatch, tmp_path, control_planes=5, workers=1)
