@@ -6,8 +6,9 @@ from difflib import get_close_matches
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from oxide_components.errors import OxideError, show
+from oxide_components.errors import OxideError
 from oxide_components.own_command import spelled
+from oxide_components.redaction import show
 
 _PACKAGED: Final = Path(__file__).with_name("pages")
 """setup.py copies the manual here. A checkout does not have this directory."""

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from oxide_components.common.facts import hetzner_limits, naming
 from oxide_components.common.facts.naming import CONTROL_PLANE_POOL, in_turn, server_name
-from oxide_components.errors import WARNING, Problem, show
+from oxide_components.errors import WARNING, Problem
+from oxide_components.redaction import show
 
 from .policy import need, only_warns
 from .schema.entries import WorkerPoolConfig

@@ -8,9 +8,10 @@ import pytest
 from oxide_components import own_command
 from oxide_components.commands.advice import for_stack
 from oxide_components.common.process.progress import log_warning, on_terminal
-from oxide_components.errors import OxideError, Problem, show
+from oxide_components.errors import OxideError, Problem
 from oxide_components.own_command import command, installed_command, spelled
 from oxide_components.provider.bootstrap.api_gate import ApiGate, ApiGateLifeCycle
+from oxide_components.redaction import show
 from tests.support.certificates import kubeconfig, talosconfig
 from tests.support.engine import Engine, FailedError
 from tests.support.surveyed_cluster import SurveyedCluster

@@ -11,7 +11,7 @@ from typing import Any
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.common.formats import go_yaml
 from oxide_components.common.process.progress import stop_if_interrupted
-from oxide_components.errors import without_values
+from oxide_components.redaction import without_values
 
 from .talosctl import NoAnswerError, Talosctl, TalosError
 

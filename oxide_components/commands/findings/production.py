@@ -11,7 +11,8 @@ from oxide_components.clients.kubernetes.kubeconfig import credentials, server_u
 from oxide_components.clients.pulumi_errors import PulumiError
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.commands.state.stack import PulumiCli
-from oxide_components.errors import listed, set_command
+from oxide_components.config_commands import set_command
+from oxide_components.errors import listed
 
 PAGE: Final = "docs/production.md"
 

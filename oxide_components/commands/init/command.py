@@ -18,8 +18,9 @@ from oxide_components.common.formats.project_file import (
     read_project,
 )
 from oxide_components.common.process.atomic_files import NewFile, write_files
-from oxide_components.errors import OxideError, show
+from oxide_components.errors import OxideError
 from oxide_components.own_command import installed_command, spelled
+from oxide_components.redaction import show
 
 from .plugin_entry import DIRECTORY, with_entry
 

@@ -4,7 +4,8 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from oxide_components.errors import OxideError, show
+from oxide_components.errors import OxideError
+from oxide_components.redaction import show
 
 from .config_paths import short_key
 

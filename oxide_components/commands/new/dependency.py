@@ -10,7 +10,8 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from oxide_components.common.formats import go_yaml
-from oxide_components.errors import OxideError, without_credentials
+from oxide_components.errors import OxideError
+from oxide_components.redaction import without_credentials
 
 from .wheel import repack
 

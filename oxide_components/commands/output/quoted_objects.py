@@ -19,7 +19,7 @@ _START: Final = re.compile(
         | \bmap\[string\](?:interface\ \{{\}}|[\w.\[\]]{{1,40}}+)\{{
         | (?<![\w.]) (?:&|(?:&|\[\])?[a-z]\w*+\.) [A-Z]\w*+\{{
       )
-      # A setting's value that `errors.show` has shortened.
+      # A setting's value that `redaction.show` has shortened.
       (?!.{{0,70}}\.\.\.\ )
     """,
     re.VERBOSE,

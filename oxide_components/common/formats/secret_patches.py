@@ -11,15 +11,8 @@ from functools import cache, cached_property, partial
 from typing import Final, Self
 
 from oxide_components.common.facts.document_kinds import CONFLICTING_KINDS
-from oxide_components.errors import (
-    SECRET_TEXT,
-    LinePosition,
-    Position,
-    Problem,
-    redacted,
-    unknown_keys,
-    without_values,
-)
+from oxide_components.errors import LinePosition, Position, Problem
+from oxide_components.redaction import SECRET_TEXT, redacted, unknown_keys, without_values
 
 from . import go_yaml
 

@@ -7,7 +7,8 @@ import pulumi
 from oxide_components.common.formats.spellings import MAX_PORT
 from oxide_components.components.arguments.firewall_args import FirewallArgs, ingress_ports
 from oxide_components.components.base.part import Part
-from oxide_components.errors import Problem, show
+from oxide_components.errors import Problem
+from oxide_components.redaction import show
 from oxide_components.settings.checks.cilium_conflicts import VXLAN_PORT
 from oxide_components.settings.checks.firewall import (
     admin_cidr_problems,

@@ -22,7 +22,8 @@ from oxide_components.common.process.progress import log_info, log_progress, log
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import Properties, Secret, is_known, record
 from oxide_components.engine.resource import Resource
-from oxide_components.errors import OxideError, redacted, without_credentials
+from oxide_components.errors import OxideError
+from oxide_components.redaction import redacted, without_credentials
 from oxide_components.settings.checks.manifest_size import MAX_MANIFEST_SIZE, oversized_manifest
 
 from .definitions import DEFINITIONS, missing_reason

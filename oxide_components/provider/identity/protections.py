@@ -17,9 +17,10 @@ from oxide_components.common.facts.naming import CONTROL_PLANE_POOL, ETCD_BACKUP
 from oxide_components.common.facts.ports import KUBERNETES_API_PORT
 from oxide_components.engine.compression import unpack
 from oxide_components.engine.properties import is_fully_known
-from oxide_components.errors import SECRET_TEXT, Problem, listed
+from oxide_components.errors import Problem, listed
 from oxide_components.provider.addons.metadata_policy import METADATA_ADDRESS
 from oxide_components.provider.hetzner.manual_changes import is_admin_rule, is_ingress_rule
+from oxide_components.redaction import SECRET_TEXT
 from oxide_components.settings.chart_lists import is_encrypted, mappings_in
 from oxide_components.settings.policy import never_failing
 from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES

@@ -41,15 +41,8 @@ from oxide_components.common.process.progress import log_warning
 from oxide_components.engine.compression import pack, unpack
 from oxide_components.engine.history import HistoryProps
 from oxide_components.engine.properties import Secret, is_known, load, record
-from oxide_components.errors import (
-    SECRET_TEXT,
-    WARNING,
-    Level,
-    Problem,
-    listed,
-    on_one_line,
-    without_values,
-)
+from oxide_components.errors import WARNING, Level, Problem, listed
+from oxide_components.redaction import SECRET_TEXT, on_one_line, without_values
 from oxide_components.settings.checks.combined_patches import documents_of
 from oxide_components.settings.checks.machine_config_patches import documents
 from oxide_components.settings.checks.node_profiles import NodeProfile, Patch

@@ -10,7 +10,8 @@ from typing import Final
 from oxide_components.common.formats.paths import as_text, find, value_at
 from oxide_components.common.formats.split_keys import split_keys
 from oxide_components.common.formats.translation import translated_patches
-from oxide_components.errors import ONLY_NEW, WARNING, Problem, show
+from oxide_components.errors import ONLY_NEW, WARNING, Problem
+from oxide_components.redaction import show
 from oxide_components.settings.helm_switches import POD_ROUTES
 from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES, Chart
 from oxide_components.settings.schema.declaration import settings_of

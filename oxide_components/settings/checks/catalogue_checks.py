@@ -15,7 +15,8 @@ from string import digits
 from oxide_components.common.facts.document_kinds import NEWER_TALOS
 from oxide_components.common.facts.hetzner_limits import MIN_CONTROL_PLANE, MIN_WORKER, alternatives
 from oxide_components.common.facts.naming import CONTROL_PLANE_POOL
-from oxide_components.errors import ATTENTION, WARNING, Correction, Level, Problem, listed, show
+from oxide_components.errors import ATTENTION, WARNING, Correction, Level, Problem, listed
+from oxide_components.redaction import show
 from oxide_components.settings.catalogue import Catalogue, ExistingNetwork
 from oxide_components.settings.needs import order_needs, type_need
 from oxide_components.settings.policy import need

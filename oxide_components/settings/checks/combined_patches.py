@@ -23,7 +23,8 @@ from oxide_components.common.facts.versions import Minor
 from oxide_components.common.formats.newer_documents import newer_part
 from oxide_components.common.formats.paths import value_at
 from oxide_components.common.formats.translation import Piece, translate
-from oxide_components.errors import ONLY_NEW, SECRET_TEXT, WARNING, Level, Problem, show
+from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem
+from oxide_components.redaction import SECRET_TEXT, show
 
 from .machine_config_patches import documents
 from .node_profiles import Patch

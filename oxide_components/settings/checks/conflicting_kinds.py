@@ -9,7 +9,8 @@ from oxide_components.common.facts.document_kinds import CONFLICTING_KINDS, CONT
 from oxide_components.common.facts.kubernetes_labels import CONTROL_PLANE
 from oxide_components.common.formats.newer_documents import is_deletion
 from oxide_components.common.formats.translation import Piece
-from oxide_components.errors import WARNING, Position, Problem, show
+from oxide_components.errors import WARNING, Position, Problem
+from oxide_components.redaction import show
 
 INSTALLED: Final = "only applies to an installation, and servers boot from an installed image"
 

@@ -17,7 +17,8 @@ from oxide_components.common.facts.firewall_rules import (
     normalise,
 )
 from oxide_components.common.facts.ports import KUBERNETES_API_PORT, TALOS_API_PORT
-from oxide_components.errors import ATTENTION, WARNING, Problem, show
+from oxide_components.errors import ATTENTION, WARNING, Problem
+from oxide_components.redaction import show
 from oxide_components.settings.policy import only_warns
 from oxide_components.settings.schema.invalid_values import InvalidSettingError, check
 

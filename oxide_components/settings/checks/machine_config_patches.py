@@ -26,16 +26,9 @@ from oxide_components.common.formats.paths import as_text, value_at
 from oxide_components.common.formats.secret_patches import SecretPatch
 from oxide_components.common.formats.split_keys import split_keys
 from oxide_components.common.formats.translation import pieces_of
-from oxide_components.errors import (
-    ONLY_NEW,
-    SECRET_TEXT,
-    WARNING,
-    Level,
-    Position,
-    Problem,
-    set_command,
-    show,
-)
+from oxide_components.config_commands import set_command
+from oxide_components.errors import ONLY_NEW, WARNING, Level, Position, Problem
+from oxide_components.redaction import SECRET_TEXT, show
 
 from .conflicting_kinds import INSTALLED, as_written, no_effect_problems, translation_problems
 from .credential_lifetime import lifetime_problems

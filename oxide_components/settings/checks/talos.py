@@ -13,7 +13,8 @@ from oxide_components.common.facts.ports import KUBERNETES_API_PORT
 from oxide_components.common.formats.newer_documents import newer_parts
 from oxide_components.common.formats.paths import value_at
 from oxide_components.common.formats.translation import translated_patches
-from oxide_components.errors import WARNING, Problem, show
+from oxide_components.errors import WARNING, Problem
+from oxide_components.redaction import show
 from oxide_components.settings.schema.invalid_values import InvalidSettingError, Placeholder, known
 from oxide_components.settings.schema.settings import Settings
 

@@ -13,7 +13,9 @@ from oxide_components.common.facts.naming import (
     server_name,
 )
 from oxide_components.common.facts.versions import AUTOSCALER_SINCE, parse
-from oxide_components.errors import Problem, inside, listed, refuse, show
+from oxide_components.config_commands import inside
+from oxide_components.errors import Problem, listed, refuse
+from oxide_components.redaction import show
 from oxide_components.settings.parsing.reader import Reader
 from oxide_components.settings.schema.declaration import from_program, outputs_in
 from oxide_components.settings.schema.invalid_values import Resolved, check, known

@@ -7,7 +7,8 @@ from dataclasses import dataclass, replace
 from typing import Any, Final, NamedTuple
 
 from oxide_components.common.facts.hetzner_limits import ZONES
-from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem, show
+from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem
+from oxide_components.redaction import show
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 
 from .reader import Reader

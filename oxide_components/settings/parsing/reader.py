@@ -10,18 +10,9 @@ from oxide_components.common.formats.secret_patches import PatchWithSecrets, Sec
 from oxide_components.common.formats.spellings import SWITCHES, tidy, visible
 from oxide_components.common.formats.split_keys import split_key
 from oxide_components.common.formats.user_files import with_variables
-from oxide_components.errors import (
-    ATTENTION,
-    MAPPING_WITH_KEYS,
-    ONLY_NEW,
-    SECRET_TEXT,
-    WARNING,
-    Level,
-    Problem,
-    inside,
-    set_command,
-    show,
-)
+from oxide_components.config_commands import inside, set_command
+from oxide_components.errors import ATTENTION, MAPPING_WITH_KEYS, ONLY_NEW, WARNING, Level, Problem
+from oxide_components.redaction import SECRET_TEXT, show
 from oxide_components.settings.mode_selection import ModeSelection
 from oxide_components.settings.schema import declaration as note
 from oxide_components.settings.schema.declaration import (

@@ -7,8 +7,9 @@ from contextlib import suppress
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.naming import ROLE_WORKER
 from oxide_components.common.facts.nodes import PlannedNode
+from oxide_components.config_commands import set_command
 from oxide_components.engine.properties import is_known
-from oxide_components.errors import OxideError, set_command
+from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner.conflicts import conflicts
 from oxide_components.provider.hetzner.deletion_refusals import deletion_refusal
 

@@ -5,7 +5,8 @@ from typing import Any
 import pytest
 
 from oxide_components.common.formats.secret_patches import talos_reason
-from oxide_components.errors import ConfigError, without_values
+from oxide_components.errors import ConfigError
+from oxide_components.redaction import without_values
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support.stack_values import pool, raw
 
