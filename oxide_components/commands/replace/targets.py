@@ -16,13 +16,13 @@ from oxide_components.commands.state.deployment import (
     resources_of,
     unwrapped,
 )
+from oxide_components.commands.state.recorded_cluster import form_of
 from oxide_components.commands.state.stack import PulumiCli, exported
 from oxide_components.common.facts.certificates import has_expired
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.engine.properties import load
-from oxide_components.engine.resource import FORM
 from oxide_components.engine.run import Run
-from oxide_components.errors import Form, OxideError, listed
+from oxide_components.errors import OxideError, listed
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.nodes.connection import (
     DESTROY,
@@ -90,7 +90,7 @@ class _TargetFinder:
                 "Check that your IP address is in adminCidrs. If Hetzner's console shows that no "
                 f"control plane boots, {fix}"
             )
-            raise OxideError(with_arguments(text, self._form(roster)))
+            raise OxideError(with_arguments(text, form_of([roster], self._resources)))
         skipped = [one for one in cluster.skip_nodes if one != name]
         props = inputs_of_server(replace(cluster, skip_nodes=skipped), config.wanted, server)
         if (recorded := self._recorded(name, server)) and recorded.private_address:
@@ -101,18 +101,13 @@ class _TargetFinder:
             wanted=config.wanted,
             location=server.location.name,
             recorded=recorded,
-            form=self._form(roster),
+            form=form_of([roster], self._resources),
             is_bootstrapped=self._is_bootstrapped(cluster.cluster_name),
             retains_address=any(
                 one.get("retainOnDelete") and one["inputs"].get("name") == f"{name}-ipv4"
                 for one in of_type(self._resources, PRIMARY_IP)
             ),
         )
-
-    def _form(self, roster: Mapping[str, Any]) -> Form:
-        urn = roster.get("provider", "").rpartition("::")[0]
-        providers = (resource for resource in self._resources if resource["urn"] == urn)
-        return next((provider["inputs"].get(FORM) for provider in providers), None) or "stack"
 
     def _by_node(self, kind: str) -> dict[str, Resource]:
         return {one["inputs"]["node_name"]: one for one in of_type(self._resources, kind)}

@@ -1,6 +1,6 @@
 """Read a cluster from the stack's state: its desired nodes and any unfinished operations."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, cast
 
@@ -148,12 +148,7 @@ class RecordedCluster:
 
     @property
     def form(self) -> Form:
-        used = {roster.get("provider", "") for roster in of_type(self._resources, "Roster")}
-        urns = {reference.rpartition("::")[0] for reference in used}
-        for provider in resources_of(self.deployment):
-            if provider["urn"] in urns:
-                return cast(Form, provider["inputs"].get(FORM) or "stack")
-        return "stack"
+        return form_of(of_type(self._resources, "Roster"), resources_of(self.deployment))
 
     def advice(self, text: str, selected: str | None = None) -> str:
         """Fit advice to this stack and its program. `selected` is the value of `--cluster`."""
@@ -333,3 +328,12 @@ def _outstanding(wanted: WantedNode | None, outputs: Mapping[str, Any]) -> set[s
         "config": unpack(outputs.get("machine_configuration") or "") != wanted.config,
     }
     return {kind for kind in differs if differs[kind]}
+
+
+def form_of(rosters: Iterable[Resource], resources: Iterable[Resource]) -> Form:
+    """Return the form of the settings, which the provider of a cluster's rosters has recorded."""
+    urns = {roster.get("provider", "").rpartition("::")[0] for roster in rosters}
+    for provider in resources:
+        if provider["urn"] in urns:
+            return cast(Form, provider["inputs"].get(FORM) or "stack")
+    return "stack"
