@@ -7,6 +7,8 @@ from oxide_components.grpc_forks import disable_fork_handlers
 disable_fork_handlers()
 
 import argparse
+import atexit
+import gc
 import os
 import sys
 from collections.abc import Sequence
@@ -102,4 +104,7 @@ def _write(text: str) -> None:
 
 
 if __name__ == "__main__":
+    # A command is short, and mostly imports modules, which leave no garbage.
+    gc.set_threshold(200_000)
+    atexit.register(gc.freeze)
     sys.exit(main())
