@@ -13,7 +13,7 @@ from lab import api
 from lab.instance import Lab
 from oxide_components.common.facts import versions
 from tests.lab import node_events
-from tests.lab.released_state import use_release
+from tests.lab.released_state import remove_declared_defaults, use_release
 from tests.lab.stacks import Stack, make_stack
 
 CLUSTER = "bench"
@@ -21,6 +21,8 @@ CLUSTER = "bench"
 
 _CONTROL_PLANES = 3
 """Number of control planes. A cluster with no more nodes than this has only one."""
+_REPEATS = 5
+"""Single runs of an `up` without changes differ by a tenth or more."""
 _VERSIONS = {
     "talosVersion": versions.DEFAULT_TALOS_VERSION,
     "kubernetesVersion": versions.DEFAULT_KUBERNETES_VERSION,
@@ -58,7 +60,7 @@ class Life:
     """
     created: Cost
     unchanged: Cost
-    """A second `up`, which finds nothing to do."""
+    """The median of several `up` commands that find nothing to do."""
     destroyed: Cost
     raw: Counter[str]
     """Number of provider resources by type."""
@@ -66,8 +68,9 @@ class Life:
     """Number of node reboots during the first `up`."""
 
 
-def oxide(_project: Path) -> None:
-    """Use this checkout's program, which is the same as the template's."""
+def oxide(project: Path) -> None:
+    """Use the template's program. Like the template, the project does not declare every setting."""
+    remove_declared_defaults(project)
 
 
 def flat(project: Path) -> None:
@@ -113,7 +116,8 @@ def live(
     )
     raw = Counter(one["type"] for one in stack.resources() if not one["type"].startswith(_OWN))
     reboots = [one for one in node_events.of_lab(lab, before) if one.kind == "reboot-begin"]
-    unchanged = _cost(stack, "up", "--yes", *options)
+    repeats = [_cost(stack, "up", "--yes", *options) for _ in range(_REPEATS)]
+    unchanged = sorted(repeats, key=lambda cost: cost.wall)[_REPEATS // 2]
     destroyed = _cost(stack, "destroy", "--yes", *options)
     return Life(ready, serving, created, unchanged, destroyed, raw, len(reboots))
 

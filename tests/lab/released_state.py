@@ -56,17 +56,21 @@ for name, value in cluster.outputs.items():
 """
 
 
+def remove_declared_defaults(project: Path) -> None:
+    file = project / "Pulumi.yaml"
+    described = yaml.safe_load(file.read_text())
+    del described["config"]
+    file.write_text(yaml.safe_dump(described))
+
+
 def use_release(project: Path, version: str = LAST) -> None:
     """
     Put the package of a release in the place of this checkout's, in a project with its program.
     """
     (project / "oxide_components").unlink()
     zipfile.ZipFile(WHEELS[version]).extractall(project)
-    file = project / "Pulumi.yaml"
-    described = yaml.safe_load(file.read_text())
-    # Its defaults include settings that the release rejects as unknown.
-    del described["config"]
-    file.write_text(yaml.safe_dump(described))
+    # The release would reject the defaults of newer settings.
+    remove_declared_defaults(project)
     # Copy `bin`: through the symlink, the plugin would run the checkout's code.
     (project / "bin").unlink()
     shutil.copytree(ROOT / "bin", project / "bin")
