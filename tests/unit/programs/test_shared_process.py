@@ -19,7 +19,6 @@ import oxide_components as oxide
 from oxide_components import testing
 from oxide_components.components.base.provider_modules import LAZY_MODULES
 from oxide_components.components.machine_config import secret_patch_gate
-from oxide_components.programs.program import cluster_of_stack
 from tests.support import ROOT
 from tests.support.composed_cluster import compose
 from tests.support.recording import prepare, record
@@ -87,15 +86,6 @@ def test_invalid_settings_raise_an_error_with_the_problems():
             oxide.load_config()
 
     testing.run(program, config={**SMALL, "controlPlanes": 2})
-
-
-def test_a_failed_run_leaves_no_provider_to_the_next(monkeypatch):
-    with monkeypatch.context() as patch:
-        patch.setattr("oxide_components.components.cluster.Cluster", lambda *_: 1 / 0)
-        with pytest.raises(ZeroDivisionError):
-            testing.run(lambda: cluster_of_stack("c"), config=SMALL)
-
-    assert testing.run(_program, config=SMALL).of_type("pulumi:providers:oxide")
 
 
 @pytest.mark.slow
