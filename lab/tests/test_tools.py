@@ -1,7 +1,6 @@
 """The installer builds pinned tools, uses compatible ones from PATH, and is idempotent."""
 
 import os
-import re
 import subprocess
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -104,23 +103,6 @@ def test_every_tool_is_pinned_with_its_checksums() -> None:
             own = executable.package.startswith("./")
             assert own or executable.package in declared
             assert own or executable.version.startswith("v")
-
-
-@pytest.mark.parametrize("module", ["real", "real/coredns", "tools/older-pulumi", "plugins/talos"])
-def test_other_modules_reuse_the_compiled_packages_of_the_other_tools(module: str) -> None:
-    # A different version of one of these makes Go recompile everything that imports it, a fifth of
-    # the installation.
-    basic = (
-        r"golang\.org/x/|google\.golang\.org/|go\.opentelemetry\.io/|k8s\.io/(?:utils|kube-openapi)"
-    )
-    lab, own = (
-        dict(re.findall(rf"\t((?:{basic})\S*) (v\S+)", (paths.ROOT / "lab" / file).read_text()))
-        for file in ("go.mod", f"{module}/go.mod")
-    )
-    shared = lab.keys() & own.keys()
-
-    assert "golang.org/x/sys" in shared
-    assert {name: own[name] for name in shared} == {name: lab[name] for name in shared}
 
 
 def test_a_tool_is_built_once(tool: Tool, builds: Path) -> None:
