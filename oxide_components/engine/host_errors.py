@@ -8,7 +8,6 @@ program then ends in an AttributeError with a long traceback.
 import re
 import sys
 import traceback
-from functools import cache
 from types import TracebackType
 from typing import Final, NoReturn
 
@@ -25,7 +24,6 @@ request that was waiting for a default provider.
 """
 
 
-@cache
 def report_host_errors() -> None:
     if not owns_process():
         return

@@ -5,7 +5,6 @@ import pulumi
 from oxide_components.clients.hetzner.account import account_of
 from oxide_components.components.assembly.resource_args import talos_problems
 from oxide_components.components.cluster import Cluster
-from oxide_components.engine.host_errors import report_host_errors
 from oxide_components.engine.own_process import (
     collect_garbage_rarely,
     exit_on_interrupt,
@@ -24,7 +23,6 @@ def load_config(opts: pulumi.ResourceOptions | None = None) -> ClusterConfig:
     If settings are invalid, this function reports all problems and ends the program. In an inline
     Automation API program or a unit test, it raises `pulumi.RunError` with the problems.
     """
-    report_host_errors()
     exit_on_interrupt()
     collect_garbage_rarely()
     try:
