@@ -5,12 +5,15 @@ The others are broken in test_changed_sdk, test_private_names, test_node, test_d
 test_orphans and test_host_engine.
 """
 
+import os
 import re
 from contextlib import nullcontext
 
 import pytest
 
 import oxide_components as oxide
+from oxide_components.commands import advice
+from oxide_components.commands.__main__ import main
 from oxide_components.engine import own_process, stack_traces, wording
 from oxide_components.provider.identity import cluster_identity
 from tests.support.composed_cluster import ADMINS
@@ -53,3 +56,18 @@ def test_a_refusal_that_cannot_be_reworded_still_stops_the_update(monkeypatch):
 
     with pytest.raises(FailedError, match="oxide:clusterName"):
         engine.up(renamed)
+
+
+def test_a_command_whose_advice_cannot_be_completed_still_stops(monkeypatch, capsys, tmp_path):
+    pulumi = tmp_path / "pulumi"
+    pulumi.write_text("#!/bin/sh\necho '{}'\n")
+    pulumi.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    command = ["replace", "demo-worker-1", "--yes", "--stack", "staging"]
+    assert main(command) == 1
+    assert "`pulumi up --stack staging`" in capsys.readouterr().err
+
+    monkeypatch.setattr(advice, "_ADVISED", re.compile("matches nothing"))
+
+    assert main(command) == 1
+    assert "`pulumi up`" in capsys.readouterr().err
