@@ -130,8 +130,9 @@ def test_a_replacement_stops_if_the_engines_command_line_cannot_be_read(
     urn = stack.server_urn(name)
     first = stack.cloud.servers.get_by_name(name).id
 
-    for option in ("--replace", "--target-replace"):
-        run = stack.run("up", "--yes", "--skip-preview", option, urn)
+    destroy = ("destroy", "--target-dependents", "--target")
+    for command in (("up", "--replace"), ("up", "--target-replace"), destroy):
+        run = stack.run(*command, urn, "--yes", "--skip-preview")
         assert run.code != 0, run.text
         assert "set OXIDE_IGNORE_STOCK=true" in run.text, run.text
     stack.ok("up", "--yes", "--refresh")
@@ -140,6 +141,8 @@ def test_a_replacement_stops_if_the_engines_command_line_cannot_be_read(
     monkeypatch.setenv("OXIDE_IGNORE_STOCK", "true")
     stack.ok("up", "--yes", "--skip-preview", "--replace", urn)
     assert stack.cloud.servers.get_by_name(name).id != first
+    stack.ok(*destroy, urn, "--yes", "--skip-preview")
+    assert stack.cloud.servers.get_by_name(name) is None
 
 
 def test_a_protected_cluster_moves_and_then_shrinks_to_its_limit(

@@ -59,8 +59,8 @@ def refuse_unchecked_replacement(node_name: str) -> None:
     """Raise if `--replace` cannot have had its trial, which needs the engine's command line."""
     if engine_command().operation == "unknown" and not is_stock_ignored():
         raise OxideError(
-            f"{node_name} keeps its server: Oxide cannot read Pulumi's command line, and so has "
-            "not checked that a new server is in stock. To delete the server anyway, set "
+            f"{node_name} keeps its server: Oxide cannot read Pulumi's command line, which says "
+            "whether a replacement must be in stock first. To delete the server anyway, set "
             f"{IGNORE_STOCK}=true in the environment"
         )
 
