@@ -167,6 +167,7 @@ class Lab:
                 *("--bin-dir", str(paths.BIN)),
                 *("--kubernetes-dir", str(self.kubernetes)),
                 *("--boot-seconds", os.environ.get("LAB_BOOT_SECONDS", "1")),
+                *("--pod-seconds", os.environ.get("LAB_POD_SECONDS", "0")),
                 *("--check-seconds", os.environ.get("LAB_CHECK_SECONDS", "1")),
                 *("--vpn", s.vpn),
                 *(("--talos", str(paths.REAL_NODES)) if self.has_real_nodes else ()),

@@ -42,6 +42,7 @@ func run() error {
 	binDir := flag.String("bin-dir", ".lab/bin", "directory with etcd and kwok")
 	kubernetesDir := flag.String("kubernetes-dir", ".lab/kubernetes", "directory with a directory of binaries for each Kubernetes version")
 	bootSeconds := flag.Float64("boot-seconds", 1, "how long a node takes to boot")
+	podSeconds := flag.Float64("pod-seconds", 0, "how long a pod takes to start, and to end")
 	checkSeconds := flag.Float64("check-seconds", 1, "how long a second between health checks of load balancers takes")
 	vpn := flag.String("vpn", "", "address of the HTTP proxy into the private networks; none without it")
 	claim := flag.String("claim", "", "loopback address to hold, so that no other lab uses the same addresses")
@@ -97,6 +98,7 @@ func run() error {
 		VPN:           *vpn,
 		KubernetesDir: *kubernetesDir,
 		BootTime:      time.Duration(*bootSeconds * float64(time.Second)),
+		PodTime:       time.Duration(*podSeconds * float64(time.Second)),
 		Fabric:        fabric.New(*prefix),
 		Faults:        &machine.Faults{},
 		Journal:       journal,

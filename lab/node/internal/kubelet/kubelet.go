@@ -87,6 +87,8 @@ type Kubelet struct {
 	ReportSpec func(message string)
 	// Observe gets what others do to the Node and its pods.
 	Observe func(event, detail string)
+	// PodTime is how long a pod takes to start, and to end.
+	PodTime time.Duration
 
 	client     kubernetes.Interface
 	pods       cache.Store
@@ -100,6 +102,8 @@ type Kubelet struct {
 	lastStatus time.Time
 	lastReady  corev1.ConditionStatus
 	lastLease  time.Time
+	// transitions has the time at which each is over.
+	transitions map[transition]time.Time
 
 	mu   sync.Mutex
 	node *corev1.Node
@@ -123,7 +127,7 @@ func (k *Kubelet) Wake() {
 
 // New makes a kubelet.
 func New(access Access, dir string) *Kubelet {
-	return &Kubelet{Access: access, Dir: dir, wake: make(chan struct{}, 1)}
+	return &Kubelet{Access: access, Dir: dir, wake: make(chan struct{}, 1), transitions: map[transition]time.Time{}}
 }
 
 // Inherit takes over what outlives a kubelet's process: the containers and the pod network. nil is fine.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -116,12 +117,47 @@ func (k *Kubelet) syncPods(ctx context.Context) error {
 			continue
 		}
 
+		if wait := k.timeLeft(pod); wait > 0 {
+			k.wakeIn(ctx, wait)
+
+			if err := k.keepWaiting(ctx, pod, "ContainerCreating"); err != nil {
+				return err
+			}
+
+			continue
+		}
+
 		if err := k.setReadyToStart(ctx, pod, wanted); err != nil {
 			return err
 		}
 	}
 
 	return nil
+}
+
+// transition is the start or the end of a pod.
+type transition struct {
+	pod  types.UID
+	ends bool
+}
+
+// timeLeft tells how much longer a pod takes to start or, once it is deleted, to end. The first call starts the clock.
+func (k *Kubelet) timeLeft(pod *corev1.Pod) time.Duration {
+	key := transition{pod: pod.UID, ends: pod.DeletionTimestamp != nil}
+	if k.PodTime == 0 || key.ends && pod.Status.Phase != corev1.PodRunning {
+		return 0
+	}
+
+	if _, begun := k.transitions[key]; !begun {
+		k.transitions[key] = time.Now().Add(k.PodTime)
+	}
+
+	if key.ends {
+		// The deletion timestamp is the end of the grace period.
+		return min(time.Until(k.transitions[key]), time.Until(pod.DeletionTimestamp.Time))
+	}
+
+	return time.Until(k.transitions[key])
 }
 
 // keepWaiting reports the containers of a pod as waiting. After a crash, the status has the end of the log, as with the

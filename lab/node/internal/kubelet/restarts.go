@@ -85,7 +85,7 @@ func (k *Kubelet) endContainers(ctx context.Context) error {
 			return err
 		}
 
-		k.restarts.due[pod.UID] = time.Now().Add(containerStart)
+		k.restarts.due[pod.UID] = time.Now().Add(containerStart + k.PodTime)
 	}
 
 	return nil

@@ -210,6 +210,7 @@ func (b *Boot) newKubelet() *kubelet.Kubelet {
 	k.Settings = b.kubeletSettings
 	k.StaticPods = b.StaticPods
 	k.Pull = b.Pull
+	k.PodTime = b.env.PodTime
 	k.Observe = func(event, detail string) { b.machine.Note(event, "%s", detail) }
 	k.ReportSpec = func(message string) { b.waitsFor("k8s.NodeApplyController", message) }
 	k.Report = func(healthy bool, message string) {

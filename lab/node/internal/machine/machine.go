@@ -42,6 +42,8 @@ type Env struct {
 	Containers bool
 	// BootTime is how long a boot takes until the node answers.
 	BootTime time.Duration
+	// PodTime is how long a pod takes to start, and to end.
+	PodTime time.Duration
 	Fabric   *fabric.Fabric
 	Clusters *Clusters
 	Faults   *Faults
