@@ -28,6 +28,8 @@ const (
 	FaultFallsBack = "upgrade_falls_back"
 	// FaultSlowInstall makes an installation take Seconds.
 	FaultSlowInstall = "slow_install"
+	// FaultInstallFails makes the installer find the boot partition full.
+	FaultInstallFails = "install_fails"
 	// FaultBlockedAddress makes registry.k8s.io answer Address with 403, whichever server has that address.
 	FaultBlockedAddress = "blocked_address"
 )
@@ -35,7 +37,7 @@ const (
 // FaultKinds are all kinds of faults.
 var FaultKinds = []string{
 	FaultSlowBoot, FaultNeverBoots, FaultRebootNeverReturns, FaultDead, FaultApplyFails, FaultImageNotFound, FaultFallsBack,
-	FaultSlowInstall, FaultServiceImageNotFound, FaultBlockedAddress,
+	FaultSlowInstall, FaultInstallFails, FaultServiceImageNotFound, FaultBlockedAddress,
 }
 
 // Fault is something that goes wrong on demand.

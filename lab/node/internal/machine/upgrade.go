@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/blang/semver/v4"
@@ -162,6 +163,10 @@ func (b *Boot) RunInstaller(image string) error {
 
 	if b.ctx.Err() != nil {
 		return b.ctx.Err()
+	}
+
+	if b.env.Faults.Take(b.machine.Hardware().Name, FaultInstallFails) {
+		return fmt.Errorf("failed to install bootloader: write /boot/B/initramfs.xz: %w", syscall.ENOSPC)
 	}
 
 	return b.Install(installed)
