@@ -43,7 +43,7 @@ type Env struct {
 	// BootTime is how long a boot takes until the node answers.
 	BootTime time.Duration
 	// PodTime is how long a pod takes to start, and to end.
-	PodTime time.Duration
+	PodTime  time.Duration
 	Fabric   *fabric.Fabric
 	Clusters *Clusters
 	Faults   *Faults
