@@ -1,4 +1,4 @@
-"""Interprets the errors of `talosctl gen config` and `talosctl validate`."""
+"""Interprets the errors of `talosctl gen config`, `talosctl validate` and Talos' installer."""
 
 import re
 from dataclasses import dataclass
@@ -34,6 +34,10 @@ _POSITION: Final = re.compile(
 )
 _ABSENT: Final = re.compile(r"failed to delete path '(.*?)(\.\[\])?': lookup failed")
 _STRUCTURAL: Final = re.compile(r"error decoding|lookup failed")
+
+_INSTALLER_EXIT: Final = re.compile(r"^Exit code: [1-9]", re.MULTILINE)
+_LIKE_AN_ERROR: Final = re.compile(r"error|fail|panic|^\s*\* ", re.IGNORECASE)
+_LIKE_YAML: Final = re.compile(r"\s++[^*].*|[-|].*|[\w./-]+:( \S+)?|\s*")
 
 
 @dataclass(frozen=True, repr=False)
@@ -72,6 +76,16 @@ class Rejection:
 
 def rejections_in(error: TalosError) -> list[Rejection]:
     return [Rejection(text) for text in _messages(error)]
+
+
+def installer_errors(output: str) -> str | None:
+    """Return why the installer of `talosctl upgrade` failed, if it did. This may quote secrets."""
+    if not (end := _INSTALLER_EXIT.search(output)):
+        return None
+    log, decoding, _ = output[: end.start()].partition("unknown keys found")
+    lines = [line for line in (log + decoding).splitlines() if not _LIKE_YAML.fullmatch(line)]
+    errors = [*filter(_LIKE_AN_ERROR.search, lines[:-1]), *lines[-1:]]
+    return "; ".join(line.strip() for line in errors[-3:]) or None
 
 
 def _messages(error: TalosError) -> list[str]:

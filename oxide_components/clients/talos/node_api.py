@@ -13,9 +13,11 @@ from oxide_components.common.formats import go_yaml
 from oxide_components.common.process.progress import stop_if_interrupted
 from oxide_components.redaction import without_values
 
+from .config_errors import installer_errors
 from .talosctl import NoAnswerError, Talosctl, TalosError
 
 _PROBE_TIMEOUT = 8.0
+_LONGEST_CAUSE = 500
 _BUSY = "another installation/upgrade is already in progress"
 _NEEDS_REBOOT = re.compile(r"can't be applied in immediate mode|requires a reboot")
 _TAG = re.compile(r"Tag:\s+(\S+)")
@@ -28,6 +30,10 @@ _LOST = re.compile(r"Unavailable|DeadlineExceeded|Canceled|EOF|connection (reset
 
 class InstallerBusyError(TalosError):
     """The node is already installing Talos."""
+
+
+class InstallerFailedError(TalosError):
+    """The installer has run, and has exited with an error."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -127,6 +133,9 @@ class TalosNode:
         except TalosError as error:
             if _BUSY in str(error) + error.output:
                 raise InstallerBusyError(_BUSY) from None
+            if cause := installer_errors(error.output):
+                shown = self._without_config(cause)[-_LONGEST_CAUSE:]
+                raise InstallerFailedError(f"{error}: {shown}") from None
             raise
 
     def apply(self, config: str, *, staged: bool = False) -> bool:
@@ -163,12 +172,15 @@ class TalosNode:
         }
 
     def _redacted(self, service: Service) -> Service:
+        return replace(service, event=self._without_config(service.event))
+
+    def _without_config(self, text: str) -> str:
         try:
             values = go_yaml.values(self.config(_PROBE_TIMEOUT))
         except TalosError:
-            values = [quoted or word for quoted, word in _LIKE_A_VALUE.findall(service.event)]
-        hidden = [one for one in values if not _PUBLIC_IMAGE.match(one)]
-        return replace(service, event=without_values(service.event, hidden))
+            values = [quoted or word for quoted, word in _LIKE_A_VALUE.findall(text)]
+        hidden = [value for value in values if not _PUBLIC_IMAGE.match(value)]
+        return without_values(text, hidden)
 
     def stage(self) -> str:
         """Return Talos' machine stage, such as "booting" or "running"."""
@@ -274,4 +286,6 @@ def is_lost(error: Exception) -> bool:
     """
     if isinstance(error, NoAnswerError):
         return True
+    if isinstance(error, InstallerFailedError):
+        return False
     return isinstance(error, TalosError) and bool(_LOST.search(str(error)))

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from oxide_components.clients.talos.node_api import TalosNode
+from oxide_components.clients.talos.node_api import TalosNode, is_lost
 from oxide_components.clients.talos.talosctl import TalosError
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.engine.properties import load
@@ -136,3 +136,29 @@ def test_the_version_is_the_nodes_and_not_talosctls() -> None:
     assert _machine(_Talosctl(version=answer)).version() == "v1.13.9"
     with pytest.raises(TalosError, match="did not return its Talos version"):
         _machine(_Talosctl(version="Client:\n\tTag: v1.12.0\n")).version()
+
+
+@pytest.mark.parametrize(
+    "config", ['spec: "machine: {token: planted}"', TalosError("no answer")], ids=["read", "unread"]
+)
+@pytest.mark.parametrize(
+    ("printed", "cause"),
+    [
+        ("failed to write /boot/B/vmlinuz: no space left on device", "no space left on device"),
+        ("the host's version is too old", "version is too old"),
+        ("failed to copy the kernel: unexpected EOF", "unexpected EOF"),
+        ('2 errors occurred:\n    * invalid token "planted"\n    * no disk\n', "invalid token"),
+        ("error: unknown keys found during decoding:\ntokn: planted words", "unknown keys"),
+        ("failed to load:\nmachine:\n    token: planted\nkey: planted", "failed to load"),
+    ],
+)
+def test_a_failed_installation_has_its_cause_and_no_config_value(config, printed, cause):
+    end = "upgrade failed with exit code 1"
+    output = f"running Talos installer\n{printed}\nExit code: 1\n{end}\n"
+    machine = _machine(_Talosctl(upgrade=TalosError(end, output), get=config))
+
+    with pytest.raises(TalosError, match=f"exit code 1: .*{cause}") as raised:
+        machine.install("installer", 60)
+
+    assert "planted" not in str(raised.value)
+    assert not is_lost(raised.value)
