@@ -86,6 +86,11 @@ def run_script(
         return _failure(ssh, script)
 
 
+def is_rejected_download(problem: str) -> bool:
+    """Return whether curl got an HTTP error, as opposed to a broken connection."""
+    return "curl: (22)" in problem
+
+
 def _failure(ssh: paramiko.SSHClient, script: str) -> str | None:
     try:
         if transport := ssh.get_transport():

@@ -55,21 +55,28 @@ The minimum memory in GB of the temporary server that builds a snapshot. Both th
 the downloaded image are kept in memory.
 """
 
-_CURL: Final = (
-    "curl --fail --silent --show-error --location --retry 5 --connect-timeout 30 "
-    # Tolerate a long stall: the Image Factory builds an image when it is first requested, and sends
-    # no data during the build.
-    "--speed-limit 10000 --speed-time 120"
-)
+# The long stall is for the Image Factory, which sends no data while it builds a new image.
+# `--retry` repeats no broken transfer, and `--retry-all-errors` would also repeat a 404 (exit 22).
+_REQUEST: Final = """
+request() {
+    for pause in 0 1 5 15; do
+        sleep $pause
+        curl --fail --silent --show-error --location --retry 5 --connect-timeout 30 \\
+            --speed-limit 10000 --speed-time 120 "$@" && return
+        [ $? != 22 ] || return 22
+    done
+    return 1
+}
+"""
 
 _REGISTER: Final = """
-{curl} --output /dev/null --data-binary {schematic} {address}
+request --output /dev/null --data-binary {schematic} {address}
 """
 
 # Download to a file: curl restarts after a stall, which would duplicate data in a pipe.
 _WRITE: Final = """
 image=$(mktemp)
-{curl} --output "$image" {address}
+request --output "$image" {address}
 blkdiscard --force /dev/sda || true
 xz --decompress < "$image" | dd of=/dev/sda bs=4M conv=fsync status=none
 """
@@ -123,11 +130,11 @@ class TalosSource(Properties):
     @property
     def script(self) -> str:
         """The shell script that writes the image to the disk from the rescue system."""
-        script = _WRITE.format(curl=_CURL, address=self.address)
+        script = _WRITE.format(address=self.address)
         if self.extensions:
             schematic = shlex.quote(schematic_of(self.extensions))
-            script = _REGISTER.format(curl=_CURL, schematic=schematic, address=SCHEMATICS) + script
-        return script
+            script = _REGISTER.format(schematic=schematic, address=SCHEMATICS) + script
+        return _REQUEST + script
 
     def tell(self, doing: str) -> None:
         """Log the progress of building the snapshot."""
@@ -374,12 +381,14 @@ def _offers(hetzner: Client, architecture: str, location: str) -> list[tuple[str
 def _write(server: BoundServer, private_key: Any, source: TalosSource) -> None:
     """Write the Talos image to the server's disk."""
     # Import late: `rescue_system` imports paramiko, which is slow to import.
-    from oxide_components.clients.hetzner.rescue_system import run_script
+    from oxide_components.clients.hetzner.rescue_system import is_rejected_download, run_script
 
     writes = partial(source.tell, "writing the image to the server's disk")
     if problem := run_script(server, private_key, source.script, source.urn, writes):
+        fix = "Run `pulumi up` again"
+        if is_rejected_download(problem):
+            fix = "Check talosVersion, talos.extensions and talos.schematicId, or try again later"
         raise OxideError(
             f"no Talos image for {source.architecture}: downloading {source.address} and writing "
-            f"it to a disk failed ({problem}). Check talosVersion, talos.extensions and "
-            "talos.schematicId, or try again later"
+            f"it to a disk failed ({problem}). {fix}"
         )

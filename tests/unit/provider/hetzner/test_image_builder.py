@@ -72,9 +72,17 @@ def test_there_is_no_third_builder(hetzner: Hetzner, faults: list[str], message:
 
 
 def test_a_failed_download_gets_no_second_builder(hetzner: Hetzner) -> None:
-    with pytest.raises(FailedError, match="404"):
+    with pytest.raises(FailedError, match=r"404.*Check talosVersion"):
         Engine(TalosImage).up({**IMAGE, "talos_version": "v1.14.99"})
     assert hetzner.orders() == 1
+
+
+@pytest.mark.usefixtures("hetzner")
+def test_a_broken_connection_is_not_blamed_on_the_settings(monkeypatch):
+    monkeypatch.setattr("lab.hetzner.rescue.run", lambda *_, **__: ("curl: (18) closed", 1))
+
+    with pytest.raises(FailedError, match=r"closed\)\. Run `pulumi up` again$"):
+        Engine(TalosImage).up(IMAGE)
 
 
 @pytest.mark.parametrize(

@@ -250,20 +250,21 @@ def test_the_builder_skips_types_with_1_gb(monkeypatch: pytest.MonkeyPatch) -> N
     sys.platform != "linux" or not (shutil.which("curl") and shutil.which("xz")),
     reason="needs the tools of Hetzner's rescue system",
 )
-def test_a_download_that_stalls_starts_again(tmp_path: Path) -> None:
-    image, stalled, done = b"Talos" * 100, threading.Event(), threading.Event()
+@pytest.mark.parametrize("fault", ["stall", "cut", "404"])
+def test_a_download_starts_again_unless_the_image_is_missing(tmp_path: Path, fault: str) -> None:
+    image = b"Talos" * 100
     packed = lzma.compress(image)
+    requests = []
+    done = threading.Event()
 
     class Factory(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
-            self.send_response(200)
+            requests.append(self.path)
+            self.send_response(404 if fault == "404" else 200)
             self.send_header("Content-Length", str(len(packed)))
             self.end_headers()
-            if stalled.is_set():
-                self.wfile.write(packed)
-            else:
-                stalled.set()
-                self.wfile.write(packed[:20])
+            self.wfile.write(packed if len(requests) > 1 else packed[:20])
+            if fault == "stall":
                 done.wait(30)
 
     source, disk = TalosSource(**SOURCE), tmp_path / "disk"
@@ -274,15 +275,18 @@ def test_a_download_that_stalls_starts_again(tmp_path: Path) -> None:
         try:
             assert "/dev/" not in script
             assert "https:" not in script
-            subprocess.run(
+            run = subprocess.run(
                 ["bash", "-euo", "pipefail", "-c", script],
                 cwd=tmp_path,
                 env={"PATH": os.environ["PATH"], "TMPDIR": str(tmp_path)},
-                check=True,
+                check=False,
                 timeout=20,
             )
         finally:
             done.set()
             factory.shutdown()
 
-    assert disk.read_bytes() == image
+    if fault == "404":
+        assert (run.returncode, len(requests), disk.exists()) == (22, 1, False)
+    else:
+        assert (run.returncode, disk.read_bytes()) == (0, image)
