@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final, Literal
 
-from oxide_components.common.process.process_table import arguments_of
+from oxide_components.common.process.process_table import arguments_of, parent_of
 
 Operation = Literal["update", "refresh", "destroy", "unknown"]
 
@@ -51,7 +51,12 @@ class EngineCommand:
 
 def engine_command() -> EngineCommand:
     """Return the command of the engine that has started this plugin."""
-    return parse_command(arguments_of(os.getppid()))
+    parent = os.getppid()
+    words = arguments_of(parent)
+    # After `pulumi package add`, the engine starts the plugin through a language host.
+    if words and words[0].endswith("pulumi-language-python") and (engine := parent_of(parent)):
+        words = arguments_of(engine)
+    return parse_command(words)
 
 
 def parse_command(words: Sequence[str]) -> EngineCommand:

@@ -180,6 +180,32 @@ def test_the_preview_names_the_alias_of_a_renamed_pool(in_yaml: Stack) -> None:
     assert "::oxide:index:WorkerPool::batch" in run.text, run.text
 
 
+def test_a_server_of_a_yaml_program_is_replaced(in_yaml: Stack) -> None:
+    before = in_yaml.cloud.servers.get_by_name("yaml-worker-1").id
+    urns = (resource["urn"] for resource in in_yaml.resources())
+    urn = next(urn for urn in urns if urn.endswith("Server::cluster-worker-1"))
+
+    in_yaml.ok("up", "--yes", "--skip-preview", "--replace", urn)
+
+    assert in_yaml.cloud.servers.get_by_name("yaml-worker-1").id != before
+    assert in_yaml.ready_nodes() == NODES
+
+
+@only_in_soak
+def test_the_refused_destroy_of_a_yaml_program_has_advice_that_works(in_yaml: Stack) -> None:
+    in_yaml.set("deletionProtection", True)
+    in_yaml.up()
+
+    refused = in_yaml.run("destroy", "--yes")
+
+    assert refused.code != 0
+    advice = re.search(r"`pulumi (config set [^&]+) && pulumi up`", refused.text)
+    assert advice, refused.text
+    in_yaml.ok(*advice[1].split())
+    in_yaml.up()
+    in_yaml.ok("destroy", "--preview-only")
+
+
 def test_the_yaml_example_scales_one_cluster_and_is_destroyed(in_yaml: Stack) -> None:
     def west() -> list[str]:
         return [one.name for one in in_yaml.cloud.servers.get_all(label_selector="cluster=west")]

@@ -29,11 +29,22 @@ def arguments_of(pid: int) -> list[str]:
     if not _has_proc():
         line = _output("ps", "-ww", "-o", "command=", "-p", str(pid))
         # ps does not quote arguments. Keep the spaces at least in the path of Pulumi.
-        return re.findall(r"^/.*?(?<=/)pulumi(?= )|\S+", line)
+        return re.findall(r"^/.*?(?<=/)pulumi(?:-language-python)?(?= )|\S+", line)
     try:
         return (_PROC / f"{pid}/cmdline").read_text(errors="replace").split("\0")
     except OSError:
         return []
+
+
+def parent_of(pid: int) -> int | None:
+    if not _has_proc():
+        parent = _output("ps", "-o", "ppid=", "-p", str(pid)).strip()
+        return int(parent) if parent else None
+    try:
+        status = (_PROC / f"{pid}/status").read_text(errors="replace")
+    except OSError:
+        return None
+    return int(status.partition("\nPPid:")[2].split()[0])
 
 
 def working_directory(pid: int) -> Path | None:

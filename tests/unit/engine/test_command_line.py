@@ -74,6 +74,24 @@ def test_the_command_is_read_from_the_parent_process(monkeypatch, tmp_path, proc
         assert engine_command().stack == "org/pulumi"
 
 
+@pytest.mark.parametrize("proc", ["/proc", "/no-proc"])
+@pytest.mark.parametrize(
+    ("parent", "operation"), [("pulumi-language-python", "destroy"), ("pulumi", "unknown")]
+)
+def test_only_a_language_host_is_skipped(monkeypatch, tmp_path, proc, parent, operation):
+    monkeypatch.setattr(process_table, "_PROC", tmp_path / proc)
+    (tmp_path / "import").write_text("echo $$; read line")
+    (tmp_path / "destroy").write_text(f"(exec -a '/my tools/{parent}' bash import); true")
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with subprocess.Popen(
+        ["pulumi", "destroy"], executable="bash", cwd=tmp_path, **pipes
+    ) as engine:
+        pid = int(engine.stdout.readline())
+        monkeypatch.setattr("os.getppid", lambda: pid)
+
+        assert engine_command().operation == operation
+
+
 def test_without_proc_and_ps_the_command_is_unknown(monkeypatch, tmp_path):
     monkeypatch.setattr(process_table, "_PROC", tmp_path)
     monkeypatch.setenv("PATH", str(tmp_path))
