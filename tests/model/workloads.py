@@ -19,7 +19,7 @@ _REVISION = {
 def answer(world: World, method: str, parts: list[str], selector: str) -> tuple[int, Any] | None:
     """Status and body of a request about the release. None for all other requests."""
     match method, parts:
-        case "GET", [*_, "secrets"] if selector == "owner=helm,name=cilium":
+        case "GET", [*_, "secrets"] if selector.startswith("owner=helm,name=cilium"):
             return http.HTTPStatus.OK, {"items": [_REVISION]}
         case "GET", ["apis", "apps", "v1"]:
             kind = {"kind": "DaemonSet", "name": "daemonsets", "namespaced": True}

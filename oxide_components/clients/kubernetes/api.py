@@ -32,6 +32,9 @@ MERGE_PATCH = "application/merge-patch+json"
 _JSON = "application/json"
 _Body = Mapping[str, Any] | None
 
+_KEPT_CONNECTIONS = 16
+"""Enough for the threads that share a client. A new connection costs two round trips."""
+
 _MAX_IDLE = 30.0
 """
 Seconds without a request after which the client opens new connections, because a NAT gateway may
@@ -125,7 +128,7 @@ class KubernetesApi:
             method,
             f"{server}{path}",
             body=None if body is None else json.dumps(body),
-            headers={"Accept": _JSON, "Content-Type": content_type},
+            headers={"Accept": _JSON, "Accept-Encoding": "gzip", "Content-Type": content_type},
             timeout=self._timeout,
             retries=False,
         )
@@ -263,11 +266,13 @@ def pool_for(server: str, context: ssl.SSLContext) -> PoolManager:
     from requests.utils import get_auth_from_url, get_environ_proxies, prepend_scheme_if_needed
 
     if not (proxy := get_environ_proxies(server).get("https")):
-        return PoolManager(ssl_context=context)
+        return PoolManager(ssl_context=context, maxsize=_KEPT_CONNECTIONS)
     proxy = prepend_scheme_if_needed(proxy, "http")
     login = ":".join(get_auth_from_url(proxy))
     headers = make_headers(proxy_basic_auth=login) if login != ":" else None
-    return ProxyManager(proxy, proxy_headers=headers, ssl_context=context)
+    return ProxyManager(
+        proxy, proxy_headers=headers, ssl_context=context, maxsize=_KEPT_CONNECTIONS
+    )
 
 
 def _reason(error: BaseException) -> str:

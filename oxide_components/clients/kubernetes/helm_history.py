@@ -116,14 +116,22 @@ class HelmHistory:
 
     def revisions(self) -> list[Revision]:
         """Return all revisions, oldest first."""
-        selector = quote(f"owner=helm,name={self._release}")
+        return self._select()
+
+    def newest(self) -> Revision | None:
+        """Avoid downloading the whole history: each revision of Cilium has half a megabyte."""
+        revisions = self._select(f"status!={_SUPERSEDED}") or self.revisions()
+        return revisions[-1] if revisions else None
+
+    def _select(self, *terms: str) -> list[Revision]:
+        selector = quote(",".join(["owner=helm", f"name={self._release}", *terms]))
         items = self.api.items(f"{_SECRETS}?labelSelector={selector}")
         return sorted(map(Revision, items), key=lambda revision: revision.number)
 
     def values(self) -> dict[str, Any]:
         """Return the user-supplied values of the newest revision. Empty if there is no revision."""
-        revisions = self.revisions()
-        return (revisions[-1].release.get("config") or {}) if revisions else {}
+        revision = self.newest()
+        return (revision.release.get("config") or {}) if revision else {}
 
     def share(self, secrets: Mapping[str, bool]) -> None:
         """

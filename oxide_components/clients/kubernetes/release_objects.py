@@ -72,10 +72,10 @@ def release_objects(api: KubernetesApi, release: str) -> list[ReleaseObject] | N
 
     Return None if the release is not installed.
     """
-    revisions = HelmHistory(api, release).revisions()
-    if not revisions:
+    revision = HelmHistory(api, release).newest()
+    if not revision:
         return None
-    manifests = parsed_manifest(release, revisions[-1].release.get("manifest") or "").values()
+    manifests = parsed_manifest(release, revision.release.get("manifest") or "").values()
     lasting = [manifest for manifest in manifests if manifest["kind"] not in _TRANSIENT]
     return looked_up(api, release, lasting)
 

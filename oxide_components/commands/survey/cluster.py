@@ -255,14 +255,17 @@ class Survey:
             self.unknown |= dict.fromkeys(topics, "the Kubernetes API does not answer")
             return None
         api = TimedApi(kubeconfig, self._left(), [first])
+        self._submit(lambda: self._ask_components(api))
         self._submit(lambda: self._ask_workloads(api))
         nodes = self._try(Topic.NODES, api.list_nodes)
         return None if nodes is None else (api, nodes)
 
+    def _ask_components(self, api: KubernetesApi) -> None:
+        self.components = self._try(Topic.COMPONENTS, lambda: [*components_of(self.cluster, api)])
+
     def _ask_workloads(self, api: KubernetesApi) -> None:
         self.budgets = self._try(Topic.BUDGETS, lambda: api.items(_BUDGETS))
         self.backups = self._try(Topic.BACKUPS, lambda: backups_of(api))
-        self.components = self._try(Topic.COMPONENTS, lambda: [*components_of(self.cluster, api)])
         left = self._try(Topic.COMPONENTS, lambda: verify_leftovers.in_kubernetes(api))
         self.verify_leftovers.extend(left or ())
         self.incomplete_releases = self._try(Topic.COMPONENTS, lambda: incomplete_releases(api))

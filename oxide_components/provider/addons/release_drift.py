@@ -129,7 +129,7 @@ def _conflicts(
     errors: list[str] = []
     for release in dict.fromkeys(wanted.release for wanted in objects):
         # Never reject an add-on that an earlier release of Oxide has installed.
-        if not (is_first_check and HelmHistory(api, release).revisions()):
+        if not (is_first_check and HelmHistory(api, release).newest()):
             errors += conflicts(api, release, (one for one in objects if one.release == release))
     return errors
 

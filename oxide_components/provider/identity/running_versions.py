@@ -168,12 +168,12 @@ def _observed(props: RunningVersionsProps, *, is_finished: bool = False) -> Vers
         return last
     with suppress(OxideError):
         api = KubernetesApi(props.kubeconfig, _TIMEOUT)
-        revisions = HelmHistory(api, "cilium").revisions()
-        if not revisions and last is None:
+        revision = HelmHistory(api, "cilium").newest()
+        if not revision and last is None:
             # Cilium has never been installed, so the cluster is still being created.
             return desired
         nodes = [one for one in api.list_nodes() if one.name in props.nodes]
-        is_deployed = is_finished or any(one.status == "deployed" for one in revisions[-1:])
+        is_deployed = is_finished or bool(revision and revision.status == "deployed")
         if is_deployed and not is_finished and last and last["cilium"] != desired["cilium"]:
             is_deployed = _have_agents_rolled_out(api)
         kubelets = [one.kubelet_version.removeprefix("v") for one in nodes]

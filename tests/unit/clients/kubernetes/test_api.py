@@ -1,13 +1,19 @@
 """Failover in the Kubernetes API client: which server is queried, and whose response counts."""
 
+import gzip
 from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
 from http.client import RemoteDisconnected
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from threading import Barrier
 from typing import Any
 
 import pytest
 from urllib3.exceptions import ConnectTimeoutError
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
+from tests.support.certificates import kubeconfig
+from tests.support.serving import serving
 
 _Answer = tuple[int, bytes] | Exception
 
@@ -67,3 +73,32 @@ def test_a_server_that_timed_out_is_asked_last_by_all_clients_until_it_answers()
     assert asked(cp1=silent, cp2=ok) == ["cp2"]
     assert asked(cp1=ok, cp2=silent) == ["cp2", "cp1"]
     assert asked(cp1=ok, cp2=ok) == ["cp1"]
+
+
+def test_parallel_requests_keep_their_connections_and_accept_compression():
+    together = Barrier(4, timeout=30)
+    connections = {}
+
+    class Handler(BaseHTTPRequestHandler):
+        protocol_version = "HTTP/1.1"
+
+        def do_GET(self):
+            connections[self.client_address] = self.headers["Accept-Encoding"]
+            if self.path == "/parallel":
+                together.wait()
+            body = gzip.compress(b'{"items": [1]}')
+            self.send_response(200)
+            self.send_header("Content-Encoding", "gzip")
+            self.send_header("Content-Length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(body)
+
+    api = KubernetesApi(kubeconfig(300))
+    server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+    with serving(server), ThreadPoolExecutor(4) as threads:
+        api.servers = [f"http://127.0.0.1:{server.server_port}"]
+        api.items("/first")
+        for _ in range(2):
+            assert list(threads.map(api.items, ["/parallel"] * 4)) == [[1]] * 4
+
+    assert list(connections.values()) == ["gzip"] * 4

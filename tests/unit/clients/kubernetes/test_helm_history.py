@@ -10,8 +10,11 @@ import pytest
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.helm_history import NEXT_IS_OURS, HelmHistory
+from oxide_components.clients.kubernetes.release_objects import release_objects
 from oxide_components.errors import OxideError
+from tests.support.certificates import kubeconfig
 from tests.support.helm_storage import Storage
+from tests.support.stored_objects import StoredObjects
 
 BEGAN = datetime(2026, 1, 1, 12, 0, tzinfo=UTC)
 TIMEOUT = timedelta(minutes=15)
@@ -138,3 +141,26 @@ def test_a_webhook_that_blocks_the_history_is_named() -> None:
 
     with pytest.raises(OxideError, match=r"secrets\.policy\.example\.com.*Repair that webhook"):
         _clear(storage)
+
+
+@pytest.mark.parametrize(
+    ("status", "downloads"), [("deployed", 1), ("failed", 1), ("superseded", 9)]
+)
+def test_reading_a_release_downloads_no_more_revisions_than_needed(monkeypatch, status, downloads):
+    cluster = StoredObjects(monkeypatch)
+    for number in range(1, 9):
+        cluster.add_revision("cilium", number, "superseded")
+    cluster.add_revision("cilium", 9, status, config={"newest": True})
+    api = KubernetesApi(kubeconfig(300))
+    received = []
+
+    def items(path):
+        secrets = KubernetesApi.items(api, path)
+        received.extend(secrets)
+        return secrets
+
+    monkeypatch.setattr(api, "items", items)
+
+    assert HelmHistory(api, "cilium").values() == {"newest": True}
+    assert release_objects(api, "cilium") == []
+    assert len(received) == 2 * downloads
