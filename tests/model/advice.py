@@ -22,6 +22,8 @@ _NOT_FOLLOWED = (
     r"talosctl (apply-config|upgrade|upgrade-k8s|reboot|reset|etcd|image)",
     r"kubectl( -n \S+)? (get|logs|describe) .*",
     r"oxide (status|diagnose)",
+    # It follows a choice in the boot menu, which the model lacks.
+    r"talosctl -n \S+ rollback",
     # The model has no firewall, so tests/lab/test_ci_jobs.py covers it instead.
     r"oxide firewall open",
     # It deletes the cluster, so tests/lab/test_destroy.py covers it instead.

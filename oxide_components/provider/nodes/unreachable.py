@@ -93,6 +93,21 @@ def _for_not_ready(workers: Sequence[KubeNode]) -> str:
     return ". ".join(sentences)
 
 
+def boot_menu_advice(name: str, server: BoundServer, address: str) -> str | None:
+    """Return the way back for a node that has not been healthy since Oxide installed Talos."""
+    entry = journal.entry_of(server)
+    if not (entry and entry.installed_in and entry.replaces_talos):
+        return None
+    if entry.action in (journal.Do.FINISH, journal.Do.REBUILD, journal.Do.REMOVE):
+        return None
+    return (
+        f"If the new Talos does not boot on {name}, open the server's console at Hetzner, run "
+        f"`hcloud server reset {server.id}`, and select Talos {entry.replaces_talos} in the boot "
+        "menu within 3 seconds. Do not select 'Reset', which erases the node. Once that version "
+        f"runs, make it the default with `talosctl -n {address} rollback`"
+    )
+
+
 def advice(
     talosctl: Talosctl, api: KubernetesApi, cluster: ChangeInputs, failed: Failed | None = None
 ) -> str:
@@ -193,6 +208,10 @@ class _Survey:
             last = DESTROY
         else:
             last = RESTORE
+        for name in names:
+            server = self.running[name]
+            if fix := boot_menu_advice(name, server, private_address(self.cluster, name, server)):
+                check = f"{fix}. {check}"
         return (
             f"{check}. Otherwise, if the console shows that Talos hangs, run "
             f"{self._each('reset', names)}. If that does not help, {last}"

@@ -2,7 +2,8 @@
 The actions that install another Talos version or schematic. A control plane stays an etcd member.
 
 The boot loader has two slots. An installation overwrites the slot that is not set to boot next, and
-makes it the default. If it fails to boot, Talos falls back to the other slot.
+makes it the default. Talos falls back to the other slot if the new one cannot be loaded or its
+init process fails, but not after a kernel panic or a hang.
 """
 
 from contextlib import suppress

@@ -454,6 +454,16 @@ def test_a_node_that_never_returns_stays_cordoned_and_the_error_tells_what_to_do
     assert (outs["talos_version"], outs["pending"]) == ("v1.13.9", True)
 
 
+def test_the_boot_menu_is_advised_before_an_erase_also_in_a_retry(living: Living) -> None:
+    living.cluster.lost.add("demo-cp-2")
+    outs, first = _failed(living, "demo-cp-2", **NEW)
+    _, second = _failed(living, "demo-cp-2", outs, **NEW)
+
+    for reason in (first, second):
+        assert reason.index("select Talos v1.13.9 in the boot menu") < reason.index("oxide replace")
+        assert "Do not select 'Reset'" in reason
+
+
 def test_a_node_that_was_brought_back_is_not_upgraded_again(living: Living) -> None:
     living.cluster.lost.add("demo-cp-2")
     outs, _ = _failed(living, "demo-cp-2", **NEW)
