@@ -49,6 +49,7 @@ class FakeServer:
         self._name = self.name = name
         self.labels: dict[str, str] = {}
         self._address = cluster.addresses[name]
+        self.private_net = [SimpleNamespace(ip=self._address)]
         self.server_type = SimpleNamespace(name=server_type, architecture="x86")
         self.primary_disk_size = 80
         self.location = SimpleNamespace(name="fsn1")
