@@ -1,6 +1,7 @@
 """An update succeeds only if the changed pods work, and waits for nothing else. One cluster."""
 
 import json
+import os
 import re
 import time
 
@@ -11,9 +12,10 @@ from lab import api
 from .addons import ALL, switch_on
 from .rollouts import WAITING, failed_up, run_advised_kubectl, temporary_settings, waiting
 from .talos_support import eventually
+from .terminal import opened_terminal
 
 SYSTEM = "--namespace=kube-system"
-TIMEOUT = 30
+TIMEOUT = 30 + 2 * int(os.environ.get("LAB_POD_SECONDS", "0"))
 
 VALUES = {
     "cilium": "cilium.values",
@@ -112,6 +114,27 @@ def test_no_node_is_changed_while_agents_are_missing(stack, key, value, reason):
     stack.assert_healthy()
 
 
+def test_a_terminal_of_120_columns_shows_the_cause_during_the_wait(stack):
+    missing = {"cilium.values.priorityClassName": "missing"}
+    with temporary_settings(stack, missing), opened_terminal(stack.lab, stack.project) as terminal:
+        text = terminal.run(f"pulumi up --yes --skip-preview --stack {stack.name}", code=1)
+
+    assert re.search(r"cilium-rollout +updating \([1-5]?\ds\)\S* +no PriorityClass", text), text
+    stack.up()
+
+
+def test_a_mirror_reaches_the_nodes_whose_agents_need_it(stack):
+    mirror = {"apiVersion": "v1alpha1", "kind": "RegistryMirrorConfig", "name": "quay.io"}
+    mirror["endpoints"] = [{"url": "https://mirror.example.com"}]
+    stack.set("talos.patches.all[0]", json.dumps(mirror))
+    with temporary_settings(stack, waiting("cilium.values", "ImagePullBackOff")):
+        text = failed_up(stack)
+
+    assert "applying RegistryMirrorConfig/quay.io" in text, text
+    assert re.search("addons-rollout.*stalled .*ImagePullBackOff", text), text
+    stack.up()
+
+
 def test_a_slow_image_pull_may_take_longer_than_a_pod_may_fail(stack):
     selector = "-l=app.kubernetes.io/name=metrics-server"
     with temporary_settings(stack, waiting(VALUES["metrics-server"], "ContainerCreating")):
@@ -162,12 +185,42 @@ def test_a_dead_node_blocks_no_change_and_hides_no_failure(stack):
     stack.set("rollout.skipNodes[0]", "rolled-worker-2")
     stack.up()
     stack.unset("rollout")
-
-
-def test_the_workers_can_be_removed_together_with_a_change_of_all_releases(stack):
     api.clear_faults(stack.lab)
     stack.cloud.servers.get_by_name("rolled-worker-2").reset().wait_until_finished()
     eventually("the node is back", lambda: "rolled-worker-2" in stack.ready_nodes())
+
+
+def reset_as_advised(stack, text):
+    api.clear_faults(stack.lab)
+    for server_id in set(re.findall(r"hcloud server reset (\d+)", text)):
+        stack.cloud.servers.get_by_id(int(server_id)).reset().wait_until_finished()
+
+
+def test_agents_that_cut_off_their_nodes_fail_the_change_and_the_advice_repairs_it(stack):
+    workers = ("rolled-worker-1", "rolled-worker-2")
+    eventually("the agents", lambda: stack.diagnose().returncode == 0)
+    with temporary_settings(stack, {"cilium.values.podAnnotations.cuts": "off"}):
+        log = stack.project / "cut.log"
+        with log.open("w") as output:
+            process = stack.start("up", "--yes", "--skip-preview", output=output)
+        eventually("the new agents", lambda: "has not reported since" in log.read_text())
+        for name in workers:
+            api.plan_fault(stack.lab, {"kind": "dead", "server": name})
+        assert process.wait(300) != 0
+        for text in (log.read_text(), failed_up(stack)):
+            assert re.search("stalled .*rolled-worker-.: the node went down during", text), text
+
+    text = stack.up().text
+    stack.kubectl(*re.search(r"To replace one now, run `kubectl ([^`]+)`", text)[1].split())
+    agent = eventually("the old agent", lambda: agents(stack).get("rolled-cp-1"))
+    assert "cuts" not in agent["annotations"]
+    reset_as_advised(stack, text)
+    eventually("a clean diagnosis", lambda: stack.diagnose().returncode == 0)
+    assert all("cuts" not in pod["annotations"] for pod in agents(stack).values())
+    assert stack.up().changes == {}
+
+
+def test_the_workers_can_be_removed_together_with_a_change_of_all_releases(stack):
     stack.set_all({"workers": 0, "cilium.hubble": "relay"})
 
     assert re.findall("not all pods.*", restart_all(stack, "alone")) == []

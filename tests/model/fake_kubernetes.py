@@ -71,11 +71,7 @@ class FakeKubernetesApi(KubernetesApi):
                 name = query["fieldSelector"].partition("=")[2]
                 return 200, {"items": self._pods(name)}
             case "GET", ["apis", "coordination.k8s.io", "v1", "namespaces", _, "leases"]:
-                name = query["fieldSelector"].partition("=")[2]
-                node = world.nodes.get(name)
-                # A kubelet renews its lease every ten seconds.
-                taken = [moment(node.last_sign // 10 * 10).isoformat()] if node else []
-                return 200, {"items": [{"spec": {"renewTime": time}} for time in taken]}
+                return 200, {"items": _leases(world, query.get("fieldSelector", ""))}
             case "GET", ["apis", "storage.k8s.io", "v1", "volumeattachments"]:
                 return 200, {"items": []}
             case "GET", ["apis", "apps", "v1", "namespaces", _, "deployments"]:
@@ -186,3 +182,15 @@ class FakeKubernetesApi(KubernetesApi):
                 },
             },
         }
+
+
+def _leases(world: World, selector: str) -> list[dict[str, Any]]:
+    """A kubelet renews its lease every ten seconds."""
+    return [
+        {
+            "metadata": {"name": name},
+            "spec": {"renewTime": moment(node.last_sign // 10 * 10).isoformat()},
+        }
+        for name, node in world.nodes.items()
+        if selector in ("", f"metadata.name={name}")
+    ]

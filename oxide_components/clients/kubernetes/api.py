@@ -5,6 +5,7 @@ import re
 import ssl
 import time
 from collections.abc import Mapping, Sequence
+from datetime import datetime
 from functools import partial
 from http import HTTPStatus
 from typing import Any
@@ -29,6 +30,7 @@ delay a preview while the cluster is down.
 
 ATTACHMENTS = "/apis/storage.k8s.io/v1/volumeattachments"
 MERGE_PATCH = "application/merge-patch+json"
+_LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
 _JSON = "application/json"
 _Body = Mapping[str, Any] | None
 
@@ -214,9 +216,16 @@ class KubernetesApi:
 
     def last_report(self, name: str) -> str | None:
         """Return the `renewTime` of the node's kubelet lease, or None if it has no lease."""
-        path = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
-        leases = self.items(f"{path}?fieldSelector=metadata.name%3D{name}")
+        leases = self.items(f"{_LEASES}?fieldSelector=metadata.name%3D{name}")
         return leases[0]["spec"].get("renewTime") if leases else None
+
+    def heartbeats(self) -> dict[str, datetime]:
+        """Return when each node's kubelet last renewed its lease."""
+        return {
+            lease["metadata"]["name"]: datetime.fromisoformat(lease["spec"]["renewTime"])
+            for lease in self.items(_LEASES)
+            if "renewTime" in lease["spec"]
+        }
 
     def set_unschedulable(self, name: str, unschedulable: bool) -> bool:
         """Cordon or uncordon a node, and set or remove the `oxide/cordoned` annotation.

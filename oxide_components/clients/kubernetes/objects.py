@@ -98,12 +98,24 @@ class KubeNode:
         return [str(one["address"]) for one in found if one["type"] in kinds]
 
     @property
+    def not_ready_since(self) -> datetime | None:
+        since = ready_condition(self.raw).get("lastTransitionTime")
+        return datetime.fromisoformat(since) if since and not self.is_ready else None
+
+    def is_newer_than(self, moment: datetime) -> bool:
+        created = self.raw["metadata"].get("creationTimestamp")
+        return bool(created) and datetime.fromisoformat(created) >= moment
+
+    @property
+    def server(self) -> str:
+        """The ID or else the name of its server, as the `hcloud` CLI takes it."""
+        return self.provider_id.removeprefix("hcloud://") or self.name
+
+    @property
     def not_ready_for(self) -> float:
         """Seconds since the node stopped being Ready. 0 if it is Ready or the time is unknown."""
-        since = ready_condition(self.raw).get("lastTransitionTime")
-        if self.is_ready or not since:
-            return 0.0
-        return (datetime.now(UTC) - datetime.fromisoformat(since)).total_seconds()
+        since = self.not_ready_since
+        return (datetime.now(UTC) - since).total_seconds() if since else 0.0
 
     @property
     def awaits_cni(self) -> bool:

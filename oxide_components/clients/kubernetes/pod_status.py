@@ -1,7 +1,9 @@
 """Interpret the status of a pod: where it runs, and why it is not Ready."""
 
+import re
 from collections.abc import Mapping
 from datetime import UTC, datetime
+from textwrap import shorten
 from typing import Any, Final
 
 from .objects import ready_condition
@@ -9,11 +11,18 @@ from .scheduling import HOST, demands, selector_terms
 
 _STARTING: Final = ("ContainerCreating", "PodInitializing")
 
-_WITH_SAFE_MESSAGE: Final = ("ErrImagePull", "ImagePullBackOff", "CreateContainerConfigError")
+_FAILED_PULLS: Final = ("ErrImagePull", "ImagePullBackOff")
+
+_WITH_SAFE_MESSAGE: Final = (*_FAILED_PULLS, "CreateContainerConfigError")
 """The messages of other reasons can quote a container's command, environment or log."""
 
-SETTLING_TIME: Final = 10.0
+SETTLING_TIME: Final = 20.0
 """Seconds that a pod without a readiness probe must run. It is Ready just before each crash."""
+
+RECOVERY_TIME: Final = 60.0
+"""Seconds that a pod must stay Ready after a crash."""
+
+_PREAMBLE: Final = re.compile(r"^.*?(nodes are available|is forbidden|denied (the )?request): ")
 
 
 class PodStatus:
@@ -47,27 +56,45 @@ class PodStatus:
         return is_required or any("hostPort" in port for port in ports)
 
     @property
-    def age(self) -> float:
-        """Seconds since the pod was created, or since it should have terminated."""
+    def changed_at(self) -> datetime:
+        """When the pod was created, or when it should have terminated."""
         created = self.metadata["creationTimestamp"]
-        return _seconds_since(self.metadata.get("deletionTimestamp", created))
+        return datetime.fromisoformat(self.metadata.get("deletionTimestamp", created))
+
+    @property
+    def age(self) -> float:
+        return _seconds_since(self.changed_at)
 
     @property
     def is_ready(self) -> bool:
-        return ready_condition(self.raw).get("status") == "True" and not self.is_terminating
+        is_over = self.is_terminating or self.has_ended
+        return ready_condition(self.raw).get("status") == "True" and not is_over
+
+    @property
+    def ready_at(self) -> datetime:
+        return datetime.fromisoformat(ready_condition(self.raw)["lastTransitionTime"])
 
     @property
     def is_working(self) -> bool:
         if not self.is_ready:
             return False
-        if any("readinessProbe" in container for container in self.raw["spec"]["containers"]):
-            return True
         # With `abs`, a local clock that is far behind does not prolong the wait.
-        return abs(_seconds_since(ready_condition(self.raw)["lastTransitionTime"])) >= SETTLING_TIME
+        ready_for = abs(_seconds_since(self.ready_at))
+        if any(map(_has_crashed, self._suspects)):
+            return ready_for >= RECOVERY_TIME
+        has_probe = any("readinessProbe" in entry for entry in self.raw["spec"]["containers"])
+        return has_probe or ready_for >= SETTLING_TIME
+
+    @property
+    def cannot_pull(self) -> bool:
+        return self.state in _FAILED_PULLS
 
     @property
     def failure(self) -> str | None:
         """The failure of a pod that is not working. None if it may only be slow."""
+        if self.has_ended:
+            reason = self._status.get("reason") or self._status["phase"]
+            return f"{reason}: {self._status.get('message', '')}".rstrip(":. ")
         for condition in self._status.get("conditions") or ():
             if (condition["type"], condition["status"]) == ("PodScheduled", "False"):
                 message = condition.get("message", "").partition(" preemption:")[0]
@@ -88,7 +115,7 @@ class PodStatus:
         """The command that shows the log, or the events if no suspect container has run."""
         kubectl = f"kubectl -n {self.metadata['namespace']}"
         suspects = self._suspects
-        if suspects and _has_log(suspects[0]):
+        if suspects and _has_log(suspects[0]) and not self.has_ended:
             return f"{kubectl} logs {self.name} -c {suspects[0]['name']}"
         return f"{kubectl} describe pod {self.name}"
 
@@ -100,6 +127,17 @@ class PodStatus:
         suspects = [container for container in initial if not container["ready"]]
         suspects += [entry for entry in main if entry["restartCount"] or not entry["ready"]]
         return sorted(suspects, key=lambda container: _failure(container) is None)
+
+
+def headline(cause: str) -> str:
+    """Return the most telling words of a failure. Pulumi shows about 30 characters of a status."""
+    return shorten(_PREAMBLE.sub("", cause), 60, placeholder=" ...")
+
+
+def _has_crashed(container: Mapping[str, Any]) -> bool:
+    """A container that ended with its node's reboot has exited normally, or for no known reason."""
+    end = _last_end(container)
+    return bool(end.get("exitCode")) and end.get("reason") != "Unknown"
 
 
 def _failure(container: Mapping[str, Any]) -> str | None:
@@ -124,5 +162,5 @@ def _has_log(container: Mapping[str, Any]) -> bool:
     return "running" in container["state"] or bool(_last_end(container))
 
 
-def _seconds_since(timestamp: str) -> float:
-    return (datetime.now(UTC) - datetime.fromisoformat(timestamp)).total_seconds()
+def _seconds_since(moment: datetime) -> float:
+    return (datetime.now(UTC) - moment).total_seconds()

@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
+from datetime import datetime
 from math import ceil
 from typing import Any, Final
 from urllib.parse import quote
@@ -19,15 +20,29 @@ _SAFE_EVENTS: Final = ("FailedCreate", "FailedMount", "FailedCreatePodSandBox")
 """Events that explain a pod's absence. Others, such as a failed probe, can quote its output."""
 
 
+@dataclass(frozen=True, kw_only=True)
+class Template:
+    """The current pod template of a workload."""
+
+    creator: str
+    """The UID of the object that creates its pods."""
+    owners: Collection[str]
+    """The UIDs of the objects that own pods of any template."""
+    hash: str | None
+    applied_at: datetime | None
+    """When the workload last changed, by the API server's clock."""
+    is_numbered: bool = True
+    """Whether `Workload.version` counts it. With `Recreate`, the old pods have to end first."""
+
+
 @dataclass(frozen=True)
 class Pods:
-    """The pods of a workload that have not ended."""
+    """The pods of a workload that have not ended, and those that a DaemonSet has not replaced."""
 
     current: list[PodStatus]
     outdated: list[PodStatus]
     """The pods of earlier templates, and those that are terminating."""
-    creator: str
-    """The UID of the object that creates current pods."""
+    template: Template
 
     @property
     def working(self) -> int:
@@ -64,6 +79,10 @@ class Workload:
         return bool(self._status.get("observedGeneration", 0) >= self._metadata["generation"])
 
     @property
+    def is_new(self) -> bool:
+        return bool(self._metadata["generation"] == 1)
+
+    @property
     def version(self) -> str:
         """Changes with each rollout that the controller has observed, including a revert."""
         if self.kind == "Deployment":
@@ -95,27 +114,53 @@ class Workload:
         raw = api.call("GET", f"{self._path(f'{self.kind.lower()}s')}/{self.name}")
         return Workload(self.kind, raw) if raw else None
 
-    def pods(self, api: KubernetesApi, nodes: Collection[str]) -> Pods:
-        """Omit pods on other nodes than `nodes`. They outlive a deleted Node by up to a minute."""
-        creator = self.uid
-        owners = {self.uid}
-        template_hash = self._status.get("updateRevision")
+    def template(self, api: KubernetesApi) -> Template:
         if self.kind == "Deployment":
-            for replica_set in self._owned(api, self._path("replicasets"), {self.uid}):
-                metadata = replica_set["metadata"]
-                owners.add(metadata["uid"])
-                if metadata["annotations"].get(_REVISION) == self._annotations.get(_REVISION):
-                    creator = metadata["uid"]
-        elif self.kind == "DaemonSet":
-            history = self._owned(api, self._path("controllerrevisions"), owners)
-            newest = max(history, key=lambda revision: int(revision["revision"]), default=None)
-            template_hash = newest and newest["metadata"]["labels"][_HASH]
-        pods = Pods(current=[], outdated=[], creator=creator)
-        for pod in map(PodStatus, self._owned(api, self._path("pods", "/api/v1"), owners)):
-            has_template = pod.metadata["labels"].get(_HASH) == template_hash
-            if pod.has_ended or (pod.node and pod.node not in nodes):
+            return self._deployment_template(api)
+        template_hash = self._status.get("updateRevision")
+        history = self._owned(api, self._path("controllerrevisions"), {self.uid})
+        newest = max(history, key=lambda revision: int(revision["revision"]), default=None)
+        if newest and self.kind == "DaemonSet":
+            template_hash = newest["metadata"]["labels"][_HASH]
+        applied_at = self._changed_at(newest["metadata"] if newest else {})
+        return Template(
+            creator=self.uid, owners={self.uid}, hash=template_hash, applied_at=applied_at
+        )
+
+    def _deployment_template(self, api: KubernetesApi) -> Template:
+        replica_sets = self._owned(api, self._path("replicasets"), {self.uid})
+        matching = (entry["metadata"] for entry in replica_sets if self._is_current(entry))
+        current: Mapping[str, Any] = next(matching, {})
+        return Template(
+            creator=current.get("uid", self.uid),
+            owners={entry["metadata"]["uid"] for entry in replica_sets},
+            hash=None,
+            applied_at=self._changed_at(current),
+            is_numbered=bool(current),
+        )
+
+    def _is_current(self, replica_set: Mapping[str, Any]) -> bool:
+        revision = replica_set["metadata"]["annotations"].get(_REVISION)
+        has_template = _without_hash(replica_set["spec"]) == _without_hash(self._spec)
+        return has_template and revision == self._annotations.get(_REVISION)
+
+    def _changed_at(self, revision: Mapping[str, Any]) -> datetime | None:
+        """A change that only removes fields, as many reverts do, shows only in the revision."""
+        writes = [*self._metadata.get("managedFields", ()), *revision.get("managedFields", ())]
+        times = [write.get("time") for write in writes if write.get("subresource") != "status"]
+        return max(map(datetime.fromisoformat, filter(None, times)), default=None)
+
+    def pods(self, api: KubernetesApi, template: Template, nodes: Collection[str]) -> Pods:
+        """Omit pods on other nodes than `nodes`. They outlive a deleted Node by up to a minute."""
+        pods = Pods(current=[], outdated=[], template=template)
+        owned = map(PodStatus, self._owned(api, self._path("pods", "/api/v1"), template.owners))
+        for pod in sorted(owned, key=lambda pod: pod.has_ended):
+            if pod.node and pod.node not in nodes:
                 continue
-            if has_template and _is_owned(pod.raw, {creator}) and not pod.is_terminating:
+            if pod.has_ended and (self.kind != "DaemonSet" or pod.node in pods.nodes):
+                continue
+            has_template = pod.metadata["labels"].get(_HASH) == template.hash
+            if has_template and _is_owned(pod.raw, {template.creator}) and not pod.is_terminating:
                 pods.current.append(pod)
             else:
                 pods.outdated.append(pod)
@@ -151,6 +196,13 @@ def system_workloads(api: KubernetesApi) -> list[Workload]:
         items = api.items(f"{_APPS}/{kind.lower()}s?labelSelector={selector}")
         workloads += [Workload(kind, raw) for raw in items if _is_released(raw)]
     return workloads
+
+
+def _without_hash(spec: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the pod template, without the label in which a ReplicaSet's differs."""
+    metadata = spec["template"]["metadata"]
+    labels = {**metadata["labels"], "pod-template-hash": None}
+    return {**spec["template"], "metadata": {**metadata, "labels": labels}}
 
 
 def _is_released(raw: Mapping[str, Any]) -> bool:

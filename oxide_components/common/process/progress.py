@@ -196,6 +196,8 @@ def wait_until(
     interval: float = 2,
     hint: Callable[[], str] = lambda: "",
     silence: tuple[type[OxideError], ...] = (),
+    *,
+    headline: Callable[[], str] = lambda: "",
 ) -> None:
     """
     Poll `reason_to_wait` until it returns None. Until then, show the string that it returns as the
@@ -206,6 +208,7 @@ def wait_until(
         hint: Returns text to append to the timeout error.
         silence: Exception types from `reason_to_wait` that do not end the polling. The exception's
             message is used as the reason to wait.
+        headline: Returns words to put first, because Pulumi cuts the message at the screen's edge.
 
     Raises:
         WaitTimeoutError: The timeout was reached. The message includes the last reason to wait.
@@ -224,6 +227,8 @@ def wait_until(
                 return
             is_expected = quotes_failure(reason) and time.monotonic() < quiet_until
             message = f"waiting for {what}" if is_expected else f"waiting for {what}: {reason}"
+            if first_words := headline():
+                message = f"{first_words}; {message}"
             if message != shown:
                 log_progress(urn, message)
                 shown = message

@@ -207,7 +207,7 @@ def autoscaler(
         },
         opts=objects.options_after(opts, needs),
     )
-    return rollouts.wait("autoscaler", [deployment])
+    return rollouts.wait("autoscaler", [deployment], addon=NAME)
 
 
 def _cluster_file(groups: Sequence[NodeGroup], subnet: str) -> pulumi.Output[str]:

@@ -14,6 +14,7 @@ from oxide_components.provider.addons.rollout import (
     RolloutBaselineProps,
     RolloutProps,
 )
+from oxide_components.provider.cluster_access import ClusterAccess
 from oxide_components.provider.nodes.node_info import NodeInfo
 from oxide_components.settings.cluster_config import ClusterConfig
 
@@ -27,16 +28,15 @@ class Rollouts:
         self,
         config: ClusterConfig,
         nodes: Sequence[NodeInfo],
-        kubeconfig: pulumi.Input[str],
+        access: ClusterAccess,
         scope: Scope,
     ) -> None:
         self._config = config
         self._nodes = nodes
-        self._kubeconfig = cast_input(kubeconfig)
+        self._access = access
         self._scope = scope
         self._revisions: dict[str, str] = {}
-        self._unawaited: dict[str, str] = {}
-        props = RolloutBaselineProps(cluster_name=config.cluster_name, kubeconfig=self._kubeconfig)
+        props = RolloutBaselineProps(cluster_name=config.cluster_name, kubeconfig=access.kubeconfig)
         self.baseline = RolloutBaseline(scope.name("rollout-baseline"), props, scope.options())
 
     def add_release(self, name: str, release: kubernetes.helm.v3.Release) -> None:
@@ -59,22 +59,23 @@ class Rollouts:
         return deployment
 
     def wait(
-        self, name: str, after: Sequence[pulumi.Input[pulumi.Resource]], *, is_last: bool = False
+        self, name: str, after: Sequence[pulumi.Input[pulumi.Resource]], *, addon: str | None
     ) -> Rollout:
-        """Wait for the add-ons that were added since the previous wait. The last is for all."""
+        """Wait for one add-on that the next step needs. The last wait has None, and is for all."""
         props = RolloutProps(
             cluster_name=self._config.cluster_name,
-            kubeconfig=self._kubeconfig,
-            revisions=self._revisions if is_last else self._unawaited,
+            control_planes=self._access.control_planes,
+            kubeconfig=self._access.kubeconfig,
+            talosconfig=self._access.talosconfig,
+            revisions={addon: self._revisions[addon]} if addon else self._revisions,
             nodes=[cast_input(node["name"]) for node in self._nodes],
             skipped_nodes=list(self._config.rollout.skip_nodes),
             cilium_timeout=self._config.cilium.timeout,
-            is_last=is_last,
+            is_last=addon is None,
             baseline=cast_input(self.baseline.versions),
         )
-        self._unawaited = {}
         opts = self._scope.options(depends_on=list(after))
         return Rollout(self._scope.name(f"{name}-rollout"), props, opts)
 
     def _add(self, name: str, revision: pulumi.Output[str]) -> None:
-        self._revisions[name] = self._unawaited[name] = cast_input(revision)
+        self._revisions[name] = cast_input(revision)

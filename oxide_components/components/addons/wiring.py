@@ -9,7 +9,11 @@ import pulumi_kubernetes as kubernetes
 
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.common.facts import versions
-from oxide_components.common.facts.naming import ENCRYPTION_SECRET, PASSPHRASE_KEY
+from oxide_components.common.facts.naming import (
+    CERTIFICATE_APPROVER,
+    ENCRYPTION_SECRET,
+    PASSPHRASE_KEY,
+)
 from oxide_components.engine.component import computed
 from oxide_components.engine.dependencies import waits_for
 from oxide_components.engine.properties import cast_input, dump
@@ -94,9 +98,9 @@ class Addons:
             self.before_cilium = [self._release("cloud-controller", controller, values, opts)]
 
     def await_cilium(self, release: kubernetes.helm.v3.Release) -> pulumi.Resource:
-        """Wait for the pods of Cilium and the cloud controller, which need each other."""
+        """Wait for Cilium's pods. Not for the cloud controller, which can need a node's update."""
         self.rollouts.add_release("cilium", release)
-        return self.rollouts.wait("cilium", [self._release_drift(release)])
+        return self.rollouts.wait("cilium", [self._release_drift(release)], addon="cilium")
 
     def _release_drift(self, cilium: pulumi.Resource) -> pulumi.Resource:
         enabled = [self._config.cilium, *self._config.addons.enabled]
@@ -126,7 +130,7 @@ class Addons:
         opts = options_after(self._in_cluster, [cilium])
         name = "certificate-approver"
         objects = certificate_approver(self._scope.name(name), self.rollouts, opts)
-        return [self.rollouts.wait(name, objects)]
+        return [self.rollouts.wait(name, objects, addon=CERTIFICATE_APPROVER)]
 
     def declare_late(
         self, nodes: Sequence[NodeInfo], access: ClusterAccess, after: Sequence[pulumi.Resource]
@@ -147,7 +151,7 @@ class Addons:
             values = metrics_server_values(schedulable_workers=config.untainted_workers)
             found.append(self._release("metrics-server", metrics, values, opts))
         applied = [self.rollouts.baseline, *waits_for([*after, *found])]
-        found.append(self.rollouts.wait("addons", applied, is_last=True))
+        found.append(self.rollouts.wait("addons", applied, addon=None))
         return [*found, *etcd_backup(scope.name("etcd-backup"), config, self._kubeconfig, opts)]
 
     def _cloud_nodes(self, nodes: Sequence[NodeInfo], access: ClusterAccess) -> CloudNodesProps:

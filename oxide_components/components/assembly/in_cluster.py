@@ -37,7 +37,7 @@ def declare_cloud_controller(cluster: Assembly) -> Addons:
     """Return the object that declares the other add-ons later."""
     network_id = cluster.network.network_id
     kubeconfig = cluster.control_plane.provider_kubeconfig
-    rollouts = Rollouts(cluster.config, cluster.nodes, kubeconfig, cluster.scope)
+    rollouts = Rollouts(cluster.config, cluster.nodes, cluster.control_plane.rollout, cluster.scope)
     addons = Addons(
         cluster.config, network_id, cluster.in_cluster, kubeconfig, rollouts, cluster.scope
     )

@@ -2,10 +2,10 @@
 
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import field
-from functools import partial
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.kubernetes.objects import KubeNode, not_ready_reason
+from oxide_components.clients.kubernetes.pod_status import PodStatus, headline
 from oxide_components.clients.kubernetes.stale_nodes import (
     delete_with_pods,
     is_stale,
@@ -27,6 +27,11 @@ TIMEOUT = 300.0
 Seconds to wait for the cloud controller to initialize one node. The timeout is long because the
 controller's own pod may have to be rescheduled first.
 """
+
+_PODS = (
+    "/api/v1/namespaces/kube-system/pods"
+    "?labelSelector=app.kubernetes.io%2Fname%3Dhcloud-cloud-controller-manager"
+)
 
 # Not `kubectl logs`: it fails while a kubelet waits for a signed serving certificate.
 _READ_ITS_LOG = (
@@ -123,14 +128,33 @@ def _initialize(api: KubernetesApi, node: KubeNode, urn: str | None) -> None:
         # Send the resourceVersion, so that a concurrent change is not overwritten.
         version = {"resourceVersion": node.resource_version}
         api.patch_node(node.name, {"metadata": version, "spec": {"taints": [*node.taints, mark]}})
+    pod: PodStatus | None = None
+
+    def reason() -> str | None:
+        nonlocal pod
+        if (text := _reason(api, node.name)) is None:
+            return None
+        pod = next((pod for pod in map(PodStatus, api.items(_PODS)) if _is_failing(pod)), None)
+        return f"{text}; pod {pod.name}: {pod.failure}" if pod else text
+
+    def hint() -> str:
+        if pod and pod.cannot_pull:
+            return ". Correct the image or add a registry mirror, then run `pulumi up`"
+        return _READ_ITS_LOG
+
     wait_until(
         f"node {node.name} to be initialized by the cloud controller",
         urn,
         TIMEOUT,
-        partial(_reason, api, node.name),
-        hint=lambda: _READ_ITS_LOG,
+        reason,
+        hint=hint,
         silence=(ApiUnavailableError,),
+        headline=lambda: headline(str(pod.failure)) if pod else "",
     )
+
+
+def _is_failing(pod: PodStatus) -> bool:
+    return bool(pod.failure) and not (pod.is_ready or pod.has_ended or pod.is_terminating)
 
 
 def _reason(api: KubernetesApi, name: str) -> str | None:

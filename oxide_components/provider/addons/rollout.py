@@ -5,10 +5,11 @@ Helm's own wait accepts a DaemonSet with `maxUnavailable` broken pods, waits for
 names no pod. So Helm and the Kubernetes provider only apply objects, and a `Rollout` waits.
 """
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import field, replace
-from functools import partial
+from functools import cache, partial
+from typing import Final
 
 import pulumi
 
@@ -18,17 +19,27 @@ from oxide_components.clients.kubernetes.api import (
     KubernetesApi,
 )
 from oxide_components.clients.kubernetes.workloads import Workload, system_workloads
+from oxide_components.clients.talos.node_api import TalosNode
+from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.common.process.progress import log_warning, wait_until
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.properties import Properties, Secret, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
+from oxide_components.provider.cluster_access import ClusterAccess
+from oxide_components.provider.machine_config.config_diff import changed_keys
+from oxide_components.provider.nodes.config_keys import affects_image_pulls
+from oxide_components.provider.run_data.handovers import Handovers
 
-from .rollout_status import Nodes
-from .rollout_wait import ADDON_TIMEOUT, FAILURE_TIMEOUT, RolloutWait, summary
+from .rollout_advice import incomplete_warning
+from .rollout_nodes import Nodes
+from .rollout_wait import ADDON_TIMEOUT, FAILURE_TIMEOUT, RolloutWait
 
 Versions = Mapping[str, str]
 """The `Workload.version` of workloads, by UID."""
+
+_POD_NETWORK: Final = ("cilium", "cilium-envoy", "cilium-operator")
+"""The workloads of Cilium that a node's update needs. Hubble can need that update."""
 
 
 @record
@@ -51,9 +62,7 @@ class RolloutBaseline(Resource[RolloutBaselineProps], life_cycle=RolloutBaseline
 
 
 @record
-class RolloutProps(Properties):
-    cluster_name: str
-    kubeconfig: Secret = ""
+class RolloutProps(ClusterAccess):
     revisions: Mapping[str, str] = field(default_factory=dict)
     """A value that changes whenever an add-on is applied, by `Workload.addon`."""
     nodes: Sequence[str] = ()
@@ -105,16 +114,19 @@ def _rolled_out(props: RolloutProps, addons: Collection[str]) -> Sequence[Worklo
     seen = dict(props.baseline or {})
     for versions in (props.seen or {}).values():
         seen.update(versions)
+    workloads = [workload for workload in _listed(api, props.urn) if workload.addon in addons]
+    lack_pull_settings = cache(partial(_lack_pull_settings, api, props))
     rollout = RolloutWait(
         api=api,
-        workloads=[workload for workload in _listed(api, props.urn) if workload.addon in addons],
+        workloads=[workload for workload in workloads if props.is_last or _is_needed(workload)],
         seen=seen,
-        read_nodes=partial(_nodes, api, props),
+        read_nodes=partial(_nodes, api, props, lack_pull_settings),
+        desired_nodes=props.nodes,
         cilium_timeout=props.cilium_timeout,
     )
     rollout.wait(props.urn)
     if props.is_last and rollout.remaining:
-        log_warning(props.urn, f"not all pods have the change yet: {summary(rollout.remaining)}")
+        log_warning(props.urn, incomplete_warning(rollout.remaining))
     return rollout.workloads
 
 
@@ -129,12 +141,34 @@ def _listed(api: KubernetesApi, urn: str | None) -> list[Workload]:
     return workloads
 
 
-def _nodes(api: KubernetesApi, props: RolloutProps) -> Nodes:
+def _is_needed(workload: Workload) -> bool:
+    return workload.addon != "cilium" or workload.name in _POD_NETWORK
+
+
+def _lack_pull_settings(api: KubernetesApi, props: RolloutProps) -> bool:
+    """Return whether this run has yet to change how a Ready node pulls images."""
+    for node in api.list_nodes():
+        wanted = Handovers.of(props).wanted(node.name)
+        if wanted and wanted.config and node.is_ready and node.name not in props.skipped_nodes:
+            with suppress(TalosError), Talosctl(props.talosconfig) as talosctl:
+                machine = TalosNode(
+                    talosctl, node.name, node.internal_address, props.control_planes
+                )
+                if affects_image_pulls(changed_keys(machine.config(), wanted.config)):
+                    return True
+    return False
+
+
+def _nodes(
+    api: KubernetesApi, props: RolloutProps, lack_pull_settings: Callable[[], bool]
+) -> Nodes:
     return Nodes(
         registered={node.name: node for node in api.list_nodes()},
+        heartbeats=api.heartbeats(),
         desired=props.nodes,
         skipped=props.skipped_nodes,
         are_updated=props.is_last,
+        lack_pull_settings=lack_pull_settings,
     )
 
 

@@ -7,11 +7,14 @@ from math import inf
 from typing import Final
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.clients.kubernetes.pod_status import RECOVERY_TIME, headline
 from oxide_components.clients.kubernetes.workloads import Workload
 from oxide_components.common.process.progress import wait_until
 from oxide_components.errors import OxideError, listed
 
-from .rollout_status import Nodes, Obstacle, State, obstacles
+from .rollout_advice import failure_advice, summary
+from .rollout_nodes import Nodes
+from .rollout_status import Obstacle, State, obstacles
 
 ADDON_TIMEOUT: Final = 900
 """Seconds that an add-on's rollout may make no progress, as during an image pull."""
@@ -22,8 +25,6 @@ FAILURE_TIMEOUT: Final = 300
 _CONTROLLER_DELAY: Final = 5.0
 """Seconds for the controllers to replace more pods, before a rollout counts as held up."""
 
-_MOST_SHOWN: Final = 3
-
 
 @dataclass(kw_only=True)
 class RolloutWait:
@@ -32,6 +33,7 @@ class RolloutWait:
     seen: Mapping[str, str]
     """The `Workload.version` that needs no wait, by UID."""
     read_nodes: Callable[[], Nodes]
+    desired_nodes: Sequence[str]
     cilium_timeout: int
 
     remaining: list[Obstacle] = field(init=False, default_factory=list)
@@ -45,9 +47,13 @@ class RolloutWait:
     def wait(self, urn: str | None) -> None:
         self._progressed_at = self._awaited_at = self._hopeful_at = time.monotonic()
         try:
-            wait_until("pods", urn, inf, self._reason, interval=1)
+            wait_until("pods", urn, inf, self._reason, interval=1, headline=self._headline)
         except OxideError as error:
-            raise OxideError(f"{error}. {self._advice()}") from None
+            advice = failure_advice(self._awaited, self.desired_nodes)
+            raise OxideError(f"{error}. {advice}") from None
+
+    def _headline(self) -> str:
+        return headline(self._awaited[0].cause) if self._awaited else ""
 
     @property
     def _awaited(self) -> list[Obstacle]:
@@ -81,10 +87,12 @@ class RolloutWait:
             if not workload.is_observed:
                 text = f"kube-controller-manager has not seen the change of {workload}"
                 remaining.append(Obstacle(State.QUEUED, workload, text))
-            elif workload.version != self.seen.get(workload.uid):
-                pods = workload.pods(self.api, nodes.registered)
+                continue
+            template = workload.template(self.api)
+            if workload.version != self.seen.get(workload.uid) or not template.is_numbered:
+                pods = workload.pods(self.api, template, nodes.registered)
                 working += pods.working
-                own = _in_order(list(obstacles(workload, pods, nodes)))
+                own = _in_order(obstacles(workload, pods, nodes))
                 # One request for events is enough, because the pods of a workload are alike.
                 remaining += [*map(self._explained, own[:1]), *own[1:]]
         self.remaining = _in_order(remaining)
@@ -95,37 +103,24 @@ class RolloutWait:
     def _explained(self, obstacle: Obstacle) -> Obstacle:
         uid = obstacle.events_of
         if uid and (warning := obstacle.workload.last_warning(self.api, uid)):
-            return replace(obstacle, state=State.FAILING, text=f"{obstacle.text} ({warning})")
+            text = f"{obstacle.text} ({warning})"
+            return replace(obstacle, state=State.FAILING, text=text, cause=warning)
         return obstacle
 
     def _check_deadlines(self, reason: str) -> None:
         now = time.monotonic()
         has_cilium = any(obstacle.workload.addon == "cilium" for obstacle in self._awaited)
         timeout = self.cilium_timeout if has_cilium else ADDON_TIMEOUT
-        keeps_failing = now - self._hopeful_at >= min(FAILURE_TIMEOUT, self.cilium_timeout)
-        if keeps_failing or now - self._progressed_at >= timeout:
+        failure_timeout = min(FAILURE_TIMEOUT, self.cilium_timeout)
+        deadline = min(self._progressed_at + timeout, self._hopeful_at + failure_timeout)
+        if self._awaited and all(entry.pod and entry.pod.is_ready for entry in self._awaited):
+            # These pods may only need to stay Ready for a while.
+            deadline += RECOVERY_TIME
+        if now >= deadline:
             stalled = [obstacle.workload for obstacle in self._awaited] or self.workloads
             names = listed(sorted({workload.addon for workload in stalled}))
             seconds = now - self._progressed_at
             raise OxideError(f"the rollout of {names} has stalled for {seconds:.0f} s: {reason}")
-
-    def _advice(self) -> str:
-        command = "oxide diagnose"
-        if self._awaited:
-            first = self._awaited[0]
-            describe = f"kubectl -n {first.workload.namespace} describe {first.workload}".lower()
-            command = first.pod.inspection_command if first.pod else describe
-        return (
-            f"For details, run `{command}`. Fix the cause, or revert your change to the settings. "
-            "Then run `pulumi up`"
-        )
-
-
-def summary(remaining: Sequence[Obstacle]) -> str:
-    texts = [obstacle.text for obstacle in remaining[:_MOST_SHOWN]]
-    if len(remaining) > _MOST_SHOWN:
-        texts.append(f"{len(remaining) - _MOST_SHOWN} more")
-    return "; ".join(texts)
 
 
 def _in_order(remaining: Sequence[Obstacle]) -> list[Obstacle]:

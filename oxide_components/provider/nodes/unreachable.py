@@ -84,8 +84,7 @@ def _for_not_ready(workers: Sequence[KubeNode]) -> str:
         sentences.append(f"To update the other nodes first, add {names} to rollout.skipNodes")
     if autoscaled:
         # rollout.skipNodes accepts no autoscaled node.
-        servers = (one.provider_id.removeprefix("hcloud://") or one.name for one in autoscaled)
-        command = " && ".join(f"hcloud server delete {server}" for server in servers)
+        command = " && ".join(f"hcloud server delete {node.server}" for node in autoscaled)
         sentences.append(
             f"If a setting broke {', '.join(one.name for one in autoscaled)}, revert it. "
             f"Otherwise delete the autoscaled servers, with the data on their disks: `{command}`"

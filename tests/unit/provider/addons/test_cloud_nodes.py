@@ -24,6 +24,7 @@ class Cluster:
         self.patched: list[str] = []
         self.deleted: list[str] = []
         self.controller_runs = True
+        self.controller_pods: list[dict[str, Any]] = []
 
     def add(self, name: str, provider_id: str = "", *taints: dict[str, str]) -> None:
         self.nodes[name] = {
@@ -43,6 +44,8 @@ class Cluster:
         self.nodes.pop(name, None)
 
     def items(self, path: str) -> list[dict[str, Any]]:
+        if "labelSelector" in path:
+            return self.controller_pods
         return [{"metadata": {"namespace": "shop", "name": path.rpartition("%3D")[2]}}]
 
     def call(self, method: str, path: str) -> None:
@@ -137,3 +140,18 @@ def test_a_node_of_an_earlier_release_keeps_its_pods_and_gets_a_warning(
 
     assert cluster.deleted == []
     assert "`kubectl delete node a && " in warnings[0]
+
+
+def test_the_error_names_a_controller_pod_that_cannot_be_pulled(cluster: Cluster) -> None:
+    cluster.add("a", "", MARK)
+    cluster.controller_runs = False
+    container = {
+        "ready": False,
+        "restartCount": 0,
+        "state": {"waiting": {"reason": "ErrImagePull"}},
+    }
+    status = {"containerStatuses": [container]}
+    cluster.controller_pods = [{"metadata": {"name": "controller"}, "status": status}]
+
+    with pytest.raises(OxideError, match=r"pod controller: ErrImagePull.*registry mirror"):
+        ensure("a")

@@ -1,5 +1,6 @@
 """What the wait for changed pods accepts. tests/lab/soak_rollouts.py has the real controllers."""
 
+from contextlib import nullcontext
 from types import SimpleNamespace
 
 import pytest
@@ -7,10 +8,12 @@ import pytest
 from oxide_components.common.process import progress
 from oxide_components.provider.addons import rollout, rollout_wait
 from oxide_components.provider.addons.rollout import Rollout, RolloutBaseline
+from oxide_components.provider.run_data.handovers import Handovers
 from tests.support.certificates import kubeconfig
 from tests.support.clock import Clock
 from tests.support.engine import Engine, FailedError
 from tests.support.rolling_workloads import RollingWorkloads
+from tests.support.stored_objects import APPS, SYSTEM
 
 ACCESS = {"cluster_name": "demo", "kubeconfig": kubeconfig(300)}
 CRASH = "CrashLoopBackOff"
@@ -69,7 +72,7 @@ def test_a_crashing_pod_is_named_at_once_and_without_its_log(cluster, clock, mon
         "kube-system logs addon-b -c main`. Fix the cause, or revert your change to the settings. "
         "Then run `pulumi up`"
     )
-    assert shown[0] == f"waiting for pods: {pod}"
+    assert shown[0] == f"{pod.partition(': ')[2]}; waiting for pods: {pod}"
 
 
 def test_a_retry_and_a_revert_wait_again_and_an_unchanged_stack_sends_no_request(cluster):
@@ -154,7 +157,7 @@ def test_a_pod_without_a_probe_is_not_trusted_in_the_moment_before_its_crash(clu
         ("dead", "Terminating", "old", "the node is down; pod cilium-a on a: not replaced yet"),
         ("booting", PULL, "old", "the node is not Ready"),
         ("booting", CRASH, "new", "the node is not Ready"),
-        ("cordoned", CRASH, "new", "the node is cordoned"),
+        ("cordoned", PULL, "new", "the node is cordoned"),
         ("Ready", CRASH, "old", "rollout.skipNodes lists the node"),
     ],
 )
@@ -249,3 +252,162 @@ def test_taints_fail_the_update_only_after_the_nodes_could_lose_them(cluster, wa
 
     assert warnings == []
     assert "Unschedulable" in error_of()
+
+
+def test_a_node_label_can_arrive_in_the_same_update_as_its_selector(cluster):
+    cluster.workload("Deployment", "addon", 1)
+    cluster.pod("", nodeSelector={"rack": "top"})
+
+    assert Engine(Rollout).up(wanted(is_last=False))
+    assert "Unschedulable" in error_of()
+
+
+def test_hubble_is_waited_for_only_after_the_nodes(cluster):
+    cluster.workload("Deployment", "hubble-relay", 1)
+    metadata = cluster.objects[f"{APPS}/deployments/hubble-relay"]["metadata"]
+    metadata["annotations"]["meta.helm.sh/release-name"] = "cilium"
+    cluster.pod("a", CRASH)
+
+    assert Engine(Rollout).up(wanted(is_last=False))
+    assert CRASH in error_of()
+
+
+def test_a_failed_pull_blocks_the_nodes_unless_their_update_may_fix_it(cluster, monkeypatch):
+    running = "version: v1alpha1\nmachine: {type: worker}\n"
+    desired = SimpleNamespace(config=running.replace("}", ", nodeLabels: {rack: top}}"))
+    monkeypatch.setattr(Handovers, "wanted", lambda *_: desired)
+    monkeypatch.setattr(rollout, "Talosctl", nullcontext, raising=False)
+    machine = SimpleNamespace(config=lambda: running)
+    monkeypatch.setattr(rollout, "TalosNode", lambda *_: machine, raising=False)
+    cluster.pod("a", template="old")
+    cluster.pod("b", "ImagePullBackOff")
+    assert "ImagePullBackOff" in error_of(is_last=False)
+
+    desired.config += "---\n{apiVersion: v1alpha1, kind: RegistryMirrorConfig, name: quay.io}"
+    assert Engine(Rollout).up(wanted(is_last=False))
+    assert "ImagePullBackOff" in error_of()
+
+    cluster.pod("b", CRASH)
+    assert CRASH in error_of(is_last=False)
+
+
+@pytest.mark.parametrize("kind", ["DaemonSet", "Deployment"])
+@pytest.mark.parametrize("pod", [PULL, "Ready", "Terminating"])
+def test_a_node_that_went_down_during_the_change_fails_it_until_it_is_skipped(cluster, kind, pod):
+    cluster.workload(kind, "addon", 1)
+    cluster.pod("a")
+    cluster.pod("b", pod)
+    cluster.node("b", "dead", since=40, heartbeat=90)
+    engine = Engine(Rollout)
+    for _ in range(2):
+        error = error_of(engine)
+        assert "pod addon-b on b: the node went down during this change" in error
+        assert "`hcloud server reset b`" in error
+        assert "add b to rollout.skipNodes" in error
+
+    assert "`kubectl delete node b`" in error_of(nodes=["a"])
+    assert engine.up(wanted(skipped_nodes=["b"]))
+
+
+def test_the_revert_passes_and_says_how_to_get_the_nodes_back(cluster, warnings):
+    cluster.node("b", "dead", since=40, heartbeat=90)
+    cluster.workload("DaemonSet", "cilium", 2, generation=3, age=5)
+    cluster.pod("a", template="old")
+    cluster.pod("b", "Terminating", template="old", age=4)
+    Engine(Rollout).up(wanted())
+
+    assert "`hcloud server reset b`" in warnings[0]
+    assert "`kubectl -n kube-system delete pod cilium-a`" in warnings[0]
+
+
+@pytest.mark.parametrize(
+    ("node", "change_age"),
+    [
+        pytest.param({"state": "dead", "since": 80, "heartbeat": 130}, 110, id="noticed late"),
+        pytest.param({"state": "dead", "since": 80, "heartbeat": 130}, 5000, id="long after"),
+        pytest.param({"state": "booting", "since": 100, "age": 100}, 110, id="new node"),
+    ],
+)
+def test_an_unrelated_outage_is_not_blamed_on_the_change(cluster, node, change_age):
+    cluster.workload("DaemonSet", "cilium", 2, generation=2, age=change_age)
+    cluster.pod("b", PULL, age=change_age)
+    cluster.node("b", **node)
+
+    assert Engine(Rollout).up(wanted())
+
+
+@pytest.mark.parametrize("node", [{"state": "booting", "since": 90}, {"state": "cordoned"}])
+def test_an_agent_that_fails_only_on_a_node_that_worked_fails_the_change(cluster, node):
+    cluster.node("b", **node)
+    cluster.pod("b", CRASH)
+
+    assert CRASH in error_of()
+    assert Engine(Rollout).up(wanted(skipped_nodes=["b"]))
+
+
+def test_a_changed_agent_counts_only_once_its_node_has_reported_again(cluster, clock):
+    cluster.workload("DaemonSet", "cilium", 2, generation=2)
+    cluster.node("b", heartbeat=95)
+    clock.after(50, lambda: cluster.node("b", "dead", since=0, heartbeat=95))
+    assert "on b: the node went down" in error_of(cilium_timeout=20)
+
+    cluster.node("b", heartbeat=95)
+    clock.after(30, lambda: cluster.node("b"))
+    assert Engine(Rollout).up(wanted(cilium_timeout=20))
+
+
+def test_a_recreated_deployment_is_waited_for_while_its_old_pod_ends(cluster, clock):
+    cluster.workload("Deployment", "addon", 1, strategy="Recreate")
+    cluster.pod("a")
+    engine = Engine(Rollout)
+    engine.up(wanted())
+    cluster.objects[f"{APPS}/deployments/addon"]["spec"]["template"]["spec"] = "newer"
+    cluster.pod("a", "Terminating")
+    clock.after(30, lambda: cluster.objects.pop(f"{SYSTEM}/pods/addon-a"))
+
+    assert "Deployment addon has 0 of 1 pods" in error_of(engine, addon="2")
+
+
+def test_cordons_do_not_excuse_a_deployment_that_has_stopped_its_only_pod(cluster):
+    for name in "ab":
+        cluster.node(name, "cordoned")
+    cluster.workload("Deployment", "addon", 1, strategy="Recreate")
+    cluster.pod("")
+
+    assert "Unschedulable" in error_of(is_last=False)
+
+
+@pytest.mark.parametrize("template", ["new", "old"])
+def test_an_evicted_daemon_set_pod_is_named_and_its_node_can_be_skipped(cluster, template):
+    cluster.pod("b", "Evicted", template=template, age=1)
+
+    assert "for 300 s: pod cilium-b on b: Evicted: The node had condition" in error_of()
+    assert Engine(Rollout).up(wanted(skipped_nodes=["b"]))
+
+
+@pytest.mark.parametrize(("state", "age"), [("Ready", 14), ("recovered", 45)])
+def test_a_pod_that_runs_for_a_while_before_each_crash_fails(cluster, clock, state, age):
+    cluster.pod("b", state, age=age, containers=[{}])
+    clock.after(1, lambda: cluster.pod("b", CRASH))
+
+    assert CRASH in error_of()
+
+
+@pytest.mark.parametrize(("state", "age"), [("rebooted", 1), ("recovered", 61)])
+def test_a_reboot_or_an_earlier_crash_causes_no_wait(cluster, clock, warnings, state, age):
+    cluster.pod("b", state, age=age)
+    Engine(Rollout).up(wanted())
+
+    assert (clock.now, warnings) == (0, [])
+
+
+def test_the_progress_begins_with_the_cause_from_an_event(cluster, monkeypatch):
+    shown = []
+    monkeypatch.setattr(progress, "log_progress", lambda _, text: shown.append(text))
+    cluster.workload("DaemonSet", "addon", 2)
+    message = 'Error creating: pods "addon-" is forbidden: no PriorityClass with name x was found'
+    event = {"reason": "FailedCreate", "message": message, "lastTimestamp": "2026"}
+    cluster.add(f"{SYSTEM}/events", {"metadata": {"name": "event"}, **event})
+    error_of()
+
+    assert shown[0].startswith("no PriorityClass with name x")
