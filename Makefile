@@ -60,7 +60,7 @@ recover: venv ## Recover the lab's stack after pulumi was killed
 down: venv ## Destroy the cluster and stop the lab
 	@$(PYTHON) -m lab down
 
-check: venv lint ## Run the linters and the quick tests that need no lab (also works on macOS)
+check: venv lint ## Run the linters and the quick tests that need no lab
 	@$(PYTEST) -n 3 $(NOT_SLOW) $(QUICK_TESTS)
 
 smoke: install lint ## Run check, and test one cluster from creation to deletion in the lab (minutes)
