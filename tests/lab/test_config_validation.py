@@ -2,6 +2,7 @@
 
 import os
 import re
+import resource
 import shutil
 from dataclasses import replace
 from functools import partial
@@ -282,3 +283,20 @@ def test_without_a_suitable_talosctl_a_later_run_catches_up(
     monkeypatch.setenv("PATH", os.fspath(tmp_path))
     talosctl.client_problem.cache_clear()
     assert "etcd config is only allowed" in stack.rejection(patches(ETCD))
+
+
+def test_many_patches_are_validated_with_the_open_files_that_macos_allows(stack: Stack) -> None:
+    many = [
+        document(
+            "KubeletConfig", config={"maxPods": 90}, extraArgs={"v": "2"}, clusterDNS=["10.0.8.10"]
+        )
+        for _ in range(100)
+    ]
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (256, limits[1]))
+    try:
+        rejection = stack.rejection(patches(*many, ETCD))
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+
+    assert "all[100]: Talos refuses the machine config of pool worker: etcd" in rejection

@@ -9,6 +9,7 @@ Settings and the state keep the user's text, which messages refer to.
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
+from copy import deepcopy
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Final
@@ -59,10 +60,21 @@ class Piece:
         return text.replace(self.path, self.source) if self.path else text
 
 
-def translate(patches: Sequence[str], *, is_worker: bool = False) -> list[list[Piece]]:
+def translate(patches: Sequence[str], *, is_worker: bool = False) -> list[Sequence[Piece]]:
     """Return the pieces of each of a node's patches."""
     if not any(map(_has_conflict, patches)):
         return [[Piece(patch)] for patch in patches]
+    first, *others = patches
+    if _has_conflict(first):
+        return list(_translate(*patches, is_worker=is_worker))
+    # The nodes of a pool differ only in the hostname in the first patch, which is Oxide's own. A
+    # translation depends on no more than its main document, so they can share one.
+    main = "".join(filter(_is_main, document_texts(first)))
+    return [[Piece(first)], *_translate(main, *others, is_worker=is_worker)[1:]]
+
+
+@lru_cache(maxsize=1024, typed=True)
+def _translate(*patches: str, is_worker: bool) -> Sequence[Sequence[Piece]]:
     translator = _Translator(patches, is_worker=is_worker)
     return [translator.pieces(patch) for patch in patches]
 
@@ -136,7 +148,7 @@ class _Translator:
                 self._plugins.setdefault(name, []).extend(_as_list(value_at(plugin, _EXEMPTIONS)))
 
     def _document(self, text: str) -> Iterator[Piece]:
-        fields = dict(_documents(text)[0])
+        fields = deepcopy(_documents(text)[0])
         kind = fields.pop("kind")
         del fields["apiVersion"]
         if kind == "ResolverConfig":
@@ -322,6 +334,10 @@ def _has_conflict(patch: str) -> bool:
     return bool(_KIND.search(patch)) and any(map(_is_conflicting, _documents(patch)))
 
 
+def _is_main(text: str) -> bool:
+    return not any(value_at(document, "kind") for document in _documents(text))
+
+
 def _is_conflicting(document: Any) -> bool:
     if value_at(document, "apiVersion") != "v1alpha1":
         return False
@@ -331,9 +347,13 @@ def _is_conflicting(document: Any) -> bool:
 
 
 def _documents(*patches: str) -> list[Any]:
-    documents = []
-    for patch in patches:
-        # Invalid YAML is passed on unchanged, and the checks of patches report it.
-        with suppress(go_yaml.YAMLError):
-            documents += go_yaml.load_verbatim(patch)
-    return [document for document in documents if document is not None]
+    """The documents are cached, so copy one before you change it."""
+    return [document for patch in patches for document in _parsed(patch) if document is not None]
+
+
+@lru_cache(maxsize=2048)
+def _parsed(patch: str) -> list[Any]:
+    # Invalid YAML is passed on unchanged, and the checks of patches report it.
+    with suppress(go_yaml.YAMLError):
+        return go_yaml.load_verbatim(patch)
+    return []

@@ -12,9 +12,10 @@ import re
 from bisect import bisect_left
 from collections.abc import Collection, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from dataclasses import asdict, replace
 from functools import cache
+from pathlib import Path
 from typing import Any, Final, TypeVar
 
 from oxide_components.clients.talos.config_errors import Rejection, rejections_in
@@ -37,6 +38,7 @@ from oxide_components.common.formats.newer_documents import split_patches
 from oxide_components.common.formats.patch_parts import parts_of
 from oxide_components.common.formats.secret_patches import fixed_reason, lines_of
 from oxide_components.common.formats.translation import pieces_of, translated_patches
+from oxide_components.common.process.private_files import scratch_directory
 from oxide_components.common.process.progress import log_warning
 from oxide_components.engine.compression import pack, unpack
 from oxide_components.engine.history import HistoryProps
@@ -60,6 +62,9 @@ from .throwaway_secrets import throwaway_secrets
 
 _MAX_ATTEMPTS: Final = 30
 """How often a config is generated again, each time without the part that has failed."""
+
+_MAX_OPEN_FILES: Final = 32
+"""For each talosctl call. Open files keep secrets off the disk on Linux, but macOS allows 256."""
 
 
 @record
@@ -444,11 +449,7 @@ class _Validator:
 
     def generated(self, patches: Sequence[str], *, is_worker: bool) -> str:
         role = "worker" if is_worker else "control-plane"
-        with ExitStack() as files:
-
-            def file(text: str) -> str:
-                return str(files.enter_context(self._talosctl.file(text)))
-
+        with self._talosctl.file(self._secrets) as secrets, self._files(patches) as files:
             return self._talosctl.offline(
                 *("gen", "config", "preview", "https://preview:6443", "--output=-"),
                 f"--output-types={role.replace('-', '')}",
@@ -456,8 +457,21 @@ class _Validator:
                 # Any Kubernetes version works: it only sets image tags, which talosctl does not
                 # validate.
                 f"--kubernetes-version={DEFAULT_KUBERNETES_VERSION}",
-                f"--with-secrets={file(self._secrets)}",
+                f"--with-secrets={secrets}",
                 "--with-docs=false",
                 "--with-examples=false",
-                *(f"--config-patch-{role}=@{file(patch)}" for patch in patches),
+                *(f"--config-patch-{role}=@{file}" for file in files),
             )
+
+    @contextmanager
+    def _files(self, patches: Sequence[str]) -> Iterator[list[Path]]:
+        if len(patches) <= _MAX_OPEN_FILES:
+            with ExitStack() as files:
+                yield [files.enter_context(self._talosctl.file(patch)) for patch in patches]
+            return
+        with scratch_directory() as directory:
+            paths = [directory / str(index) for index in range(len(patches))]
+            for path, patch in zip(paths, patches, strict=True):
+                path.touch(0o600)
+                path.write_bytes(patch.encode())
+            yield paths

@@ -192,8 +192,14 @@ def _version_problems(document: Document, talos: Minor | None) -> Iterator[Probl
 
 def deletes(document: Document, path: str) -> bool:
     """Whether a document deletes the value at a path, or a mapping above it."""
-    parts = path.split(".")
-    return any(document.at(".".join(parts[: end + 1])) == _DELETE for end in range(len(parts)))
+    value: Any = document.content
+    for key in path.split("."):
+        if not isinstance(value, dict):
+            return False
+        value = value.get(key)
+        if value == _DELETE:
+            return True
+    return False
 
 
 def by_object(config: Sequence[Document]) -> dict[tuple[str, str], list[Document]]:

@@ -13,6 +13,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import lru_cache
 from typing import Any, Final
 
 from oxide_components.common.facts import kubernetes_labels as syntax
@@ -190,7 +191,8 @@ def user_patch_problems(
             yield from split_keys(entry, document)
 
 
-def documents(patch: str) -> list[Mapping[str, Any]]:
+@lru_cache(maxsize=2048)
+def documents(patch: str) -> Sequence[Mapping[str, Any]]:
     """Return the documents of a patch that are mappings. Empty if the patch is not valid YAML."""
     with suppress(go_yaml.YAMLError):
         return [one for one in go_yaml.load_all(patch) if isinstance(one, Mapping)]

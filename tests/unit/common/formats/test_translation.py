@@ -216,3 +216,17 @@ def test_the_translation_of_a_secret_document_is_masked() -> None:
 
     assert "planted" not in shown
     assert "4711" not in shown
+
+
+def test_the_nodes_of_a_pool_share_one_translation() -> None:
+    patch = go_yaml.dump(document("KubeletConfig", config={"maxPods": 90}))
+    own = [
+        go_yaml.dump_all([{"machine": {}}, document("HostnameConfig", hostname=name)])
+        for name in "ab"
+    ]
+
+    first = translated_patches([own[0], patch])
+    second = translated_patches([own[1], patch])
+
+    assert [first[0], second[0]] == own
+    assert first[1] is second[1]
