@@ -13,6 +13,7 @@ import pytest
 from lab.instance import Lab
 from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, DEFAULT_TALOS_VERSION
 from tests.support import ROOT
+from tests.support.patch_settings import document
 from tests.support.soak import SOAK
 
 from . import node_events
@@ -21,6 +22,7 @@ from .packages import wheel_of_checkout
 from .stacks import HEALTHY, SERVER, TRACEBACK, Run, Stack, ready_rows, typed
 from .versions_seen import running, touched
 
+OLD_KUBELET = "ghcr.io/siderolabs/kubelet:v1.35.4"
 CONTROL_PLANES = [f"composed-cp-{index}" for index in range(1, 4 if SOAK else 2)]
 WORKERS = [f"composed-worker-{index}" for index in (1, 2, 3)]
 NODES = [*CONTROL_PLANES, *WORKERS]
@@ -54,6 +56,7 @@ def stack(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]
             "controlPlanes": len(CONTROL_PLANES),
             "talosVersion": "v1.14.7",
             "kubernetesVersion": "1.35.4",
+            "patches[0]": json.dumps(document("KubeletConfig", image=OLD_KUBELET)),
             "deletionProtection": False,
         }
     )
@@ -108,13 +111,14 @@ def test_a_new_talos_kubernetes_server_type_and_patch_reach_every_node(stack: St
             "kubernetesVersion": DEFAULT_KUBERNETES_VERSION,
             "controlPlaneServerType": "cx43",
             "workerServerType": "cx43",
-            "patches[0]": json.dumps(PATCH),
+            "patches[1]": json.dumps(PATCH),
         }
     )
     servers, start = _server_ids(stack), node_events.last_order(stack.lab)
     plan = stack.oxide("plan", "--json")
-    stack.up()
+    update = stack.up()
 
+    assert f"KubeletConfig.image: {OLD_KUBELET} is ignored" in update.text
     assert plan.returncode == 0, plan.stderr
     assert {one["node"] for one in json.loads(plan.stdout)["nodes"]} >= {*NODES}
     assert running(stack) == dict.fromkeys(NODES, DEFAULT_TALOS_VERSION)

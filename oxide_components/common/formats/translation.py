@@ -26,6 +26,7 @@ from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 from . import go_yaml
 from .newer_documents import document_texts, is_deletion, is_empty, merged
 from .paths import value_at
+from .standard_images import without_standard_images
 
 _Document = Mapping[str, Any]
 
@@ -37,6 +38,10 @@ _KIND: Final = re.compile("|".join((*CONFLICTING_KINDS, DISCOVERY_KIND, "Resolve
 
 _DEFAULT_AUTHORIZERS: Final = [{"name": "node", "type": "Node"}, {"name": "rbac", "type": "RBAC"}]
 _DEFAULT_DISCOVERY: Final = {"name": "default", "endpoint": "https://discovery.talos.dev/"}
+
+
+class StandalonePatch(str):
+    """A patch of a standalone component. Releases have let it pin images, so it still does."""
 
 
 @dataclass(frozen=True, repr=False)
@@ -85,7 +90,14 @@ def pieces_of(*patches: str, is_worker: bool = False) -> list[Piece]:
 
 def translated_patches(patches: Sequence[str], *, is_worker: bool = False) -> list[str]:
     """Return a node's patches for Talos. Translating the result again changes nothing."""
-    return [piece.text for piece in pieces_of(*patches, is_worker=is_worker)]
+    texts = []
+    for patch, pieces in zip(patches, translate(patches, is_worker=is_worker), strict=True):
+        for piece in pieces:
+            if isinstance(patch, StandalonePatch):
+                texts.append(piece.text)
+            else:
+                texts += without_standard_images(piece.text)
+    return texts
 
 
 def without_conflicting_deletions(patches: Sequence[str]) -> Sequence[str]:

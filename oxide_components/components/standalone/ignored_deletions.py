@@ -10,7 +10,10 @@ from typing import Any, TypeVar, cast
 
 import pulumi
 
-from oxide_components.common.formats.translation import without_conflicting_deletions
+from oxide_components.common.formats.translation import (
+    StandalonePatch,
+    without_conflicting_deletions,
+)
 from oxide_components.engine.component import computed
 
 _Args = TypeVar("_Args", bound=Mapping[str, Any])
@@ -22,5 +25,11 @@ def without_ignored_deletions(args: _Args) -> _Args:
         return args
     if not (isinstance(patches, Sequence) and all(isinstance(patch, str) for patch in patches)):
         patches = pulumi.Output.from_input(patches)
-    remainder = computed(lambda texts: without_conflicting_deletions(texts or []), patches)
+    remainder = computed(_standalone_patches, patches)
     return cast("_Args", {**args, "config_patches": remainder})
+
+
+def _standalone_patches(patches: Sequence[str] | None) -> list[str]:
+    remainder = without_conflicting_deletions(patches or [])
+    # A subclass marks a secret, and comes from validated settings.
+    return [StandalonePatch(patch) if type(patch) is str else patch for patch in remainder]

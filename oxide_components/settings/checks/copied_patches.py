@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from ipaddress import IPv4Address, IPv4Network
 from typing import Any, Final
 
+from oxide_components.common.formats.standard_images import STANDARD_IMAGES, is_standard_image
 from oxide_components.errors import WARNING, Problem
 from oxide_components.settings.policy import only_warns
 
@@ -63,6 +64,21 @@ def cluster_dns_warnings(config: Sequence[Document]) -> Iterator[Problem]:
         for path in ("machine.kubelet.clusterDNS", "machine.kubelet.extraArgs.cluster-dns"):
             if _DEFAULT_DNS in re.findall("[0-9.]+", str(document.at(path))):
                 yield document.problem(path, _DEFAULT_DNS, reason, fix, WARNING)
+
+
+@only_warns
+def image_warnings(config: Sequence[Document], kubernetes_version: str) -> Iterator[Problem]:
+    """Warn of each standard image that nodes get with another tag than the patch has."""
+    # Without the version in the reason, the next upgrade does not repeat the warning.
+    reason = "is ignored, because kubernetesVersion selects the image"
+    fix = "remove it, and use kubernetesVersion if you want another version"
+    for document in config:
+        if "image" not in document.piece.text:
+            continue
+        for path, name in STANDARD_IMAGES.items():
+            image = document.at(path)
+            if is_standard_image(path, image) and image != f"{name}:v{kubernetes_version}":
+                yield document.problem(path, image, reason, fix, WARNING)
 
 
 def _strings(document: Document) -> Iterator[tuple[_Keys, str]]:

@@ -26,6 +26,7 @@ from oxide_components.common.formats.patch_text import doubts, flaw
 from oxide_components.common.formats.paths import as_text, value_at
 from oxide_components.common.formats.secret_patches import SecretPatch
 from oxide_components.common.formats.split_keys import split_keys
+from oxide_components.common.formats.standard_images import STANDARD_IMAGES, is_standard_image
 from oxide_components.common.formats.translation import pieces_of
 from oxide_components.config_commands import set_command
 from oxide_components.errors import ONLY_NEW, WARNING, Level, Position, Problem
@@ -36,7 +37,10 @@ from .credential_lifetime import lifetime_problems
 
 _DELETE: Final = {"$patch": "delete"}
 
-_FROM_VERSION: Final = ("is set from the Kubernetes version", "use kubernetesVersion")
+_FROM_VERSION: Final = (
+    "is set from the Kubernetes version",
+    "remove it and use kubernetesVersion; to pull from another registry, add a RegistryMirrorConfig",
+)
 
 _NODE_NAMES: Final = "remove it; node names come from clusterName and pool names"
 
@@ -79,11 +83,7 @@ OWNED_PATHS: Final = {
         "is ignored by Talos, whose images have their extensions built in",
         "use talos.extensions",
     ),
-    "machine.kubelet.image": _FROM_VERSION,
-    "cluster.apiServer.image": _FROM_VERSION,
-    "cluster.controllerManager.image": _FROM_VERSION,
-    "cluster.scheduler.image": _FROM_VERSION,
-    "cluster.proxy.image": _FROM_VERSION,
+    **dict.fromkeys(STANDARD_IMAGES, _FROM_VERSION),
 }
 """
 The machine config paths that Oxide manages and that patches must not change, each with the reason
@@ -268,6 +268,8 @@ def _main_document_problems(
         fix = f"did you mean {nearest[0]}?" if nearest else "patch machine or cluster"
         yield Problem(str(key), Position("the key"), "is not a section of a machine config", fix)
     for path, value in _touched(document, OWNED_PATHS):
+        if is_standard_image(path, value):
+            continue
         if path not in own or not _repeats(value, own[path]):
             yield Problem(path, show(value), *OWNED_PATHS[path])
     for path, _ in _touched(document, SECRET_PATHS):

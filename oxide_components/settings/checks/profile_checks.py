@@ -5,12 +5,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from oxide_components.common.facts.naming import CONTROL_PLANE_POOL, DEFAULT_WORKER_POOL
-from oxide_components.common.facts.versions import parse_talos
+from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, parse_talos
 from oxide_components.errors import Problem
 from oxide_components.settings.schema.invalid_values import known
 
 from .combined_patches import documents_of, startup_problems
-from .copied_patches import cluster_dns_warnings, placeholder_warnings
+from .copied_patches import cluster_dns_warnings, image_warnings, placeholder_warnings
 from .node_profiles import NodeProfile, Patch, node_profiles
 from .node_traffic import hetzner_firewall_problems, ingress_firewall_problems
 from .patch_features import feature_warnings
@@ -104,6 +104,12 @@ def node_problems(settings: "Settings") -> Iterator[Problem]:
     profiles = node_profiles(settings)
     for profile in profiles:
         yield from profile_problems(profile, settings.talos_version, own, profiles[0].patches)
+    # Last, because an invalid version ends this check.
+    version = settings.kubernetes_version or DEFAULT_KUBERNETES_VERSION
+    for profile in profiles:
+        yield from image_warnings(
+            documents_of(profile.patches, is_worker=profile.is_worker), version
+        )
 
 
 def _services_patch(settings: "Settings") -> str:

@@ -2,11 +2,13 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
+from ipaddress import IPv4Network
 from typing import Any, Final
 
 from oxide_components.common.facts import hetzner_limits
 from oxide_components.common.facts.addressing import KUBELET_MAX_PODS
 from oxide_components.common.facts.document_kinds import SYSTEM_VOLUMES
+from oxide_components.common.facts.firewall_rules import is_private
 from oxide_components.common.facts.image_factory import schematic_id, schematic_of
 from oxide_components.common.facts.naming import api_hostname
 from oxide_components.common.facts.ports import KUBERNETES_API_PORT
@@ -88,21 +90,15 @@ def patch_problems(settings: Settings) -> Iterator[Problem]:
 
 
 def _own_values(settings: Settings) -> dict[str, Any]:
-    """
-    Return the values from the settings that a patch may repeat, by machine config path.
-
-    Images are left out because upgrades change them.
-    """
+    """Return the values from the settings that a patch may repeat, by machine config path."""
     endpoint = f"https://{api_hostname(settings.cluster_name)}:{KUBERNETES_API_PORT}"
-    control, worker = (
-        str(settings.network.control_plane_subnet),
-        str(settings.network.worker_subnet),
-    )
+    control = _private_cidrs_around(settings.network.control_plane_subnet)
+    worker = _private_cidrs_around(settings.network.worker_subnet)
     # A node has one address in the network, so the network's CIDR selects the same one.
     network = str(settings.network.cidr)
     return {
-        "machine.kubelet.nodeIP": {"validSubnets": [control, worker, network]},
-        "cluster.etcd.advertisedSubnets": [control, network],
+        "machine.kubelet.nodeIP": {"validSubnets": [*control, *worker, network]},
+        "cluster.etcd.advertisedSubnets": [*control, network],
         "cluster.clusterName": settings.cluster_name,
         "cluster.controlPlane": {"endpoint": endpoint, "localAPIServerPort": KUBERNETES_API_PORT},
         "cluster.network.podSubnets": [str(settings.pod_cidr)],
@@ -111,6 +107,12 @@ def _own_values(settings: Settings) -> dict[str, Any]:
             settings.network.node_cidr_mask_size
         ),
     }
+
+
+def _private_cidrs_around(subnet: IPv4Network) -> list[str]:
+    """These may include the pod and service CIDRs, from which Talos takes no node address."""
+    wider = (str(subnet.supernet(new_prefix=length)) for length in range(subnet.prefixlen))
+    return [str(subnet), *filter(is_private, wider)]
 
 
 def encryption_problems(settings: Settings) -> Iterator[Problem]:

@@ -10,6 +10,7 @@ from oxide_components.common.formats.translation import translated_patches
 from oxide_components.errors import ConfigError
 from oxide_components.provider.machine_config.config_masks import Masks
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.policy import fingerprints
 from tests.support.patch_settings import OLDER_TALOS, document, exempt, patches
 from tests.support.stack_values import raw
 from tests.support.translated_documents import CONTROL_PLANE, TRANSLATED
@@ -230,3 +231,53 @@ def test_the_nodes_of_a_pool_share_one_translation() -> None:
 
     assert [first[0], second[0]] == own
     assert first[1] is second[1]
+
+
+@pytest.mark.parametrize("is_new_form", [True, False])
+@pytest.mark.parametrize(
+    ("kind", "section", "name"),
+    [
+        ("KubeletConfig", "machine.kubelet", "ghcr.io/siderolabs/kubelet"),
+        ("KubeAPIServerConfig", "cluster.apiServer", "registry.k8s.io/kube-apiserver"),
+        (
+            "KubeControllerManagerConfig",
+            "cluster.controllerManager",
+            "registry.k8s.io/kube-controller-manager",
+        ),
+        ("KubeSchedulerConfig", "cluster.scheduler", "registry.k8s.io/kube-scheduler"),
+        ("KubeProxyConfig", "cluster.proxy", "registry.k8s.io/kube-proxy"),
+    ],
+)
+def test_only_a_standard_image_is_ignored(
+    kind: str, section: str, name: str, is_new_form: bool
+) -> None:
+    def patch(**fields: Any) -> dict[str, Any]:
+        outer, inner = section.split(".")
+        return document(kind, **fields) if is_new_form else {outer: {inner: fields}}
+
+    def warnings(image: str, version: str) -> Any:
+        settings = patches(patch(image=image)) | {"kubernetesVersion": version}
+        return ClusterConfig.parse(raw(settings)).warned_of
+
+    image = f"{name}:v1.36.6"
+    flags = {"v": "2"}
+
+    assert translated(patch(image=image)) == []
+    assert translated(patch(image=image, extraArgs=flags)) == translated(patch(extraArgs=flags))
+    assert not warnings(image, "v1.36.6")
+    (warning,) = warnings(image, "1.36.7").values()
+    assert f"all[0] {kind if is_new_form else section}.image: {image} is ignored" in warning
+    assert fingerprints(warnings(image, "1.36.8")) == fingerprints(warnings(image, "1.36.7"))
+    for other in (f"mirror.example.com/{image}", f"{name}-fork:v1.36.6"):
+        with pytest.raises(ConfigError, match="RegistryMirrorConfig"):
+            warnings(other, "1.36.6")
+
+
+def test_the_documents_around_an_ignored_image_stay() -> None:
+    sysctl = document("SysctlConfig", params={"vm.swappiness": "1"})
+    pods = {"pods": [{"image": "ghcr.io/siderolabs/kubelet:v1.36.6"}]}
+    main = {"machine": {"kubelet": {"image": "ghcr.io/siderolabs/kubelet@sha256:00"}, **pods}}
+
+    (text,) = translated_patches([go_yaml.dump_all([sysctl, main, sysctl])])
+
+    assert go_yaml.load_all(text) == [sysctl, {"machine": pods}, sysctl]

@@ -10,7 +10,8 @@ from oxide_components.common.formats import go_yaml
 from tests.support.patch_settings import document
 from tests.support.recording import Recorder, record, resolve
 
-NEW = document("KubeletConfig", config={"maxPods": 77})
+IMAGE = "ghcr.io/siderolabs/kubelet:v1.36.6"
+NEW = document("KubeletConfig", image=IMAGE, config={"maxPods": 77})
 OLD = {"machine": {"kubelet": {"extraConfig": {"maxPods": 77}}}}
 
 
@@ -51,6 +52,29 @@ def test_a_standalone_control_plane_still_ignores_a_lone_deletion(
     deletion = document("KubeAdmissionControlConfig", name="PodSecurity", **{"$patch": "delete"})
     texts = [go_yaml.dump_all([OLD, deletion])]
 
+    patches = _standalone_patches(cluster, client_configuration, wrap, texts)
+
+    assert patches.count(go_yaml.dump(OLD)) == 2
+    assert "PodSecurity" not in "".join(patches)
+
+
+@pytest.mark.parametrize("wrap", [list, pulumi.Output.secret])
+def test_a_standalone_control_plane_keeps_its_kubelet(
+    cluster: ClusterArgs, client_configuration: dict[str, str], wrap: Any
+) -> None:
+    pinned = go_yaml.dump({"machine": {"kubelet": {"image": IMAGE}}})
+    deletion = document("KubeletConfig", **{"$patch": "delete"})
+    texts = [pinned, go_yaml.dump(NEW), go_yaml.dump(deletion)]
+
+    patches = _standalone_patches(cluster, client_configuration, wrap, texts)
+
+    assert patches.count(pinned) == 4
+    assert patches.count(go_yaml.dump(OLD)) == 2
+
+
+def _standalone_patches(
+    cluster: ClusterArgs, client_configuration: dict[str, str], wrap: Any, texts: list[str]
+) -> list[str]:
     def build() -> None:
         args = {
             "cluster": {**cluster, "config_patches": wrap(texts)},
@@ -64,7 +88,4 @@ def test_a_standalone_control_plane_still_ignores_a_lone_deletion(
         }
         ControlPlane("cp", args)
 
-    patches = _provider_patches(record(build))[0]
-
-    assert patches.count(go_yaml.dump(OLD)) == 2
-    assert "PodSecurity" not in "".join(patches)
+    return _provider_patches(record(build))[0]
