@@ -300,3 +300,21 @@ def test_many_patches_are_validated_with_the_open_files_that_macos_allows(stack:
         resource.setrlimit(resource.RLIMIT_NOFILE, limits)
 
     assert "all[100]: Talos refuses the machine config of pool worker: etcd" in rejection
+
+
+def test_the_advice_for_an_authentication_config_is_accepted(stack: Stack) -> None:
+    path = "/var/authentication/config.yaml"
+    content = "{apiVersion: apiserver.config.k8s.io/v1, kind: AuthenticationConfiguration}"
+    file = {"path": path, "op": "create", "permissions": 0o444, "content": content}
+    api_server = {
+        "extraVolumes": [{"hostPath": path, "mountPath": path, "readonly": True}],
+        "extraArgs": {"authentication-config": path},
+    }
+    patch = {"machine": {"files": [file]}, "cluster": {"apiServer": api_server}}
+    advised = patches(document("KubeAuthenticationConfig", **DELETE), patch, place="controlPlanes")
+
+    with pytest.raises(ConfigError, match=r"machine\.files.*extraVolumes.*authentication-config"):
+        ClusterConfig.parse(raw(patches(document("KubeAuthenticationConfig", configuration={}))))
+
+    assert ClusterConfig.parse(raw(advised)).warnings == ()
+    assert "validate" in stack.up(advised)

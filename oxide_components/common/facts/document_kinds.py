@@ -168,6 +168,23 @@ Each key of the new document maps to the path of its old field, or to "" if it h
 cluster of Oxide. A kind without keys is translated as a whole, or not at all.
 """
 
+OLD_FORM_KEYS: Final[dict[str, dict[str, str]]] = {
+    "KubeAPIServerConfig": _below(
+        "cluster.apiServer",
+        "extraVolumes certSANs admissionControl auditPolicy authorizationConfig",
+    ),
+    "KubeAuthenticationConfig": {},
+    "KubeControllerManagerConfig": _below("cluster.controllerManager", "extraVolumes"),
+    "KubeNetworkConfig": _below("cluster.network", "cni"),
+    "KubeNodeConfig": _below("machine", "nodeLabels nodeAnnotations nodeTaints"),
+    "KubeSchedulerConfig": _below("cluster.scheduler", "extraVolumes"),
+    "KubeletConfig": _below(
+        "machine.kubelet",
+        "extraMounts extraConfig nodeIP credentialProviderConfig disableManifestsDirectory",
+    ),
+}
+"""The kinds that users delete to write the old form, with the paths of keys that only it has."""
+
 ADMISSION: Final = "cluster.apiServer.admissionControl"
 AUTHORIZERS: Final = "cluster.apiServer.authorizationConfig"
 

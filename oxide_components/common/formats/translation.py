@@ -19,6 +19,7 @@ from oxide_components.common.facts.document_kinds import (
     AUTHORIZERS,
     CONFLICTING_KINDS,
     DISCOVERY_KIND,
+    OLD_FORM_KEYS,
 )
 from oxide_components.common.facts.kubernetes_labels import CONTROL_PLANE
 from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
@@ -41,7 +42,11 @@ _DEFAULT_DISCOVERY: Final = {"name": "default", "endpoint": "https://discovery.t
 
 
 class StandalonePatch(str):
-    """A patch of a standalone component. Releases have let it pin images, so it still does."""
+    """
+    A patch of a standalone component, which must keep the effect that it had in release 0.8.
+
+    It can pin a standard image, and its deletion of a kind in `OLD_FORM_KEYS` is ignored.
+    """
 
 
 @dataclass(frozen=True, repr=False)
@@ -120,6 +125,14 @@ class _Translator:
         self._is_worker = is_worker
         self._has_old_discovery = any(value_at(main, "cluster.discovery") for main in documents)
         self._kinds = [document["kind"] for document in filter(_is_conflicting, documents)]
+        deleting = _documents(
+            *(patch for patch in patches if not isinstance(patch, StandalonePatch))
+        )
+        self._deletions_ahead = [
+            document["kind"]
+            for document in filter(_is_conflicting, deleting)
+            if is_deletion(document)
+        ]
         self._entries: dict[str, list[_Document]] = {}
         self._plugins: dict[str, list[Any]] = {} if is_worker else {"PodSecurity": ["kube-system"]}
         """The exempt namespaces of each configured admission plugin."""
@@ -176,6 +189,10 @@ class _Translator:
                 yield from _discovery(entries) if kind == DISCOVERY_KIND else _authorizers(entries)
         elif kind == "KubeAdmissionControlConfig":
             yield from self._plugin(text, kind, fields)
+        elif kind in OLD_FORM_KEYS and kind in self._deletions_ahead:
+            # A deletion undoes the earlier documents, and Talos then reads the old form.
+            if is_deletion(fields):
+                self._deletions_ahead.remove(kind)
         elif is_deletion(fields):
             yield from self._deletion(text, kind)
         else:

@@ -5,7 +5,11 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
-from oxide_components.common.facts.document_kinds import CONFLICTING_KINDS, CONTROL_PLANE_KINDS
+from oxide_components.common.facts.document_kinds import (
+    CONFLICTING_KINDS,
+    CONTROL_PLANE_KINDS,
+    OLD_FORM_KEYS,
+)
 from oxide_components.common.facts.kubernetes_labels import CONTROL_PLANE
 from oxide_components.common.formats.newer_documents import is_deletion
 from oxide_components.common.formats.translation import Piece
@@ -27,7 +31,10 @@ _REFUSALS: Final = {
     ),
     "KubeAuthenticationConfig": (
         "is ignored by Talos, because Oxide's config has a cluster.apiServer section",
-        "set the oidc flags in cluster.apiServer.extraArgs (docs/access.md)",
+        "set the oidc flags in cluster.apiServer.extraArgs (docs/access.md), or write the "
+        "configuration without its `anonymous` key to a file below /var with machine.files "
+        "(permissions 0o444), mount it with cluster.apiServer.extraVolumes, and set "
+        "cluster.apiServer.extraArgs.authentication-config to its path",
     ),
     "KubeFlannelCNIConfig": ("would install Flannel, but Cilium is the CNI", "use cilium.values"),
     "KubeAdmissionControlConfig.configuration": (
@@ -52,6 +59,9 @@ def translation_problems(piece: Piece) -> Iterator[Problem]:
         yield Problem(kind, position, "cannot be deleted, because the cluster needs it")
     elif piece.source in _REFUSALS:
         yield Problem(piece.source, position, *_REFUSALS[piece.source])
+    elif path := OLD_FORM_KEYS.get(kind, {}).get(key):
+        fix = f"move it to {path}, in a patch without apiVersion and kind"
+        yield Problem(piece.source, position, "does not exist in this kind of document", fix)
     else:
         nearest = difflib.get_close_matches(key, CONFLICTING_KINDS[kind], n=1, cutoff=0.8)
         reason = "has no equivalent in the config format that Oxide generates"

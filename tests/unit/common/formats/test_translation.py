@@ -281,3 +281,34 @@ def test_the_documents_around_an_ignored_image_stay() -> None:
     (text,) = translated_patches([go_yaml.dump_all([sysctl, main, sysctl])])
 
     assert go_yaml.load_all(text) == [sysctl, {"machine": pods}, sysctl]
+
+
+@pytest.mark.parametrize(
+    ("kind", "path"),
+    [
+        ("KubeletConfig", "machine.kubelet.extraMounts"),
+        ("KubeAPIServerConfig", "cluster.apiServer.extraVolumes"),
+        ("KubeControllerManagerConfig", "cluster.controllerManager.extraVolumes"),
+        ("KubeSchedulerConfig", "cluster.scheduler.extraVolumes"),
+    ],
+)
+def test_mounts_need_the_old_form_and_the_new_one_may_be_deleted(kind: str, path: str) -> None:
+    outer, inner, key = path.split(".")
+    old = {outer: {inner: {key: []}}}
+
+    (error,) = messages(patches(document(kind, **{key: []})))
+
+    assert f"move it to {path}," in error
+    assert messages(patches(document(kind), old)) == ()
+    assert messages(patches(document(kind, **DELETE), old)) == ()
+    assert translated(old, document(kind, **DELETE)) == [old]
+
+
+def test_a_deletion_undoes_only_the_earlier_documents_of_its_kind() -> None:
+    earlier = document("KubeletConfig", config={"maxPods": 90})
+    other = document("KubeNodeConfig", labels={"a": "b"})
+    later = document("KubeletConfig", extraArgs={"v": "2"})
+
+    assert translated(earlier, other, document("KubeletConfig", **DELETE), later) == translated(
+        other, later
+    )
