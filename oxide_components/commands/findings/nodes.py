@@ -14,6 +14,7 @@ from oxide_components.common.facts.firewall_rules import FOR_CURRENT, OPEN_FIREW
 from oxide_components.common.facts.naming import LABEL_CONFIG, LABEL_POOL, is_dns_name
 from oxide_components.common.facts.ports import TALOS_API_PORT
 from oxide_components.errors import listed
+from oxide_components.provider.identity.protections import has_encryption_setting
 from oxide_components.provider.machine_config.secret_drift import drift, drift_fix, secrets_patch
 from oxide_components.provider.machine_config.volume_changes import encrypted_volumes
 
@@ -204,12 +205,25 @@ def encryption_findings(survey: Survey) -> Iterator[Finding]:
         wanted, live = one.recorded and one.recorded.wanted, one.observed.config
         if not (wanted and wanted.config and live) or live == wanted.config:
             continue
-        if (encrypted := encrypted_volumes(live)) != encrypted_volumes(wanted.config):
+        encrypted = encrypted_volumes(live)
+        to_encrypt = encrypted_volumes(wanted.config)
+        if encrypted - to_encrypt and _has_encryption_setting(survey):
+            problem = (
+                "loses disk encryption if it is replaced: a patch overrides talos.diskEncryption"
+            )
+            step = "if that is not intended, remove the patch of VolumeConfig and run `pulumi up`"
+            yield Finding(one.name, problem, step, Severity.WARNING)
+        elif encrypted != to_encrypt:
             problem = f"has {'an encrypted' if encrypted else 'an unencrypted'} system disk"
             step = f"run `oxide replace {one.name}`, which erases the disk"
             if not is_replaceable(survey, one):
                 step = f"add or repair control planes first: {NEEDS_OTHERS}"
             yield Finding(one.name, f"{problem}, unlike its settings", step, Severity.WARNING)
+
+
+def _has_encryption_setting(survey: Survey) -> bool:
+    checks = [*survey.cluster.inputs("ClusterIdentity"), *survey.cluster.inputs("ConfigCheck")]
+    return any(has_encryption_setting(check.get("node_profiles", "")) for check in checks)
 
 
 def address_findings(survey: Survey) -> Iterator[Finding]:

@@ -6,22 +6,29 @@ work for stacks of earlier releases. The plugin compares the inputs of Oxide's r
 `components/guards/update_warnings` those of other providers.
 """
 
-import json
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import ip_network
+from itertools import product
 from typing import TYPE_CHECKING, Any, Final
 
 from oxide_components.clients.hetzner.api import FIREWALL
-from oxide_components.common.facts.naming import CONTROL_PLANE_POOL, ETCD_BACKUP_ROLE
+from oxide_components.common.facts.naming import ETCD_BACKUP_ROLE
 from oxide_components.common.facts.ports import KUBERNETES_API_PORT
-from oxide_components.engine.compression import unpack
 from oxide_components.engine.properties import is_fully_known
 from oxide_components.errors import Problem, listed
 from oxide_components.provider.addons.metadata_policy import METADATA_ADDRESS
 from oxide_components.provider.hetzner.manual_changes import is_admin_rule, is_ingress_rule
+from oxide_components.provider.machine_config.config_validation import unpacked_profiles
 from oxide_components.redaction import SECRET_TEXT
 from oxide_components.settings.chart_lists import is_encrypted, mappings_in
+from oxide_components.settings.checks.combined_patches import documents_of
+from oxide_components.settings.checks.patch_protections import (
+    ENCRYPTS,
+    IsOn,
+    isolates_workloads,
+    signs_kubelet_certificates,
+)
 from oxide_components.settings.policy import never_failing
 from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES
 
@@ -50,7 +57,7 @@ def _switch(is_on: Callable[[Any], object], shown: str = "false") -> Comparison:
     return lambda old, new: shown if is_on(old) and not is_on(new) else None
 
 
-def _config_line(line: str, shown: str = "false") -> Comparison:
+def _config_line(line: str, shown: str) -> Comparison:
     """Detect the removal of a line from the patches that Oxide generates for control planes."""
 
     def compare(old: str, new: str) -> str | None:
@@ -65,11 +72,38 @@ def _config_line(line: str, shown: str = "false") -> Comparison:
 
 def _own_patches(profiles: str) -> str:
     return "\n".join(
-        patch["text"]
-        for profile in (json.loads(unpack(profiles)) if profiles else ())
-        if profile["pool"] == CONTROL_PLANE_POOL
-        for patch in profile["patches"]
-        if not patch["setting"]
+        patch.text
+        for profile in unpacked_profiles(profiles)
+        if not profile.is_worker
+        for patch in profile.own_patches
+    )
+
+
+def _config_result(*parts: IsOn) -> Comparison:
+    """Detect that the config of a pool loses a part of a protection, whichever patch had it."""
+
+    def compare(old: str, new: str) -> str | None:
+        if old == new:
+            return None
+        recorded = {profile.pool: profile for profile in unpacked_profiles(old)}
+        for after, is_on in product(unpacked_profiles(new), parts):
+            before = recorded.get(after.pool)
+            # While the setting is on, `patch_protections` names the patch that overrides it.
+            if not (before and after.patches) or is_on(documents_of(after.own_patches)):
+                continue
+            if is_on(documents_of(before.patches)) and not is_on(documents_of(after.patches)):
+                was_set = is_on(documents_of(before.own_patches))
+                return "false" if was_set else "false, together with the changed patches,"
+        return None
+
+    return compare
+
+
+def has_encryption_setting(profiles: str) -> bool:
+    """Return whether packed profiles were built with `talos.diskEncryption`."""
+    return any(
+        ENCRYPTS["STATE"](documents_of(profile.own_patches))
+        for profile in unpacked_profiles(profiles)
     )
 
 
@@ -143,21 +177,21 @@ PROTECTIONS: Final = (
     Protection(
         "talos.diskEncryption",
         _PATCHES,
-        _config_line("provider: luks2"),
+        _config_result(*ENCRYPTS.values()),
         "turns off the encryption of the system disks of new and replaced nodes",
         is_on=lambda settings: settings.talos.disk_encryption,
     ),
     Protection(
         "talos.workloadIsolation",
         _PATCHES,
-        _config_line("workloadIsolation: true"),
+        _config_result(isolates_workloads),
         "turns off the isolation of pods from Talos' own services",
         is_on=lambda settings: settings.talos.workload_isolation,
     ),
     Protection(
         "talos.signedKubeletCertificates",
         _PATCHES,
-        _config_line("rotate-server-certificates"),
+        _config_result(signs_kubelet_certificates),
         "turns off the signing of kubelet certificates, so clients cannot verify the kubelets",
         is_on=lambda settings: settings.signs_kubelet_certificates,
     ),

@@ -104,6 +104,10 @@ def packed_profiles(profiles: Sequence[NodeProfile]) -> str:
     return pack(json.dumps([asdict(profile, dict_factory=fields) for profile in profiles]))
 
 
+def unpacked_profiles(packed: str) -> list[NodeProfile]:
+    return [load(NodeProfile, fields) for fields in json.loads(unpack(packed))] if packed else []
+
+
 def with_validation_state(olds: ValidatedProps | None, news: _P) -> _P:
     """
     Return a resource's new inputs (`news`), and record in them whether validation has to be
@@ -229,9 +233,7 @@ def _minor(version: str) -> list[str]:
 
 
 def _profiles(props: ValidatedProps | None) -> list[NodeProfile]:
-    if props is None or not props.node_profiles:
-        return []
-    return [load(NodeProfile, one) for one in json.loads(unpack(props.node_profiles))]
+    return unpacked_profiles(props.node_profiles) if props else []
 
 
 def _own_problems(olds: ValidatedProps | None, news: ValidatedProps) -> Verdict:

@@ -216,7 +216,11 @@ def by_object(config: Sequence[Document]) -> dict[tuple[str, str], list[Document
 
 def last_value(documents: Sequence[Document], path: str) -> tuple[Document | None, Any]:
     """Return the last document that sets or deletes a path, and the value that results."""
+    key = path.rpartition(".")[2]
     for document in reversed(documents):
+        # A shortcut, because many checks search hundreds of documents for each pool.
+        if key not in document.piece.text and "$patch" not in document.piece.text:
+            continue
         if deletes(document, path):
             return document, None
         if (value := document.at(path)) is not None:

@@ -75,6 +75,10 @@ class NodeProfile:
     def is_worker(self) -> bool:
         return self.pool != CONTROL_PLANE_POOL
 
+    @property
+    def own_patches(self) -> list[Patch]:
+        return [patch for patch in self.patches if not patch.setting]
+
 
 def named_patches(setting: str, texts: Sequence[str], *, secret: bool = False) -> list[Patch]:
     """

@@ -93,7 +93,10 @@ def feature_warnings(
             yield from _disabled(feature, main)
         elif feature.without_workload and not re.search(feature.workload, manifests):
             yield from _enabled(feature, main)
-    yield from _disk_warnings(main, by_object(config))
+    own_kinds = [document.kind for document in config if not document.patch.setting]
+    yield from _disk_warnings(
+        main, by_object(config), has_own_encryption="VolumeConfig" in own_kinds
+    )
 
 
 def _manifests(document: Document) -> str:
@@ -120,7 +123,10 @@ def _disabled(feature: _Feature, main: Sequence[Document]) -> Iterator[Problem]:
 
 
 def _disk_warnings(
-    main: Sequence[Document], objects: dict[tuple[str, str], list[Document]]
+    main: Sequence[Document],
+    objects: dict[tuple[str, str], list[Document]],
+    *,
+    has_own_encryption: bool,
 ) -> Iterator[Problem]:
     encrypted: dict[str, tuple[Document, str]] = {}
     for name in SYSTEM_VOLUMES:
@@ -132,7 +138,8 @@ def _disk_warnings(
             document, value = last_value(documents, path)
             if document and value:
                 encrypted[name] = document, path
-    if len(encrypted) == 1:
+    # With talos.diskEncryption, `patch_protections` names the patch that removes the encryption.
+    if len(encrypted) == 1 and not has_own_encryption:
         ((name, (document, path)),) = encrypted.items()
         (other,) = set(SYSTEM_VOLUMES) - {name}
         reason = f"is encrypted, but {other} is not, and both partitions hold secrets"

@@ -4,7 +4,11 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from oxide_components.common.facts.naming import CONTROL_PLANE_POOL, DEFAULT_WORKER_POOL
+from oxide_components.common.facts.naming import (
+    CONTROL_PLANE_POOL,
+    DEFAULT_WORKER_POOL,
+    ETCD_BACKUP_ROLE,
+)
 from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, parse_talos
 from oxide_components.errors import Problem
 from oxide_components.settings.schema.invalid_values import known
@@ -14,6 +18,7 @@ from .copied_patches import cluster_dns_warnings, image_warnings, placeholder_wa
 from .node_profiles import NodeProfile, Patch, node_profiles
 from .node_traffic import hetzner_firewall_problems, ingress_firewall_problems
 from .patch_features import feature_warnings
+from .patch_protections import protection_warnings
 from .risky_patches import patch_warnings
 
 if TYPE_CHECKING:
@@ -45,7 +50,9 @@ _OF_SETTINGS: Final[dict[str, Callable[["Settings"], object]]] = {
     "cluster: {externalCloudProvider: {enabled: true}}": (
         lambda settings: settings.addons.given("cloud_controller")
     ),
-    "machine: {features: {kubernetesTalosAPIAccess: {enabled: true}}}": (
+    "machine: {features: {kubernetesTalosAPIAccess: {enabled: true, "
+    f"allowedRoles: ['{ETCD_BACKUP_ROLE}'], "
+    "allowedKubernetesNamespaces: [kube-system]}}}": (
         lambda settings: settings.backup.given("schedule")
     ),
 }
@@ -69,6 +76,7 @@ def profile_problems(
     yield from startup_problems(config, is_worker=profile.is_worker, talos=talos)
     whole = [*documents_of(own), *config]
     yield from patch_warnings(whole, version, is_worker=profile.is_worker)
+    yield from protection_warnings(whole, is_worker=profile.is_worker)
     yield from feature_warnings(whole, [*documents_of(control_plane), *config])
     yield from placeholder_warnings(config)
     yield from cluster_dns_warnings(whole)

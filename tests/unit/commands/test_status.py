@@ -20,9 +20,12 @@ from oxide_components.common.facts.versions import (
     TALOS_PLANNED_END,
     TALOS_RELEASES,
 )
+from oxide_components.components.assembly import resource_args
 from oxide_components.provider.hetzner.server_types import ServerTypesProps
+from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support.certificates import day, kubeconfig, talosconfig
 from tests.support.hetzner_steps import new_server
+from tests.support.stack_values import raw
 from tests.support.stored_objects import APPS
 from tests.support.surveyed_cluster import NAMES, NOT_READY, SECRETS, SurveyedCluster, set_date
 
@@ -81,6 +84,24 @@ def test_a_disk_that_predates_its_encryption_gets_a_warning(demo: SurveyedCluste
         WORKER_1: "warning: has an unencrypted system disk, unlike its settings -> run "
         f"`oxide replace {WORKER_1}`, which erases the disk\n"
     }
+
+
+@pytest.mark.parametrize("is_enabled", [True, False])
+def test_only_the_setting_leads_to_advice_to_decrypt(
+    demo: SurveyedCluster, is_enabled: bool
+) -> None:
+    config = ClusterConfig.parse(raw({"talos.diskEncryption": is_enabled}))
+    demo.record(
+        "ConfigCheck", "check", cluster_name="demo", node_profiles=resource_args.profiles(config)
+    )
+    demo.machine(WORKER_1)["config"] += (
+        "\n---\n{apiVersion: v1alpha1, kind: VolumeConfig, name: STATE, encryption: {provider: luks2}}"
+    )
+
+    finding = demo.findings()[WORKER_1]
+
+    assert ("remove the patch" in finding) == is_enabled
+    assert ("oxide replace" in finding) != is_enabled
 
 
 def _keep_booting(demo: SurveyedCluster, name: str, service: str) -> None:
