@@ -3,7 +3,8 @@
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from ipaddress import ip_network
+from ipaddress import IPv4Address, IPv4Network, ip_network
+from itertools import product
 from typing import Any, Final, Self
 
 from oxide_components.common.facts.firewall_rules import Rule, covers_port, is_private, is_wide
@@ -11,6 +12,7 @@ from oxide_components.common.facts.ports import KUBERNETES_API_PORT, TALOS_API_P
 from oxide_components.common.facts.versions import Minor
 from oxide_components.common.formats.paths import value_at
 from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem
+from oxide_components.settings.policy import only_warns
 
 from .combined_patches import Document
 from .node_profiles import NodeProfile
@@ -127,6 +129,22 @@ class _IngressFirewall:
         # `accept`, each rule for the port drops the sources that it does not list.
         return any(verdicts) if self.blocks_by_default else all(verdicts)
 
+    def allows_all(self, protocol: str, port: int, cidr: str) -> bool:
+        """Return whether every host of a CIDR can reach the port."""
+        hosts = IPv4Network(cidr)
+        # The verdict can change only where a CIDR of a rule begins or ends.
+        edges = [edge for edge in self._edges() if int(hosts[0]) < edge < int(hosts[-1])]
+        samples = {next(iter(hosts.hosts())), *map(IPv4Address, edges)}
+        return all(self.allows(protocol, port, [str(sample)]) for sample in samples)
+
+    def _edges(self) -> Iterator[int]:
+        entries = (entry for rule in self.rules for entry in _list(rule, "ingress"))
+        for entry, key in product(entries, ("subnet", "except")):
+            with suppress(ValueError):
+                cidr = IPv4Network(str(value_at(entry, key)), strict=False)
+                yield int(cidr[0])
+                yield int(cidr[-1]) + 1
+
 
 def _list(value: Any, path: str) -> list[Any]:
     return found if isinstance(found := value_at(value, path), list) else []
@@ -173,9 +191,45 @@ def ingress_firewall_problems(
         reason = f"blocks traffic between nodes: {', '.join(closed)}"
         subnets = f"{profile.control_subnet} and {profile.worker_subnet}"
         yield problem(reason, f"allow these ports from {subnets}", WARNING)
+    for subnet, reason in _partly_closed_ports(profile, firewall, config):
+        yield problem(reason, f"allow these ports from all of {subnet}", WARNING)
 
 
-def _closed_ports(profile: NodeProfile, firewall: _IngressFirewall) -> list[str]:
+@only_warns
+def _partly_closed_ports(
+    profile: NodeProfile, firewall: _IngressFirewall, config: Sequence[Document]
+) -> Iterator[tuple[str, str]]:
+    """Yield the subnet and a reason if rules admit only some of the nodes in it."""
+    # Oxide's own patch lists the control planes. A worker can get any address of its subnet.
+    control_planes = [
+        document.at("name")
+        for document in config
+        if document.kind == "StaticHostConfig" and not document.patch.setting
+    ]
+    sources = {
+        profile.control_subnet: control_planes,
+        profile.worker_subnet: [profile.worker_subnet],
+    }
+    needed = [
+        ("tcp", TALOS_API_PORT, "Talos API", [profile.control_subnet]),
+        *_needed_ports(profile),
+    ]
+    for subnet, cidrs in sources.items():
+        ports = []
+        blocked: set[str] = set()
+        for protocol, port, service, subnets in needed:
+            if subnet not in subnets or not firewall.allows(protocol, port, [subnet]):
+                continue
+            if closed := [cidr for cidr in cidrs if not firewall.allows_all(protocol, port, cidr)]:
+                ports.append(f"{protocol} {port} ({service})")
+                blocked.update(closed)
+        if ports:
+            nodes = "control planes at" if cidrs is control_planes else "workers in a part of"
+            yield subnet, f"blocks {nodes} {', '.join(sorted(blocked))}: {', '.join(ports)}"
+
+
+def _needed_ports(profile: NodeProfile) -> list[tuple[str, int, str, list[str]]]:
+    """Return the protocol, port, service and source subnets of the traffic between nodes."""
     control, everyone = [profile.control_subnet], [profile.control_subnet, profile.worker_subnet]
     needed = [("tcp", 10250, "kubelet", control)]
     if profile.tunnel_port:
@@ -189,8 +243,12 @@ def _closed_ports(profile: NodeProfile, firewall: _IngressFirewall) -> list[str]
             ("tcp", 2379, "etcd", control),
             ("tcp", 2380, "etcd", control),
         ]
+    return needed
+
+
+def _closed_ports(profile: NodeProfile, firewall: _IngressFirewall) -> list[str]:
     return [
         f"{protocol} {port} ({service})"
-        for protocol, port, service, subnets in needed
+        for protocol, port, service, subnets in _needed_ports(profile)
         if not all(firewall.allows(protocol, port, [subnet]) for subnet in subnets)
     ]

@@ -80,7 +80,7 @@ def profile_problems(
     yield from feature_warnings(whole, [*documents_of(control_plane), *config])
     yield from placeholder_warnings(config)
     yield from cluster_dns_warnings(whole)
-    yield from ingress_firewall_problems(profile, config)
+    yield from ingress_firewall_problems(profile, whole)
     yield from hetzner_firewall_problems(profile.rules, profile.tunnel_port, config, talos)
 
 
@@ -108,7 +108,9 @@ def node_problems(settings: "Settings") -> Iterator[Problem]:
     texts = [
         text for text, is_set in _OF_SETTINGS.items() if known(partial(is_set, settings), None)
     ]
-    own = [Patch(text=text) for text in (*texts, known(lambda: _services_patch(settings), ""))]
+    texts.append(known(lambda: _services_patch(settings), ""))
+    texts.append(known(lambda: _hosts_patch(settings), ""))
+    own = [Patch(text=text) for text in texts]
     profiles = node_profiles(settings)
     for profile in profiles:
         yield from profile_problems(profile, settings.talos_version, own, profiles[0].patches)
@@ -122,3 +124,11 @@ def node_problems(settings: "Settings") -> Iterator[Problem]:
 
 def _services_patch(settings: "Settings") -> str:
     return f"cluster: {{network: {{serviceSubnets: [{settings.service_cidr}]}}}}"
+
+
+def _hosts_patch(settings: "Settings") -> str:
+    plan = settings.address_plan
+    addresses = plan.control_plane_addresses(
+        min(settings.control_planes, plan.control_plane_capacity)
+    )
+    return "".join(f"---\n{{kind: StaticHostConfig, name: {address}}}\n" for address in addresses)

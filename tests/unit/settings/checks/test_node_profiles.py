@@ -37,6 +37,7 @@ BLOCK = document("NetworkDefaultActionConfig", ingress="block")
 BASELINE = {"name": "PodSecurity", "configuration": {"defaults": {"enforce": "baseline"}}}
 TIME_SERVERS = {"machine": {"time": {"servers": ["ntp1.hetzner.de"]}}}
 MOUNT = {"cluster": {"apiServer": {"extraVolumes": [{"hostPath": "/var/a", "mountPath": "/a"}]}}}
+CONTROL_PLANES = ("10.0.0.11/32", "10.0.0.12/32", "10.0.0.13/32")
 FIRST = "talos.patches.all[0] "
 
 REJECTED = [
@@ -144,6 +145,18 @@ def test_a_new_cluster_is_rejected_with_one_message(
             | {"cilium.encryption": "wireguard"},
             "udp 51871 (WireGuard)",
         ),
+        (
+            patches(allow([2380], *CONTROL_PLANES)) | {"controlPlanes": 5},
+            "blocks control planes at 10.0.0.14, 10.0.0.15: tcp 2380 (etcd)",
+        ),
+        (patches(allow([50000], "10.0.0.12/31"), place="workers"), "10.0.0.11: tcp 50000"),
+        (patches(allow([50001], "10.0.1.0/25")), "workers in a part of 10.0.1.0/24: tcp 50001"),
+        (
+            patches(
+                allow([50001]) | {"ingress": [{"subnet": "10.0.0.0/8", "except": "10.0.1.9/32"}]}
+            ),
+            "allow these ports from all of 10.0.1.0/24",
+        ),
     ],
 )
 def test_a_risky_setting_gets_one_warning(settings: dict[str, Any], text: str) -> None:
@@ -168,11 +181,14 @@ def test_a_risky_setting_gets_one_warning(settings: dict[str, Any], text: str) -
         patches(
             BLOCK,
             allow(["50000-50001", 6443], "0.0.0.0/0"),
-            allow(["2379-2380"], "10.0.0.11/32"),
+            allow(["2379-2380"], *CONTROL_PLANES),
             allow([10250], "10.0.0.0/21"),
             allow([8472], "10.0.0.0/21", protocol="udp"),
         ),
         patches(allow([9100], "10.0.0.0/21")),
+        patches(allow([2380], "10.0.0.11/32")) | {"controlPlanes": 1},
+        patches(allow([2380], "10.0.0.0/24")) | {"controlPlanes": 5},
+        patches(allow([50001], "10.0.1.0/25", "10.0.1.128/25", "fd00::/8")),
         outbound(*WEB, "udp 123", "tcp 4460"),
         outbound("tcp any", "udp any"),
         outbound(*WEB) | patches(TIME_SERVERS),
