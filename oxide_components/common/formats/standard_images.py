@@ -1,4 +1,4 @@
-"""Removes Talos' standard Kubernetes images from patches, because their tags would pin a version."""
+"""Removes Talos' standard Kubernetes images from patches, where they would pin a version."""
 
 import re
 from collections.abc import Mapping, Sequence

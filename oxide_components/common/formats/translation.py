@@ -131,8 +131,9 @@ class _Translator:
         self._deletions_ahead = [
             document["kind"]
             for document in filter(_is_conflicting, deleting)
-            if is_deletion(document)
+            if is_deletion(document) and document["kind"] in OLD_FORM_KEYS
         ]
+        """Such a deletion undoes the earlier documents of its kind, and leaves the old form."""
         self._entries: dict[str, list[_Document]] = {}
         self._plugins: dict[str, list[Any]] = {} if is_worker else {"PodSecurity": ["kube-system"]}
         """The exempt namespaces of each configured admission plugin."""
@@ -189,13 +190,9 @@ class _Translator:
                 yield from _discovery(entries) if kind == DISCOVERY_KIND else _authorizers(entries)
         elif kind == "KubeAdmissionControlConfig":
             yield from self._plugin(text, kind, fields)
-        elif kind in OLD_FORM_KEYS and kind in self._deletions_ahead:
-            # A deletion undoes the earlier documents, and Talos then reads the old form.
-            if is_deletion(fields):
-                self._deletions_ahead.remove(kind)
         elif is_deletion(fields):
             yield from self._deletion(text, kind)
-        else:
+        elif kind not in self._deletions_ahead:
             yield from self._fields(text, kind, fields)
 
     def _plugin(self, text: str, kind: str, fields: dict[str, Any]) -> Iterator[Piece]:
@@ -215,7 +212,9 @@ class _Translator:
             yield _piece(kind, ADMISSION, [fields])
 
     def _deletion(self, text: str, kind: str) -> Iterator[Piece]:
-        if kind == "KubeTalosAPIAccessConfig":
+        if kind in self._deletions_ahead:
+            self._deletions_ahead.remove(kind)
+        elif kind == "KubeTalosAPIAccessConfig":
             yield _piece(kind, _API_ACCESS, _DELETE)
         elif kind in ("KubeAuditPolicyConfig", "KubeCredentialProviderConfig"):
             path = CONFLICTING_KINDS[kind]["configuration"]

@@ -268,9 +268,8 @@ def _main_document_problems(
         fix = f"did you mean {nearest[0]}?" if nearest else "patch machine or cluster"
         yield Problem(str(key), Position("the key"), "is not a section of a machine config", fix)
     for path, value in _touched(document, OWNED_PATHS):
-        if is_standard_image(path, value):
-            continue
-        if path not in own or not _repeats(value, own[path]):
+        is_repeated = path in own and _repeats(value, own[path])
+        if not (is_repeated or is_standard_image(path, value)):
             yield Problem(path, show(value), *OWNED_PATHS[path])
     for path, _ in _touched(document, SECRET_PATHS):
         yield Problem(path, SECRET_TEXT, "is one of the cluster's secrets, which Oxide manages")

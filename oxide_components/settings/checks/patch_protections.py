@@ -131,7 +131,7 @@ _OVERRIDES: Final = {
     "machine.kubelet.extraArgs.read-only-port": ("[1-9]", _OPEN_KUBELET),
     "machine.kubelet.extraConfig.readOnlyPort": ("[1-9]", _OPEN_KUBELET),
 }
-"""Single values that override a default of Talos: a regex for the lowercase value, and its effect."""
+"""Values that override a default of Talos: a regex for the lowercase value, and its effect."""
 
 
 @only_warns
