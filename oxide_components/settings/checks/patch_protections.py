@@ -63,7 +63,13 @@ def _audits(config: Sequence[Document]) -> bool:
     # A policy replaces the previous one. Without any, Talos uses its default.
     _, policy = last_value(config, _AUDIT_POLICY)
     rules = value_at(policy, "rules") or ()
-    return not policy or any(value_at(rule, "level") != "None" for rule in rules)
+    for rule in rules:
+        if rule == {"level": "None"}:
+            # It matches every request, and the first match decides.
+            return False
+        if value_at(rule, "level") != "None":
+            return True
+    return not rules
 
 
 def _allows_backups(path: str, entry: str, config: Sequence[Document]) -> bool:

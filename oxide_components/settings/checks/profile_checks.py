@@ -1,6 +1,7 @@
 """Runs the checks that need all patches and firewall rules of a node together."""
 
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -50,13 +51,15 @@ _OF_SETTINGS: Final[dict[str, Callable[["Settings"], object]]] = {
     "cluster: {externalCloudProvider: {enabled: true}}": (
         lambda settings: settings.addons.given("cloud_controller")
     ),
-    "machine: {features: {kubernetesTalosAPIAccess: {enabled: true, "
-    f"allowedRoles: ['{ETCD_BACKUP_ROLE}'], "
-    "allowedKubernetesNamespaces: [kube-system]}}}": (
-        lambda settings: settings.backup.given("schedule")
-    ),
 }
 """The parts of Oxide's own patch on which warnings depend, each with its condition."""
+
+_BACKUP_ACCESS: Final = (
+    "machine: {features: {kubernetesTalosAPIAccess: {enabled: true, "
+    f"allowedRoles: ['{ETCD_BACKUP_ROLE}'], "
+    "allowedKubernetesNamespaces: [kube-system]}}}"
+)
+"""With `backup.schedule`, control planes get this patch after those for all nodes."""
 
 
 def profile_problems(
@@ -112,6 +115,10 @@ def node_problems(settings: "Settings") -> Iterator[Problem]:
     texts.append(known(lambda: _hosts_patch(settings), ""))
     own = [Patch(text=text) for text in texts]
     profiles = node_profiles(settings)
+    if known(lambda: settings.backup.given("schedule"), None):
+        patches = list(profiles[0].patches)
+        patches.insert(len(settings.talos.patches.all), Patch(text=_BACKUP_ACCESS))
+        profiles[0] = replace(profiles[0], patches=patches)
     for profile in profiles:
         yield from profile_problems(profile, settings.talos_version, own, profiles[0].patches)
     # Last, because an invalid version ends this check.

@@ -12,7 +12,7 @@ from oxide_components.common.facts.firewall_rules import is_private
 from oxide_components.common.facts.image_factory import schematic_id, schematic_of
 from oxide_components.common.facts.naming import api_hostname
 from oxide_components.common.facts.ports import KUBERNETES_API_PORT
-from oxide_components.common.formats.newer_documents import newer_parts
+from oxide_components.common.formats.newer_documents import is_deletion, newer_parts
 from oxide_components.common.formats.paths import value_at
 from oxide_components.common.formats.translation import translated_patches
 from oxide_components.errors import WARNING, Problem
@@ -137,7 +137,8 @@ def encryption_problems(settings: Settings) -> Iterator[Problem]:
 def _encrypts_system_disk(document: Mapping[str, Any]) -> bool:
     if document.get("kind") == "VolumeConfig" and document.get("name") in SYSTEM_VOLUMES:
         return bool(value_at(document, "encryption.keys"))
-    return bool(value_at(document, "machine.systemDiskEncryption"))
+    old_form = value_at(document, "machine.systemDiskEncryption")
+    return bool(old_form) and not is_deletion(old_form)
 
 
 def needs_newer_talos(settings: Settings) -> bool:

@@ -58,7 +58,7 @@ def warnings(settings: dict[str, Any], *secret_keys: str) -> tuple[str, ...]:
         (NO_ISOLATION, "isolation of pods"),
         (document("SecurityProfileConfig", workloadIsolation="no"), "isolation of pods"),
         (document("SecurityProfileConfig", **DELETE), "isolation of pods"),
-        (api_server(auditPolicy=policy({"level": "None"})), "audit log"),
+        (api_server(auditPolicy=policy({"level": "None"}, {"level": "Request"})), "audit log"),
         (document("KubeAuditPolicyConfig", configuration=policy({"level": "None"})), "audit log"),
         (kubelet(extraConfig={"readOnlyPort": 10255}), "without credentials"),
         (document("KubeletConfig", config={"readOnlyPort": 10255}), "without credentials"),
@@ -95,9 +95,9 @@ def warnings(settings: dict[str, Any], *secret_keys: str) -> tuple[str, ...]:
     ],
 )
 def test_one_warning_names_the_patch(patch: dict[str, Any], effect: str) -> None:
-    (warning,) = warnings(patches(LABEL, patch, volume("EPHEMERAL")))
+    (warning,) = warnings(patches(LABEL, patch, volume("EPHEMERAL"), place="controlPlanes"))
 
-    assert f"talos.patches.all[1] {patch.get('kind', '')}" in warning
+    assert f"talos.patches.controlPlanes[1] {patch.get('kind', '')}" in warning
     assert effect in warning
 
 
@@ -108,7 +108,7 @@ def test_the_secret_patch_of_one_pool_is_named() -> None:
 
 
 def test_replacing_the_access_to_talos_stops_the_backups() -> None:
-    (warning,) = warnings(patches(NO_ACCESS, access("os:reader", "shop")))
+    (warning,) = warnings(patches(NO_ACCESS, access("os:reader", "shop"), place="controlPlanes"))
 
     assert "snapshots fail" in warning
 
@@ -137,7 +137,11 @@ def test_replacing_the_access_to_talos_stops_the_backups() -> None:
         patches(api_server(extraArgs={"authorization-mode": "Node,RBAC", "audit-log-path": "-"})),
         patches(api_server(extraArgs={"anonymous-auth": True}), place="workers"),
         patches(access("os:reader", "shop")),
-        patches(NO_ACCESS, access("os:etcd:backup", "kube-system")),
+        patches(NO_ACCESS, access("os:etcd:backup", "kube-system"), place="controlPlanes"),
+        # Oxide adds the access for backups after the patches for all nodes.
+        patches(NO_ACCESS),
+        # The setting does not use this section.
+        patches({"machine": {"systemDiskEncryption": DELETE}}),
     ],
 )
 def test_a_patch_that_turns_nothing_off_is_silent(settings: dict[str, Any]) -> None:
