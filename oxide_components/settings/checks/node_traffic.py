@@ -199,7 +199,7 @@ def ingress_firewall_problems(
 def _partly_closed_ports(
     profile: NodeProfile, firewall: _IngressFirewall, config: Sequence[Document]
 ) -> Iterator[tuple[str, str]]:
-    """Yield the subnet and a reason if rules admit only some of the nodes in it."""
+    """Yield the subnet and a reason if rules allow only some of the nodes in it."""
     # Oxide's own patch lists the control planes. A worker can get any address of its subnet.
     control_planes = [
         document.at("name")
