@@ -17,6 +17,7 @@ from oxide_components.errors import listed
 from oxide_components.provider.identity.protections import has_encryption_setting
 from oxide_components.provider.machine_config.secret_drift import drift, drift_fix, secrets_patch
 from oxide_components.provider.machine_config.volume_changes import encrypted_volumes
+from oxide_components.provider.nodes.unreachable import boot_menu_advice
 
 from .finding import Finding, Severity
 from .hetzner import NEEDS_OTHERS, fits_disk, is_replaceable, kind_of
@@ -118,6 +119,8 @@ def _health(survey: Survey, report: NodeReport) -> Iterator[Finding]:
         if seen.is_talos_silent and report.recorded:
             server = shlex.quote(report.server.name) if report.server else name
             step = f"its Talos API does not answer. Run `hcloud server reset {server}`"
+            if report.server and (fix := boot_menu_advice(name, report.server, report.address)):
+                step = f"its Talos API does not answer. {fix}"
             if is_replaceable(survey, report):
                 step += (
                     f". If the node is not Ready after ten minutes, run `oxide replace {name}`, "

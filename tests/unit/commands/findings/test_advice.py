@@ -63,6 +63,19 @@ def test_a_dead_worker_is_reset_before_it_is_erased(demo: SurveyedCluster) -> No
     assert said.index(f"`hcloud server reset {WORKER_1}`") < said.index("oxide replace")
 
 
+@pytest.mark.parametrize(
+    ("entry", "is_advised"),
+    [("reboot_a__b_v1.14.8", True), ("finish_a__b_v1.14.8", False), ("reboot_a_b", False)],
+)
+def test_the_boot_menu_is_advised_only_during_a_talos_upgrade(demo, entry, is_advised):
+    server = demo.cloud.servers.get_by_name(WORKER_1)
+    server.update(labels={**server.labels, "oxide/change": entry})
+    demo.node(WORKER_1)["status"]["conditions"] = NOT_READY
+    demo.machine(WORKER_1)["refuses"] = True
+
+    assert ("select Talos v1.14.8 in the boot menu" in demo.findings()[WORKER_1]) == is_advised
+
+
 @pytest.mark.parametrize("upgrade_disk", [False, True])
 def test_a_rescaled_server_can_keep_its_type(demo: SurveyedCluster, upgrade_disk: bool) -> None:
     _rescale(demo, WORKER_1, "cx43", upgrade_disk=upgrade_disk)
