@@ -11,6 +11,7 @@ from oxide_components.clients.kubernetes.kubeconfig import credentials, server_u
 from oxide_components.clients.pulumi_errors import PulumiError
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.commands.state.stack import PulumiCli
+from oxide_components.common.facts.naming import DEFAULT_WORKER_POOL
 from oxide_components.config_commands import set_command
 from oxide_components.errors import listed
 
@@ -72,9 +73,13 @@ def production_gaps(cluster: RecordedCluster, backend: str, selected: str | None
 def _availability(cluster: RecordedCluster) -> Iterator[tuple[str, str]]:
     if sum(one.is_control_plane for one in cluster.nodes) == 1:
         yield "one control plane", _run(set_command("controlPlanes", "3"))
-    workers = sum(not one.is_control_plane for one in cluster.nodes)
-    if workers == 1 and not cluster.inputs("AutoscaledPool"):
+    workers = [node for node in cluster.nodes if not node.is_control_plane]
+    if len(workers) != 1 or cluster.inputs("AutoscaledPool"):
+        return
+    if workers[0].pool == DEFAULT_WORKER_POOL and workers[0].name.endswith("-1"):
         yield "one worker", f"to add one to the default pool, {_run(set_command('workers', '2'))}"
+    else:
+        yield "one worker", f"add a node to the pool {workers[0].pool} (docs/scaling.md)"
 
 
 def _recovery(cluster: RecordedCluster) -> Iterator[tuple[str, str]]:

@@ -63,7 +63,7 @@ def changed_numbers(path: str, value: Any, file: StackFile) -> Iterator[Problem]
             show(value),
             date.reason,
             date.fix,
-            (path, str(date.right)),
+            (path, date.right) if date.right else None,
             WARNING,
             fix_without_keys=date.fix,
         )

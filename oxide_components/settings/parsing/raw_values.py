@@ -34,7 +34,7 @@ _SEPARATOR: Final = r"[\s,;]+"
 _WHOLE_NUMBER: Final = r"([+-]?[0-9]+(?:_[0-9]+)*)(\.(?!000$)0*)?"
 """Matches an integer. `1.000` is rejected, because in many locales it means one thousand."""
 
-_DATE: Final = r"(\d{4}-\d\d-\d\d) (\d\d:\d\d:\d\d)(?:\.\d+)? [+-]\d{4} \S+"
+_DATE: Final = r"(\d{4}-\d\d-\d\d) \d\d:\d\d:\d\d(?:\.\d+)? [+-]\d{4} \S+"
 """Matches the string into which Pulumi converts an unquoted date or time in a stack file."""
 
 
@@ -151,9 +151,10 @@ def date_error(value: Any) -> ParseError | None:
     """Return an error if a value is a timestamp that Pulumi made from an unquoted date."""
     if not (isinstance(value, str) and (match := re.fullmatch(_DATE, value))):
         return None
-    day, time = match.groups()
     reason = "is an unquoted date or time that Pulumi has converted to a timestamp"
-    return ParseError(reason, "put it in quotes", day if time == "00:00:00" else f"{day}T{time}Z")
+    # A time has several spellings, and the timestamp does not show which one was typed.
+    is_day = value == f"{match[1]} 00:00:00 +0000 UTC"
+    return ParseError(reason, "put it in quotes", match[1] if is_day else None)
 
 
 def single(value: Any, setting: Setting, *, is_secret: bool) -> Any:
@@ -185,9 +186,8 @@ def _text(value: Any, setting: Setting) -> str:
         raise ParseError("is not a string", "put it in quotes")
     is_rounded = isinstance(value, float) or (isinstance(value, int) and value >= 2**64)
     if is_rounded and setting.type is str and NUMBER not in notes:
-        right = json.dumps(value) if isinstance(value, float) else None
         reason = "is read as a number and not as a string, so it may have lost its last digits"
-        raise ParseError(reason, "put it in quotes", right)
+        raise ParseError(reason, "put it in quotes")
     if isinstance(value, float) and value.is_integer():
         value = int(value)
     text = value if isinstance(value, str) else json.dumps(value)

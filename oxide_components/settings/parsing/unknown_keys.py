@@ -2,7 +2,7 @@
 
 import difflib
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Any, Final
 
 from oxide_components.common.formats.spellings import bare
@@ -58,7 +58,23 @@ Maps the name of each settings class to its keys, and each key to lowercase name
 by spaces.
 """
 
+_AMBIGUOUS_NAMES: Final = """
+    nodes count nodecount replicas servers servertype instancetype machinetype name cluster hostname
+    domain apiserver ports openports allowedips allowedcidrs sourceips whitelist allowlist id cidr
+    encryption timeout generation loadbalancer loadbalancertype allowpublic image snapshotid pause
+    schedule directory endpoint prefix secretsfile all
+"""
+"""Top-level keys that can mean several settings, or something that Oxide does not offer."""
+
+_SAME_IN_ANY_GROUP: Final = ("podCidr", "serviceCidr", "kubernetesVersion", "adminCidrs")
+"""Other top-level settings can mean something else in a group, as in `backup.location`."""
+
+_SHORT_KEY: Final = 4
+"""Up to this length, one character makes another word, as in `ipv4` or `dns`."""
+
 TOKEN: Final = "hcloud:token"
+
+_HETZNER_TOKEN: Final = re.compile("(hcloud|hetzner|hetznercloud)?(api)?token")
 
 _SECRET: Final = re.compile("token|secret|passw|credential|privatekey|apikey|accesskey")
 
@@ -81,13 +97,15 @@ def report_unknown(
     reason, hidden = "is set for a key that does not exist", "a value"
     settings = dict(_walk(settings_of(kind)))
     top_level = _top_level_key(above, name, settings.values())
-    right = top_level or _meant(bare(name), settings, _OTHER_NAMES.get(kind.__name__, {}))
+    paths = _paths_by_name(settings, _OTHER_NAMES.get(kind.__name__, {}))
+    right = top_level or paths.get(bare(name)) or _most_similar(bare(name), settings)
     if right is None:
         known = ", ".join(setting.key for setting in settings_of(kind))
         fix = f"use {known}" if above else "docs/configuration.md lists all keys"
         if "token" in bare(key) and not above:
             fix = f"Hetzner's token is {TOKEN}"
-            if report.from_stack and report.obstacle(path) is not None:
+            is_token = _HETZNER_TOKEN.fullmatch(bare(key))
+            if is_token and report.from_stack and report.obstacle(path) is not None:
                 again = set_command(TOKEN, secret=True)
                 fix += f": {remove_command(key, whole=True)}, then {again}"
         if above and report.is_secret(above):
@@ -99,9 +117,13 @@ def report_unknown(
     where = f"{above}.{right}" if above and not top_level else right
     setting = SETTINGS_BY_KEY[right] if top_level else settings[right]
     fix = f"did you mean {where}?"
+    is_certain = _is_certain(above, name, right, paths, is_top_level=bool(top_level))
     if where in (name, key) and not top_level:
         where, fix = key, ""
         reason = "was set without --path, so Pulumi stored the whole path as the name of one key"
+    elif name != key:
+        # The command would replace the whole list with this entry.
+        is_certain = False
     is_valid = accepts(setting, value) and key not in report.secret_keys
     is_single = not isinstance(value, dict | list)
     top = re.split(r"[.\[]", where)[0]
@@ -109,11 +131,12 @@ def report_unknown(
     # replace the string with a new mapping, and the other values in it would be lost.
     is_lost = top != where and top in report.texts and report.written.get(top)
     has_credentials = is_valid and without_credentials(str(value)) != str(value)
-    can_move = is_single and not is_lost and not has_credentials
+    can_move = is_certain and is_single and not is_lost and not has_credentials
     if report.from_stack and can_move and report.obstacle(path) is not None:
         may_be_secret = SECRET in SETTINGS_BY_KEY[top].notes
         is_secret = NEVER_SHOWN in setting.notes or (key in report.secret_keys and may_be_secret)
-        command = set_command(where, str(value) if is_valid else None, secret=is_secret)
+        text = show(value) if isinstance(value, bool) else str(value)
+        command = set_command(where, text if is_valid else None, secret=is_secret)
         fix += f" {remove_command(path, whole=not above)}, then {command}"
     running_fix = if_created_with(fix.strip()) if where in PERMANENT_PATHS else ""
     shown = show(value) if is_valid else hidden
@@ -130,26 +153,47 @@ def _top_level_key(group: str, name: str, members: Iterable[Setting]) -> str | N
     return keys.get(bare(name)) or keys.get(bare(group + name))
 
 
-def _meant(name: str, settings: dict[str, Setting], other_names: dict[str, str]) -> str | None:
-    """
-    Return the path of the setting that the unknown key `name` probably means, or None.
-
-    The first match wins:
-
-    1. A setting whose full path equals `name`.
-    2. The entry for `name` in `other_names`, which maps other installers' settings to Oxide's.
-    3. A setting whose path ends in `name`.
-    4. The most similar path. This step is skipped if `name` looks like the name of a credential.
-    """
+def _paths_by_name(settings: dict[str, Setting], other_names: dict[str, str]) -> dict[str, str]:
+    """Map the last keys, the other tools' names and the whole paths to paths. The last one wins."""
     keys = [setting.key for setting in settings.values()]
     paths = {bare(one.key): path for path, one in settings.items() if keys.count(one.key) == 1}
     for path, names in other_names.items():
         paths |= dict.fromkeys(names.split(), path)
-    whole = {bare(path): path for path in settings}
-    paths |= whole
-    if name not in paths and not _SECRET.search(name):
-        name = next(iter(difflib.get_close_matches(name, whole, n=1, cutoff=0.75)), name)
-    return paths.get(name)
+    return paths | {bare(path): path for path in settings}
+
+
+def _most_similar(name: str, paths: Iterable[str]) -> str | None:
+    if _SECRET.search(name):
+        return None
+    by_name = {bare(path): path for path in paths}
+    matches = difflib.get_close_matches(name, by_name, n=1, cutoff=0.75)
+    return by_name[matches[0]] if matches else None
+
+
+def _is_certain(
+    group: str, name: str, path: str, known_names: Collection[str], *, is_top_level: bool
+) -> bool:
+    """Whether an unknown key surely means the setting `path`, so that its value may be copied."""
+    if is_top_level:
+        return path in _SAME_IN_ANY_GROUP or bare(path) == bare(group + name)
+    if bare(name) in known_names:
+        return bool(group) or bare(name) not in _AMBIGUOUS_NAMES.split()
+    return _is_typo(bare(name), path)
+
+
+def _is_typo(name: str, path: str) -> bool:
+    """Whether one character is missing, extra, wrong or moved. Two can negate a name: `no`."""
+    correct = bare(path)
+    start = 0
+    while start < len(correct) and name.startswith(correct[: start + 1]):
+        start += 1
+    typed = name[start:]
+    expected = correct[start:]
+    is_swap = typed[:2][::-1] + typed[2:] == expected
+    if is_swap or name == f"{correct}s":
+        return True
+    is_one_edit = typed[1:] in (expected, expected[1:]) or typed == expected[1:]
+    return is_one_edit and len(path.rpartition(".")[2]) > _SHORT_KEY
 
 
 def _walk(settings: Iterable[Setting], above: str = "") -> Iterator[tuple[str, Setting]]:

@@ -45,6 +45,10 @@ _DIRECTIONS: Final = {
     **dict.fromkeys(("inbound", "ingress", "incoming"), "in"),
     **dict.fromkeys(("outbound", "egress", "outgoing"), "out"),
 }
+_VERSION_NUMBERS: Final = re.compile(
+    r"[v=~\s]*([0-9]{1,9})[.,]([0-9]{1,9})(?:[.,]([0-9]{1,9})\b|(?:\.[\w*]*)?$)"
+)
+"""Matches one release or one minor version, but no range such as `<1.36` or `1.35-1.36`."""
 _SELECTOR: Final = r"[A-Za-z0-9._/-]+((==?|!=)[A-Za-z0-9._-]+)?"
 
 
@@ -172,7 +176,10 @@ def _version(example: str, releases: Mapping[versions.Minor, str]) -> tuple[Form
 
     def newest(text: str) -> str | None:
         """Suggest a full version for an invalid one, within the same minor version."""
-        numbers = re.findall(r"\b0*([0-9]{1,9})\b", text.lower().removeprefix("v"))[:3]
+        match = _VERSION_NUMBERS.match(text.lower())
+        if not match:
+            return None
+        numbers = [str(int(number)) for number in match.groups() if number]
         right = ".".join(numbers)
         if len(numbers) < 3:
             # YAML drops a trailing zero: 1.20 arrives as 1.2.

@@ -122,3 +122,10 @@ def test_the_example_meets_the_checklist() -> None:
     }
 
     assert [name for name in RISKS if not is_met[name]] == []
+
+
+def test_a_count_is_not_advised_if_it_may_add_no_worker(ready: SurveyedCluster) -> None:
+    """With `workersWithout: [1]`, `workers` is already 2."""
+    _keep(ready, *NAMES[:3], NAMES[4])
+
+    assert "config set" not in _gaps(ready)["one worker"]

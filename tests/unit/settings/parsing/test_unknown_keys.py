@@ -1,10 +1,13 @@
-"""A top-level setting that was written into a group gets a pointer to its name."""
+"""An unknown key gets a question, and a command only if its meaning is certain."""
+
+import re
+import shlex
 
 import pytest
 
 from oxide_components.errors import ConfigError
 from oxide_components.settings.cluster_config import ClusterConfig
-from tests.support.stack_values import raw
+from tests.support.stack_values import pool, raw
 
 
 @pytest.mark.parametrize(
@@ -29,3 +32,76 @@ def test_the_error_has_the_commands_that_move_the_value(path, value, meant):
 def test_a_setting_of_the_same_group_takes_precedence():
     with pytest.raises(ConfigError, match=r"did you mean talos\.patches\.workers"):
         ClusterConfig.parse(raw({"talos.workers": []}))
+
+
+def _error(settings):
+    with pytest.raises(ConfigError) as raised:
+        ClusterConfig.parse(raw(settings))
+    (error,) = raised.value.problems
+    return error
+
+
+@pytest.mark.parametrize(
+    ("path", "value"),
+    [
+        ("keepVolumes", True),
+        ("disableDeletionProtection", False),
+        ("noPlacementGroups", True),
+        ("talos.disableEncryption", False),
+        ("api.disallowPublic", True),
+        ("rollout.testedVersions", True),
+        ("rollout.maxAvailable", 3),
+        ("network.ipv4", False),
+        ("network.dns", "example.com"),
+        ("rollout.workers", 1),
+        ("backup.location", "fsn1"),
+        ("api.deletionProtection", False),
+        ("generation", 2),
+        ("encryption", False),
+        ("servers", 1),
+        ("adminCidr[1]", "203.0.113.7/32"),
+    ],
+)
+def test_a_key_that_may_mean_something_else_gets_only_a_question(path, value):
+    assert re.search(r"; did you mean \S+\?$", _error({path: value}))
+
+
+@pytest.mark.parametrize(
+    ("path", "value", "meant"),
+    [
+        ("wokers", "5", "workers"),
+        ("workres", "5", "workers"),
+        ("workerss", "5", "workers"),
+        ("deleteVolumez", "true", "deleteVolumes"),
+        ("DELETE_VOLUMES", "true", "deleteVolumes"),
+        ("network.IPv6", "false", "network.ipv6"),
+        ("network.ivp6", "false", "network.ipv6"),
+        ("diskEncryption", "true", "talos.diskEncryption"),
+        ("talos.imgae", "os=Talos", "talos.image"),
+        ("masters", "3", "controlPlanes"),
+    ],
+)
+def test_a_typo_or_a_synonym_gets_a_command_that_works(path, value, meant):
+    *_, key, new_value = shlex.split(_error({path: value}).split("`")[-2])
+
+    assert (key, new_value) == (meant, value)
+    assert ClusterConfig.parse(raw({key: new_value})).warnings == ()
+
+
+def test_only_a_token_for_hetzner_is_moved():
+    assert "config set --secret hcloud:token" in _error({"hcloudToken": "hush"})
+    assert "pulumi config" not in _error({"cloudflareToken": "hush"})
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        {"kubernetesVersion": "<1.36"},
+        {"kubernetesVersion": "1.35-1.36"},
+        {"kubernetesVersion": "1.36-rc.1"},
+        {"hetznerLabels": {"release": 1.1}},
+        {"workerPools": [pool(labels={"created": "2026-12-20 10:00:00 +0200 +0200"})]},
+    ],
+)
+def test_no_command_guesses_what_an_invalid_value_stands_for(settings):
+    assert "pulumi config set" not in _error(settings)
