@@ -10,6 +10,7 @@ from oxide_components.clients.kubernetes import drain
 from oxide_components.common.process import progress
 from tests.support.soak import SOAK
 
+from . import cloud
 from .fake_kubernetes import FakeKubernetesApi
 from .flaws import talos_version
 from .life import Life
@@ -272,3 +273,15 @@ def test_the_advice_names_the_argument_of_a_composed_program(
     result = _replace(life, WORKER, "--new-server", "--yes")
 
     assert "add it to ControlPlane.fallback_server_types and" in result.text
+
+
+@pytest.mark.parametrize("flags", [(), ("--new-server",)])
+def test_the_prompt_names_what_is_lost_only_if_the_server_is_deleted(
+    flags: tuple[str, ...], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(cloud._BoundServer, "backup_window", "22-02", raising=False)
+
+    result = _replace(_started(), WORKER, *flags, typed="no\n")
+
+    assert "Type yes" in result.text
+    assert ("deletes its Hetzner backups" in result.text) == bool(flags)

@@ -189,6 +189,8 @@ def _is_agreed(request: Request, targets: Sequence[Target], losses: Mapping[str,
             print(f"This drains {name}, if it is running, and {what}.")
         if loss.volumes:
             print(f"{_local_text(name, loss)}, and will be lost.")
+        for message in loss.at_hetzner:
+            print(f"{message}.")
     if maybe_local := sorted({claim for loss in losses.values() for claim in loss.maybe_local}):
         print(f"{maybe_local_warning(maybe_local)}.")
     print("Hetzner volumes keep their data.")

@@ -43,6 +43,7 @@ from oxide_components.provider.hetzner.project import (
     autoscaled,
     remove_server,
 )
+from oxide_components.provider.hetzner.server_losses import warn_of_losses
 from oxide_components.provider.nodes import journal
 from oxide_components.provider.nodes.actions.cluster_node import ClusterNode, undo_on_failure
 from oxide_components.provider.nodes.actions.readiness import DOWN_AFTER
@@ -271,6 +272,7 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
         for server in found:
             log_info(news.urn, f"{waits}{server.name} is drained and deleted")
         if found and not news.held:
+            warn_of_losses(news, found, news.urn)
             _preview_effects(olds.kubeconfig, found, news)
         if relabels := _changes_labels(servers, olds.hetzner_labels, news.hetzner_labels):
             log_info(news.urn, "changes the Hetzner labels of the pool's servers")

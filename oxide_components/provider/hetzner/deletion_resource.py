@@ -39,6 +39,7 @@ from oxide_components.provider.run_data.handovers import Handovers
 from .ownership import belongs, is_unlabelled
 from .prerequisites import Prerequisites
 from .project import REMOVAL_TIMEOUT, Project, wait_for_deletion
+from .server_losses import warn_of_losses
 
 SUFFIX = "-deletion"
 """
@@ -361,6 +362,7 @@ def _uid(props: DeletionProps) -> str | None:
 def _delete(props: DeletionProps, thing: Any) -> None:
     with explained(f"{props.kind} {props.name} cannot be deleted"), unless_gone():
         if props.kind == "server":
+            warn_of_losses(props, [thing], props.urn)
             wait_for_deletion(thing.delete())
         else:
             thing.delete()

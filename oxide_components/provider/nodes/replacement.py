@@ -13,6 +13,7 @@ from oxide_components.common.process.progress import (
     stop_if_interrupted,
 )
 from oxide_components.errors import Form, OxideError, UntouchedError
+from oxide_components.provider.hetzner.server_losses import losses_of
 
 from .actions import rebuild
 from .actions.managed_node import ManagedNode
@@ -58,6 +59,8 @@ class Loss:
     volumes: Set[str] | None = None
     """The PVCs on its local disk. None if the Kubernetes API is unreachable."""
     maybe_local: Sequence[str] = ()
+    at_hetzner: Sequence[str] = ()
+    """Messages about what is lost with the server, if that is deleted."""
 
 
 def refuse_running_worker(node: ManagedNode) -> None:
@@ -95,13 +98,14 @@ class Replacement:
         if recorded and recorded.held and wanted.talos_version != recorded.talos_version:
             text = f"gets Talos {wanted.talos_version} now, although {recorded.held} is set"
             log_warning(node.urn, f"{node.name} {text}")
+        at_hetzner = losses_of(node.server()) if new_server else []
         with suppress(ApiUnavailableError):
             if not is_api_down(node.api, self.name):
                 found = placement(node.api, [self.name])
                 volumes = {"/".join(claim) for claim in found.erased}
-                return Loss(volumes=volumes, maybe_local=found.maybe_local)
+                return Loss(volumes=volumes, maybe_local=found.maybe_local, at_hetzner=at_hetzner)
         refuse_running_worker(node)
-        return Loss()
+        return Loss(at_hetzner=at_hetzner)
 
     def hangs(self) -> bool:
         """Return whether the node is neither Ready nor reachable through its Talos API."""

@@ -36,3 +36,4 @@ class Reported(ClusterData):
     has_wait_conditions: bool = False
     repairs: set[str] = field(default_factory=set)
     """Node names."""
+    deleted_servers: set[int] = field(default_factory=set)

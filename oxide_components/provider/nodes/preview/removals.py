@@ -1,4 +1,4 @@
-"""Report in a preview how removals would affect pods. The update checks again for each node."""
+"""Report in a preview how removals affect pods and servers. The update checks each node again."""
 
 import time
 from collections.abc import Collection, Iterable
@@ -13,6 +13,7 @@ from oxide_components.common.process.progress import log_info, log_warning
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError, listed
 from oxide_components.provider.cluster_access import ClusterAccess
+from oxide_components.provider.hetzner.server_losses import warn_of_losses
 from oxide_components.provider.nodes.connection import fresh_kubeconfig
 from oxide_components.provider.nodes.inputs import DrainInputs
 from oxide_components.provider.nodes.rescheduling import (
@@ -22,6 +23,7 @@ from oxide_components.provider.nodes.rescheduling import (
     maybe_local_warning,
     placement,
 )
+from oxide_components.provider.nodes.servers import Servers
 from oxide_components.provider.nodes.user_conditions import warn_of_conditions
 
 
@@ -32,7 +34,7 @@ def preview_removals(
     *,
     coming: Iterable[PlannedNode] = (),
     staying: Iterable[PlannedNode] = (),
-    ended_pools: Iterable[str] = (),
+    ended_pools: Collection[str] = (),
     after_repairs: bool = False,
 ) -> None:
     """
@@ -45,6 +47,7 @@ def preview_removals(
             warning.
     """
     urn, cluster = recorded.urn, recorded.cluster_name
+    _report_servers(recorded, leaving, ended_pools)
     change = Change(
         coming=[
             Place.planned(one.location if is_known(one.location) else "", one.pool)
@@ -76,6 +79,15 @@ def preview_removals(
         f"could not check whether the pods can be rescheduled ({reason}). The update repeats this "
         "check before it removes a node",
     )
+
+
+def _report_servers(cluster: ClusterAccess, nodes: Collection[str], pools: Collection[str]) -> None:
+    servers = Servers(cluster)
+    if not (cluster.run.has_program and servers.are_known()):
+        return
+    for name, server in servers.by_node().items():
+        if name in nodes or server.labels.get(naming.LABEL_POOL) in pools:
+            warn_of_losses(cluster, [server], cluster.urn)
 
 
 def _report(urn: str | None, found: Placement, *, after_repairs: bool) -> None:

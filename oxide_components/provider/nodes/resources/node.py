@@ -19,6 +19,7 @@ from oxide_components.engine.properties import cast_input, dump, is_known
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner.attachment import ServerDrift
+from oxide_components.provider.hetzner.server_losses import warn_of_losses
 from oxide_components.provider.hetzner.server_types import refuse_unchecked_replacement
 from oxide_components.provider.nodes import (
     config_change,
@@ -75,6 +76,7 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
             # With `--replace`, Pulumi calls `diff` without the program's inputs before it deletes
             # the server. The other checks run in a later call, which has the inputs.
             refuse_unchecked_replacement(olds.node_name)
+            _warn_of_deletion(olds)
             return True
         needs_record = bool(news.wanted.config) and not olds.machine_configuration
         olds = _with_journal(_with_older_record(olds))
@@ -255,6 +257,13 @@ def _warn_if_unrecorded(props: NodeProps) -> None:
             f"{props.node_name} has a server that is not in the state, so creating one will fail. "
             "Run `oxide recover`, which adds the server to the state",
         )
+
+
+@never_failing()
+def _warn_of_deletion(props: NodeProps) -> None:
+    client = hetzner_api.lookup_client(props.run.account)
+    if server := by_id(client.servers, props.server_id or None):
+        warn_of_losses(props, [server], props.urn)
 
 
 def _is_gone(props: NodeProps) -> bool:
