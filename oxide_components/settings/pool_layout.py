@@ -72,7 +72,7 @@ def server_names(settings: "Settings") -> frozenset[str]:
 def size_problems(settings: "Settings") -> Iterator[Problem]:
     key = "workerPools" if settings.worker_pools else "workers"
     sizes = [settings.control_planes, *(pool.size for pool in settings.pools)]
-    servers = settings.control_planes + settings.most_workers
+    servers = settings.control_planes + settings.least_workers
     if servers > (most := hetzner_limits.MAX_SERVERS_PER_NETWORK):
         reason = f"is more than the {most} that a Hetzner network allows"
         yield Problem(key, f"{servers} servers", reason, "use fewer, larger servers")

@@ -251,9 +251,15 @@ BAD = [
         "too old for the cluster autoscaler",
         "1.34",
     ),
-    Bad({**scaled(max=31), "workers": 2}, "podCidr", "10.0.16.0/20", "36 are requested", "fewer"),
     Bad(
-        {**scaled(max=60), "workers": 50, "podCidr": "10.0.64.0/18"},
+        {**scaled(min=31, max=31), "workers": 2},
+        "podCidr",
+        "10.0.16.0/20",
+        "36 are requested",
+        "fewer",
+    ),
+    Bad(
+        {**scaled(min=60, max=60), "workers": 50, "podCidr": "10.0.64.0/18"},
         "workerPools",
         "113 servers",
         "more than the 100",

@@ -18,9 +18,11 @@ import yaml
 
 from oxide_components.clients.kubernetes.objects import NETWORK_NOT_READY
 from oxide_components.common.facts import naming
+from oxide_components.common.facts.hetzner_limits import MAX_SERVERS_PER_NETWORK
 from oxide_components.common.facts.security_contexts import CONFINED, UNPRIVILEGED
 from oxide_components.common.facts.versions import CLUSTER_AUTOSCALER_IMAGE
 from oxide_components.engine.component import apply_all
+from oxide_components.provider.autoscaling.autoscaler_groups import NODE_LIMIT
 from oxide_components.provider.autoscaling.expected_node import ARCHITECTURES, TYPE_LABELS
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.schema.settings import WorkerPoolConfig
@@ -127,8 +129,8 @@ class NodeGroup:
         The value of the autoscaler's `--nodes` flag for the pool's main node group:
         `min:max:type:location:name`.
         """
-        pool, least = self.pool, self.pool.autoscale.min if self.pool.autoscale else 0
-        return f"{least}:{pool.most}:{pool.server_type}:{pool.location}:{self.name}"
+        pool = self.pool
+        return f"{pool.least}:{pool.most}:{pool.server_type}:{pool.location}:{self.name}"
 
     @property
     def types(self) -> dict[str, str]:
@@ -202,7 +204,7 @@ def autoscaler(
             "strategy": {"type": "Recreate"},
             "template": {
                 "metadata": {"labels": _LABELS, "annotations": annotations},
-                "spec": _pod(groups, environment, credentials),
+                "spec": _pod(config, groups, environment, credentials),
             },
         },
         opts=objects.options_after(opts, needs),
@@ -269,8 +271,21 @@ def _priorities(
     return config_map
 
 
+def _limit_flags(config: ClusterConfig, groups: Sequence[NodeGroup]) -> list[str]:
+    """Limit the number of nodes, if full node groups would not fit the network or its CIDRs."""
+    plan = config.address_plan
+    addresses = config.control_planes + plan.worker_capacity
+    limit = min(MAX_SERVERS_PER_NETWORK, plan.pod_node_capacity, addresses)
+    fixed_nodes = config.control_planes + config.worker_count
+    autoscaled_nodes = sum(group.pool.most * len(group.types) for group in groups)
+    return [f"{NODE_LIMIT}{limit}"] if fixed_nodes + autoscaled_nodes > limit else []
+
+
 def _pod(
-    groups: Sequence[NodeGroup], environment: Mapping[str, Any], credentials: Credentials
+    config: ClusterConfig,
+    groups: Sequence[NodeGroup],
+    environment: Mapping[str, Any],
+    credentials: Credentials,
 ) -> dict[str, Any]:
     container = {
         "name": NAME,
@@ -286,6 +301,7 @@ def _pod(
             # Without this, a node that is still waiting for Cilium would be treated as full.
             f"--startup-taint={NETWORK_NOT_READY}",
             *(["--expander=priority,least-waste"] if _has_fallbacks(groups) else []),
+            *_limit_flags(config, groups),
             *(f"--nodes={one}" for g in groups for one in (g.option, *g.fallback_options)),
         ],
         "env": [

@@ -170,6 +170,12 @@ class AutoscaledNode(ClusterNode):
             f". Pool {pool.pool} is at autoscale.max, so no replacement node can be created "
             "first. Increase autoscale.max"
         )
+        if autoscaler_groups.is_cluster_full(api):
+            has_room = False
+            is_full = (
+                ". The cluster has as many nodes as its network allows, so no replacement node "
+                "can be created first. Remove another node"
+            )
         with undo_on_failure(self.urn, self.name, self.put_back):
             self.cordon()
             self._keep("true")

@@ -11,6 +11,7 @@ from oxide_components.provider.nodes.polling import wait_for
 _STOP_TIMEOUT: Final = 120.0
 """Seconds to wait for the autoscaler's pod to terminate."""
 
+NODE_LIMIT: Final = "--max-nodes-total="
 _OPTION: Final = "--nodes="
 _DEPLOYMENT: Final = f"/apis/apps/v1/namespaces/kube-system/deployments/{CLUSTER_AUTOSCALER}"
 _PODS: Final = f"/api/v1/namespaces/kube-system/pods?labelSelector=app%3D{CLUSTER_AUTOSCALER}"
@@ -20,6 +21,14 @@ def command(api: KubernetesApi) -> list[str]:
     """Return the autoscaler's container command, or an empty list if it is not installed."""
     found = api.call("GET", _DEPLOYMENT)
     return _command(found["spec"]["template"]) if found else []
+
+
+def is_cluster_full(api: KubernetesApi) -> bool:
+    """Return whether the cluster has as many nodes as the autoscaler allows."""
+    for argument in command(api):
+        if argument.startswith(NODE_LIMIT):
+            return len(api.list_nodes()) >= int(argument.removeprefix(NODE_LIMIT))
+    return False
 
 
 def dismiss(

@@ -10,6 +10,7 @@ from oxide_components.common.facts.addressing import (
     RFC1918,
     AddressPlan,
 )
+from oxide_components.common.facts.hetzner_limits import MAX_SERVERS_PER_NETWORK
 from oxide_components.errors import WARNING, Problem
 from oxide_components.settings.policy import only_warns
 from oxide_components.settings.schema.invalid_values import known
@@ -39,9 +40,10 @@ _LAST_ROUTING: Final = (
 def address_problems(settings: Settings) -> Iterator[Problem]:
     plan = settings.address_plan
     # If the node counts are invalid, check the CIDRs for an empty cluster.
-    planes, workers = known(lambda: (settings.control_planes, settings.most_workers), (0, 0))
+    planes, workers = known(lambda: (settings.control_planes, settings.least_workers), (0, 0))
     yield from range_problems(plan, control_planes=planes, workers=workers)
-    yield from range_warnings(plan, nodes=planes + workers)
+    growth = known(lambda: settings.most_workers - workers, 0)
+    yield from range_warnings(plan, nodes=planes + workers, growth=growth)
 
 
 def range_problems(plan: AddressPlan, *, control_planes: int, workers: int) -> list[Problem]:
@@ -56,19 +58,22 @@ def range_problems(plan: AddressPlan, *, control_planes: int, workers: int) -> l
 
 
 @only_warns
-def range_warnings(plan: AddressPlan, *, nodes: int) -> Iterator[Problem]:
+def range_warnings(plan: AddressPlan, *, nodes: int, growth: int = 0) -> Iterator[Problem]:
     """
     Yield warnings for CIDRs that work now, but may cause trouble after it is too late to change
     them.
 
     These are a pod CIDR with little room for more nodes, and a worker subnet that comes before the
-    control plane subnet.
+    control plane subnet. `growth` is the number of nodes that the autoscaler may add.
     """
-    if nodes <= plan.pod_node_capacity <= 2 * nodes:
+    planned = nodes + growth
+    if nodes <= plan.pod_node_capacity <= min(2 * planned, MAX_SERVERS_PER_NETWORK):
         reason = (
             f"has room for {plan.pod_node_capacity} nodes at /{plan.node_cidr_mask_size} each and "
-            f"{nodes} are planned"
+            f"{planned} are planned"
         )
+        if planned > plan.pod_node_capacity:
+            reason += ", so the autoscaler stops before all pools are full"
         fix = "it cannot be changed later, so choose a larger CIDR now if the cluster will grow"
         yield Problem("podCidr", str(plan.pods), reason, fix, level=WARNING)
     if plan.worker_subnet < plan.control_subnet:
@@ -156,8 +161,8 @@ def _overlap_problems(plan: AddressPlan) -> Iterator[Problem]:
 
 def _unrouted_pods(plan: AddressPlan) -> Problem:
     reason = (
-        f"is not inside network.cidr {plan.network}, but must be for native routing, "
-        "which uses the Hetzner network's routes"
+        f"is not inside network.cidr {plan.network}, but must be, because cilium.routingMode "
+        "selects native routing, which uses the Hetzner network's routes"
     )
     network = plan.network
     while network.prefixlen > 16 or not plan.pods.subnet_of(network):

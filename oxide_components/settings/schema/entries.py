@@ -119,6 +119,11 @@ class WorkerPoolConfig(SettingsGroup):
         return len(self.numbers)
 
     @property
+    def least(self) -> int:
+        """The minimum number of nodes: `autoscale.min`, or the size of a fixed-size pool."""
+        return self.autoscale.min if self.autoscale else self.size
+
+    @property
     def most(self) -> int:
         """The maximum number of nodes: `autoscale.max`, or the size of a fixed-size pool."""
         return self.autoscale.max if self.autoscale else self.size

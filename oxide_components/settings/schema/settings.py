@@ -520,6 +520,11 @@ class Settings(SettingsGroup):
         return sum(pool.size for pool in self.pools)
 
     @property
+    def least_workers(self) -> int:
+        """The number of workers that must exist, with every autoscaled pool at its `min`."""
+        return sum(pool.least for pool in self.pools)
+
+    @property
     def most_workers(self) -> int:
         """The maximum number of workers, with every autoscaled pool at its `max`."""
         return sum(pool.most for pool in self.pools)

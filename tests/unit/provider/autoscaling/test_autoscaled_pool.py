@@ -13,7 +13,7 @@ from oxide_components.common.facts.naming import NODE_GROUP_LABEL, node_group
 from oxide_components.engine.life_cycle import UnfinishedError
 from oxide_components.engine.properties import dump
 from oxide_components.errors import OxideError
-from oxide_components.provider.autoscaling import autoscaled_pool, pending_pods
+from oxide_components.provider.autoscaling import autoscaled_pool, autoscaler_groups, pending_pods
 from oxide_components.provider.autoscaling.autoscaled_pool import AutoscaledPoolLifeCycle
 from tests.support.by_text import ByText
 from tests.support.fake_autoscaled_pool import GROUP, Pool, autoscaler, server
@@ -522,3 +522,22 @@ def test_an_autoscaler_with_fallback_types_forgets_a_deleted_server_before_the_n
     steps = pool.cluster.done
     between = steps[steps.index("remove demo-worker-1") : steps.index("cordon demo-worker-2")]
     assert ("delete pod autoscaler-1" in between) == bool(fallbacks)
+
+
+@pytest.mark.parametrize(("room", "servers_while_waiting"), [(0, [2, 1]), (1, [3, 2])])
+def test_a_full_cluster_deletes_a_node_before_it_waits_for_the_replacement(
+    pool: Pool, monkeypatch: pytest.MonkeyPatch, room: int, servers_while_waiting: list[int]
+) -> None:
+    counts = []
+    monkeypatch.setattr(
+        autoscaler_groups,
+        "command",
+        lambda _: [f"--max-nodes-total={len(pool.cluster.nodes) + room}"],
+    )
+    monkeypatch.setattr(
+        autoscaled_pool, "_wait_for_replacement", lambda *_: counts.append(len(pool.servers))
+    )
+
+    ByText(AutoscaledPoolLifeCycle()).update("demo", pool.props(), pool.props())
+
+    assert counts[1:] == servers_while_waiting
