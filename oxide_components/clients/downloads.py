@@ -20,10 +20,29 @@ class _SystemTrustAdapter(HTTPAdapter):
         return host, {**pool, "ssl_context": ssl.create_default_context()}
 
 
+class _SessionWithoutNetrc(requests.Session):
+    """Sends only the login in the URL. A `default` entry in ~/.netrc would go to every host."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.auth = _with_login_of_url
+
+    def rebuild_auth(
+        self, prepared_request: requests.PreparedRequest, response: requests.Response
+    ) -> None:
+        if self.should_strip_auth(response.url, str(prepared_request.url)):
+            prepared_request.headers.pop("Authorization", None)
+
+
+def _with_login_of_url(request: requests.PreparedRequest) -> requests.PreparedRequest:
+    request.prepare_auth(None)
+    return request
+
+
 def download(url: str, *, max_bytes: int, timeout: float) -> bytes:
     """Return the first `max_bytes` of a file, or raise OSError with a short reason."""
     try:
-        with requests.Session() as session:
+        with _SessionWithoutNetrc() as session:
             session.mount("https://", _SystemTrustAdapter())
             with session.get(url, timeout=timeout, stream=True) as response:
                 if not response.ok:
@@ -31,6 +50,11 @@ def download(url: str, *, max_bytes: int, timeout: float) -> bytes:
                 return bytes(response.raw.read(max_bytes, decode_content=True))
     except (requests.RequestException, urllib3.exceptions.HTTPError) as error:
         raise OSError(str(_first_cause(error))) from None
+
+
+def is_untrusted(error: BaseException) -> bool:
+    """Return whether a request failed because the server's certificate could not be verified."""
+    return isinstance(_first_cause(error), ssl.SSLCertVerificationError)
 
 
 def _first_cause(error: BaseException) -> BaseException:

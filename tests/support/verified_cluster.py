@@ -36,7 +36,7 @@ class VerifiedCluster(SurveyedCluster):
         super().__init__(root, folder, monkeypatch, capsys)
         self.objects, self._stored = self.kubernetes.objects, KubernetesApi.request_to
         monkeypatch.setattr(KubernetesApi, "request_to", self._answer)
-        monkeypatch.setattr(billed.requests, "get", self._fetch)
+        monkeypatch.setattr(billed, "download", self._fetch)
         self.created: list[dict[str, Any]] = []
         self.probe: Callable[[str, str], str | None] = lambda _node, _name: None
         """Returns the exit code and output of a node's probe, if it is not the healthy one."""
@@ -128,9 +128,9 @@ class VerifiedCluster(SurveyedCluster):
                 responses[f"get {kind}"] = output(*starmap(_resource, specs.items()))
         return responses
 
-    def _fetch(self, url: str, timeout: float) -> Any:
+    def _fetch(self, url: str, **_limits: float) -> bytes:
         assert url == "http://192.0.2.31/small"
-        return type("Response", (), {"text": "oxide-verify\n"})
+        return b"oxide-verify\n"
 
     def _answer(
         self, server: str, method: str, url: str, body: Any = None, *_: object

@@ -10,7 +10,7 @@ from oxide_components.common.process.progress import is_interrupted
 from oxide_components.errors import OxideError
 
 from .account import Account
-from .client import ERRORS, hetzner_client
+from .client import ERRORS, access_fix, hetzner_client
 
 REQUEST_TIMEOUT = 120.0
 """The default timeout in seconds for one request, including retries."""
@@ -56,6 +56,17 @@ class HetznerError(OxideError):
     """A Hetzner API request failed or timed out."""
 
 
+class AccessError(HetznerError):
+    """The token or the certificate was rejected. The message ends with the fix."""
+
+
+def with_retry_advice(error: OxideError) -> str:
+    """Return the message for a request that failed before anything was changed."""
+    if isinstance(error, AccessError):
+        return f"{error}. Nothing was touched"
+    return f"{error}. Nothing was touched; run Pulumi again"
+
+
 @contextmanager
 def explained(subject: str) -> Iterator[None]:
     """
@@ -65,6 +76,8 @@ def explained(subject: str) -> Iterator[None]:
     try:
         yield
     except ERRORS as error:
+        if fix := access_fix(error):
+            raise AccessError(f"{subject}: Hetzner: {error}; {fix}") from None
         raise HetznerError(f"{subject}: Hetzner: {error}") from None
 
 

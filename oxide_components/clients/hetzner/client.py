@@ -1,13 +1,16 @@
 """Creates the Hetzner API client, and defines which requests are retried and for how long."""
 
+import ssl
 import time
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final, Protocol, TypeVar
 
 from hcloud import APIException, Client
 from hcloud.actions import ActionException, ActionFailedException
 from requests import RequestException, Response
 
+from oxide_components.clients.downloads import is_untrusted
 from oxide_components.common.private_names import require
 
 from .responses import MISSING_FIELD, add_servers_of_volumes, require_fields
@@ -72,7 +75,19 @@ def suggested_fix(error: Exception) -> str:
     """Return the fix to suggest for a failed Hetzner request."""
     if getattr(error, "code", None) == "rate_limit_exceeded":
         return "wait ten minutes, then try again"
-    return "check hcloud:token and the connection"
+    return access_fix(error) or "check hcloud:token and the connection"
+
+
+def access_fix(error: Exception) -> str | None:
+    """Return the fix for a rejected token or certificate, with which every run would fail."""
+    if getattr(error, "code", None) in ("unauthorized", "token_readonly"):
+        return (
+            "check hcloud:token, HCLOUD_TOKEN or the token of your hcloud provider: Oxide needs a "
+            "valid Read & Write token"
+        )
+    if is_untrusted(error):
+        return "if a proxy inspects TLS, add its CA to the system's store or to SSL_CERT_FILE"
+    return None
 
 
 class _ObjectsClient(Protocol[_T_co]):
@@ -159,7 +174,10 @@ def _request_once(
     responses: list[Response] = []
     hooks = {"response": lambda response, **_: responses.append(response)}
     try:
-        answer = send(method, url, hooks=hooks, **options)
+        # Without `auth`, requests would replace the token with a login from ~/.netrc.
+        answer = _with_system_trust(
+            partial(send, method, url, hooks=hooks, auth=lambda request: request, **options)
+        )
     except APIException as error:
         # hcloud drops the status of a response that has an error code.
         error.http_status = responses[-1].status_code  # type: ignore[attr-defined]
@@ -168,3 +186,16 @@ def _request_once(
         require_fields(answer)
         add_servers_of_volumes(answer, client)
     return answer
+
+
+def _with_system_trust(send: Callable[..., Any]) -> Any:
+    """Try the CAs of requests, then those of the system. hcloud takes only one store at a time."""
+    system = ssl.get_default_verify_paths()
+    stores = [True, *filter(None, (system.cafile, system.capath))]
+    for store in stores[:-1]:
+        try:
+            return send(verify=store)
+        except RequestException as error:
+            if not is_untrusted(error):
+                raise
+    return send(verify=stores[-1])

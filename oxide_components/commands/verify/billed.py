@@ -4,9 +4,9 @@ from collections.abc import Iterator, Sequence
 from itertools import permutations
 from typing import Final
 
-import requests
 from hcloud.load_balancers import BoundLoadBalancer
 
+from oxide_components.clients.downloads import download
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.clients.kubernetes.objects import KubeNode
 from oxide_components.commands.findings.finding import Finding
@@ -72,10 +72,10 @@ class Balancer:
         if unhealthy := [names.get(id_, id_) for id_ in ids]:
             return f"has unhealthy targets: {listed(unhealthy)}"
         try:
-            text = requests.get(f"http://{address}/small", timeout=5).text
-        except requests.RequestException:
+            body = download(f"http://{address}/small", max_bytes=1024, timeout=5)
+        except OSError:
             return "does not respond to this machine"
-        return None if text.strip() == NAME else "does not forward to the test pods"
+        return None if body.strip() == NAME.encode() else "does not forward to the test pods"
 
 
 def _obstacle(nodes: Sequence[KubeNode]) -> str:

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
+from oxide_components.clients.hetzner.api import with_retry_advice
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.talos import etcd
 from oxide_components.clients.talos.talosctl import Talosctl
@@ -66,7 +67,7 @@ def remove_nodes(
     try:
         refusal = deletion_refusal(Project.of(cluster.run, cluster.cluster_name), names)
     except OxideError as error:
-        refusal = f"{error}. Nothing was touched; run Pulumi again"
+        refusal = with_retry_advice(error)
     if refusal:
         raise ProtectedError(refusal)
     with cluster.locked() as talosctl:

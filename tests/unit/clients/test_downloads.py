@@ -1,9 +1,10 @@
-"""Downloads trust the CAs of both the system and requests."""
+"""Downloads and the Hetzner client trust the system's CAs too, and ignore ~/.netrc."""
 
+import gzip
 import ssl
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from http.server import HTTPServer, SimpleHTTPRequestHandler
+from http.server import BaseHTTPRequestHandler, HTTPServer, SimpleHTTPRequestHandler
 from ipaddress import ip_address
 
 import pytest
@@ -11,6 +12,9 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
+from oxide_components.clients.downloads import download
+from oxide_components.clients.hetzner.api import explained
+from oxide_components.clients.hetzner.client import hetzner_client
 from oxide_components.errors import OxideError
 from oxide_components.provider.identity import admin_address
 from tests.support.serving import serving
@@ -62,3 +66,63 @@ def test_the_ca_of_a_company_is_trusted(certificate, monkeypatch, variable):
 def test_an_unknown_ca_is_rejected_with_only_the_cause():
     with pytest.raises(OxideError, match=r"^https://\S+: \[SSL: CERTIFICATE_VERIFY_FAILED[^/]*$"):
         admin_address.own_address()
+
+
+def test_the_advice_for_an_unknown_ca_at_hetzner_works(certificate, monkeypatch, tmp_path):
+    (tmp_path / "servers").write_text('{"servers": []}')
+    hetzner = hetzner_client(
+        "planted",
+        admin_address._IPV4_SERVICE.removesuffix("/hush"),
+        timeout=5,
+        given_up=lambda: True,
+    )
+    with pytest.raises(OxideError, match=r"SSL_CERT_FILE$"), explained("servers"):
+        hetzner.servers.get_all()
+
+    monkeypatch.setenv("SSL_CERT_FILE", certificate)
+
+    assert hetzner.servers.get_all() == []
+
+
+class _LoginEcho(BaseHTTPRequestHandler):
+    """Returns the request's login, compressed."""
+
+    def do_GET(self):
+        redirects = {"/moved": "/", "/away": f"http://localhost:{self.server.server_port}/"}
+        self.send_response(302 if self.path in redirects else 200)
+        self.send_header("Location", redirects.get(self.path, ""))
+        self.send_header("Content-Encoding", "gzip")
+        self.end_headers()
+        self.wfile.write(gzip.compress(f'{{"login": "{self.headers["Authorization"]}"}}'.encode()))
+
+
+@pytest.fixture
+def echo(tmp_path, monkeypatch):
+    netrc = tmp_path / "netrc"
+    netrc.write_text("default login me password planted\n")
+    monkeypatch.setenv("NETRC", str(netrc))
+    server = HTTPServer(("127.0.0.1", 0), _LoginEcho)
+    with serving(server):
+        yield f"127.0.0.1:{server.server_port}"
+
+
+@pytest.mark.parametrize(
+    ("url", "login"),
+    [
+        ("http://{}/", None),
+        ("http://{}/moved", None),
+        ("http://a:b@{}/", "Basic YTpi"),
+        ("http://a:b@{}/moved", "Basic YTpi"),
+        ("http://a:b@{}/away", None),
+    ],
+)
+def test_a_download_sends_only_the_login_of_its_url_and_is_decompressed(echo, url, login):
+    body = download(url.format(echo), max_bytes=100, timeout=5)
+
+    assert body.decode() == f'{{"login": "{login}"}}'
+
+
+def test_hetzner_gets_the_token_and_not_the_default_login(echo):
+    hetzner = hetzner_client("token", f"http://{echo}", timeout=5)
+
+    assert hetzner.request("GET", "/") == {"login": "Bearer token"}

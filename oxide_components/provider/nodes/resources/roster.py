@@ -19,7 +19,7 @@ from typing import Any
 
 import pulumi
 
-from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT, REQUEST_TIMEOUT
+from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT, REQUEST_TIMEOUT, with_retry_advice
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
 from oxide_components.common.facts.nodes import Endpoint, PlannedNode
 from oxide_components.common.process.progress import log_info
@@ -214,7 +214,7 @@ def _require_servers(props: RosterProps) -> None:
     try:
         Servers(props).by_id()
     except OxideError as error:
-        raise UntouchedError(f"{error}. Nothing was touched; run Pulumi again") from None
+        raise UntouchedError(with_retry_advice(error)) from None
 
 
 def _repair_nodes(props: RosterProps, recorded: Sequence[Endpoint]) -> RosterProps:

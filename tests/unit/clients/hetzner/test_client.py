@@ -11,6 +11,7 @@ import pytest
 from hcloud import APIException, Client
 from requests import RequestException
 
+from oxide_components.clients.hetzner import api
 from oxide_components.clients.hetzner import client as module
 from oxide_components.clients.hetzner.client import hetzner_client
 from tests.support.serving import serving
@@ -151,3 +152,21 @@ def test_a_token_that_was_copied_badly_is_rejected_and_not_shown(token: str) -> 
     assert "line break" in str(raised.value)
     assert module.is_permanent(raised.value)
     assert hetzner.requests == 0
+
+
+@pytest.mark.parametrize(
+    ("status", "code", "end"),
+    [(401, "unauthorized", "Write token. Nothing was touched"), (503, "unavailable", "again")],
+)
+def test_a_rejected_token_is_not_answered_with_another_run(
+    status: int, code: str, end: str
+) -> None:
+    hetzner = Hetzner((status, {"error": {"code": code, "message": "no"}}))
+    with (
+        asked(hetzner, timeout=5, given_up=lambda: True) as client,
+        pytest.raises(api.HetznerError) as raised,
+        api.explained("servers"),
+    ):
+        client.servers.get_all()
+
+    assert api.with_retry_advice(raised.value).endswith(end)
