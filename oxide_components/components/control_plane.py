@@ -191,6 +191,7 @@ class ControlPlane(Part):
         after: Sequence[pulumi.Resource] = (),
         unused_addresses: Mapping[str, str] | None = None,
         upgrade_held: str = "",
+        pools_so_far: pulumi.Output[list[str] | None] | None = None,
     ) -> Self:
         """
         Declare the primary IPs, servers, etcd bootstrap and kubeconfig. For Oxide's internal use.
@@ -211,7 +212,7 @@ class ControlPlane(Part):
         self._declare_running_version(args["cluster"], upgrade_held, [*self._after, *after])
         talosconfig = cast_input(self.talosconfig)
         rollout = replace(rollout, control_planes=self.endpoints, talosconfig=talosconfig)
-        self._declare_roster(args, all_nodes, rollout, configs)
+        self._declare_roster(args, all_nodes, rollout, configs, pools_so_far)
         self._declare_servers(args, servers, planned, primary_ips)
         bootstrap = self._declare_bootstrap(args)
         self._declare_targets(args, bootstrap)
@@ -296,9 +297,15 @@ class ControlPlane(Part):
         nodes: Sequence[PlannedNode],
         rollout: ChangeInputs,
         configs: pulumi.Output[Sequence[pulumi.Resource]],
+        pools_so_far: pulumi.Output[list[str] | None] | None,
     ) -> None:
         pools = args.get("autoscaled_pools", ())
-        props = RosterProps(**vars(rollout), nodes=nodes, autoscaled_pools=pools)
+        props = RosterProps(
+            **vars(rollout),
+            nodes=nodes,
+            autoscaled_pools=pools,
+            pools_so_far=cast_input(pools_so_far),
+        )
 
         async def prerequisites(declared: Sequence[pulumi.Resource]) -> list[pulumi.Resource]:
             resources = [self._running, *declared]

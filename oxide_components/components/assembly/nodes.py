@@ -42,6 +42,7 @@ def declare_control_planes(
         after=[declare_cloud_cleanup(cluster)],
         unused_addresses=cluster.config.unused_addresses,
         upgrade_held=resource_args.held(cluster.config),
+        pools_so_far=cluster.pools_so_far,
     )
 
 

@@ -3,13 +3,13 @@
 import json
 from dataclasses import fields
 
-from oxide_components.common.facts.naming import CONTROL_PLANE_POOL
 from oxide_components.common.facts.versions import gateway_api_of
 from oxide_components.engine.compression import unpack
 from oxide_components.engine.properties import is_known
-from oxide_components.errors import listed
 from oxide_components.provider.addons.gateway_api import unavailable_reason
 from oxide_components.provider.hetzner.conflicts import conflicts
+from oxide_components.provider.nodes.resources.roster_refusals import undeclared_refusal
+from oxide_components.settings.helm_switches import POD_ROUTES
 
 from .props import SETTING, IdentityProps
 
@@ -44,6 +44,11 @@ def change_refusal(olds: IdentityProps, news: IdentityProps) -> str | None:
         if SETTING in one.metadata
         and (before := getattr(olds, one.name)) != (after := getattr(news, one.name))
     ]
+    if olds.routing_mode != news.routing_mode:
+        changed.append(
+            "The routing mode can also come from a Helm value: Cilium's `routingMode`, or the cloud "
+            f"controller's `env.{POD_ROUTES}`."
+        )
     # Reject a new secrets file, because Pulumi would replace the cluster's secrets with the file's.
     if news.secrets_file and news.secrets_file != olds.secrets_file:
         changed.append(f"oxide:backup.secretsFile: {news.secrets_file} is for new clusters only")
@@ -64,15 +69,7 @@ def undeclared_pools(olds: IdentityProps | None, news: IdentityProps) -> str | N
     if news.pools_so_far is None or not (olds and olds.node_profiles):
         return None
     before = {profile["pool"] for profile in json.loads(unpack(olds.node_profiles))}
-    if not (missing := sorted(before - {CONTROL_PLANE_POOL, *news.pools_so_far})):
-        return None
-    return (
-        f"The program has not declared the pool {listed(missing)}, but may still do so: it is "
-        "blocked in a call, or runs code in a task, a thread or an `apply`. Nothing was changed. "
-        "To keep a pool, declare its WorkerPool before the CiliumRelease. To remove it, declare it "
-        "there with a count of 0 and without autoscale, run `pulumi up`, and then delete the "
-        "WorkerPool"
-    )
+    return undeclared_refusal(before, news.pools_so_far)
 
 
 def lower_generation(olds: IdentityProps, news: IdentityProps) -> str | None:

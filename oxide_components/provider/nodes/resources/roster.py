@@ -41,6 +41,7 @@ from .roster_props import RosterProps, new_nodes
 from .roster_quota import make_room, needs_room
 from .roster_refusals import (
     kind_refusal,
+    late_pool_refusal,
     move_refusal,
     name_refusal,
     project_refusal,
@@ -65,6 +66,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         deletion_blocks.block_deletion(news.run)
         refusal = (
             taken_refusal(news)
+            or late_pool_refusal(olds, news)
             or project_refusal(olds, news)
             or kind_refusal(olds, news)
             or quorum_refusal(olds, news)

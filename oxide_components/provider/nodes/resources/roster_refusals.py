@@ -9,7 +9,7 @@ from oxide_components.common.facts.naming import ROLE_WORKER
 from oxide_components.common.facts.nodes import PlannedNode
 from oxide_components.config_commands import set_command
 from oxide_components.engine.properties import is_known
-from oxide_components.errors import OxideError
+from oxide_components.errors import OxideError, listed
 from oxide_components.provider.hetzner.conflicts import conflicts
 from oxide_components.provider.hetzner.deletion_refusals import deletion_refusal
 
@@ -26,6 +26,26 @@ def taken_refusal(news: RosterProps) -> str | None:
     return (
         f"The cluster already has a pool {duplicates[0]}, and pool names must be unique in a "
         "cluster. Give this WorkerPool a different name."
+    )
+
+
+def late_pool_refusal(olds: RosterProps, news: RosterProps) -> str | None:
+    """Repeat the check of `ClusterIdentity` for undeclared pools, which `--target` can skip."""
+    if news.pools_so_far is None:
+        return None
+    recorded = {node.pool for node in olds.planned}.union(olds.autoscaled_pools)
+    return undeclared_refusal(recorded, news.pools_so_far)
+
+
+def undeclared_refusal(recorded: set[str], pools_so_far: Sequence[str]) -> str | None:
+    if not (missing := sorted(recorded - {naming.CONTROL_PLANE_POOL, *pools_so_far})):
+        return None
+    return (
+        f"The program has not declared the pool {listed(missing)}, but may still do so: it is "
+        "blocked in a call, or runs code in a task, a thread or an `apply`. Nothing was changed. "
+        "To keep a pool, declare its WorkerPool before the CiliumRelease. To remove it, declare it "
+        "there with a count of 0 and without autoscale, run `pulumi up`, and then delete the "
+        "WorkerPool"
     )
 
 

@@ -17,8 +17,11 @@ import oxide_components as oxide
 from oxide_components import testing
 from oxide_components.components.assembly import composition
 from oxide_components.components.base import part
+from oxide_components.engine.properties import load
 from oxide_components.provider.identity import cluster_identity as identity
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
+from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
+from oxide_components.provider.nodes.resources.roster_props import RosterProps
 from tests.support import recording
 from tests.support.composed_cluster import compose, declare_control_plane
 from tests.support.engine import Engine, FailedError
@@ -109,6 +112,27 @@ def test_a_program_that_waits_for_its_cluster_runs_but_removes_only_an_empty_poo
     assert not engine.previewed(ended)
     engine.up(empty)
     engine.up(without)
+
+
+def test_a_run_that_targets_only_the_roster_also_keeps_an_undeclared_pool() -> None:
+    def roster(*, waits: bool, **pools: int) -> RosterProps:
+        def program() -> None:
+            plane = compose(pools={name: {"count": count} for name, count in pools.items()})
+            if waits:
+                hcloud.get_images(with_selector=plane.endpoint)
+
+        return load(RosterProps, record(program).named("c-cp-roster").inputs)
+
+    check = RosterLifeCycle().check
+    both = roster(waits=False, web=1, db=1)
+    without = roster(waits=True, web=1)
+    empty = roster(waits=True, web=1, db=0)
+
+    (refusal,) = check(both, without)
+    assert "has not declared the pool db" in refusal
+    assert not check(both, empty)
+    assert not check(empty, without)
+    assert not check(both, roster(waits=False, web=1))
 
 
 class _Engine(testing.Mocks):
