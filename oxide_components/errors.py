@@ -16,7 +16,7 @@ of a `Cluster`, of composed components, or of a `WorkerPool` with `join`.
 """
 
 _HUMP = re.compile(r"(?<=[a-z0-9])([A-Z])")
-_OWN_NAMES = re.compile(r"^.*?(?= |\.(?:labels|annotations|values)\b|(?<=hetznerLabels)|$)")
+_OWN_NAMES = re.compile(r"^.*?(?= |(?:^|\.)(?:labels|annotations|values)\b|(?<=hetznerLabels)|$)")
 """
 Matches the beginning of a setting's path, as far as it consists of names that Oxide defines.
 
@@ -164,16 +164,14 @@ class Problem:
         if not raw.isprintable() or without_credentials(raw) != raw:
             command = ""
         setting = without_credentials(self.setting)
-        line = (
-            f"{self.namespace or namespace}:{setting}: {self.value} {self.reason}; "
-            f"{spelled(self.fix)}{command}"
-        )
+        statement = f"{self.value} {self.reason}" if self.value else self.reason
+        line = f"{self.namespace or namespace}:{setting}: {statement}; {spelled(self.fix)}{command}"
         return "".join(c if c.isprintable() else c.encode("unicode_escape").decode() for c in line)
 
 
 def snake_case(path: str) -> str:
     """Convert the names that Oxide defines in a setting's path to those of Python arguments."""
-    return _OWN_NAMES.sub(lambda own: _HUMP.sub(r"_\1", own[0]).lower(), path)
+    return _OWN_NAMES.sub(lambda own: _HUMP.sub(r"_\1", own[0]).lower(), path, count=1)
 
 
 def refuse(title: str, problems: Iterable[Problem]) -> None:

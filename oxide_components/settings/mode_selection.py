@@ -36,6 +36,8 @@ class ModeSelection:
             return settings
         if self._asks_for_pod_routes(settings):
             cilium = cilium.with_values(routing_mode="native")
+            path = f"addons.cloudController.values.env.{POD_ROUTES}.value"
+            self.origins["cilium.routingMode"] = path, True
         for key in MODES:
             cilium = self._with_mode(cilium, key)
         return settings.with_values(cilium=cilium)
@@ -126,9 +128,13 @@ def _disagreement(path: str, value: object, reason: str, setting: str, mode: obj
     fix = f"remove it, or set {setting} to {as_text(mode)}"
     running_fix = ""
     if setting in PERMANENT_PATHS:
-        running_fix = "only a new cluster can change it, so keep the mode of the last update"
-    correction = setting, as_text(mode)
-    return Problem(path, show(value), reason, fix, correction, running_fix=running_fix)
+        running_fix = (
+            f"a running cluster cannot change this mode, so set both this value and {setting} "
+            "to the mode that the cluster was created with"
+        )
+    return Problem(
+        path, show(value), reason, fix, correction=(setting, as_text(mode)), running_fix=running_fix
+    )
 
 
 def _impossible_switches(key: str, switches: Switches) -> Iterator[Problem]:

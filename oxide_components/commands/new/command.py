@@ -15,6 +15,7 @@ from pathlib import Path
 
 from oxide_components.clients.pulumi_errors import PulumiError, passphrase_command
 from oxide_components.commands.state.stack import PulumiCli
+from oxide_components.common.formats.project_file import find_project_file, read_project
 from oxide_components.config_commands import set_command
 from oxide_components.errors import OxideError
 from oxide_components.redaction import without_credentials
@@ -81,6 +82,7 @@ def new(request: Request) -> None:
             print("warning: --config is ignored in an existing project; use `pulumi config set`")
         print(f"Updated Oxide in {project}. Next, run there: pulumi install && pulumi up")
         return
+    _refuse_copy_inside_project(request)
     _check_arguments(request)
     try:
         draft, steps = _valid_config(request)
@@ -96,6 +98,21 @@ def new(request: Request) -> None:
     print(_next_steps(request, [*first, *steps]))
     if failure:
         raise OxideError(failure)
+
+
+def _refuse_copy_inside_project(request: Request) -> None:
+    """Reject `oxide new prod` inside the project prod, where the user means to update Oxide."""
+    file = find_project_file(request.project)
+    if file is None or request.name or request.stack or request.force:
+        return
+    is_same_name = request.project_name in (file.parent.name, read_project(file)["name"])
+    if is_same_name and (file.parent / "bin" / "pulumi-resource-oxide").exists():
+        directory = shlex.quote(os.path.relpath(file.parent))
+        raise OxideError(
+            f"{request.directory} would be a new project inside the project {file.parent}. To "
+            f"update Oxide there, repeat the command with `{directory}` as the directory. For "
+            "a second project, choose another name"
+        )
 
 
 def _check_arguments(request: Request) -> None:

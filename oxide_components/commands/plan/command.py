@@ -280,7 +280,10 @@ def _items(plan: Plan) -> list[str]:
         for one in plan.unknown
     ]
     if plan.nodes:
-        items.append(f"Takes about {max(plan.minutes, 1)} min, longer if pods are slow to stop")
+        duration = f"Takes about {max(plan.minutes, 1)} min"
+        if any(step.effect.takes_out or step.effect == Effect.UNCERTAIN for step in plan.nodes):
+            duration += ", longer if pods are slow to stop"
+        items.append(duration)
     items += (Styled(one, Tone.WARNING) for one in plan.obstacles)
     if plan.others:
         items.append(f"{_OTHERS}: {listed(with_creations_counted(plan.others), 8)}")

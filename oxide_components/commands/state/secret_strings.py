@@ -20,10 +20,15 @@ _CREDENTIAL: Final = re.compile(
     re.IGNORECASE,
 )
 _MAP: Final = re.compile(
-    r"(?:labels|annotations|taints|selector|env|variables|args|sysctls|sysfs|config|mirrors|data)$",
+    r"(?:labels|annotations|taints|selector|env|variables|args|sysctls|sysfs|config|mirrors"
+    r"|(?<!meta)data)$",
     re.IGNORECASE,
 )
 """The fields in which users choose the keys."""
+_FIELDS_IN_MAPS: Final = frozenset(
+    {"name", "namespace", "value", "valueFrom", "effect", "matchLabels", "matchExpressions"}
+)
+"""Kubernetes has its own fields under some of those names, such as a container's `env`."""
 _LONG_WORD: Final = re.compile(r"[A-Za-z0-9+/]{24,}={0,2}")
 
 
@@ -66,6 +71,8 @@ def _direct_parts(text: str) -> list[str]:
 
 def _is_chosen(path: tuple[str, ...], *, is_key: bool) -> bool:
     """Whether a YAML scalar is the user's, and not the name of a field or a type."""
+    if is_key and path[-1] in _FIELDS_IN_MAPS:
+        return False
     if is_key:
         return not path[-1].isalpha() or bool(_MAP.search(".".join(path[:-1])))
     return path not in (("apiVersion",), ("kind",))

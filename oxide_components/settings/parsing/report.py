@@ -70,9 +70,7 @@ class Report:
         The problem's value is hidden if the setting is a secret. Its suggested `pulumi config set`
         command is dropped if the command would not work or would overwrite other values.
         """
-        if problem.setting in self.origins:
-            path, value = self.origins[problem.setting]
-            problem = replace(problem, setting=path, value=show(value))
+        problem = self._with_origins(problem)
         evidence = fingerprint(problem) if self.is_secret(problem.setting) else problem.evidence
         for patch in self.secret_patches:
             if problem.setting.startswith(patch.entry):
@@ -92,6 +90,16 @@ class Report:
             replacement="" if self.is_secret(problem.setting) else problem.replacement,
         )
         self._found[shown] = None
+
+    def _with_origins(self, problem: Problem) -> Problem:
+        """Name the Helm values that the user wrote, instead of the settings that they select."""
+        for setting, (path, value) in self.origins.items():
+            if problem.setting == setting:
+                problem = replace(problem, setting=path, value=show(value))
+            mention = re.compile(rf"{re.escape(setting)}\b")
+            reason = mention.sub(path, problem.reason)
+            problem = replace(problem, reason=reason, fix=mention.sub(path, problem.fix))
+        return problem
 
     def _without_secret_keys(self, problem: Problem) -> Problem:
         """Cut the user's own keys off a path, unless the stack file has them in plain text."""

@@ -34,6 +34,7 @@ UNCHANGED = (
         ),
         ("schema", "oxide:podCidr: x", "Cluster:podCidr: x"),
         ("cluster", "correct cilium.values.routingMode", "correct cilium.values.routingMode"),
+        ("composed", "cilium.values.routingMode", "CiliumRelease.values.routingMode"),
         ("composed", "set workerServerType", "set WorkerPool.server_type"),
         ("pool", "add it to rollout.skipNodes", "add it to skip_nodes"),
         (

@@ -254,3 +254,9 @@ def test_a_patch_with_host_names_of_the_wrong_type_is_no_crash() -> None:
     text = "apiVersion: v1alpha1\nkind: StaticHostConfig\nname: 1.2.3.4\nhostnames: 5"
 
     assert ClusterConfig.parse(raw({**patch(text)})).talos.patches.all == (text,)
+
+
+def test_a_message_without_a_value_has_no_gap() -> None:
+    (problem,) = _problems({"backup.schedule": "0 3 * * *"})
+
+    assert problem.startswith("oxide:backup.bucket: is missing;")

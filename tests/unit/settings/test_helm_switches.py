@@ -185,3 +185,19 @@ def test_a_switch_in_an_output_is_rejected_with_the_argument_to_pass(values):
     assert created == []
     corrected = cluster(lambda: {"cilium": {"gateway_api": True, "values": values()}})
     assert corrected.of_type("oxide:index:GatewayApi")
+
+
+@pytest.mark.parametrize(
+    ("switch", "value", "others"),
+    [
+        (ROUTES, "true", {}),
+        ("cilium.values.routingMode", "native", {"addons.cloudController": True}),
+        ("cilium.values.routingMode", "tunnel", {ROUTES: "true"}),
+        ("cilium.values.egressGateway.enabled", True, {"cilium.values.bpf.masquerade": False}),
+    ],
+)
+def test_the_error_of_another_key_names_the_switch_and_not_its_setting(switch, value, others):
+    (error,) = _errors({switch: value, **others})
+
+    assert switch in error
+    assert not re.search(r"cilium\.(?!values)", error)

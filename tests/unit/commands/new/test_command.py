@@ -765,3 +765,18 @@ def test_version_and_help_import_no_slow_library(flag: str) -> None:
     assert "argparse" in imported
     clients = {"pulumi", "grpc", "hcloud", "requests", "urllib3", "cryptography", "boto3"}
     assert imported & {*clients, "yaml", "rich", "shtab"} == set()
+
+
+def test_the_name_of_the_enclosing_project_leads_to_its_update(
+    user: User, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert user.new() == 0
+    user.patch.chdir(user.project)
+
+    assert main(["new", "prod"]) == 1
+    assert not (user.project / "prod").exists()
+    directory = re.findall("with `(.*)` as the directory", capsys.readouterr().err)
+    assert main(["new", *directory]) == 0
+    assert "Updated Oxide" in capsys.readouterr().out
+    assert main(["new", "staging"]) == 0
+    assert main(["new", "prod", "--name", "second", "--stack", "second"]) == 0

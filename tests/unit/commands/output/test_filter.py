@@ -171,3 +171,16 @@ def test_time_is_linear(unit):
         return time.process_time() - start
 
     assert seconds(40_000) < 24 * seconds(5_000) + 0.5
+
+
+def test_the_field_names_of_a_secret_manifest_stay_readable():
+    manifest = """
+        metadata: {name: zebra, namespace: okapi, labels: {tapir: lemur}}
+        stringData: {gecko: koala}
+        env: [{name: llama, value: bison}]
+    """
+    fields = "name, namespace, labels, value"
+
+    assert _published(fields, manifest) == fields
+    for word in ("zebra", "okapi", "tapir", "lemur", "gecko", "koala", "llama", "bison"):
+        assert _published(word, manifest) == "[secret]"

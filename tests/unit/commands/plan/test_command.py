@@ -1,6 +1,7 @@
 """How `oxide plan` interprets and reports previews from real runs."""
 
 import json
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -305,3 +306,11 @@ def test_json_keeps_the_released_name_of_an_effect(monkeypatch, capsys) -> None:
 
     nodes = json.loads(capsys.readouterr().out)["nodes"]
     assert {node["effect"] for node in nodes} == {"changed in service"}
+
+
+def test_slow_pods_are_mentioned_only_if_a_node_may_be_drained() -> None:
+    plan = _plan("generation")
+    additions = replace(plan, nodes=[step for step in plan.nodes if step.effect == Effect.CREATED])
+
+    assert "slow to stop" in as_text(plan, markdown=True)
+    assert " min\n" in as_text(additions, markdown=True)
