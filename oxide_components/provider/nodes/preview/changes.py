@@ -100,7 +100,7 @@ def _warn_of_encryption(node: NodeInputs, applied: str, wanted: str) -> bool:
     log_warning(
         node.urn,
         f"the new encryption settings take effect only when the system disk of {node.node_name} "
-        f"is erased. To erase it, run `oxide replace {node.node_name}` after this update "
+        f"is erased. If you want them, run `oxide replace {node.node_name}` after this update "
         "(docs/talos.md, 'Encrypting the system disks')",
     )
     return True
