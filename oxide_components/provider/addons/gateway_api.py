@@ -282,7 +282,7 @@ def _apply_or_keep(
                 f"{error.policy} does not allow the {wanted.get(_CHANNEL)} channel's CRD"
             )
         raise _DeniedError(
-            f"oxide:cilium.gatewayApi: the cluster's admission policy {error.policy} rejects the CRD "
+            f"the cluster's admission policy {error.policy} rejects the Gateway API CRD "
             f"{name} that Cilium needs. To disable the policy, run `kubectl delete "
             f"validatingadmissionpolicybinding {error.binding}`, and then `pulumi up`"
         ) from None
