@@ -141,6 +141,7 @@ _OUTPUTS: Final[Mapping[str, Callable[[_Values, int], _Values]]] = {
     "oxide:index:ClusterIdentity": _identity,
     "oxide:index:IpsecKey": lambda *_: {"keys": "planted-ipsec-key"},
     "oxide:index:Passphrase": lambda *_: {"value": "planted-passphrase"},
+    "oxide:index:RolloutBaseline": lambda *_: {"versions": {}},
     "oxide:index:Roster": lambda *_: {"superseded": [], "leaving": []},
     "oxide:index:SshKey": lambda *_: {"key_id": "77"},
     "oxide:index:TalosImage": _image,
