@@ -33,6 +33,7 @@ NOT_RUN = {
     r'(eval "\$\()?bin/oxide (completion|docs|schema)': "test_new_project.py::test_the_documented_commands_that_need_no_stack",
     r"pulumi config set-all ": "test_first_hour.py types it, with the path of this clone",
     r"devcontainer ": "it needs Docker",
+    r"talosctl rollback": "it follows a choice in the boot menu, which no node of the lab has",
     r"git rm": "it is for checkouts by Git for Windows",
     r"pulumi stack rm": "soak_leaving.py::test_a_cluster_outlives_its_stack",
     r"pulumi cancel": "it would end the run of a test",
