@@ -17,8 +17,8 @@ from hcloud import Client
 
 from lab.api import clear_faults, plan_fault
 from lab.instance import Lab, running
-from tests.acceptance import NAME, contents
-from tests.acceptance_report import OPEN_QUESTIONS
+from tests.acceptance.__main__ import NAME, contents
+from tests.acceptance.report import OPEN_QUESTIONS
 from tests.support import ROOT
 
 from .addons import ALL

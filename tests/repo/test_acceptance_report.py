@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from tests.acceptance_report import Report, Stage
+from tests.acceptance.report import Report, Stage
 
 
 def _stage(server_type: str, uuid: str, firmware: str | None, **changes: Any) -> Stage:

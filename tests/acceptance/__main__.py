@@ -50,7 +50,7 @@ from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, D
 from oxide_components.common.process.progress import comes_true
 from oxide_components.provider.hetzner.ssh_key import public_key
 from oxide_components.provider.hetzner.temporary_servers import delete_all, is_delivered, order
-from tests.acceptance_report import Report, Stage
+from tests.acceptance.report import Report, Stage
 
 NAME = "acceptance"
 """Name of stack and cluster."""
