@@ -17,8 +17,9 @@ from hcloud import Client
 
 from lab.api import clear_faults, plan_fault
 from lab.instance import Lab, running
-from tests.acceptance.__main__ import NAME, contents
+from tests.acceptance.project import contents
 from tests.acceptance.report import OPEN_QUESTIONS
+from tests.acceptance.settings import NAME
 from tests.support import ROOT
 
 from .addons import ALL
