@@ -5,10 +5,10 @@ body:
   - type: markdown
     attributes:
       value: |
-        `make acceptance` writes `acceptance-report.md`. If the report lists leftovers, delete them in the Hetzner Console, because they may be billed.
+        `make acceptance` writes `acceptance-report.md`. Leftovers may be billed: run the destroy command that the terminal shows last, or delete them in the Hetzner Console.
 
         > [!WARNING]
-        > Issues are public. The report has no secrets, but your terminal may show `HCLOUD_TOKEN`. Delete that token after the run.
+        > Issues are public. The report hides secrets and public IP addresses, but your terminal may show `HCLOUD_TOKEN`. Delete that token after the run.
   - type: textarea
     id: report
     attributes:
@@ -17,25 +17,11 @@ body:
     validations:
       required: true
   - type: textarea
-    id: versions
-    attributes:
-      label: Versions
-      description: The output of `git rev-parse HEAD`, `pulumi version` and `talosctl version --client`, and your operating system.
-      render: text
-    validations:
-      required: true
-  - type: textarea
     id: variables
     attributes:
       label: Changed defaults
       description: The `ACCEPTANCE_*` variables that you set, if any.
       render: shell
-  - type: textarea
-    id: error
-    attributes:
-      label: Error message
-      description: If a step failed, its last lines in the terminal. The report does not include Pulumi's output.
-      render: text
   - type: input
     id: cost
     attributes:

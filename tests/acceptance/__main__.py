@@ -1,102 +1,121 @@
-"""
-Tests one small cluster at the real Hetzner, from creation to deletion.
-
-The cluster has the settings of a new project, and a private API load balancer. It is reconfigured,
-upgraded, scaled up, healed and given other server types. `oxide verify --billed` runs after each
-major step, and the results go into a report.
-
-    HCLOUD_TOKEN=... make acceptance
-
-The token's project must be empty (existing images are allowed and kept) and must allow 5 servers.
-pulumi, kubectl and talosctl must be on PATH. Other variables:
-
-- ACCEPTANCE_YES: 1 accepts the price without a prompt.
-- ACCEPTANCE_SETTINGS: stack settings as JSON with string values, such as {"location": "hel1"} if
-  Hetzner refuses the server type in nbg1.
-- ACCEPTANCE_OTHER_TYPE: the workers' later server types, in order. Default: cx43,cpx32.
-- ACCEPTANCE_SKIP: the value of `oxide verify --skip`.
-- ACCEPTANCE_REPORT: the report's file. Default: acceptance-report.md.
-- HCLOUD_ENDPOINT: a different Hetzner API, such as the lab's.
-"""
+"""Asks for consent, runs the steps, destroys the cluster and writes the report."""
 
 import os
 import shutil
-import signal
 import sys
-import tempfile
 import time
 from contextlib import suppress
 from pathlib import Path
 
-from hcloud import APIException, Client
-from requests import RequestException
+from hcloud import Client
 
 from lab.tools.progress import duration
-from oxide_components.common.process.progress import comes_true
-from tests.acceptance.report import Report
+from oxide_components.clients.hetzner.client import ERRORS
+from oxide_components.errors import OxideError
 
-from .cluster import YES, Cluster
-from .lifecycle import live
-from .offer import cost_text
-from .project import contents
-from .settings import stack_settings
-from .steps import recorded_step
-from .stock import check_stock
-from .stopping import ignore_interrupts
+from . import destroy
+from .cluster import Cluster
+from .lifecycle import run_steps
+from .offer import TIME_LIMIT_HOURS, Offer
+from .privacy import Privacy
+from .project import connect, contents
+from .report import Report
+from .settings import Options
+from .steps import Recorder
+from .stock import Stock
+from .stopping import Stop
+from .terminal import say
+from .workspace import Workspace
 
 
-def main() -> None:
-    """Return 0 if every step passed and no resources are left."""
+def main() -> int:
+    """Return 0 if every step passed and nothing is left."""
     if missing := [tool for tool in ("pulumi", "kubectl", "talosctl") if not shutil.which(tool)]:
         sys.exit(f"{', '.join(missing)} not found on PATH; see README.md to install them")
-    settings = stack_settings()
-    endpoint = os.environ.get("HCLOUD_ENDPOINT", "https://api.hetzner.cloud/v1")
-    cloud = Client(token=os.environ.get("HCLOUD_TOKEN", ""), api_endpoint=endpoint)
+    token = os.environ.get("HCLOUD_TOKEN", "").strip()
+    if not token:
+        sys.exit("HCLOUD_TOKEN is not set; set it to a read and write token of an empty project")
+    endpoint = os.environ.get("HCLOUD_ENDPOINT") or "https://api.hetzner.cloud/v1"
+    options = Options.from_environment()
+    cloud = connect(token, endpoint)
     try:
-        before, cost = contents(cloud), cost_text(cloud, settings)
-    except KeyError as error:
-        sys.exit(
-            f"{error} is not sold by Hetzner; choose another type or location in ACCEPTANCE_SETTINGS"
-        )
-    except (APIException, RequestException) as error:
+        before = contents(cloud)
+        offer = Offer(cloud, options)
+    except ERRORS as error:
         sys.exit(f"{endpoint}: {error}; HCLOUD_TOKEN must be a token with read and write access")
-    if others := ", ".join(sorted(one for one in before if not one.startswith("image "))):
+    if others := ", ".join(sorted(name for name in before if not name.startswith("image "))):
         sys.exit(f"the project is not empty: {others}; use the token of an empty project")
-    print(f"{endpoint}: {cost}.")
+    _ask(f"API: {endpoint}\n{offer.text()}")
+
+    stop = Stop(TIME_LIMIT_HOURS * 3600)
+    stop.catch_signals()
+    workspace = Workspace.create(stop)
+    try:
+        workspace.create_stack(token, endpoint)
+    except OxideError as error:
+        shutil.rmtree(workspace.directory)
+        sys.exit(f"{error}\nnothing was created")
+    privacy = Privacy([token, workspace.passphrase], options.settings)
+    file = Path(os.environ.get("ACCEPTANCE_REPORT") or "acceptance-report.md")
+    recorder = Recorder(workspace, Report(endpoint), privacy, file)
+    recorder.record_versions()
+    return _run(cloud, recorder, Stock(cloud, offer, stop), destroy.prepare(workspace, before))
+
+
+def _ask(terms: str) -> None:
+    say(terms)
     if os.environ.get("ACCEPTANCE_YES") != "1":
-        print("Continue? [y/N] ", end="", flush=True)
-        if sys.stdin.readline().strip().lower() != "y":
+        say("Continue? [y/N]", end=" ")
+        if sys.stdin.readline().strip().lower() not in ("y", "yes"):
             sys.exit("nothing was created")
 
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    begin, passed, report = time.monotonic(), False, Report(endpoint, settings["location"])
-    with tempfile.TemporaryDirectory(prefix="oxide-", ignore_cleanup_errors=True) as folder:
-        cluster = Cluster(Path(folder))
-        # The failing step has already printed its error.
-        with suppress(Exception, KeyboardInterrupt):
-            with recorded_step(report, "order one server of each type"):
-                check_stock(cloud, settings)
-            try:
-                live(cluster, cloud, settings, report)
-            finally:
-                ignore_interrupts()
-                with recorded_step(report, "destroy"):
-                    cluster.run("pulumi", "destroy", *YES)
-            passed = report.has_passed
-    # Primary IPs may be deleted a moment after their servers.
-    comes_true(lambda: contents(cloud) <= before, 30, interval=5)
-    left = ", ".join(sorted(contents(cloud) - before))
-    verdict = f"{'passed' if passed else 'FAILED'} after {duration(time.monotonic() - begin)}"
-    rest = f"delete these leftovers in Hetzner's console: {left}" if left else "nothing is left"
-    file = Path(os.environ.get("ACCEPTANCE_REPORT", "acceptance-report.md"))
+
+def _run(cloud: Client, recorder: Recorder, stock: Stock, destroy_command: str) -> int:
+    workspace = recorder.workspace
+    say(f"If this process is killed, destroy the cluster with:\n\n    {destroy_command}\n")
+    begin = time.monotonic()
+    is_complete = False
+    is_destroyed = False
+    # The failing step has already recorded its error.
+    with suppress(Exception):
+        run_steps(Cluster(cloud, recorder), stock)
+        is_complete = True
+    with suppress(Exception), recorder.step("destroy", diagnose=False):
+        destroy.destroy(workspace.for_cleanup(1800), cloud)
+        is_destroyed = True
+
+    rest = destroy.remains(workspace, cloud)
+    has_passed = is_complete and recorder.report.has_passed and rest == destroy.NOTHING_LEFT
+    took = duration(time.monotonic() - begin)
+    _publish(recorder, f"{'passed' if has_passed else 'FAILED'} after {took}; {rest}")
+    if is_destroyed:
+        shutil.rmtree(workspace.directory, ignore_errors=True)
+        if rest != destroy.NOTHING_LEFT:
+            say("Delete the leftovers in the Hetzner Console.")
+    else:
+        say(
+            f"The destroy failed. The state and your token stay in {workspace.directory}, which "
+            f"only you can read. To finish the destroy, run:\n\n    {destroy_command}"
+        )
+    return 0 if has_passed else 1
+
+
+def _publish(recorder: Recorder, verdict: str) -> None:
+    text = recorder.text(verdict)
     try:
-        file.write_text(report.text(f"{verdict}; {rest}") + "\n")
-        print(f"wrote {file}")
+        recorder.file.write_text(text)
+        say(f"wrote {recorder.file}")
     except OSError as error:
-        print(f"{report.text(verdict)}\n\ncannot write {file}: {error.strerror}")
-    print(f"{verdict}; {rest}")
-    sys.exit(not passed or bool(left))
+        say(f"{text}\ncannot write {recorder.file}: {error.strerror}")
+    for warning in recorder.report.warnings():
+        say(warning)
+    say(verdict)
 
 
 if __name__ == "__main__":
-    main()
+    try:
+        sys.exit(main())
+    except OxideError as error:
+        sys.exit(str(error))
+    except KeyboardInterrupt:
+        sys.exit("\nnothing was created")

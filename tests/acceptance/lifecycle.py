@@ -1,88 +1,131 @@
-"""The steps of the run."""
+"""The steps of the run. Those that are most likely to break the cluster come last."""
 
-from functools import partial
-from itertools import pairwise
+from collections.abc import Mapping
 
-from hcloud import Client
-
-from oxide_components.common.facts.naming import api_load_balancer_name
 from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, DEFAULT_TALOS_VERSION
-from oxide_components.common.process.progress import comes_true
-from tests.acceptance.report import Report, Stage
+from oxide_components.errors import OxideError
 
-from .cluster import YES, Cluster
-from .settings import NAME, OTHER_TYPES
-from .steps import recorded_step
+from .cluster import Cluster
+from .settings import NAME
+from .stock import Stock
+from .type_changes import change_types
+from .workspace import YES
+
+_NEW_VERSIONS = (f"Talos ({DEFAULT_TALOS_VERSION})", f" v{DEFAULT_KUBERNETES_VERSION} ")
 
 
-def _verify(cluster: Cluster, cloud: Client, report: Report, name: str) -> None:
-    """Add a stage to the report. A failed check does not end the run, which can show more."""
-    with recorded_step(report, f"verify after {name}"):
-        verified = cluster.verify()
-        servers = cloud.servers.get_all(label_selector=f"cluster={NAME}")
-        names = {one.id: one.name for one in servers}
+def run_steps(cluster: Cluster, stock: Stock) -> None:
+    settings = _choose_servers(cluster, stock)
+    _create(cluster, settings)
+    _upgrade(cluster, settings)
+    _replace(cluster)
+    _restore(cluster)
+    _scale_down(cluster)
+    change_types(cluster, stock)
 
-        def targets() -> dict[str, str]:
-            balancer = cloud.load_balancers.get_by_name(api_load_balancer_name(NAME))
-            return {
-                names[one.server.id]: "/".join(port.status for port in one.health_status)
-                for one in balancer.targets
-            }
 
-        comes_true(lambda: set(targets().values()) == {"healthy"}, 60, interval=5)
-        types = {one.name: one.server_type.name for one in servers}
-        report.stages.append(
-            Stage(name=name, verified=verified, server_types=types, api_targets=targets())
+def _choose_servers(cluster: Cluster, stock: Stock) -> dict[str, str]:
+    recorder = cluster.recorder
+    with recorder.step("find server types that Hetzner delivers", diagnose=False):
+        layout = stock.find_layout()
+        recorder.report.location = layout.location
+        if refusals := stock.refusals():
+            recorder.note(f"Hetzner refused {refusals}.")
+        recorder.note(
+            f"The control planes are {layout.control_plane_type} and the workers are "
+            f"{layout.worker_type}, in {layout.location}."
         )
-    print(f"  checks: {verified['result']}", flush=True)
+        return stock.offer.settings(layout)
 
 
-def live(cluster: Cluster, cloud: Client, settings: dict[str, str], report: Report) -> None:
-    step, verify = partial(recorded_step, report), partial(_verify, cluster, cloud, report)
-    rolled_out = ("kubectl", "rollout", "status", "deployment/web", "--timeout=5m")
-    with step("create 3 control planes and 1 worker"):
-        cluster.run("pulumi", "stack", "init", NAME, "--no-select")
-        # Pass the token through stdin, because all local users can read command arguments.
-        token = 'printf %s "$HCLOUD_TOKEN" | pulumi config set --secret hcloud:token'
-        cluster.run("sh", "-c", token)
-        cluster.up(settings, 4)
-    cluster.print_routes()
-    verify("creation")
-    with step("find nothing to change"):
+def _create(cluster: Cluster, settings: Mapping[str, str]) -> None:
+    with cluster.recorder.step("create 3 control planes and 1 worker"):
+        cluster.up(settings)
+        cluster.check(4)
+        cluster.print_routes()
+    cluster.verify("creation")
+    with cluster.recorder.step("find nothing to change", ends_run=False):
         cluster.run("pulumi", "refresh", *YES)
-        cluster.run("pulumi", "up", "--expect-no-changes", *YES)
-    with step("run 2 pods"):
+        cluster.run("pulumi", "up", "--expect-no-changes", "--diff", *YES)
+    with cluster.recorder.step("run 2 pods"):
         image = "--image=registry.k8s.io/pause:3.10"
         cluster.run("kubectl", "create", "deployment", "web", image, "--replicas=2")
-        cluster.run(*rolled_out)
-    with step("label all nodes"):
-        label = {"talos.patches.all[0]": "machine: {nodeLabels: {acceptance: labelled}}"}
-        cluster.up(label, 4, "acceptance=labelled")
+        cluster.await_pods()
+
+
+def _upgrade(cluster: Cluster, settings: Mapping[str, str]) -> None:
+    with cluster.recorder.step("label all nodes"):
+        # Keep the user's patches, such as a registry mirror.
+        index = sum(key.startswith("talos.patches.all[") for key in settings)
+        cluster.up({f"talos.patches.all[{index}]": "machine: {nodeLabels: {acceptance: labelled}}"})
+        cluster.check(4, "acceptance=labelled")
+    cluster.diagnose("labelling")
     new = {"talosVersion": DEFAULT_TALOS_VERSION, "kubernetesVersion": DEFAULT_KUBERNETES_VERSION}
-    shown = (f"Talos ({DEFAULT_TALOS_VERSION})", f" v{DEFAULT_KUBERNETES_VERSION} ")
-    with step("upgrade " + ", ".join(f"{key} {settings[key]} -> {new[key]}" for key in new)):
-        cluster.up(new, 4, *shown)
-    verify("upgrade")
-    with step("add a worker"):
-        cluster.up({"workers": "2"}, 5, *shown)
-    with step("lose a worker and get it back"):
-        cloud.servers.get_by_name(f"{NAME}-worker-1").delete().wait_until_finished()
-        cluster.up({"workers": "2"}, 5, *shown)
-        cluster.run(*rolled_out)
+    changes = ", ".join(f"{key} {settings[key]} -> {new[key]}" for key in new)
+    with cluster.recorder.step(f"upgrade {changes}"):
+        cluster.up(new)
+        cluster.check(4, *_NEW_VERSIONS)
+    cluster.verify("upgrade")
+
+
+def _replace(cluster: Cluster) -> None:
+    servers = cluster.cloud.servers
+    with cluster.recorder.step("add a worker"):
+        cluster.up({"workers": "2"})
+        cluster.check(5, *_NEW_VERSIONS)
+    cluster.diagnose("scale-up")
+    with cluster.recorder.step("lose a worker and get it back"):
+        servers.get_by_name(f"{NAME}-worker-1").delete().wait_until_finished()
+        cluster.up({})
+        cluster.check(5, *_NEW_VERSIONS)
+        cluster.await_pods()
+    cluster.diagnose("the loss")
     for name in (f"{NAME}-worker-2", f"{NAME}-cp-2"):
-        with step(f"rebuild {name} with oxide replace"):
-            before = cloud.servers.get_by_name(name).id
+        with cluster.recorder.step(f"rebuild {name} with oxide replace"):
+            server_id = servers.get_by_name(name).id
             cluster.run("bin/oxide", "replace", name, "--yes")
-            if cloud.servers.get_by_name(name).id != before:
-                raise RuntimeError(f"{name} has a different server")
-            cluster.run("pulumi", "up", "--refresh", "--expect-no-changes", *YES)
-            cluster.run(*rolled_out)
-    verify("replacement")
-    for old, new_type in pairwise([settings["workerServerType"], *OTHER_TYPES]):
-        with step(f"change the workers' type {old} -> {new_type}"):
-            cluster.up({"workerServerType": new_type}, 5, *shown)
-            workers = cloud.servers.get_all(label_selector="pool=worker")
-            if (types := {one.server_type.name for one in workers}) != {new_type}:
-                raise RuntimeError(f"the workers have the types {', '.join(sorted(types))}")
-            cluster.run(*rolled_out)
-        verify(f"change to {new_type}")
+            if servers.get_by_name(name).id != server_id:
+                raise OxideError(f"{name} has a different server")
+            cluster.await_pods()
+        with cluster.recorder.step(f"find nothing to change for {name}", ends_run=False):
+            cluster.run("pulumi", "up", "--refresh", "--expect-no-changes", "--diff", *YES)
+    cluster.verify("replacement")
+
+
+def _restore(cluster: Cluster) -> None:
+    """Follow docs/backups.md, 'The control planes run, etcd is lost'."""
+    with cluster.recorder.step("restore an etcd snapshot"):
+        control_planes = sorted(cluster.private_addresses(f"{NAME}-cp-").values())
+        cluster.run("kubectl", "create", "configmap", "marker", "--from-literal=state=saved")
+        cluster.run("talosctl", "-n", control_planes[0], "etcd", "snapshot", "etcd.db")
+        cluster.run("kubectl", "patch", "configmap", "marker", '-p={"data": {"state": "changed"}}')
+        cluster.workspace.configure({"backup.restoreFrom": "./etcd.db"})
+        cluster.run("pulumi", "preview", "--suppress-outputs")
+        wipe = ("--graceful=false", "--reboot", "--system-labels-to-wipe=EPHEMERAL", "--wait=false")
+        cluster.run("talosctl", "-n", ",".join(control_planes), "reset", *wipe)
+        cluster.up({}, refresh=False)
+        cluster.run("pulumi", "config", "rm", "--path", "backup.restoreFrom")
+        state = cluster.run("kubectl", "get", "configmap", "marker", "-o=jsonpath={.data.state}")
+        if state != "saved":
+            raise OxideError(f"the ConfigMap marker has the state {state}, not saved")
+    with cluster.recorder.step("restart the kubelets and Cilium"):
+        for address in cluster.private_addresses(f"{NAME}-worker-").values():
+            cluster.run("talosctl", "-n", address, "service", "kubelet", "restart")
+        rollout = ("kubectl", "-n", "kube-system", "rollout")
+        cluster.run(*rollout, "restart", "daemonset/cilium", "deployment/cilium-operator")
+        cluster.up({})
+        cluster.run(*rollout, "status", "daemonset/cilium", "--timeout=10m")
+        cluster.check(5, *_NEW_VERSIONS)
+        cluster.await_pods()
+    cluster.diagnose("restore")
+
+
+def _scale_down(cluster: Cluster) -> None:
+    with cluster.recorder.step("scale down to 1 control plane and 1 worker"):
+        cluster.up({"controlPlanes": "1", "workers": "1"})
+        cluster.check(2)
+        names = sorted(server.name for server in cluster.cloud.servers.get_all())
+        if names != [f"{NAME}-cp-1", f"{NAME}-worker-1"]:
+            raise OxideError(f"the project still has the servers {', '.join(names)}")
+        cluster.await_pods()
+    cluster.verify("scale-down")

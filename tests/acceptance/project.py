@@ -1,6 +1,9 @@
-"""The Hetzner project."""
+"""Reads the Hetzner project."""
 
 from hcloud import Client
+
+from oxide_components.clients.hetzner.client import hetzner_client
+from oxide_components.common.process.progress import comes_true
 
 _KINDS = (
     *("servers", "networks", "firewalls", "primary_ips", "floating_ips", "load_balancers"),
@@ -8,12 +11,22 @@ _KINDS = (
 )
 
 
+def connect(token: str, endpoint: str) -> Client:
+    return hetzner_client(token, endpoint, timeout=60)
+
+
 def contents(cloud: Client) -> set[str]:
-    """The kind, name and ID of every object in a project."""
-    found = {kind: getattr(cloud, kind).get_all() for kind in _KINDS}
-    found["images"] = cloud.images.get_all(type=["snapshot", "backup"])
+    """Return the kind, name and ID of every object in a project."""
+    objects = {kind: getattr(cloud, kind).get_all() for kind in _KINDS}
+    objects["images"] = cloud.images.get_all(type=["snapshot", "backup"])
     return {
-        f"{kind[:-1].replace('_', ' ')} {one.name or one.description} (id {one.id})"
-        for kind, listed in found.items()
-        for one in listed
+        f"{kind[:-1].replace('_', ' ')} {entry.name or entry.description} (id {entry.id})"
+        for kind, entries in objects.items()
+        for entry in entries
     }
+
+
+def leftovers(cloud: Client, before: set[str]) -> list[str]:
+    # Primary IPs may be deleted a moment after their servers.
+    comes_true(lambda: contents(cloud) <= before, 30, interval=5)
+    return sorted(contents(cloud) - before)

@@ -1,9 +1,10 @@
-"""The report of `make acceptance`, as Markdown. It has no secrets and no output of Pulumi."""
+"""The report of `make acceptance`, as Markdown."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import Any
+from textwrap import indent
+from typing import Any, NamedTuple
 
 from oxide_components.plugin import VERSION
 
@@ -26,57 +27,108 @@ class Stage:
     api_targets: Mapping[str, str]
     """The health of each target of the API load balancer, by node."""
 
-    def hardware(self, node: str) -> Mapping[str, Any]:
-        return next((one for one in self.verified["nodes"] if one["name"] == node), {})
+    @property
+    def has_passed(self) -> bool:
+        """Whether all checks have passed or were skipped, and all API targets were healthy."""
+        return self.verified["result"] == "passed" and set(self.api_targets.values()) == {"healthy"}
+
+    def hardware(self, name: str) -> Mapping[str, Any]:
+        return next((node for node in self.verified["nodes"] if node["name"] == name), {})
+
+
+class Failure(NamedTuple):
+    step: str
+    error: str
+    diagnosis: str
+
+
+@dataclass
+class TypeChange:
+    old_type: str
+    new_type: str
+    answer: str = "open: the step failed"
+    has_booted: bool | None = None
+    way_back: list[str] = field(default_factory=list)
+    """The advised commands that the run has used after a failed change."""
+    is_back: bool = False
 
 
 @dataclass
 class Report:
     endpoint: str
-    location: str
+    location: str = "no location"
     steps: list[tuple[str, str, str]] = field(default_factory=list)
     """The title, duration and result of each step."""
     stages: list[Stage] = field(default_factory=list)
+    failures: list[Failure] = field(default_factory=list)
+    type_changes: list[TypeChange] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    versions: dict[str, str] = field(default_factory=dict)
 
     @property
     def has_passed(self) -> bool:
-        """Whether all checks have passed or were skipped, and all API targets were healthy."""
-        return all(
-            one.verified["result"] == "passed" and set(one.api_targets.values()) == {"healthy"}
-            for one in self.stages
-        )
+        are_steps_done = all(result == "done" for _, _, result in self.steps)
+        return are_steps_done and all(stage.has_passed for stage in self.stages)
+
+    def warnings(self) -> Iterator[str]:
+        for change in self.type_changes:
+            if change.has_booted is False:
+                commands = ", ".join(f"`{command}`" for command in change.way_back)
+                yield (
+                    f"THE WORKER DID NOT BOOT after the change {change.old_type} -> "
+                    f"{change.new_type}. The way back that Oxide prints "
+                    f"{'worked' if change.is_back else 'DID NOT FINISH'}: {commands}."
+                )
 
     def text(self, verdict: str) -> str:
         where = f"{self.endpoint} ({self.location})"
         sections = {
             "Steps": _table(("Step", "Time", "Result"), self.steps),
             "`oxide verify --billed`": self._checks(),
-            "UUID and firmware around a type change": self._type_changes(),
+            "Does a node boot after a type change?": self._answers(),
             "Targets of the API load balancer": self._targets(),
-            "Open questions": (f"- {one}" for one in OPEN_QUESTIONS),
+            "Versions": _table(("Tool", "Version"), self.versions.items()),
+            "Open questions": (f"- {question}" for question in OPEN_QUESTIONS),
         }
-        return "\n\n".join(
-            [
-                "# Acceptance run",
-                f"Oxide {VERSION} at {where}, {datetime.now(UTC):%Y-%m-%d}: {verdict}.",
-                *(
-                    f"## {title}\n\n" + ("\n".join(lines) or "Open: the run ended before this.")
-                    for title, lines in sections.items()
-                ),
-            ]
-        )
+        paragraphs = [
+            "# Acceptance run",
+            f"Oxide {VERSION} at {where}, {datetime.now(UTC):%Y-%m-%d}: {verdict}.",
+            *(f"> [!WARNING]\n> {warning}" for warning in self.warnings()),
+            *self.notes,
+            *self._failures(),
+        ]
+        for title, lines in sections.items():
+            paragraphs += [f"## {title}", "\n".join(lines) or "Open: the run ended before this."]
+        return "\n\n".join(paragraphs)
+
+    def _failures(self) -> Iterator[str]:
+        for failure in self.failures:
+            yield f"## Error: {failure.step}"
+            yield indent(failure.error, "    ")
+            if failure.diagnosis:
+                yield "`oxide diagnose` after this error:"
+                yield indent(failure.diagnosis, "    ")
+
+    def _answers(self) -> Iterator[str]:
+        rows = [(change.old_type, change.new_type, change.answer) for change in self.type_changes]
+        yield from _table(("From", "To", "Boots"), rows)
+        yield ""
+        yield from self._hardware_changes()
 
     def _checks(self) -> Iterator[str]:
         columns = [stage.verified["checks"] for stage in self.stages]
         rows = [
-            [row[0]["check"], *(one["status"] for one in row)] for row in zip(*columns, strict=True)
+            [row[0]["check"], *(check["status"] for check in row)]
+            for row in zip(*columns, strict=True)
         ]
         yield from _table(("Check", *(f"After {stage.name}" for stage in self.stages)), rows)
         for stage, checks in zip(self.stages, columns, strict=True):
-            for one in (finding for check in checks for finding in check["findings"]):
-                yield f"\n    After {stage.name}: {one['subject']}: {' '.join(one['problem'].split())}"
+            for check in checks:
+                for finding in check["findings"]:
+                    problem = " ".join(finding["problem"].split())
+                    yield f"\n    After {stage.name}: {finding['subject']}: {problem}"
 
-    def _type_changes(self) -> Iterator[str]:
+    def _hardware_changes(self) -> Iterator[str]:
         rows = [
             (
                 node,
@@ -89,13 +141,15 @@ class Report:
             for before, after in zip(self.stages, self.stages[1:], strict=False)
             for node, server_type in after.server_types.items()
             if before.server_types.get(node, server_type) != server_type
+            # A new server may have a fallback type.
+            and after.name != "replacement"
         ]
         return _table(("Node", "Type", "UUID hash", "Firmware"), rows)
 
     def _targets(self) -> Iterator[str]:
         rows = [
-            (one.name, ", ".join(map(" ".join, sorted(one.api_targets.items()))) or "none")
-            for one in self.stages
+            (stage.name, ", ".join(map(" ".join, sorted(stage.api_targets.items()))) or "none")
+            for stage in self.stages
         ]
         return _table(("After", "Health"), rows)
 

@@ -1,36 +1,77 @@
-"""The settings of the run."""
+"""The settings of the run's stack, and the user's changes to them."""
 
 import json
 import os
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Self
 
 import yaml
 
 from lab.paths import ROOT
 from oxide_components.commands.new.first_settings import first_settings
 from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, DEFAULT_TALOS_VERSION
+from oxide_components.errors import OxideError
 
 NAME = "acceptance"
-"""Name of stack and cluster."""
+"""The name of the stack and the cluster."""
 
-OTHER_TYPES = os.environ.get("ACCEPTANCE_OTHER_TYPE", "cx43,cpx32").split(",")
+_FIXED = {"clusterName": NAME, "controlPlanes": "3", "workers": "1", "deletionProtection": "false"}
 
 
-def stack_settings() -> dict[str, str]:
-    """The settings of a new project, with older versions from which to upgrade."""
-    talos, _, talos_patch = DEFAULT_TALOS_VERSION.rpartition(".")
-    major, minor, patch = DEFAULT_KUBERNETES_VERSION.split(".")
-    settings = {
-        **first_settings({}),
-        **{"controlPlanes": "3", "workers": "1", "deletionProtection": "false"},
-        **{"location": "nbg1", "controlPlaneServerType": "cx33", "workerServerType": "cx33"},
-        "api.loadBalancer": "private",
-        "talosVersion": f"{talos}.{int(talos_patch) - 1}",
-        # An older minor has had at least as many patches.
-        "kubernetesVersion": f"{major}.{int(minor) - 1}.{patch}",
-        **json.loads(os.environ.get("ACCEPTANCE_SETTINGS", "{}")),
-    }
-    for addon in yaml.safe_load((ROOT / "template" / "Pulumi.yaml").read_text())["config"]:
-        # Any setting of an add-on enables it.
-        if not any(key.startswith(addon) for key in settings):
-            settings[addon] = "true"
-    return settings
+@dataclass(frozen=True)
+class Options:
+    """The values of ACCEPTANCE_SETTINGS and ACCEPTANCE_OTHER_TYPE."""
+
+    settings: Mapping[str, str] = field(default_factory=dict)
+    later_types: tuple[str, ...] = ()
+
+    @classmethod
+    def from_environment(cls) -> Self:
+        settings = _parsed(os.environ.get("ACCEPTANCE_SETTINGS") or "{}")
+        for key, value in settings.items():
+            differs = key in _FIXED and value.lower() != _FIXED[key]
+            if differs or key.startswith("workerPools"):
+                raise OxideError(
+                    f"ACCEPTANCE_SETTINGS: {key}: {value}: the run's steps and price depend on "
+                    "this setting; remove it"
+                )
+        return cls(settings, _type_names(os.environ.get("ACCEPTANCE_OTHER_TYPE", "")))
+
+    def types(self, *keys: str) -> tuple[str, ...]:
+        """Return the server types that the user has set in these settings."""
+        values = [value for path, value in self.settings.items() if path.startswith(keys)]
+        return _type_names(" ".join(values))
+
+    def stack_settings(self) -> dict[str, str]:
+        """Return the settings of a new project, with older versions from which to upgrade."""
+        talos, _, talos_patch = DEFAULT_TALOS_VERSION.rpartition(".")
+        major, minor, patch = DEFAULT_KUBERNETES_VERSION.split(".")
+        settings = {
+            **first_settings({}),
+            **_FIXED,
+            "api.loadBalancer": "private",
+            "talosVersion": f"{talos}.{int(talos_patch) - 1}",
+            # An older minor has had at least as many patches.
+            "kubernetesVersion": f"{major}.{int(minor) - 1}.{patch}",
+            **self.settings,
+        }
+        for addon in yaml.safe_load((ROOT / "template" / "Pulumi.yaml").read_text())["config"]:
+            # Any setting of an add-on enables it.
+            if not any(key.startswith(addon) for key in settings):
+                settings[addon] = "true"
+        return settings
+
+
+def _parsed(text: str) -> dict[str, str]:
+    try:
+        return {key.removeprefix("oxide:"): str(value) for key, value in json.loads(text).items()}
+    except (ValueError, AttributeError):
+        raise OxideError(
+            'ACCEPTANCE_SETTINGS is not a JSON object; write it like {"location": "hel1"}'
+        ) from None
+
+
+def _type_names(text: str) -> tuple[str, ...]:
+    return tuple(re.findall(r"\w+", text.lower()))

@@ -1,24 +1,112 @@
-"""Records steps."""
+"""Records each step in the report, and the evidence of each failure."""
 
+import json
+import platform
+import re
 import time
+import traceback
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from importlib import metadata
+from pathlib import Path
 
+from lab.paths import ROOT
 from lab.tools.progress import duration
-from tests.acceptance.report import Report
+from oxide_components.clients.hetzner.client import ERRORS
+from oxide_components.errors import OxideError
+
+from .privacy import Privacy
+from .report import Failure, Report
+from .stopping import StoppedError
+from .terminal import say
+from .workspace import Workspace
+
+_EXCERPT_LENGTH = 8000
+"""A GitHub issue has room for 65,536 characters."""
 
 
-@contextmanager
-def recorded_step(report: Report, title: str) -> Iterator[None]:
-    """Print a step's title, duration and error, if any, and add the step to the report."""
-    print(f"{title} ... ", end="", flush=True)
-    begin, problem = time.monotonic(), ""
-    try:
-        yield
-    except BaseException as error:
-        problem = f", failed: {str(error) or 'interrupted'}"
-        raise
-    finally:
-        took = duration(time.monotonic() - begin)
-        report.steps.append((title, took, "failed" if problem else "done"))
-        print(f"{took}{problem}", flush=True)
+@dataclass
+class Recorder:
+    workspace: Workspace
+    report: Report
+    privacy: Privacy
+    file: Path
+
+    @contextmanager
+    def step(self, title: str, *, ends_run: bool = True, diagnose: bool = True) -> Iterator[None]:
+        """A failure always fails the run. With `ends_run`, it also raises."""
+        say(title, end=" ... ")
+        begin = time.monotonic()
+        try:
+            yield
+        except Exception as error:
+            took = duration(time.monotonic() - begin)
+            self.report.steps.append((title, took, "failed"))
+            text = self.record_failure(title, error, diagnose=diagnose)
+            is_stopped = isinstance(error, StoppedError)
+            say(f"{took}, failed: {text.splitlines()[0] if is_stopped else text}")
+            if ends_run or is_stopped:
+                raise
+        else:
+            took = duration(time.monotonic() - begin)
+            self.report.steps.append((title, took, "done"))
+            say(took)
+        finally:
+            with suppress(OSError):
+                self.file.write_text(self.text("the run has not finished"))
+
+    def note(self, text: str) -> None:
+        self.report.notes.append(text)
+        say(f"\n  {text}")
+
+    def record_failure(self, title: str, error: Exception, *, diagnose: bool = True) -> str:
+        """Add an error and the output of `oxide diagnose` to the report, and return the error."""
+        with suppress(ValueError):
+            state = json.loads(self._output("pulumi", "stack", "export", "--show-secrets"))
+            self.privacy.hide_secrets_of(state)
+        is_expected = isinstance(error, (OxideError, *ERRORS))
+        text = str(error) if is_expected else "".join(traceback.format_exception(error))
+        diagnosis = self._output("bin/oxide", "diagnose") if diagnose else ""
+        failure = Failure(title, self._excerpt(text), self._excerpt(diagnosis))
+        self.report.failures.append(failure)
+        return failure.error
+
+    def record_versions(self) -> None:
+        versions = self.report.versions
+        versions["Computer"] = f"{platform.system()} {platform.machine()}"
+        versions["Python"] = platform.python_version()
+        commands = {
+            "Commit": ("git", "-C", str(ROOT), "describe", "--always", "--dirty"),
+            "pulumi": ("pulumi", "version"),
+            "talosctl": ("talosctl", "version", "--client", "--short"),
+            "kubectl": ("kubectl", "version", "--client"),
+        }
+        for name, command in commands.items():
+            versions[name] = " ".join(self._output(*command).split())
+        for name in ("pulumi", "pulumi-hcloud", "pulumiverse-talos", "pulumi-kubernetes", "hcloud"):
+            versions[f"{name} (Python)"] = metadata.version(name)
+
+    def text(self, verdict: str) -> str:
+        return self.privacy.public(self.report.text(verdict)) + "\n"
+
+    def _output(self, *command: str) -> str:
+        """Return a command's output, also if it fails or the run was interrupted."""
+        try:
+            return self.workspace.for_cleanup(300).run(*command)
+        except (OxideError, OSError) as error:
+            return str(error)
+
+    def _excerpt(self, output: str) -> str:
+        # Pulumi repeats the errors of resources after its progress lines.
+        output = re.sub(
+            r"(?ms)^(?:Updating|Destroying) \(.*?^(?=Diagnostics:.* error:)", "", output
+        )
+        lines = [line.rstrip() for line in output.splitlines() if not line.startswith("@ ")]
+        # Mask first, because a cut secret or address may not be recognized.
+        text = self.privacy.public("\n".join(filter(None, lines)))
+        if len(text) <= _EXCERPT_LENGTH:
+            return text
+        half = _EXCERPT_LENGTH // 2
+        errors = re.findall(r"error: .*", text[half:-half])
+        return "\n[...]\n".join([text[:half], *errors[:5], text[-half:]])

@@ -1,37 +1,141 @@
-"""Trial orders."""
+"""Finds server types that Hetzner delivers. Only an order shows that, and a refused one is free."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from itertools import count
 
-from hcloud import Client
+from hcloud import APIException, Client
+from hcloud.actions import ActionFailedException
 
 from oxide_components.clients.hetzner.client import ACTION_TIMEOUT
+from oxide_components.common.process.progress import comes_true
+from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner.ssh_key import public_key
-from oxide_components.provider.hetzner.temporary_servers import delete_all, is_delivered, order
+from oxide_components.provider.hetzner.temporary_servers import (
+    LIMIT_EXCEEDED,
+    delete_all,
+    is_delivered,
+    order,
+)
 
-from .settings import NAME, OTHER_TYPES
+from .offer import Layout, Offer
+from .settings import NAME
+from .stopping import Stop
+
+_TRIAL = f"{NAME}-trial"
+_LABELS = {_TRIAL: "true"}
 
 
-def needed_types(settings: Mapping[str, str]) -> dict[str, str]:
-    """Return the types without which the test fails, and the variable that sets each."""
-    needed = dict.fromkeys(OTHER_TYPES, "ACCEPTANCE_OTHER_TYPE")
-    if not any(key.startswith("fallbackServerTypes") for key in settings):
-        for key in ("controlPlaneServerType", "workerServerType"):
-            needed[settings[key]] = "ACCEPTANCE_SETTINGS"
-    return needed
+class Stock:
+    def __init__(self, cloud: Client, offer: Offer, stop: Stop) -> None:
+        self.offer = offer
+        self._cloud = cloud
+        self._stop = stop
+        self._numbers = count(1)
+        self._spent = 0.0
+        self._delivered: set[tuple[str, str]] = set()
+        self._refusals: dict[tuple[str, str], str] = {}
+        """The reason, by server type and location."""
 
+    def find_layout(self) -> Layout:
+        """Order all five servers at once, so that a low stock or quota shows before the run."""
+        for layout in self.offer.layouts():
+            if self._delivers_later_types(layout.location) and self._delivers_nodes(layout):
+                comes_true(lambda: not self._cloud.primary_ips.get_all(), 30)
+                return layout
+        raise OxideError(
+            f"Hetzner refused {self.refusals()}; try again later, or change ACCEPTANCE_SETTINGS or "
+            "ACCEPTANCE_OTHER_TYPE"
+        )
 
-def check_stock(cloud: Client, settings: Mapping[str, str]) -> None:
-    """Order each type once, so that a refusal comes now and not after two billed hours."""
-    location, name = settings["location"], f"trial-{NAME}"
-    refused = []
-    for server_type, variable in needed_types(settings).items():
+    def first_delivered(self, names: Sequence[str], location: str) -> str | None:
+        with self._trial():
+            return next((name for name in names if self._order(name, location)), None)
+
+    def refusals(self) -> str:
+        locations: dict[tuple[str, str], list[str]] = {}
+        for (name, location), reason in self._refusals.items():
+            locations.setdefault((name, reason), []).append(location)
+        return ", ".join(
+            f"{name} in {'/'.join(places)} ({reason})"
+            for (name, reason), places in locations.items()
+        )
+
+    def _delivers_later_types(self, location: str) -> bool:
+        for name in self.offer.options.later_types:
+            if (name, location) not in self._delivered:
+                with self._trial():
+                    if not self._order_within_budget(name, location):
+                        return False
+        return True
+
+    def _delivers_nodes(self, layout: Layout) -> bool:
+        options = self.offer.options
+        fallbacks = options.types("fallbackServerTypes")
+        candidates = [(name, *fallbacks) for name in layout.node_types]
+        refused = {name for name, location in self._refusals if location == layout.location}
+        if any(refused.issuperset(names) for names in candidates):
+            return False
+        # With these settings, the nodes may need fewer primary IPs than the trial would.
+        public = options.settings.keys().isdisjoint({"network.ipv6", "network.publicNodes"})
+        with self._trial():
+            return all(
+                any(
+                    self._order_within_budget(name, layout.location, public=public)
+                    for name in names
+                )
+                for names in candidates
+            )
+
+    def _order_within_budget(self, name: str, location: str, *, public: bool = False) -> bool:
+        if (name, location) in self._refusals:
+            return False
+        if round(self._spent + self.offer.price(name) - self.offer.trial_budget, 6) > 0:
+            raise OxideError(
+                f"Hetzner refused {self.refusals()}, and more trial servers could exceed the "
+                "accepted price; try again later"
+            )
+        return self._order(name, location, public=public)
+
+    def _order(self, name: str, location: str, *, public: bool = False) -> bool:
+        self._stop.check()
+        if reason := self._refusal_of_order(name, location, public=public):
+            self._refusals[name, location] = reason
+            return False
+        self._delivered.add((name, location))
+        self._spent += self.offer.price(name)
+        return True
+
+    def _refusal_of_order(self, name: str, location: str, *, public: bool) -> str | None:
+        if not self.offer.is_offered(name, location):
+            return "not sold there"
+        server = f"{_TRIAL}-{next(self._numbers)}"
+        keys = self._cloud.ssh_keys.get_all(label_selector=_TRIAL)
         try:
-            key = cloud.ssh_keys.create(name, public_key(name, None))
-            created = order(cloud, name, server_type, location, {}, [key], public=False)
-            if not (created and is_delivered(created, None)):
-                refused.append(f"{server_type} (set another type in {variable})")
+            created = order(self._cloud, server, name, location, _LABELS, keys, public=public)
+            return None if created and is_delivered(created, None) else "sold out"
+        except ActionFailedException as error:
+            return str(error)
+        except APIException as error:
+            if error.code != LIMIT_EXCEEDED:
+                raise
+            # Another type may need fewer cores, or none that are dedicated.
+            if "core" in f"{error.message} {error.details}".lower():
+                return f"quota: {error.message}"
+            raise OxideError(
+                f"the project's quota is too low: {error}; request 5 servers and 11 primary IPs "
+                "in the Hetzner Console"
+            ) from None
+
+    @contextmanager
+    def _trial(self) -> Iterator[None]:
+        try:
+            self._cloud.ssh_keys.create(_TRIAL, public_key(_TRIAL, None), _LABELS)
+            yield
         finally:
-            made = [*cloud.servers.get_all(name=name), *cloud.ssh_keys.get_all(name=name)]
-            delete_all(made, ACTION_TIMEOUT)
-    if refused:
-        raise RuntimeError(f"in {location}, Hetzner refused {' and '.join(refused)}")
+            delete_trials(self._cloud)
+
+
+def delete_trials(cloud: Client) -> None:
+    servers = cloud.servers.get_all(label_selector=_TRIAL)
+    delete_all([*servers, *cloud.ssh_keys.get_all(label_selector=_TRIAL)], ACTION_TIMEOUT)

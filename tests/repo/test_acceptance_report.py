@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from tests.acceptance.report import Report, Stage
+from tests.acceptance.report import Report, Stage, TypeChange
 
 
 def _stage(server_type: str, uuid: str, firmware: str | None, **changes: Any) -> Stage:
@@ -24,6 +24,15 @@ def test_changed_and_unknown_hardware_is_not_reported_as_kept() -> None:
 
     assert "| w | cx33 -> cx43 | kept: a | unknown: BIOS -> ? |" in text
     assert "| w | cx43 -> cpx32 | changed: a -> b | unknown: ? -> ? |" in text
+
+
+def test_a_way_back_that_fails_is_at_the_top() -> None:
+    change = TypeChange("cx43", "cpx22", "NO", has_booted=False, way_back=["pulumi up"])
+
+    top = Report("api", type_changes=[change]).text("FAILED").partition("\n## ")[0]
+
+    assert "DID NOT BOOT after the change cx43 -> cpx22" in top
+    assert "DID NOT FINISH: `pulumi up`" in top
 
 
 def test_a_failed_check_or_an_unhealthy_target_fails_the_run() -> None:
