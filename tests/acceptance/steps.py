@@ -68,6 +68,7 @@ class Recorder:
         is_expected = isinstance(error, (OxideError, *ERRORS))
         text = str(error) if is_expected else "".join(traceback.format_exception(error))
         diagnosis = self._output("bin/oxide", "diagnose") if diagnose else ""
+        diagnosis = diagnosis.partition("Before you use this cluster in production")[0]
         failure = Failure(title, self._excerpt(text), self._excerpt(diagnosis))
         self.report.failures.append(failure)
         return failure.error
