@@ -28,7 +28,6 @@ from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.provider.cluster_access import ClusterAccess
 from oxide_components.provider.machine_config.config_diff import changed_keys
-from oxide_components.provider.nodes.config_keys import affects_image_pulls
 from oxide_components.provider.run_data.handovers import Handovers
 
 from .rollout_advice import incomplete_warning
@@ -40,6 +39,20 @@ Versions = Mapping[str, str]
 
 _POD_NETWORK: Final = ("cilium", "cilium-envoy", "cilium-operator")
 """The workloads of Cilium that a node's update needs. Hubble can need that update."""
+
+_PULL_SETTINGS: Final = (
+    "machine.registries",
+    "machine.env",
+    "machine.network.nameservers",
+    "machine.network.extraHostEntries",
+    "Registry",
+    "EnvironmentConfig",
+    "ImageVerificationConfig",
+    "ResolverConfig",
+    "StaticHostConfig",
+    "TrustedRootsConfig",
+)
+"""The prefixes of the machine config keys on which an image pull can depend."""
 
 
 @record
@@ -154,7 +167,8 @@ def _lack_pull_settings(api: KubernetesApi, props: RolloutProps) -> bool:
                 machine = TalosNode(
                     talosctl, node.name, node.internal_address, props.control_planes
                 )
-                if affects_image_pulls(changed_keys(machine.config(), wanted.config)):
+                keys = changed_keys(machine.config(), wanted.config)
+                if any(key.startswith(_PULL_SETTINGS) for key in keys):
                     return True
     return False
 

@@ -33,18 +33,6 @@ _OF_MANIFESTS = (
     "KubeExternalManifestConfig",
     "KubeCoreDNSConfig",
 )
-_OF_IMAGE_PULLS = (
-    "machine.registries",
-    "machine.env",
-    "machine.network.nameservers",
-    "machine.network.extraHostEntries",
-    "Registry",
-    "EnvironmentConfig",
-    "ImageVerificationConfig",
-    "ResolverConfig",
-    "StaticHostConfig",
-    "TrustedRootsConfig",
-)
 
 
 def is_unnoticed(keys: Sequence[str]) -> bool:
@@ -68,10 +56,6 @@ def restarts_kubelet(keys: Sequence[str]) -> bool:
 
 def restarts_api_server(keys: Sequence[str]) -> bool:
     return any(key.startswith(_OF_THE_API_SERVER) for key in keys)
-
-
-def affects_image_pulls(keys: Sequence[str]) -> bool:
-    return any(key.startswith(_OF_IMAGE_PULLS) for key in keys)
 
 
 def changes_manifests(keys: Sequence[str]) -> bool:
