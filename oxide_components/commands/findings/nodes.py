@@ -117,15 +117,7 @@ def _health(survey: Survey, report: NodeReport) -> Iterator[Finding]:
     elif report.unhealthy and not (seen.has_etcd_alarm and report.unhealthy.startswith("etcd:")):
         step = f"look at `{talosctl} dmesg` and `{talosctl} service kubelet`"
         if seen.is_talos_silent and report.recorded:
-            server = shlex.quote(report.server.name) if report.server else name
-            step = f"its Talos API does not answer. Run `hcloud server reset {server}`"
-            if report.server and (fix := boot_menu_advice(name, report.server, report.address)):
-                step = f"its Talos API does not answer. {fix}"
-            if is_replaceable(survey, report):
-                step += (
-                    f". If the node is not Ready after ten minutes, run `oxide replace {name}`, "
-                    "which erases the disk"
-                )
+            step = f"its Talos API does not answer. {_restart_advice(survey, report)}"
         yield Finding(name, report.unhealthy, step)
     elif report.is_ready and (boot := report.unfinished_boot):
         yield Finding(name, boot.reason, boot.fix)
@@ -134,6 +126,20 @@ def _health(survey: Survey, report: NodeReport) -> Iterator[Finding]:
         step = resume if seen.node.has_cordon_annotation else f"run `kubectl uncordon {name}`"
         finding = Finding(name, "accepts no new pods: it is cordoned", step)
         yield finding.as_consequence(when=seen.node.has_cordon_annotation)
+
+
+def _restart_advice(survey: Survey, report: NodeReport) -> str:
+    name = report.name
+    server = report.server
+    advice = f"Run `hcloud server reset {shlex.quote(server.name) if server else name}`"
+    if server:
+        advice = boot_menu_advice(name, server, report.address) or advice
+    if is_replaceable(survey, report):
+        advice += (
+            f". If the node is not Ready after ten minutes, run `oxide replace {name}`, "
+            "which erases the disk"
+        )
+    return advice
 
 
 def provider_id_findings(survey: Survey) -> Iterator[Finding]:
