@@ -105,7 +105,7 @@ test-go: install ## Vet and test the lab's Go code
 	@cd lab/tools/older-pulumi && $(GO) vet ./...
 	@cd lab/plugins/talos && $(GO) vet ./... && $(GO) test ./...
 
-acceptance: venv ## Test a small cluster at the real Hetzner (costs cents; needs HCLOUD_TOKEN of an empty project)
+acceptance: venv ## Test a small cluster at the real Hetzner (costs about a euro; needs HCLOUD_TOKEN of an empty project)
 	@$(PYTHON) -m tests.acceptance
 
 bench: install ## Run the benchmarks (slow; needs an idle machine)
