@@ -190,7 +190,7 @@ def _is_typo(name: str, path: str) -> bool:
     typed = name[start:]
     expected = correct[start:]
     is_swap = typed[:2][::-1] + typed[2:] == expected
-    if is_swap or name == f"{correct}s":
+    if is_swap or name in (f"{correct}s", correct[:-1]):
         return True
     is_one_edit = typed[1:] in (expected, expected[1:]) or typed == expected[1:]
     return is_one_edit and len(path.rpartition(".")[2]) > _SHORT_KEY
