@@ -19,7 +19,7 @@ from oxide_components.settings.parsing.stack_file import StackFile
 from tests.support.bad_settings import BAD
 from tests.support.stack_values import pool, raw
 
-RELEASE = {"example.com/release": 1.1, "tier": "2026-12-20 00:00:00 +0000 UTC"}
+RELEASE = dict.fromkeys(("example.com/release", "tier"), "2026-12-20 00:00:00 +0000 UTC")
 
 MORE: list[dict[str, Any]] = [
     {"region": "nbg1"},
