@@ -29,7 +29,7 @@ def required(
 
     async def check() -> None:
         # Unlike `apply`, this also runs in a preview, in which a missing output is unknown.
-        if not any([await one.future() for one in (output, *instead)]):
+        if not any([await candidate.future() for candidate in (output, *instead)]):
             raise pulumi.RunError(
                 f"the mocks of this test return no {what}, which Oxide needs. Use Oxide's mocks: "
                 "`pulumi.runtime.set_mocks(oxide_components.testing.Mocks())` "

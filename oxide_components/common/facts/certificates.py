@@ -54,7 +54,8 @@ def expiry_notice(**configs: str) -> str | None:
     Each keyword argument is a kubeconfig or a talosconfig. The message refers to it by the
     argument's name.
     """
-    now, groups = datetime.now(UTC), dict[str, list[str]]()
+    now = datetime.now(UTC)
+    groups: dict[str, list[str]] = {}
     for name, config in configs.items():
         if (end := client_expiry(config)) and end < now + NOTICE:
             verb = "expired" if end <= now else "will expire"
@@ -64,25 +65,28 @@ def expiry_notice(**configs: str) -> str | None:
 
 def renewal_advice(kubeconfig: str) -> str:
     """Return the fix for credentials that have expired or expire soon."""
-    found = _certificate(_CLIENT, kubeconfig)
-    if found and found.not_valid_after_utc - found.not_valid_before_utc < MIN_LIFETIME:
+    certificate = _certificate(_CLIENT, kubeconfig)
+    if (
+        certificate
+        and certificate.not_valid_after_utc - certificate.not_valid_before_utc < MIN_LIFETIME
+    ):
         # The first update renews the kubeconfig before it changes the machine configs.
         return f"remove {LIFETIME_PATH} from the patches and run `pulumi up`. Then {_RENEWAL}"
     return _RENEWAL
 
 
 def _expiry(pattern: re.Pattern[str], config: str) -> datetime | None:
-    found = _certificate(pattern, config)
-    return found.not_valid_after_utc if found else None
+    certificate = _certificate(pattern, config)
+    return certificate.not_valid_after_utc if certificate else None
 
 
 def _certificate(pattern: re.Pattern[str], config: str) -> "Certificate | None":
-    if not (found := pattern.search(config)):
+    if not (match := pattern.search(config)):
         return None
     # The import is slow, and most runs read no date.
     from cryptography import x509
 
     try:
-        return x509.load_pem_x509_certificate(base64.b64decode(found[1]))
+        return x509.load_pem_x509_certificate(base64.b64decode(match[1]))
     except ValueError:
         return None

@@ -154,8 +154,8 @@ def with_current(role: str, rules: Sequence[Rule], current: str) -> list[Rule]:
     own = ip_network(current)
 
     def is_allowed(port: int) -> bool:
-        matching = (one for one in rules if one.traffic[:3] == ("in", "tcp", str(port)))
-        cidrs = (ip_network(cidr) for one in matching for cidr in one.source_ips)
+        matching = (rule for rule in rules if rule.traffic[:3] == ("in", "tcp", str(port)))
+        cidrs = (ip_network(cidr) for rule in matching for cidr in rule.source_ips)
         return any(own.network_address in cidr for cidr in cidrs)
 
     added = [
@@ -164,7 +164,7 @@ def with_current(role: str, rules: Sequence[Rule], current: str) -> list[Rule]:
         if not is_allowed(port)
     ]
     # Drop rules without CIDRs, which remain if `current` is the only entry of adminCidrs.
-    return [*(one for one in rules if one.source_ips or one.destination_ips), *added]
+    return [*(rule for rule in rules if rule.source_ips or rule.destination_ips), *added]
 
 
 def normalise(cidrs: Iterable[str]) -> tuple[str, ...]:
@@ -209,6 +209,6 @@ def covers_port(ports: str, port: int) -> bool:
 
     Port 0 is never included.
     """
-    if found := re.fullmatch(r"([0-9]{1,5})(?: *- *([0-9]{1,5}))?", ports):
-        return 0 < int(found[1]) <= port <= int(found[2] or found[1])
+    if match := re.fullmatch(r"([0-9]{1,5})(?: *- *([0-9]{1,5}))?", ports):
+        return 0 < int(match[1]) <= port <= int(match[2] or match[1])
     return ports == "any" and port > 0

@@ -83,5 +83,7 @@ def alternatives(server_type: str, listed: Iterable[str]) -> tuple[str, ...]:
     """
     own = server_type_architecture(server_type)
     return tuple(
-        one for one in listed if one != server_type and server_type_architecture(one) == own
+        candidate
+        for candidate in listed
+        if candidate != server_type and server_type_architecture(candidate) == own
     )

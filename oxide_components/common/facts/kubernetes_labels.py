@@ -87,15 +87,17 @@ def argument_entries(argument: object) -> list[str]:
     value is a string or a list of strings.
     """
     texts = argument if isinstance(argument, list) else [argument]
-    entries = [one.strip() for text in texts if isinstance(text, str) for one in text.split(",")]
-    return [one for one in entries if one]
+    entries = [
+        entry.strip() for text in texts if isinstance(text, str) for entry in text.split(",")
+    ]
+    return [entry for entry in entries if entry]
 
 
 def argument_taints(argument: object) -> list[tuple[str, str, str]]:
     """Parse the kubelet's `register-with-taints` argument into (key, value, effect) tuples."""
-    found = []
+    taints = []
     for entry in argument_entries(argument):
         taint, _, effect = entry.rpartition(":")
         key, _, value = taint.partition("=")
-        found.append((key, value, effect))
-    return found
+        taints.append((key, value, effect))
+    return taints

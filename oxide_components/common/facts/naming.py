@@ -285,7 +285,7 @@ def labels(
     If you add a label to this function, the next `pulumi up` applies it to existing resources,
     except for autoscaled servers and Talos snapshots.
     """
-    found = {
+    candidates = {
         LABEL_CLUSTER: cluster,
         LABEL_MANAGER: "oxide",
         LABEL_ROLE: role,
@@ -293,4 +293,4 @@ def labels(
         LABEL_INDEX: None if index is None else str(index),
         LABEL_GENERATION: None if generation == 1 else str(generation),
     }
-    return {key: value for key, value in found.items() if value is not None}
+    return {key: value for key, value in candidates.items() if value is not None}

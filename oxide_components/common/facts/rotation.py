@@ -48,9 +48,9 @@ class Stage(NamedTuple):
         A missing or invalid value gives the initial stage, in which a node has the CAs that the
         cluster was created with.
         """
-        if not (found := re.fullmatch(r"(\d+)(?:-(accept|issue))?", str(text))):
+        if not (match := re.fullmatch(r"(\d+)(?:-(accept|issue))?", str(text))):
             return cls()
-        return cls(int(found[1]), Pass[(found[2] or "drop").upper()])
+        return cls(int(match[1]), Pass[(match[2] or "drop").upper()])
 
     @property
     def is_rotating(self) -> bool:

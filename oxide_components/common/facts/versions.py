@@ -237,10 +237,10 @@ def version_of(text: str, mark: str = "") -> Version:
     Parse a version that must start with the prefix `mark`, such as `v` for Talos versions. Raise
     ValueError if it is invalid.
     """
-    found = parse(text.removeprefix(mark)) if text.startswith(mark) else None
-    if found is None:
+    version = parse(text.removeprefix(mark)) if text.startswith(mark) else None
+    if version is None:
         raise ValueError(f"{text} is not a version")
-    return found
+    return version
 
 
 def parse_contract(text: str) -> Minor | None:

@@ -167,17 +167,18 @@ def nodes(documents: Iterable[yaml.Node]) -> Iterator[yaml.Node]:
     """
     Yield every YAML node in these documents. A node that aliases refer to is yielded only once.
     """
-    found, seen = list(documents), set()
-    while found:
-        node = found.pop()
+    pending = list(documents)
+    seen = set()
+    while pending:
+        node = pending.pop()
         if id(node) in seen:
             continue
         seen.add(id(node))
         yield node
         if isinstance(node, yaml.MappingNode):
-            found += [part for pair in node.value for part in pair]
+            pending += [part for pair in node.value for part in pair]
         elif isinstance(node, yaml.SequenceNode):
-            found += node.value
+            pending += node.value
 
 
 def scalars(text: str) -> Iterator[tuple[tuple[str, ...], yaml.ScalarNode, bool]]:
@@ -228,7 +229,8 @@ def _checked(text: str | bytes) -> str | bytes:
     """
     # libyaml accepts no subclass of str.
     text = str(text) if isinstance(text, str) else text
-    size, has_aliases = 0, False
+    size = 0
+    has_aliases = False
     # The size and nesting depth of each anchored node. None while the node is still being parsed.
     anchors: dict[str | None, tuple[int, int] | None] = {}
     # For each list or mapping that is still open: its anchor, the value of `size` where it began,
@@ -249,7 +251,9 @@ def _checked(text: str | bytes) -> str | bytes:
         elif isinstance(event, yaml.AliasEvent):
             if (known := anchors.get(event.anchor, (0, 0))) is None:
                 raise LimitError("has an alias that contains itself")
-            size, height, has_aliases = size + known[0], known[1], True
+            size = size + known[0]
+            height = known[1]
+            has_aliases = True
         _check_limits(size if has_aliases else 0, len(unfinished) + height)
         if unfinished and height > unfinished[-1][2]:
             unfinished[-1] = *unfinished[-1][:2], height
@@ -293,7 +297,7 @@ _ManifestLoader.add_constructor(TIMESTAMP, _text)
 
 def load_manifest(text: str) -> list[Any]:
     """Return the objects of a manifest that Helm has rendered. Raises YAMLError."""
-    return [one for one in yaml.load_all(text, _ManifestLoader) if one]
+    return [document for document in yaml.load_all(text, _ManifestLoader) if document]
 
 
 def load(text: str | bytes) -> Any:

@@ -51,7 +51,7 @@ def newer_part(document: Mapping[str, Any]) -> str | None:
         return kind
     for entry in NEWER_KEYS.get(kind, ()):
         path, _, value = entry.partition("=")
-        if any(not value or found == value for found in _values(document, path.split("."))):
+        if any(not value or actual == value for actual in _values(document, path.split("."))):
             return f"{kind}.{entry}"
     return None
 
@@ -160,8 +160,10 @@ def merged(old: Any, patch: Any, replaced: Sequence[str] = (), path: str = "") -
     for deletion in filter(is_deletion, patch):
         # For a `$patch: delete` entry, Talos deletes the first list entry that has the same value
         # for the deletion's first key.
-        key, value = next((one for one in deletion.items() if one[0] != _PATCH), (None, None))
-        matches = [one for one in entries if isinstance(one, Mapping) and one.get(key) == value]
+        key, value = next((pair for pair in deletion.items() if pair[0] != _PATCH), (None, None))
+        matches = [
+            entry for entry in entries if isinstance(entry, Mapping) and entry.get(key) == value
+        ]
         if matches:
             entries.remove(matches[0])
     return entries + [entry for entry in patch if not is_deletion(entry)]

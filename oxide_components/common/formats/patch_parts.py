@@ -35,7 +35,8 @@ def _split(value: Any) -> tuple[list[Any], Any]:
         return [[entry] for entry in value if is_deletion(entry)], entries
     if not isinstance(value, Mapping):
         return [], value
-    deletions, rest = [], {}
+    deletions = []
+    rest = {}
     for key, entry in value.items():
         inner, remainder = _split(entry)
         deletions += [{key: deletion} for deletion in inner]

@@ -92,7 +92,7 @@ def patch_text(patch: object) -> str | None:
     if not isinstance(patch, str):
         return None
     text = patch.removeprefix("\ufeff")
-    return next((one for one in _readings(text) if flaw(one) is None), text)
+    return next((reading for reading in _readings(text) if flaw(reading) is None), text)
 
 
 def flaw(text: str) -> tuple[str, str, str] | None:
@@ -116,7 +116,8 @@ def flaw(text: str) -> tuple[str, str, str] | None:
         # Check the previous line too: the parser often reports a mistake at the end of one line as
         # being in the next line.
         return _cause(text, line - 2, line) or (LinePosition.of(line), *_parser_reason(error))
-    return next((one for node in go_yaml.nodes(documents) for one in _flaws(text, node)), None)
+    defects = (defect for node in go_yaml.nodes(documents) for defect in _flaws(text, node))
+    return next(defects, None)
 
 
 def _parser_reason(error: Exception) -> tuple[str, str]:
@@ -190,7 +191,9 @@ def _mapping_doubts(text: str, node: yaml.MappingNode) -> Iterator[tuple[str, st
     if len(node.value) > go_yaml.MAX_KEYS:
         reason = f"begins a mapping with more than {go_yaml.MAX_KEYS} keys"
         yield LinePosition.of(node.start_mark.line + 1), reason, "use fewer"
-    for key, value in node.value[1:] if node.flow_style else ():
+    if not node.flow_style:
+        return
+    for key, value in node.value[1:]:
         if not text[key.end_mark.index : value.end_mark.index].lstrip().startswith(":"):
             reason = "has a comma in a value without quotes, which ends the value there"
             yield LinePosition.of(key.start_mark.line + 1), reason, "put the value in quotes"
@@ -227,8 +230,8 @@ def _readings(text: str) -> Iterator[str]:
     yield text
     with suppress(ValueError, RecursionError):
         # JSON has escapes that YAML lacks.
-        if isinstance(found := json.loads(text), dict):
-            yield go_yaml.dump(found)
+        if isinstance(document := json.loads(text), dict):
+            yield go_yaml.dump(document)
     text = re.sub("\r\n?", "\n", text.replace("\0", "").lstrip("\ufffd\ufeff"))
     text = re.sub(r"^\s*```.*\n", "", text)
     text = re.sub(r"(?<!\s)([^\S\n]*+)\n\s*+```\s*$", r"\1", text)
@@ -236,13 +239,14 @@ def _readings(text: str) -> Iterator[str]:
     # Do not repair whitespace if tabs and spaces are mixed (the tab width is unknown), or if there
     # is a block scalar (its spaces are content).
     indents = re.findall(r"^([^\S\n]+)\S", text, re.M)
-    mixed = any("\t" in one for one in indents) and any(one.strip("\t") for one in indents)
+    has_tabs = any("\t" in indent for indent in indents)
+    mixed = has_tabs and any(indent.strip("\t") for indent in indents)
     if not mixed and not _BLOCK.search(text):
         yield _dates_quoted(_AROUND_VALUES.sub(_with_plain_blanks, text))
 
 
-def _with_plain_blanks(found: re.Match[str]) -> str:
-    return re.sub(f"[{_BLANKS}]", " ", found[0].replace("\t", "  "))
+def _with_plain_blanks(match: re.Match[str]) -> str:
+    return re.sub(f"[{_BLANKS}]", " ", match[0].replace("\t", "  "))
 
 
 def _dates_quoted(text: str) -> str:

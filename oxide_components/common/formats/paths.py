@@ -34,3 +34,9 @@ def find(values: Mapping[str, Any], path: str) -> tuple[str, Any] | None:
 def as_text(value: object) -> str:
     """Return a value as a lowercase string, so that `True` and `"true"` compare equal."""
     return str(value).lower()
+
+
+def list_at(values: Any, path: str) -> list[Any]:
+    """Return the list at a path, or an empty list if the value is missing or of another type."""
+    value = value_at(values, path)
+    return value if isinstance(value, list) else []

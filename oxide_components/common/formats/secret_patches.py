@@ -59,7 +59,8 @@ class SecretPatch(PatchWithSecrets):
     @classmethod
     def at(cls, entry: str, text: str, *, has_lines: bool) -> Self:
         patch = cls(text)
-        patch.entry, patch.has_lines = entry, has_lines
+        patch.entry = entry
+        patch.has_lines = has_lines
         return patch
 
     def without_text(self, problem: Problem) -> Problem:
@@ -70,7 +71,7 @@ class SecretPatch(PatchWithSecrets):
         added if it is known.
         """
         path = problem.setting.removeprefix(self.entry)
-        checked = found[0] if (found := _CHECKED_PATH.match(path)) else ""
+        checked = match[0] if (match := _CHECKED_PATH.match(path)) else ""
         value = problem.value if isinstance(problem.value, Position) else SECRET_TEXT
         if not isinstance(value, LinePosition) and (line := self._line_of(path)):
             value = f"{value} in line {line}"
@@ -97,7 +98,9 @@ class SecretPatch(PatchWithSecrets):
     def _lines(self) -> dict[tuple[str, ...], int]:
         """The first line of each key and value, by the words of the key's path or of the value."""
         lines: dict[tuple[str, ...], int] = {}
-        for keys, node, is_key in go_yaml.scalars(self if self.has_lines else ""):
+        if not self.has_lines:
+            return lines
+        for keys, node, is_key in go_yaml.scalars(self):
             words = _words(" ".join(keys) if is_key else node.value)
             lines.setdefault(words, node.start_mark.line + 1)
         return lines
@@ -160,7 +163,9 @@ def _places(message: str, patches: Sequence[str]) -> Iterator[tuple[str, int]]:
     unknown = {path for path, _ in unknown_keys(message)}
     quoted = re.search(r"""["`]([^"`\\]+?)(?:\.\.\.)?["`\\]""", message)
     number = re.search(r"line ([0-9]+): ", message)
-    for patch in patches if unknown or quoted or number else ():
+    if not (unknown or quoted or number):
+        return
+    for patch in patches:
         for path, node, is_key in go_yaml.scalars(patch):
             line = node.start_mark.line + 1
             if unknown:

@@ -53,7 +53,7 @@ def visible(text: str) -> str:
 
 def tidy(text: str) -> str:
     """Remove surrounding quotes, brackets and whitespace, and normalize full-width characters."""
-    text = visible(_PLAIN.sub(lambda found: unicodedata.normalize("NFKC", found[0]), text))
+    text = visible(_PLAIN.sub(lambda match: unicodedata.normalize("NFKC", match[0]), text))
     text = re.sub(r"^\[([^],]*)\]$", r"\1", text)
     for _ in range(_MAX_QUOTE_DEPTH):
         if len(text) > 1 and text[0] in _QUOTES and text[-1] in _QUOTES:
@@ -73,9 +73,11 @@ def chosen(text: str, choices: Iterable[str]) -> str | None:
 
     A word that means false, such as `no`, matches the choice `off` or `none`.
     """
-    found = {bare(choice).removesuffix("s"): choice for choice in choices}
-    off = (found.get("off") or found.get("none")) if SWITCHES.get(text.lower()) is False else None
-    return found.get(bare(text).removesuffix("s")) or off
+    by_spelling = {bare(choice).removesuffix("s"): choice for choice in choices}
+    off = None
+    if SWITCHES.get(text.lower()) is False:
+        off = by_spelling.get("off") or by_spelling.get("none")
+    return by_spelling.get(bare(text).removesuffix("s")) or off
 
 
 def bare(text: str) -> str:
@@ -86,10 +88,10 @@ def bare(text: str) -> str:
 def location(text: str) -> str | None:
     """Return the Hetzner location for a location code or city name, or None if it is invalid."""
     words = re.findall(r"[^\W_]+", text.lower())
-    found = {CITIES.get(word, word) for word in words if word in CITIES or word in ZONES}
+    locations = {CITIES.get(word, word) for word in words if word in CITIES or word in ZONES}
     others = [w for w in words if w not in CITIES and w not in ZONES]
-    if len(found) == 1 and all(re.fullmatch(_BESIDE_CITIES, one) for one in others):
-        return found.pop()
+    if len(locations) == 1 and all(re.fullmatch(_BESIDE_CITIES, word) for word in others):
+        return locations.pop()
     # Accept unknown codes: Hetzner may have added locations since this release.
     match = re.fullmatch(r"([a-z]{3})[\s-]?([0-9]?)(-dc[0-9]+)?", text.lower())
     return match and match[1] + match[2]

@@ -62,7 +62,8 @@ def split_key(path: str, key: str, value: object, known: Collection[str] = ()) -
     lists their fields.
     """
     entries = list(_joined(key, value, known))
-    setting, (whole, entry) = inside(path, key), entries[0]
+    setting = inside(path, key)
+    whole, entry = entries[0]
     reason = f"has none of the keys {', '.join(known)}" if known else "is not a string"
     meant = inside(path.rpartition(".")[2], whole)
     correction = None
@@ -74,7 +75,7 @@ def split_key(path: str, key: str, value: object, known: Collection[str] = ()) -
         show(value),
         reason,
         f"{fix}: {meant}",
-        correction,
+        correction=correction,
         remove=setting,
         fix_without_keys=fix,
     )

@@ -81,7 +81,8 @@ def _decoded(file: str) -> tuple[str, bool]:
         raise ValueError(f"cannot be read: {(error.strerror or str(error)).lower()}") from None
     if len(data) > go_yaml.MAX_SIZE:
         raise ValueError(f"is larger than {go_yaml.MAX_SIZE_TEXT}")
-    encoding, is_marked = "utf-8-sig", data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    encoding = "utf-8-sig"
+    is_marked = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     if is_marked:
         encoding = "utf-16"
     elif b"\0" in data[:2]:
@@ -101,10 +102,10 @@ def public_key(value: object) -> str | None:
     # Import late: few stacks have an age key.
     import pyrage
 
-    found = _PUBLIC.findall(value) if isinstance(value, str) else []
-    if len(found) != 1 or _PRIVATE.search(str(value)):
+    keys = _PUBLIC.findall(value) if isinstance(value, str) else []
+    if len(keys) != 1 or _PRIVATE.search(str(value)):
         return None
-    key = str(found[0]).lower()
+    key = str(keys[0]).lower()
     try:
         pyrage.x25519.Recipient.from_str(key)
     except pyrage.RecipientError:
@@ -125,11 +126,11 @@ def private_keys(file: str) -> list[Any]:
     try:
         # Parsing verifies the key's checksum, which detects truncation and typos.
         read = pyrage.x25519.Identity.from_str
-        found = [read(key.upper()) for key in _PRIVATE.findall("\n".join(lines))]
+        keys = [read(key.upper()) for key in _PRIVATE.findall("\n".join(lines))]
     except pyrage.IdentityError:
         raise ValueError("contains a private key that is truncated or mistyped") from None
-    if found:
-        return found
+    if keys:
+        return keys
     reasons = [reason for mark, reason in _OTHER_KEYS.items() if mark in text]
     if _PRIVATE.search(text):
         reasons = ["contains a private key only in a comment"]
@@ -167,8 +168,8 @@ def secrets_problem(file: str) -> tuple[str, str] | None:
         return "is saved in an encoding that Talos does not read", "save it as UTF-8"
     if "$ANSIBLE_VAULT" in text or "age-encryption.org" in text or "AGE ENCRYPTED FILE" in text:
         return "is encrypted", "decrypt it for this run"
-    if found := flaw(text):
-        line, reason, fix = found
+    if defect := flaw(text):
+        line, reason, fix = defect
         return f"cannot be read, because {line} {reason}", fix
     secrets = next(iter(go_yaml.load_all(text)), None)
     if not isinstance(secrets, dict):

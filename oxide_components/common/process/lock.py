@@ -86,7 +86,8 @@ def _file_lock(path: Path) -> Iterator[None]:
 
     seen = _last_sign_of_life(path)
     while not comes_true(is_ours, LOCK_TIMEOUT):
-        before, seen = seen, _last_sign_of_life(path)
+        before = seen
+        seen = _last_sign_of_life(path)
         if seen == before:
             raise OxideError(
                 "timed out waiting for other changes to this cluster. Another `pulumi` or `oxide` "

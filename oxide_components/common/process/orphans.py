@@ -44,9 +44,9 @@ class Plugin:
 def plugins(processes: str) -> list[Plugin]:
     """Find the plugins and programs in the output of `processes`."""
     return [
-        Plugin(int(found["pid"]), found["name"], (found["host"].strip("[]"), int(found["port"])))
+        Plugin(int(match["pid"]), match["name"], (match["host"].strip("[]"), int(match["port"])))
         for line in processes.splitlines()
-        if (found := _PLUGIN.match(line) or _PROGRAM.match(line))
+        if (match := _PLUGIN.match(line) or _PROGRAM.match(line))
     ]
 
 

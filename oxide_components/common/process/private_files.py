@@ -50,7 +50,7 @@ def descriptors(command: Iterable[str]) -> list[int]:
     Return the file descriptors of the `private_file` paths in a command line. The command must
     inherit these descriptors to read the files.
     """
-    return [int(found[1]) for word in command if (found := _DESCRIPTOR.search(word))]
+    return [int(match[1]) for word in command if (match := _DESCRIPTOR.search(word))]
 
 
 @contextmanager

@@ -271,7 +271,8 @@ def _polls(seconds: float, interval: float, first_pause: float) -> Iterator[None
     The first yield is immediate. The pause between yields starts at `first_pause`, and doubles up
     to `interval`.
     """
-    end, pause = time.monotonic() + seconds, first_pause
+    end = time.monotonic() + seconds
+    pause = first_pause
     yield
     while not is_interrupted() and time.monotonic() < end:
         time.sleep(min(pause, interval))
