@@ -91,4 +91,6 @@ def hcloud_provider(opts: "pulumi.ResourceOptions | None") -> "pulumi.ProviderRe
         providers = list(providers.values())
     # Pulumi's order of precedence: the last entry of `providers`, then `provider`.
     candidates = [*reversed(providers), opts.provider]
-    return next((one for one in candidates if one and one.package == "hcloud"), None)
+    return next(
+        (provider for provider in candidates if provider and provider.package == "hcloud"), None
+    )

@@ -69,7 +69,7 @@ def look_up_billing(
     """
     # Hetzner's client has no call for the price list.
     pricing = client.request(method="GET", url="/pricing")["pricing"]
-    addresses = (one for one in pricing["primary_ips"] if one["type"] == "ipv4")
+    addresses = (price for price in pricing["primary_ips"] if price["type"] == "ipv4")
     balancer_prices = {
         (kind["name"], location): price
         for kind in pricing["load_balancer_types"]
@@ -77,29 +77,35 @@ def look_up_billing(
     }
 
     def price_of(balancers: Iterable[BoundLoadBalancer]) -> float:
-        offers = ((one.load_balancer_type.name, one.location.name) for one in balancers)
+        offers = (
+            (balancer.load_balancer_type.name, balancer.location.name) for balancer in balancers
+        )
         return sum(balancer_prices.get(offer, nan) for offer in offers)
 
-    networks = {link.network.id for one in servers for link in one.private_net or ()}
+    networks = {link.network.id for server in servers for link in server.private_net or ()}
     balancers = client.load_balancers.get_all() if servers else []
     selector = f"{naming.LABEL_CLUSTER}={cluster}"
     volumes = client.volumes.get_all(label_selector=selector) if servers else []
     per_gigabyte = float(pricing["volume"]["price_per_gb_month"]["net"])
     return Billing(
         currency=pricing["currency"],
-        servers=[billed_server(one) for one in servers],
+        servers=[billed_server(server) for server in servers],
         address_prices=next(map(_monthly, addresses), {}),
         balancer_prices=balancer_prices,
         api_balancer=price_of(
-            one for one in balancers if one.labels.get(naming.LABEL_CLUSTER) == cluster
+            balancer
+            for balancer in balancers
+            if balancer.labels.get(naming.LABEL_CLUSTER) == cluster
         ),
-        service_balancers=price_of(one for one in balancers if _serves(one, networks, subnet)),
-        volumes=per_gigabyte * sum(one.size for one in volumes),
+        service_balancers=price_of(
+            balancer for balancer in balancers if _serves(balancer, networks, subnet)
+        ),
+        volumes=per_gigabyte * sum(volume.size for volume in volumes),
     )
 
 
 def _monthly(kind: Mapping[str, Any]) -> dict[str, float]:
-    return {one["location"]: float(one["price_monthly"]["net"]) for one in kind["prices"]}
+    return {price["location"]: float(price["price_monthly"]["net"]) for price in kind["prices"]}
 
 
 def _serves(balancer: BoundLoadBalancer, networks: set[int], worker_subnet: IPv4Network) -> bool:

@@ -143,7 +143,8 @@ def hetzner_client(
     require("hcloud", base, "_retry_max_retries", "request")
     # Disable the client's own retries, which would ignore the deadline.
     base._retry_max_retries = 0
-    ask, common_end = base.request, time.monotonic() + timeout
+    ask = base.request
+    common_end = time.monotonic() + timeout
 
     def request(method: str, url: str, **options: Any) -> Any:
         if not (token.isascii() and token.isprintable()):
@@ -151,7 +152,8 @@ def hetzner_client(
             # would show the token.
             reason = "the token contains a line break or another invalid character"
             raise APIException("unauthorized", reason, None)
-        end, pause = (common_end if in_all else time.monotonic() + timeout), _FIRST_PAUSE
+        end = common_end if in_all else time.monotonic() + timeout
+        pause = _FIRST_PAUSE
         while True:
             left = max(end - time.monotonic(), 0.1)
             try:

@@ -75,16 +75,16 @@ class KubernetesApi:
     """
 
     def __init__(self, kubeconfig: str, timeout: float = 10) -> None:
-        found = credentials(kubeconfig)
-        self.servers: Sequence[str] = found.servers
+        access = credentials(kubeconfig)
+        self.servers: Sequence[str] = access.servers
         self._timeout = timeout
         self._pools: dict[str, PoolManager] = {}
         self._asked_at = 0.0
         self._context = ssl.create_default_context(
-            cadata=found.certificate_authority.decode("ascii")
+            cadata=access.certificate_authority.decode("ascii")
         )
         # Python's ssl loads client certificates from files only.
-        with private_file(found.client_certificate + b"\n" + found.client_key) as file:
+        with private_file(access.client_certificate + b"\n" + access.client_key) as file:
             self._context.load_cert_chain(file)
 
     def request(
@@ -99,7 +99,7 @@ class KubernetesApi:
         """
         reasons = []
         failed = None
-        for server in sorted(self.servers, key=lambda one: one in _timed_out):
+        for server in sorted(self.servers, key=lambda server: server in _timed_out):
             try:
                 answer = self.request_to(server, method, path, body, content_type)
                 _timed_out.discard(server)
@@ -174,10 +174,10 @@ class KubernetesApi:
                 raise AdmissionPolicyError(message, policy=denied[1], binding=denied[2])
             raise ApiUnavailableError(message)
         try:
-            found: dict[str, Any] = json.loads(answer)
+            decoded: dict[str, Any] = json.loads(answer)
         except ValueError:
             raise ApiUnavailableError(f"{method} {path}: the response is not JSON") from None
-        return found
+        return decoded
 
     def items(self, path: str) -> list[dict[str, Any]]:
         """Return the items of a list request. `path` can include selectors."""
@@ -185,8 +185,8 @@ class KubernetesApi:
 
     def node(self, name: str) -> KubeNode | None:
         """Return the Node object, or None if it does not exist."""
-        found = self.call("GET", f"/api/v1/nodes/{name}")
-        return KubeNode(found) if found else None
+        node = self.call("GET", f"/api/v1/nodes/{name}")
+        return KubeNode(node) if node else None
 
     def pod(self, namespace: str, name: str) -> dict[str, Any] | None:
         """Return the pod, or None if it does not exist."""
@@ -195,23 +195,23 @@ class KubernetesApi:
     def list_nodes(self, selector: str = "") -> list[KubeNode]:
         """Return all Node objects, or only those that match a label selector."""
         query = f"?labelSelector={quote(selector)}" if selector else ""
-        return [KubeNode(one) for one in self.items(f"/api/v1/nodes{query}")]
+        return [KubeNode(node) for node in self.items(f"/api/v1/nodes{query}")]
 
     def volumes_of(self, pods: Sequence[Mapping[str, Any]]) -> set[str]:
         """Return the names of the PersistentVolumes that are bound to the pods' PVCs."""
-        found = set()
+        volumes = set()
         for namespace, name in {claim for pod in pods for claim in claims_of(pod)}:
             path = f"/api/v1/namespaces/{namespace}/persistentvolumeclaims/{name}"
             claim = self.call("GET", path) or {}
-            found.add(str(claim.get("spec", {}).get("volumeName") or ""))
-        return found - {""}
+            volumes.add(str(claim.get("spec", {}).get("volumeName") or ""))
+        return volumes - {""}
 
     def attached_volumes(self, node: str) -> set[str]:
         """Return the names of the PersistentVolumes that are attached to a node."""
         return {
-            str(found["spec"].get("source", {}).get("persistentVolumeName", ""))
-            for found in self.items(ATTACHMENTS)
-            if found["spec"].get("nodeName") == node
+            str(attachment["spec"].get("source", {}).get("persistentVolumeName", ""))
+            for attachment in self.items(ATTACHMENTS)
+            if attachment["spec"].get("nodeName") == node
         }
 
     def last_report(self, name: str) -> str | None:
@@ -287,7 +287,7 @@ def pool_for(server: str, context: ssl.SSLContext) -> PoolManager:
 def _reason(error: BaseException) -> str:
     """Return the message of the innermost error, without urllib3's wrapper exceptions."""
     while inner := next(
-        (one for one in (*error.args, error.__cause__) if isinstance(one, Exception)), None
+        (cause for cause in (*error.args, error.__cause__) if isinstance(cause, Exception)), None
     ):
         error = inner
     if isinstance(error, ssl.SSLCertVerificationError):

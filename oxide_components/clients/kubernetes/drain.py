@@ -97,7 +97,8 @@ def drain(
         pods = pods_to_move(api, node, comes_back=comes_back, stays=stays)
         pods = _remaining(api, node, pods, due)
         if moving is None:
-            volumes, moving = api.volumes_of(pods), set(map(_uid, pods))
+            volumes = api.volumes_of(pods)
+            moving = set(map(_uid, pods))
         # A pod that appears during the drain may have been scheduled just before the cordon, so
         # evict it too. Do this only once per owner, and not for pods that tolerate the cordon: such
         # pods, and pods that set nodeName, would return after every eviction.

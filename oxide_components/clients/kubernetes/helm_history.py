@@ -96,14 +96,14 @@ def incomplete_releases(api: KubernetesApi) -> dict[str, str]:
     selector = quote(f"owner=helm,status!={_SUPERSEDED}")
     revisions = map(Revision, api.items(f"{_SECRETS}?labelSelector={selector}"))
     newest = {
-        one.metadata["labels"]["name"]: one
-        for one in sorted(revisions, key=lambda revision: revision.number)
+        revision.metadata["labels"]["name"]: revision
+        for revision in sorted(revisions, key=lambda revision: revision.number)
     }
     # Include the time, because the numbers start again if a release is reinstalled.
     return {
-        name: f"revision {one.number} of {one.metadata['creationTimestamp']}"
-        for name, one in newest.items()
-        if not one.is_complete
+        name: f"revision {revision.number} of {revision.metadata['creationTimestamp']}"
+        for name, revision in newest.items()
+        if not revision.is_complete
     }
 
 
@@ -247,7 +247,8 @@ class HelmHistory:
         path = f"{_SECRETS}/{revision.metadata['name']}"
         status, answer = self.api.request(method, path, change, MERGE_PATCH)
         if status not in (200, 202):
-            reason, fix = refusal_text(status, answer), ". Run"
+            reason = refusal_text(status, answer)
+            fix = ". Run"
             if "webhook" in reason:
                 fix = ". Repair that webhook, or exempt the namespace kube-system from it, then run"
             raise OxideError(

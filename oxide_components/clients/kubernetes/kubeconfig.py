@@ -50,7 +50,8 @@ def external_kubeconfig(
     except (go_yaml.YAMLError, KeyError, IndexError, TypeError):
         raise OxideError(_UNREADABLE) from None
     named_hosts = [(cluster_name, first_host or hosts[0][1]), *hosts]
-    clusters, contexts = [], []
+    clusters = []
+    contexts = []
     for name, host in named_hosts:
         cluster = {"server": server_url(host), "certificate-authority-data": authority}
         context = {"cluster": name, "user": user_name, "namespace": "default"}

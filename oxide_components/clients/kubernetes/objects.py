@@ -94,8 +94,8 @@ class KubeNode:
 
     def addresses(self, *kinds: str) -> list[str]:
         """Return the node's addresses of the given types, such as InternalIP."""
-        found = self._status.get("addresses") or ()
-        return [str(one["address"]) for one in found if one["type"] in kinds]
+        addresses = self._status.get("addresses") or ()
+        return [str(address["address"]) for address in addresses if address["type"] in kinds]
 
     @property
     def not_ready_since(self) -> datetime | None:
@@ -148,7 +148,7 @@ def qualified_name(thing: Mapping[str, Any]) -> str:
 def ready_condition(thing: Mapping[str, Any]) -> Mapping[str, Any]:
     """Return the Ready condition of a Node or Pod, or an empty mapping if it has none."""
     conditions = (thing.get("status") or {}).get("conditions") or ()
-    return next((one for one in conditions if one.get("type") == "Ready"), {})
+    return next((condition for condition in conditions if condition.get("type") == "Ready"), {})
 
 
 def claims_of(pod: Mapping[str, Any]) -> set[tuple[str, str]]:

@@ -120,7 +120,7 @@ def looked_up(
 
     with ThreadPoolExecutor(8) as threads:
         served = dict(
-            zip(versions, threads.map(lambda one: _kinds(api, one), versions), strict=True)
+            zip(versions, threads.map(lambda version: _kinds(api, version), versions), strict=True)
         )
         return list(filter(None, threads.map(look_up, manifests)))
 
@@ -140,4 +140,4 @@ def _root(api_version: str) -> str:
 def _kinds(api: KubernetesApi, api_version: str) -> dict[str, Mapping[str, Any]]:
     """Return the resource types that an API version serves, by kind. Subresources are left out."""
     listed = (api.call("GET", _root(api_version)) or {}).get("resources") or ()
-    return {one["kind"]: one for one in listed if "/" not in one["name"]}
+    return {resource["kind"]: resource for resource in listed if "/" not in resource["name"]}

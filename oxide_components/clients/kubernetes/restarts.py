@@ -38,19 +38,23 @@ def unpublished_reason(api: KubernetesApi, authority: str) -> str | None:
     Return None if the ConfigMap `kube-root-ca.crt` in kube-system contains the CA certificate
     `authority`, so that new pods trust it. Otherwise return a message that says it is missing.
     """
-    found = api.call("GET", f"/api/v1/namespaces/{NAMESPACE}/configmaps/kube-root-ca.crt") or {}
-    has_it = authority.strip() in (found.get("data") or {}).get("ca.crt", "")
+    path = f"/api/v1/namespaces/{NAMESPACE}/configmaps/kube-root-ca.crt"
+    config_map = api.call("GET", path) or {}
+    has_it = authority.strip() in (config_map.get("data") or {}).get("ca.crt", "")
     return None if has_it else "the ConfigMap kube-root-ca.crt does not contain the new CA yet"
 
 
 def workloads(api: KubernetesApi) -> list[str]:
     """Return the Deployments and DaemonSets in kube-system to restart, in the order of restart."""
     names = {
-        f"{kind}/{one['metadata']['name']}"
+        f"{kind}/{workload['metadata']['name']}"
         for kind in ("deployments", "daemonsets")
-        for one in api.items(f"{_APPS}/{kind}")
+        for workload in api.items(f"{_APPS}/{kind}")
     }
-    return [*(one for one in _AWAITED if one in names), *sorted(names - {*_AWAITED, *_WITHOUT_API})]
+    return [
+        *(name for name in _AWAITED if name in names),
+        *sorted(names - {*_AWAITED, *_WITHOUT_API}),
+    ]
 
 
 def restart(api: KubernetesApi, name: str, authority: str) -> str | None:
@@ -63,17 +67,17 @@ def restart(api: KubernetesApi, name: str, authority: str) -> str | None:
     """
     annotations = {_RESTARTED_FOR: hashlib.sha256(authority.encode()).hexdigest()[:16]}
     patch = {"spec": {"template": {"metadata": {"annotations": annotations}}}}
-    found = api.call("PATCH", f"{_APPS}/{name}", patch, MERGE_PATCH)
-    if found is None or name not in _AWAITED:
+    workload = api.call("PATCH", f"{_APPS}/{name}", patch, MERGE_PATCH)
+    if workload is None or name not in _AWAITED:
         return None
-    status: Mapping[str, Any] = found.get("status") or {}
-    if status.get("observedGeneration", 0) < found["metadata"]["generation"]:
+    status: Mapping[str, Any] = workload.get("status") or {}
+    if status.get("observedGeneration", 0) < workload["metadata"]["generation"]:
         return "its controller has not seen the restart"
     if name.startswith("daemonsets/"):
         wanted = status.get("desiredNumberScheduled", 0)
         ready = min(status.get("updatedNumberScheduled", 0), status.get("numberAvailable", 0))
     else:
-        wanted = min(found["spec"].get("replicas", 1), 1)
+        wanted = min(workload["spec"].get("replicas", 1), 1)
         old = status.get("replicas", 0) - status.get("updatedReplicas", 0)
         ready = max(status.get("availableReplicas", 0) - old, 0)
     return None if ready >= wanted else f"{ready} of {wanted} new pods are ready"
@@ -98,4 +102,4 @@ def restart_advice(api: KubernetesApi) -> str | None:
 def _has_token(pod: Mapping[str, Any]) -> bool:
     volumes = pod["spec"].get("volumes") or ()
     is_running = pod["status"].get("phase") == "Running"
-    return is_running and any(one["name"].startswith("kube-api-access") for one in volumes)
+    return is_running and any(volume["name"].startswith("kube-api-access") for volume in volumes)

@@ -117,7 +117,8 @@ class Place:
         return [taint["key"] for taint in blocking if not tolerations_of(pod, taint)]
 
     def _meets(self, demand: Mapping[str, Any]) -> bool:
-        key, values = demand["key"], demand.get("values") or []
+        key = demand["key"]
+        values = demand.get("values") or []
         value = self.labels.get(key)
         if self.is_planned:
             if value is None:
@@ -154,7 +155,7 @@ def tolerates(toleration: Mapping[str, Any], taint: Taint) -> bool:
 def demands(term: Mapping[str, Any]) -> list[Mapping[str, Any]]:
     """Return the requirements of a node selector term. A node has to match all of them."""
     # `matchFields` supports only the node's name, so treat it as the hostname label.
-    fields = [{**one, "key": HOST} for one in term.get("matchFields") or ()]
+    fields = [{**requirement, "key": HOST} for requirement in term.get("matchFields") or ()]
     return [*(term.get("matchExpressions") or ()), *fields]
 
 
@@ -181,10 +182,10 @@ def terms_text(terms: Terms) -> str:
     """Format node selector terms for a message."""
     return " or ".join(
         " ".join(
-            f"{one['key']}={'|'.join(one['values'])}"
-            if one["operator"] == "In"
-            else " ".join([one["key"], one["operator"], *(one.get("values") or ())])
-            for one in demands(term)
+            f"{demand['key']}={'|'.join(demand['values'])}"
+            if demand["operator"] == "In"
+            else " ".join([demand["key"], demand["operator"], *(demand.get("values") or ())])
+            for demand in demands(term)
         )
         for term in terms
     )

@@ -38,10 +38,12 @@ def coredns_reset_warning(api: KubernetesApi) -> str | None:
     """
     changed = []
     for path, parent, field in _COREDNS_FIELDS:
-        for found in api.items(f"{path}?fieldSelector=metadata.name%3Dcoredns"):
-            managers = found["metadata"].get("managedFields") or ()
+        for resource in api.items(f"{path}?fieldSelector=metadata.name%3Dcoredns"):
+            managers = resource["metadata"].get("managedFields") or ()
             owned = [
-                one["fieldsV1"].get(parent, {}) for one in managers if one["manager"] == "talos"
+                manager["fieldsV1"].get(parent, {})
+                for manager in managers
+                if manager["manager"] == "talos"
             ]
             if owned and not any(f"f:{field}" in fields for fields in owned):
                 changed.append(field)

@@ -97,5 +97,7 @@ def _messages(error: TalosError) -> list[str]:
         # numbers, because they do not refer to the user's patch.
         return [_POSITION.sub("", output[decoding.start() :]).strip()]
     lines = (line.strip().removeprefix("* ") for line in output.splitlines())
-    found = [line.removeprefix("v1alpha1.Config: ") for line in lines if not _NOISE.fullmatch(line)]
-    return found or ["talosctl gives no reason"]
+    messages = [
+        line.removeprefix("v1alpha1.Config: ") for line in lines if not _NOISE.fullmatch(line)
+    ]
+    return messages or ["talosctl gives no reason"]

@@ -94,7 +94,7 @@ class MemberStatus:
 
     @property
     def unhealthy_reason(self) -> str:
-        kinds = " and ".join(sorted({one.kind for one in self.alarms}))
+        kinds = " and ".join(sorted({raised.kind for raised in self.alarms}))
         alarm = kinds and f"etcd has the alarm {kinds} (`oxide diagnose` shows the fix)"
         return ", ".join(filter(None, (self.not_voting_reason, alarm)))
 
@@ -104,13 +104,13 @@ def has_data(talosctl: Talosctl, node: Endpoint) -> bool:
 
     Raises TalosError if the disk is not mounted, because the answer is then unknown.
     """
-    found = _entries(talosctl, node, _DATA)
-    if found is None:
+    entries = _entries(talosctl, node, _DATA)
+    if entries is None:
         # Check the mount: the Talos API responds even while the disk is not mounted.
         if not _entries(talosctl, node, _DISK):
             raise TalosError(f"{node.name} has not mounted its disk ({_DISK} is empty)")
-        found = _entries(talosctl, node, _DATA)
-    return found is not None and "member" in found
+        entries = _entries(talosctl, node, _DATA)
+    return entries is not None and "member" in entries
 
 
 def has_data_unless_resetting(talosctl: Talosctl, node: Endpoint) -> bool:
@@ -161,9 +161,9 @@ def answer(talosctl: Talosctl, node: Endpoint, what: str) -> str:
         is_slow = isinstance(error, NoAnswerError)
         if not is_slow and is_lost(error):
             raise
-        found = TalosNode(talosctl, node.name, node.private_address, [node]).service("etcd")
-        if not found.is_running:
-            raise TalosError(f"etcd is not running on {node.name} ({found})") from None
+        service = TalosNode(talosctl, node.name, node.private_address, [node]).service("etcd")
+        if not service.is_running:
+            raise TalosError(f"etcd is not running on {node.name} ({service})") from None
         if not is_slow:
             raise
     return ask(talosctl, node, "etcd", what)
@@ -200,15 +200,15 @@ def members_of_any(talosctl: Talosctl, control_planes: Sequence[Endpoint]) -> li
     raise error
 
 
-def member_of(found: Sequence[Member], node: Endpoint | PlannedNode) -> Member | None:
+def member_of(etcd_members: Sequence[Member], node: Endpoint | PlannedNode) -> Member | None:
     """
-    Return the etcd member in `found` that belongs to `node`, or None.
+    Return the etcd member that belongs to `node`, or None.
 
     A member matches by its name or its IP address, because a member that has never started has no
     name.
     """
     address = node.private_address
-    for member in found:
+    for member in etcd_members:
         if member.name == node.name or (address and member.address == address):
             return member
     return None
@@ -234,13 +234,13 @@ class Quorum:
         return self.voting >= self.needed
 
 
-def quorum_of(found: Sequence[Member], nodes: Sequence[Endpoint]) -> Quorum:
+def quorum_of(etcd_members: Sequence[Member], nodes: Sequence[Endpoint]) -> Quorum:
     """
     Count how many of etcd's voting members are among these control planes (`nodes`).
 
-    `found` is etcd's full member list. Learners do not vote.
+    `etcd_members` is etcd's full member list. Learners do not vote.
     """
-    voters = [member for member in found if not member.learner]
+    voters = [member for member in etcd_members if not member.learner]
     voting = sum(member_of(voters, node) is not None for node in nodes)
     return Quorum(members=len(voters), voting=voting)
 
@@ -268,13 +268,16 @@ def prepare_for_minor(
     an etcd downgrade, which requires all members to be up. The function keeps no state, so it can
     resume a downgrade that another run started.
     """
-    silent, states = [], []
+    silent = []
+    states = []
     for node in control_planes:
         try:
             states.append((node, _state(talosctl, node)))
         except TalosError as error:
             silent.append(f"{node.name}: {error}")
-    servers = [found.series for _, state in states if (found := parse(state.get("PROTOCOL", "")))]
+    servers = [
+        version.series for _, state in states if (version := parse(state.get("PROTOCOL", "")))
+    ]
     if not servers:
         return "; ".join(silent) or "it does not report its version"
     via = states[0][0]
@@ -315,8 +318,8 @@ def minor_needed_by_data(talosctl: Talosctl, node: Endpoint) -> Minor | None:
         _state(talosctl, node)
         return None
     with suppress(TalosError):
-        if found := _TOO_NEW.findall(ask(talosctl, node, "logs", "etcd", "--tail=100")):
-            major, minor = (int(number) for number in found[-1] if number)
+        if matches := _TOO_NEW.findall(ask(talosctl, node, "logs", "etcd", "--tail=100")):
+            major, minor = (int(number) for number in matches[-1] if number)
             return Minor(major, minor)
     return None
 
@@ -334,7 +337,8 @@ def member_status(talosctl: Talosctl, node: Endpoint) -> MemberStatus:
         return MemberStatus(not_voting_reason=str(error))
     if not row:
         return MemberStatus(not_voting_reason="etcd reports no state")
-    errors, leader = row.get("ERRORS", ""), row.get("LEADER", "")
+    errors = row.get("ERRORS", "")
+    leader = row.get("LEADER", "")
     reason = _ALARM.sub("", errors).strip(", ")
     if not reason and row.get("LEARNER") == "true":
         reason = "is a learner and does not vote yet"
@@ -352,8 +356,8 @@ def member_status(talosctl: Talosctl, node: Endpoint) -> MemberStatus:
 
 def _bytes(text: str) -> int:
     """Parse a size that talosctl has rounded, such as "1.7 GB". Return 0 if it is unknown."""
-    found = _SIZE.match(text)
-    return round(float(found[1]) * 1000 ** ("", "k", "M", "G").index(found[2])) if found else 0
+    match = _SIZE.match(text)
+    return round(float(match[1]) * 1000 ** ("", "k", "M", "G").index(match[2])) if match else 0
 
 
 def unhealthy_reasons(talosctl: Talosctl, control_planes: Sequence[Endpoint]) -> list[str]:
@@ -364,9 +368,11 @@ def unhealthy_reasons(talosctl: Talosctl, control_planes: Sequence[Endpoint]) ->
     To be healthy, each control plane must be a voting member, etcd must have no alarm, and all must
     follow the same leader.
     """
-    found = {node.name: member_status(talosctl, node) for node in control_planes}
-    reasons = [f"{name}: {why}" for name, one in found.items() if (why := one.unhealthy_reason)]
-    leaders = {one.leader for one in found.values()}
+    statuses = {node.name: member_status(talosctl, node) for node in control_planes}
+    reasons = [
+        f"{name}: {why}" for name, status in statuses.items() if (why := status.unhealthy_reason)
+    ]
+    leaders = {status.leader for status in statuses.values()}
     if not reasons and len(leaders) > 1:
         reasons.append(f"no common leader: {', '.join(sorted(leaders))}")
     return reasons

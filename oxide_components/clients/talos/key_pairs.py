@@ -49,7 +49,8 @@ def new_authority(organization: str, name: str) -> KeyPair:
 def new_client(authority: KeyPair, group: str) -> KeyPair:
     """Issue an admin client certificate. `group` is the Talos role or Kubernetes group to grant."""
     pem = base64.b64decode(authority["key"]).replace(_ED25519, _PKCS8)
-    signer, issuer = serialization.load_pem_private_key(pem, None), _certificate(authority)
+    signer = serialization.load_pem_private_key(pem, None)
+    issuer = _certificate(authority)
     key = _new_key(is_ed25519=False)
     usages = [ExtendedKeyUsageOID.CLIENT_AUTH]
     builder = _builder(issuer.subject, _name(group, "admin"), key, _CLIENT_LIFETIME, usages)
@@ -110,7 +111,8 @@ def _builder(
 
 def _signed(builder: x509.CertificateBuilder, key: Any, signer: Any) -> KeyPair:
     digest = None if isinstance(signer, ed25519.Ed25519PrivateKey) else hashes.SHA256()
-    pem, forms = serialization.Encoding.PEM, serialization.PrivateFormat
+    pem = serialization.Encoding.PEM
+    forms = serialization.PrivateFormat
     is_ed25519 = isinstance(key, ed25519.Ed25519PrivateKey)
     form = forms.PKCS8 if is_ed25519 else forms.TraditionalOpenSSL
     private = key.private_bytes(pem, form, serialization.NoEncryption())

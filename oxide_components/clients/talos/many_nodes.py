@@ -27,15 +27,19 @@ class TalosNodes:
     def __init__(
         self, talosctl: Talosctl, addresses: Sequence[str], control_planes: Sequence[Endpoint]
     ) -> None:
-        self._talosctl, self._addresses = talosctl, addresses
+        self._talosctl = talosctl
+        self._addresses = addresses
         # Pass all endpoints: talosctl uses whichever it can connect to.
-        self._endpoints = ",".join(one.public_address for one in control_planes)
+        self._endpoints = ",".join(endpoint.public_address for endpoint in control_planes)
 
     def configs(self) -> dict[str, str]:
-        return {one["node"]: str(one["spec"]) for one in self._get("machineconfig", "v1alpha1")}
+        return {
+            resource["node"]: str(resource["spec"])
+            for resource in self._get("machineconfig", "v1alpha1")
+        }
 
     def versions(self) -> dict[str, str]:
-        return {one["node"]: one["spec"]["version"] for one in self._get("version")}
+        return {resource["node"]: resource["spec"]["version"] for resource in self._get("version")}
 
     def stages(self) -> dict[str, str]:
         return {status["node"]: status["spec"]["stage"] for status in self._get("machinestatus")}
@@ -47,15 +51,17 @@ class TalosNodes:
         """
         extensions = self._get("extensions")
         return {
-            address: schematic_in(one for one in extensions if one["node"] == address)
+            address: schematic_in(
+                extension for extension in extensions if extension["node"] == address
+            )
             for address in self._addresses
         }
 
     def volumes(self) -> dict[str, list[VolumeStatus]]:
-        found: dict[str, list[VolumeStatus]] = {}
-        for one in self._get("volumestatus"):
-            found.setdefault(one["node"], []).append(volume_of(one))
-        return found
+        volumes: dict[str, list[VolumeStatus]] = {}
+        for resource in self._get("volumestatus"):
+            volumes.setdefault(resource["node"], []).append(volume_of(resource))
+        return volumes
 
     def _get(self, *resource: str) -> list[dict[str, Any]]:
         nodes = ",".join(self._addresses)

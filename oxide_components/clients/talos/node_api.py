@@ -198,10 +198,10 @@ class TalosNode:
 
     def version(self) -> str:
         """Return the Talos version that the node runs, such as v1.13.9."""
-        found = _TAG.search(self.ask("version").partition("Server:")[2])
-        if found is None:
+        match = _TAG.search(self.ask("version").partition("Server:")[2])
+        if match is None:
             raise TalosError(f"{self.name} did not return its Talos version")
-        return found[1]
+        return match[1]
 
     def schematic(self) -> str:
         """
@@ -273,7 +273,10 @@ class TalosNode:
             else:
                 # Try this endpoint first next time, unless it is the node itself.
                 if via.name != self.name:
-                    self._endpoints = [via, *(one for one in self._endpoints if one != via)]
+                    self._endpoints = [
+                        via,
+                        *(endpoint for endpoint in self._endpoints if endpoint != via),
+                    ]
                 return via, answer
         raise error
 

@@ -25,8 +25,9 @@ def startup_obstacle(node: TalosNode, *, is_control_plane: bool) -> str:
     The message names a Talos service (etcd or the kubelet) that is not running, or a Kubernetes
     control plane component that keeps crashing.
     """
+    services = ("etcd", "kubelet") if is_control_plane else ("kubelet",)
     with suppress(TalosError):
-        for name in ("etcd", "kubelet") if is_control_plane else ("kubelet",):
+        for name in services:
             if not (service := node.service(name)).is_running:
                 return f"{name} is not running on {node.name} ({service})"
         if is_control_plane:

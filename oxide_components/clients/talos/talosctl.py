@@ -96,10 +96,10 @@ class Talosctl:
         """Return the version of the talosctl binary, such as v1.13.0."""
         command = [self._executable, "version", "--client", "--short"]
         code, output, _ = _run("talosctl version", command, 30)
-        found = _VERSION.search(output)
-        if code != 0 or found is None:
+        match = _VERSION.search(output)
+        if code != 0 or match is None:
             raise TalosError("talosctl does not report its version")
-        return found[0]
+        return match[0]
 
     def generate(self, *args: str) -> str:
         """
@@ -143,7 +143,8 @@ class Talosctl:
         if code != 0:
             # Remove the node's address, which talosctl 1.14 adds and the message already has.
             address = re.compile(rf"(error [a-z ]*(from|on|to) node )?{re.escape(node)}: ")
-            output, errors = address.sub("", output), address.sub("", errors)
+            output = address.sub("", output)
+            errors = address.sub("", errors)
             printed = errors.strip() or output.strip() or f"exit code {code}"
             reason = printed.splitlines()[-1].strip().removeprefix("error: ")
             raise TalosError(failed_request(f"{what}: {reason}"), output + errors)

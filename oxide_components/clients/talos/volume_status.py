@@ -47,7 +47,8 @@ class VolumeStatus:
 def volume_of(resource: Mapping[str, Any]) -> VolumeStatus:
     """Parse one resource in the output of `talosctl get volumestatus`."""
     try:
-        metadata, spec = resource["metadata"], resource["spec"]
+        metadata = resource["metadata"]
+        spec = resource["spec"]
         return VolumeStatus(
             id=metadata["id"],
             is_user_volume=_USER_VOLUME_LABEL in (metadata.get("labels") or {}),
