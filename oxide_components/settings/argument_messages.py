@@ -16,7 +16,7 @@ from .component_arguments import argument_at
 from .schema.declaration import Setting, settings_of
 from .schema.settings import ExtraRule, Settings, SnapshotBucket, WorkerPoolConfig
 
-_OF_POOL: Final = {
+POOL_ARGUMENTS: Final = {
     "workers": "count",
     "workersWithout": "without",
     "workerServerType": "server_type",
@@ -52,31 +52,31 @@ def with_arguments(message: str, form: Form) -> str:
         message = message.replace("hetznerLabels", "hetzner_labels")
         return message.replace("rollout.skipNodes", "skip_nodes")
 
-    def renamed(found: re.Match[str]) -> str:
-        prefix, path = found.groups()
+    def renamed(match: re.Match[str]) -> str:
+        prefix, path = match.groups()
         # `location` is also an ordinary word, and `controlPlanes` a value of `publicNodes`.
         is_word = path and path.isalpha() and path.islower()
         is_value = path == "controlPlanes" and re.search("publicNodes|all, controlPlanes", message)
         if not path or (not prefix and (is_word or is_value)):
-            return found[0]
-        return _argument(path, form, is_subject=bool(prefix)) or found[0]
+            return match[0]
+        return _argument(path, form, is_subject=bool(prefix)) or match[0]
 
     if form != "schema":
         message = _KEYS.sub(lambda keys: " ".join(map(snake_case, keys[0].split(" "))), message)
     return _COMMAND.sub(partial(_instruction, form=form), _NAME.sub(renamed, message))
 
 
-def _instruction(found: re.Match[str], form: Form) -> str:
-    if not _is_setting(found["path"]):
-        return found[0]
-    verb = "set" if found["verb"] == "set" else "remove"
-    name = _argument(found["path"], form, is_subject=False)
+def _instruction(match: re.Match[str], form: Form) -> str:
+    if not _is_setting(match["path"]):
+        return match[0]
+    verb = "set" if match["verb"] == "set" else "remove"
+    name = _argument(match["path"], form, is_subject=False)
     text = f"{verb} {name}"
-    if value := found["value"]:
+    if value := match["value"]:
         text += " to " + (value.strip("'") or value)
-    if found["then"]:
-        text += f"{found['then']}run "
-    return text[0].upper() + text[1:] if found["run"] == "Run " else text
+    if match["then"]:
+        text += f"{match['then']}run "
+    return text[0].upper() + text[1:] if match["run"] == "Run " else text
 
 
 def _argument(path: str, form: Form, *, is_subject: bool) -> str | None:
@@ -91,8 +91,8 @@ def _argument(path: str, form: Form, *, is_subject: bool) -> str | None:
         name = path if form == "schema" else snake_case(path)
         return f"Cluster:{name}" if is_subject else name
     component, name = "ControlPlane", path
-    if path in _OF_POOL:
-        component, name = "WorkerPool", _OF_POOL[path]
+    if path in POOL_ARGUMENTS:
+        component, name = "WorkerPool", POOL_ARGUMENTS[path]
     elif path == "workerPools":
         return "WorkerPools"
     elif entry := re.match(r"workerPools(?:\[(\d+)\])?\.?", path):
@@ -109,12 +109,12 @@ def _is_setting(path: str) -> bool:
     """Return whether a path names a setting, or something inside a setting's value."""
     members: tuple[Setting, ...] = settings_of(Settings)
     for key in re.findall(r"[a-z]\w*", path):
-        if (found := next((one for one in members if one.key == key), None)) is None:
+        if (setting := next((member for member in members if member.key == key), None)) is None:
             return False
-        if found.kind == "object" and not found.members:
+        if setting.kind == "object" and not setting.members:
             # The remaining keys are the user's, such as Helm values.
             break
-        members = (found.entry if found.kind == "array" else found).members
+        members = (setting.entry if setting.kind == "array" else setting).members
     return True
 
 
@@ -122,4 +122,4 @@ def _is_setting(path: str) -> bool:
 def _entry_keys() -> frozenset[str]:
     """Return the keys of pools, rules and buckets, which messages also name without their path."""
     kinds: tuple[Any, ...] = (WorkerPoolConfig, ExtraRule, SnapshotBucket)
-    return frozenset(one.key for kind in kinds for one in settings_of(kind))
+    return frozenset(setting.key for kind in kinds for setting in settings_of(kind))

@@ -188,9 +188,9 @@ class Catalogue:
         offers them there. The stock list has no say, because it is often wrong.
         """
         return [
-            one
-            for one in dict.fromkeys((server_type, *fallback_types))
-            if self.can_stand_in(one, server_type) and self.is_offered(one, location)
+            candidate
+            for candidate in dict.fromkeys((server_type, *fallback_types))
+            if self.can_stand_in(candidate, server_type) and self.is_offered(candidate, location)
         ]
 
 
@@ -223,8 +223,9 @@ def _look(client: Client, settings: "Settings") -> Catalogue:
         types = threads.submit(client.server_types.get_all)
         zones = threads.submit(client.locations.get_all)
         servers = client.servers.get_all(label_selector=f"{LABEL_CLUSTER}={cluster}")
-    server_types, locations = types.result(), zones.result()
-    nodes = {node_name(one.name, one.labels): one for one in servers}
+    server_types = types.result()
+    locations = zones.result()
+    nodes = {node_name(server.name, server.labels): server for server in servers}
     has_new = own - nodes.keys()
     has_orders = known(lambda: _has_orders(settings, nodes), False)
     billing = None
@@ -238,35 +239,40 @@ def _look(client: Client, settings: "Settings") -> Catalogue:
     return replace(
         catalogue_of(server_types, servers),
         # A location that Hetzner no longer lists keeps its zone, and offers no server type.
-        locations={**ZONES, **{one.name: one.network_zone for one in locations}},
+        locations={**ZONES, **{location.name: location.network_zone for location in locations}},
         has_orders=has_orders,
         billing=billing,
-        load_balancer_types={one.name for one in balancers},
+        load_balancer_types={balancer.name for balancer in balancers},
         servers=frozenset(nodes),
-        types_in_use={name: one.server_type.name for name, one in nodes.items()},
+        types_in_use={name: server.server_type.name for name, server in nodes.items()},
         unused_addresses={
-            name: one.location.name
-            for one in addresses
-            if one.assignee_id is None and (name := node_name(one.name, one.labels)) in has_new
+            name: address.location.name
+            for address in addresses
+            if address.assignee_id is None
+            and (name := node_name(address.name, address.labels)) in has_new
         },
         without_ipv6={
-            name for name, one in nodes.items() if not (one.public_net and one.public_net.ipv6)
+            name
+            for name, server in nodes.items()
+            if not (server.public_net and server.public_net.ipv6)
         },
     )
 
 
-def _with_network_and_image(client: Client, settings: "Settings", found: Catalogue) -> Catalogue:
-    network_id = None if found.network else known(lambda: settings.network.id, None)
+def _with_network_and_image(
+    client: Client, settings: "Settings", catalogue: Catalogue
+) -> Catalogue:
+    network_id = None if catalogue.network else known(lambda: settings.network.id, None)
     if network := by_id(client.networks, network_id):
         cluster = known(lambda: settings.cluster_name, "")
-        found = replace(
-            found, network=_network(client, network, cluster, begun=bool(found.servers))
+        catalogue = replace(
+            catalogue, network=_network(client, network, cluster, begun=bool(catalogue.servers))
         )
-    image_id = None if found.image else known(lambda: settings.talos.image_id, None)
+    image_id = None if catalogue.image else known(lambda: settings.talos.image_id, None)
     if image := by_id(client.images, image_id):
         existing = ExistingImage(status=image.status, architecture=image.architecture)
-        found = replace(found, image=existing)
-    return found
+        catalogue = replace(catalogue, image=existing)
+    return catalogue
 
 
 def catalogue_of(
@@ -279,25 +285,31 @@ def catalogue_of(
     cluster's resources. `servers` tell the sizes and prices of types that Hetzner no longer lists.
     """
     sized = [*(server.server_type for server in servers), *server_types]
-    offers = [(one.name, offer) for one in server_types for offer in one.locations or ()]
+    offers = [
+        (server_type.name, offer)
+        for server_type in server_types
+        for offer in server_type.locations or ()
+    ]
     return Catalogue(
         locations={},
         server_types={
-            one.name: {
+            server_type.name: {
                 offer.location.name: (
                     offer.deprecation.unavailable_after if offer.deprecation else None
                 )
-                for offer in one.locations or ()
+                for offer in server_type.locations or ()
             }
-            for one in server_types
+            for server_type in server_types
         },
-        sold_out={(name, one.location.name) for name, one in offers if one.available is False},
-        cores={one.name: one.cores for one in sized},
-        memory={one.name: one.memory for one in sized},
+        sold_out={
+            (name, offer.location.name) for name, offer in offers if offer.available is False
+        },
+        cores={server_type.name: server_type.cores for server_type in sized},
+        memory={server_type.name: server_type.memory for server_type in sized},
         prices={
-            (one.name, price["location"]): float(price["price_monthly"]["net"])
-            for one in sized
-            for price in one.prices or ()
+            (server_type.name, price["location"]): float(price["price_monthly"]["net"])
+            for server_type in sized
+            for price in server_type.prices or ()
         },
     )
 
@@ -307,7 +319,7 @@ def _has_orders(settings: "Settings", nodes: Mapping[str, Any]) -> bool:
         types = (pool.server_type, *pool.fallback_types)
         if any(name not in nodes or nodes[name].server_type.name not in types for name in names):
             return True
-        members = sum(one.labels.get(LABEL_POOL) == pool.name for one in nodes.values())
+        members = sum(server.labels.get(LABEL_POOL) == pool.name for server in nodes.values())
         if pool.autoscale and members < pool.autoscale.min:
             return True
     return False
@@ -334,16 +346,19 @@ def _network(
         servers = client.servers.get_all() if network.servers else []
         balancers = client.load_balancers.get_all()
         members: list[BoundServer | BoundLoadBalancer] = [*servers, *balancers]
-        for one in members:
-            labels = one.labels or {}
+        for member in members:
+            labels = member.labels or {}
             # Skip load balancers of Services: they have no cluster label, and may be left over from
             # this cluster.
             if labels.get(LABEL_CLUSTER) != cluster and SERVICE_LABEL not in labels:
-                links = (link for link in one.private_net or () if link.network.id == network.id)
-                occupants |= {IPv4Address(link.ip): str(one.name) for link in links}
+                links = (link for link in member.private_net or () if link.network.id == network.id)
+                occupants |= {IPv4Address(link.ip): str(member.name) for link in links}
     return ExistingNetwork(
         range=IPv4Network(network.ip_range),
-        subnets={IPv4Network(one.ip_range): str(one.network_zone) for one in network.subnets or ()},
+        subnets={
+            IPv4Network(subnet.ip_range): str(subnet.network_zone)
+            for subnet in network.subnets or ()
+        },
         routes=routes,
         occupants=occupants,
         begun=begun,

@@ -102,7 +102,9 @@ def is_group(path: str) -> bool:
 
 def arguments_of(component: str) -> dict[str, Argument]:
     """Return the arguments of one component by their names."""
-    return {one.name: one for one in all_arguments() if one.component == component}
+    return {
+        argument.name: argument for argument in all_arguments() if argument.component == component
+    }
 
 
 def argument_at(path: str) -> Argument | None:
@@ -110,8 +112,10 @@ def argument_at(path: str) -> Argument | None:
     Return the argument for the setting at `path`, or for the closest setting that contains it. For
     example, `firewall.rules[0].port` gives `extra_rules`. None if there is no such argument.
     """
-    around = (one for one in all_arguments() if re.match(rf"{re.escape(one.path)}\b", path))
-    return max(around, key=lambda one: len(one.path), default=None)
+    around = (
+        argument for argument in all_arguments() if re.match(rf"{re.escape(argument.path)}\b", path)
+    )
+    return max(around, key=lambda argument: len(argument.path), default=None)
 
 
 def owner_advice() -> dict[str, str]:
@@ -119,4 +123,4 @@ def owner_advice() -> dict[str, str]:
     Return the advice to print if an argument is passed to the wrong component, by argument name. An
     example is "pass it to the Network".
     """
-    return {one.name: f"pass it to the {one.component}" for one in all_arguments()}
+    return {argument.name: f"pass it to the {argument.component}" for argument in all_arguments()}

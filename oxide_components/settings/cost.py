@@ -68,13 +68,16 @@ def monthly_cost(settings: Settings, catalogue: Catalogue) -> MonthlyCost | None
     if (billing := catalogue.billing) is None:
         return None
     pools = {group.pool.name for group in groups(settings)}
-    existing = [one for one in billing.servers if one.pool in pools or one.is_autoscaled]
-    api, balancers = settings.api, billing.service_balancers
+    existing = [
+        server for server in billing.servers if server.pool in pools or server.is_autoscaled
+    ]
+    api = settings.api
+    balancers = billing.service_balancers
     if api.load_balancer != "none":
         balancers += billing.balancer_prices.get((api.load_balancer_type, settings.location), nan)
     parts = {
-        "servers": _sum(span for one in groups(settings) for span in _servers(one, catalogue)),
-        "IPv4 addresses": _sum(_addresses(one, billing) for one in groups(settings)),
+        "servers": _sum(span for group in groups(settings) for span in _servers(group, catalogue)),
+        "IPv4 addresses": _sum(_addresses(group, billing) for group in groups(settings)),
         "load balancers": Span(balancers, balancers),
         "volumes": Span(billing.volumes, billing.volumes),
     }
@@ -83,7 +86,9 @@ def monthly_cost(settings: Settings, catalogue: Catalogue) -> MonthlyCost | None
         currency=billing.currency,
         now=round(now, 2),
         parts={name: span for name, span in parts.items() if span.highest},
-        nodes=sorted({one.node for one in existing}.union(*(g.names for g in groups(settings)))),
+        nodes=sorted(
+            {server.node for server in existing}.union(*(g.names for g in groups(settings)))
+        ),
     )
     return None if isnan(now + sum(cost.total)) else cost
 
@@ -95,12 +100,14 @@ def current_cost(
     Return the current monthly cost by category: `servers`, their IPv4 addresses, and the cluster's
     load balancers and volumes.
     """
-    public = (one for one in servers if one.has_ipv4)
+    public = (server for server in servers if server.has_ipv4)
     return {
         "servers": sum(
-            catalogue.prices.get((one.server_type, one.location), nan) for one in servers
+            catalogue.prices.get((server.server_type, server.location), nan) for server in servers
         ),
-        "IPv4 addresses": sum(billing.address_prices.get(one.location, nan) for one in public),
+        "IPv4 addresses": sum(
+            billing.address_prices.get(server.location, nan) for server in public
+        ),
         "load balancers": billing.api_balancer + billing.service_balancers,
         "volumes": billing.volumes,
     }
@@ -142,7 +149,8 @@ def _needs(settings: Settings, catalogue: Catalogue) -> str:
     for group in groups(settings):
         most = group.pool.most
         servers += most
-        cores += most * max(catalogue.cores.get(one, 0) for one in _types(group, catalogue))
+        largest = max(catalogue.cores.get(name, 0) for name in _types(group, catalogue))
+        cores += most * largest
         addresses += most * group.is_public * (1 + settings.network.ipv6)
     balancer = ", and a load balancer" if settings.api.load_balancer != "none" else ""
     compute = f"{counted(servers, 'server')}, {counted(cores, 'core')}"
@@ -151,7 +159,8 @@ def _needs(settings: Settings, catalogue: Catalogue) -> str:
 
 def _types(group: Group, catalogue: Catalogue) -> list[str]:
     """Return the server types that a new server of a group can get, including fallbacks."""
-    own, pool = group.pool.server_type, group.pool
+    own = group.pool.server_type
+    pool = group.pool
     return catalogue.orderable(own, pool.fallback_types, pool.location) or [own]
 
 
@@ -161,7 +170,7 @@ def _servers(group: Group, catalogue: Catalogue) -> Iterator[Span]:
     def price(server_type: str) -> float:
         return catalogue.prices.get((server_type, pool.location), nan)
 
-    possible = [price(one) for one in _types(group, catalogue)]
+    possible = [price(server_type) for server_type in _types(group, catalogue)]
     cheapest, dearest = min(possible), max(possible)
     if pool.autoscale:
         yield Span(pool.autoscale.min * cheapest, pool.most * dearest)

@@ -104,14 +104,15 @@ def snapshot_source(text: str, bucket: "SnapshotBucket | None") -> str:
     An HTTP(S) URL at the bucket's endpoint is converted too.
     """
     path = whole_path(text)
-    if found := re.match(r"s3:/+", path, re.I):
-        address = path[found.end() :]
+    if match := re.match(r"s3:/+", path, re.I):
+        address = path[match.end() :]
         return IN_STORAGE + (address.rstrip("/") if address.endswith(f"/{LATEST}/") else address)
     if bucket is None or not path.startswith(("https:", "http:")):
         return path
     # `urlsplit` raises ValueError if the snapshot's URL or the bucket's endpoint is invalid.
     with suppress(ValueError):
-        url, storage = urlsplit(path), urlsplit(bucket.endpoint)
+        url = urlsplit(path)
+        storage = urlsplit(bucket.endpoint)
         if url.netloc == storage.netloc:
             return IN_STORAGE + unquote(url.path).lstrip("/")
         if url.netloc == f"{bucket.bucket}.{storage.netloc}":
@@ -160,7 +161,8 @@ def _damage(file: BinaryIO, size: int) -> str:
     if size % _SECTOR != _CHECKSUM:
         return "is truncated"
     file.seek(0)
-    digest, chunk = hashlib.sha256(), 1 << 20
+    digest = hashlib.sha256()
+    chunk = 1 << 20
     for left in range(size - _CHECKSUM, 0, -chunk):
         digest.update(file.read(min(left, chunk)))
     return "" if file.read() == digest.digest() else "is corrupt: its checksum does not match"

@@ -42,26 +42,34 @@ def validated_later(
         early: The result of the first pass over the arguments `given`.
         read: Validates the resolved arguments. It also gets `Reader.had_outputs`.
     """
-    if not (found := list(_pending(early))):
+    if not (pending_values := list(_pending(early))):
         return None
-    outputs = {one: _output(one) for pending in found for one in pending.outputs}
+    outputs = {
+        unresolved: _output(unresolved)
+        for pending in pending_values
+        for unresolved in pending.outputs
+    }
 
     async def second_pass() -> _P:
-        if late_paths := await _late_paths(outputs, found):
+        if late_paths := await _late_paths(outputs, pending_values):
             # Pulumi cannot detect such a cycle.
             pulumi.log.warn(
                 f"{title} still waits for the Output in {listed([*map(argument_of, late_paths)])}. "
                 "An Output that depends on the same cluster, such as on one of its servers, never "
                 "resolves. In that case, press Ctrl-C twice and remove the dependency"
             )
-        known = {one: await _literal(out) for one, out in outputs.items() if await out.is_known()}
-        secret = {one for one, out in outputs.items() if await out.is_secret()}
-        empty = {one for one, value in known.items() if value is None}
+        known = {
+            unresolved: await _literal(out)
+            for unresolved, out in outputs.items()
+            if await out.is_known()
+        }
+        secret = {unresolved for unresolved, out in outputs.items() if await out.is_secret()}
+        empty = {unresolved for unresolved, value in known.items() if value is None}
         paths = {
-            one.path: Resolved(
-                bool(secret & {*one.outputs}), bool(empty & {*one.outputs}), one.given
+            pending.path: Resolved(
+                bool(secret & {*pending.outputs}), bool(empty & {*pending.outputs}), pending.given
             )
-            for one in found
+            for pending in pending_values
         }
         try:
             return read(_replaced(given, known), paths)
@@ -69,10 +77,10 @@ def validated_later(
             raise pulumi.RunError(str(error)) from None
 
     late: pulumi.Output[_P] = pulumi.Output.from_input(second_pass())
-    for pending in found:
-        own = [outputs[one] for one in pending.outputs]
+    for pending in pending_values:
+        own = [outputs[unresolved] for unresolved in pending.outputs]
         pending.value = _value_of(pending, own, early, late)
-        pending.dependencies = [one.apply(lambda _: None) for one in (late, *own)]
+        pending.dependencies = [output.apply(lambda _: None) for output in (late, *own)]
     return late
 
 
@@ -93,10 +101,10 @@ def input_of(settings: _P, read: Callable[[_P], _R]) -> "pulumi.Output[_R] | _R"
         pending = cast(Pending, error.placeholder)
     if pending.value is None:
         raise InvalidSettingError(pending.path, pending)
-    found: pulumi.Output[_R] = pending.value.apply(
+    output: pulumi.Output[_R] = pending.value.apply(
         lambda value: input_of(_replaced(settings, {pending: value}), read)
     )
-    return found
+    return output
 
 
 def hetzner_labels(settings: Settings | WorkerPoolConfig) -> pulumi.Input[Mapping[str, str]]:
@@ -105,7 +113,7 @@ def hetzner_labels(settings: Settings | WorkerPoolConfig) -> pulumi.Input[Mappin
 
 def after_outputs(settings: SettingsGroup) -> list[pulumi.Input[pulumi.Resource]]:
     """Return a `depends_on` value that waits for the second pass and the Outputs' resources."""
-    return [one for pending in _pending(settings) for one in pending.dependencies]
+    return [dependency for pending in _pending(settings) for dependency in pending.dependencies]
 
 
 def pending_paths(settings: SettingsGroup) -> list[str]:
@@ -123,7 +131,7 @@ def _output(argument: Unresolved) -> pulumi.Output[Any]:
 
     async def after_ids() -> pulumi.Output[Any]:
         # Components have no ID, and neither have the resources of other languages.
-        ids = [vars(one).get("id") for one in await output.resources()]
+        ids = [vars(resource).get("id") for resource in await output.resources()]
         is_created = all([await id_.is_known() for id_ in ids if isinstance(id_, pulumi.Output)])
         return output if is_created else output.apply(lambda _: pulumi.UNKNOWN)
 
@@ -141,7 +149,9 @@ async def _late_paths(
     outputs: Mapping[Unresolved, pulumi.Output[Any]], settings: list[Pending]
 ) -> list[str]:
     """Wait for the Outputs, and return the settings that keep a preview waiting for too long."""
-    tasks = {one: asyncio.ensure_future(out.is_known()) for one, out in outputs.items()}
+    tasks = {
+        unresolved: asyncio.ensure_future(out.is_known()) for unresolved, out in outputs.items()
+    }
     timeout = HINT_AFTER if pulumi.runtime.is_dry_run() else None
     _, waiting = await asyncio.wait(tasks.values(), timeout=timeout)
     late = {output for output, task in tasks.items() if task in waiting}
@@ -153,13 +163,13 @@ def _value_of(
 ) -> pulumi.Output[Any]:
     async def validated() -> Any:
         settings = await late.future()
-        is_known = all([await one.is_known() for one in own])
+        is_known = all([await output.is_known() for output in own])
         if not is_known and not pulumi.runtime.is_dry_run():
             # The result is unknown too, and depends on the missing resources.
             return pulumi.Output.all(*own)
-        is_secret = any([await one.is_secret() for one in own])
-        found = settings if is_known else pulumi.UNKNOWN
-        return pulumi.Output.secret(found) if is_secret else found
+        is_secret = any([await output.is_secret() for output in own])
+        value = settings if is_known else pulumi.UNKNOWN
+        return pulumi.Output.secret(value) if is_secret else value
 
     whole: pulumi.Output[_P] = pulumi.Output.from_input(validated())
     return whole.apply(lambda settings: _at(pending, early, settings))
@@ -170,7 +180,7 @@ def _at(pending: Pending, early: Any, late: Any) -> Any:
     if early is pending:
         return late
     pairs = zip(_children(early), _children(late), strict=True)
-    return next(_at(pending, one, other) for one, other in pairs if pending in _pending(one))
+    return next(_at(pending, child, other) for child, other in pairs if pending in _pending(child))
 
 
 def _children(value: Any) -> list[Any]:
@@ -182,8 +192,8 @@ def _children(value: Any) -> list[Any]:
 def _pending(value: Any) -> Iterator[Pending]:
     if isinstance(value, Pending):
         yield value
-    for one in _children(value):
-        yield from _pending(one)
+    for child in _children(value):
+        yield from _pending(child)
 
 
 def _replaced(value: Any, values: Mapping[Any, Any]) -> Any:
@@ -193,7 +203,7 @@ def _replaced(value: Any, values: Mapping[Any, Any]) -> Any:
     if isinstance(value, SettingsGroup):
         return value.with_values(**_replaced(vars(value), values))
     if isinstance(value, dict):
-        return {key: _replaced(one, values) for key, one in value.items()}
+        return {key: _replaced(child, values) for key, child in value.items()}
     if type(value) in (list, tuple):
-        return type(value)(_replaced(one, values) for one in value)
+        return type(value)(_replaced(child, values) for child in value)
     return value

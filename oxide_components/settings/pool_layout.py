@@ -42,7 +42,8 @@ def groups(settings: "Settings") -> Iterator[Group]:
     Yield one `Group` for the control planes of each location, then one for each worker pool,
     including empty pools.
     """
-    cluster, locations = settings.cluster_name, settings.control_plane_locations
+    cluster = settings.cluster_name
+    locations = settings.control_plane_locations
     for location in dict.fromkeys(locations):
         names = {
             server_name(cluster, CONTROL_PLANE_POOL, index)
@@ -58,7 +59,9 @@ def groups(settings: "Settings") -> Iterator[Group]:
         )
         yield Group("", pool, names, settings.network.public_control_planes)
     for index, pool in enumerate(settings.pools, start=-1):
-        names = {server_name(cluster, pool.name, one, pool.generation) for one in pool.numbers}
+        names = {
+            server_name(cluster, pool.name, number, pool.generation) for number in pool.numbers
+        }
         entry = f"workerPools[{index}]" if index >= 0 else ""
         group = Group(entry, pool, names, settings.network.public_workers)
         has_own = entry and settings.worker_pools[index].given("fallback_server_types") is not None
@@ -142,9 +145,11 @@ def location_problems(settings: "Settings", offered: Mapping[str, str] | None) -
 
     `offered` maps Hetzner's locations to their zones. It is None if Hetzner was not queried.
     """
-    locations, own = {"location": settings.location}, settings.control_plane_locations
-    for index, location in enumerate(own if own != (settings.location,) else ()):
-        locations[f"controlPlaneLocations[{index}]"] = location
+    locations = {"location": settings.location}
+    own = settings.control_plane_locations
+    if own != (settings.location,):
+        for index, location in enumerate(own):
+            locations[f"controlPlaneLocations[{index}]"] = location
     for index, pool in enumerate(settings.worker_pools):
         locations[f"workerPools[{index}].location"] = pool.location or settings.location
     zones = hetzner_limits.ZONES if offered is None else offered
@@ -170,7 +175,8 @@ def quorum_warning(settings: "Settings") -> Iterator[Problem]:
     Yield a warning if the control planes are spread over several locations, but one location has
     the majority of them. etcd would lose quorum if that location failed.
     """
-    own, count = settings.control_plane_locations, settings.control_planes
+    own = settings.control_plane_locations
+    count = settings.control_planes
     (heaviest, most), *others = Counter(in_turn(own, n + 1) for n in range(count)).most_common()
     if others and most > count // 2:
         reason = (

@@ -47,20 +47,20 @@ def _cilium_problems(settings: Settings) -> Iterator[Problem]:
     yield from _source_problems("cilium", cilium)
     yield from _value_problems("cilium.values", cilium, settings)
     yield from _manifest_problems(cilium.gateway_api_manifest or "")
-    for found in contradictions(cilium.values, cilium):
-        yield replace(found, setting=f"cilium.values.{found.setting}")
+    for problem in contradictions(cilium.values, cilium):
+        yield replace(problem, setting=f"cilium.values.{problem.setting}")
 
 
 @check
 def _value_problems(path: str, chart: Chart, settings: Settings) -> Iterator[Problem]:
-    for found in split_keys(path, chart.values):
-        yield replace(found, level=ONLY_NEW)
-    for found in chain(
+    for problem in split_keys(path, chart.values):
+        yield replace(problem, level=ONLY_NEW)
+    for problem in chain(
         user_weaknesses(type(chart).chart, chart.values, settings),
         storage_class_list_problems(chart, chart.values),
         toleration_warnings(chart, settings),
     ):
-        yield replace(found, setting=f"{path}.{found.setting}")
+        yield replace(problem, setting=f"{path}.{problem.setting}")
 
 
 @check
@@ -70,7 +70,8 @@ def _source_problems(path: str, chart: Chart) -> Iterator[Problem]:
 
     `path` is the setting that contains these two keys, such as `addons.csi`.
     """
-    name, repository = chart.chart, chart.repository
+    name = chart.chart
+    repository = chart.repository
     if "://" in name and not name.startswith("oci://"):
         fix = (
             f"use a chart name with {path}.repository, a path such as "
@@ -106,12 +107,11 @@ def _manifest_problems(source: str) -> Iterator[Problem]:
 def storage_class_problems(settings: Settings) -> Iterator[Problem]:
     csi = settings.addons.csi
     if csi and csi.default_storage_class == ENCRYPTED_VOLUMES and not csi.encrypted_storage_class:
-        key, switch = "addons.csi.defaultStorageClass", "addons.csi.encryptedStorageClass"
-        reason, fix = (
-            "is not a storage class of the CSI add-on",
-            f"use another class, or set {switch} to true",
-        )
-        yield Problem(key, ENCRYPTED_VOLUMES, reason, fix, (switch, "true"))
+        key = "addons.csi.defaultStorageClass"
+        switch = "addons.csi.encryptedStorageClass"
+        reason = "is not a storage class of the CSI add-on"
+        fix = f"use another class, or set {switch} to true"
+        yield Problem(key, ENCRYPTED_VOLUMES, reason, fix, correction=(switch, "true"))
 
 
 def node_address_problems(settings: Settings) -> Iterator[Problem]:
@@ -119,7 +119,8 @@ def node_address_problems(settings: Settings) -> Iterator[Problem]:
     network = settings.network
     # Talos excludes control planes from load balancers, unless they are the only nodes.
     public = network.public_workers if settings.worker_count else network.public_control_planes
-    key, harm = "cilium.nodeIpam", "would give Services private IP addresses"
+    key = "cilium.nodeIpam"
+    harm = "would give Services private IP addresses"
     if settings.cilium.node_ipam and not public:
         reason = (
             f"{harm}, because network.publicNodes is {network.public_nodes} and no node has an "
@@ -133,12 +134,13 @@ def node_address_problems(settings: Settings) -> Iterator[Problem]:
     elif settings.cilium.node_ipam and settings.addons.cloud_controller is None:
         reason = f"{harm}, because only the cloud controller sets a node's ExternalIP"
         fix = "set addons.cloudController to true, or remove it"
-        yield Problem(key, "true", reason, fix, _CONTROLLER)
+        yield Problem(key, "true", reason, fix, correction=_CONTROLLER)
 
 
 def cloud_controller_problems(settings: Settings) -> Iterator[Problem]:
     """Yield an error if the cloud controller's pod routes do not match `cilium.routingMode`."""
-    controller, mode = settings.addons.cloud_controller, settings.cilium.routing_mode
+    controller = settings.addons.cloud_controller
+    mode = settings.cilium.routing_mode
     wanted = mode == "native"
     if controller is not None:
         at, value = find(controller.values, f"env.{POD_ROUTES}.value") or ("", wanted)
@@ -155,7 +157,9 @@ def cloud_controller_problems(settings: Settings) -> Iterator[Problem]:
         reason = "needs a route per node in the Hetzner network, which the cloud controller creates"
         fix = "set addons.cloudController to true, or use tunnel"
         running_fix = "keep the mode of the last update. If that is native, enable the controller"
-        yield Problem("cilium.routingMode", mode, reason, fix, _CONTROLLER, running_fix=running_fix)
+        yield Problem(
+            "cilium.routingMode", mode, reason, fix, correction=_CONTROLLER, running_fix=running_fix
+        )
 
 
 def _are_open(settings: Settings, *, default: bool) -> bool:
@@ -166,7 +170,9 @@ def _are_open(settings: Settings, *, default: bool) -> bool:
     return `default`.
     """
     patches = translated_patches((*settings.talos.patches.all, *settings.patches_of()))
-    patched_values = [value_at(one, _SCHEDULING) for patch in patches for one in documents(patch)]
+    patched_values = [
+        value_at(document, _SCHEDULING) for patch in patches for document in documents(patch)
+    ]
     return next((value for value in reversed(patched_values) if isinstance(value, bool)), default)
 
 

@@ -87,8 +87,8 @@ def problems(
     ]
     if catalogue and not catalogue.servers:
         checks.append(firewall.example_address_problems)
-    for one in checks:
-        yield from check(one)(settings)
+    for function in checks:
+        yield from check(function)(settings)
     if catalogue:
         yield from catalogue_problems(settings, catalogue)
 

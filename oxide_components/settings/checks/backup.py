@@ -24,7 +24,8 @@ https://docs.aws.amazon.com/AmazonS3/latest/userguide/bucketnamingrules.html
 
 
 def directory_problems(settings: Settings) -> Iterator[Problem]:
-    key, directory = "backup.directory", settings.backup.directory
+    key = "backup.directory"
+    directory = settings.backup.directory
     yield from _home_problems(key, directory, ONLY_NEW)
     if os.path.exists(directory) and not os.path.isdir(directory):
         yield Problem(
@@ -40,8 +41,8 @@ def directory_problems(settings: Settings) -> Iterator[Problem]:
             directory,
             "is used as the name of a directory and does not disable anything",
             fix,
-            (key, ""),
-            WARNING,
+            correction=(key, ""),
+            level=WARNING,
         )
 
 
@@ -80,7 +81,8 @@ def bucket_problems(settings: Settings, *, is_secret: bool) -> Iterator[Problem]
 
 @check
 def _endpoint_problems(bucket: SnapshotBucket) -> Iterator[Problem]:
-    path, text = "backup.bucket.endpoint", bucket.endpoint
+    path = "backup.bucket.endpoint"
+    text = bucket.endpoint
     try:
         url = urlsplit(text)
         host = url.hostname if url.port != 0 else None
@@ -132,8 +134,8 @@ def schedule_problems(settings: Settings) -> Iterator[Problem]:
 def snapshot_problems(settings: Settings) -> Iterator[Problem]:
     """Yield errors if `backup.restoreFrom` is not a usable snapshot file or S3 URL."""
     source = settings.backup.restore_from or ""
-    if found := list(_home_problems(_RESTORE, source)):
-        yield from found
+    if problems := list(_home_problems(_RESTORE, source)):
+        yield from problems
     elif "://" in source:
         yield from _address_problems(source, settings.backup)
     elif source and (reason := snapshot_problem(source)):
@@ -161,7 +163,12 @@ def _address_problems(url: str, backup: BackupSettings) -> Iterator[Problem]:
         fix = f"append {LATEST} to restore the newest snapshot in it"
         right = f"{IN_STORAGE}{folder or backup.bucket.bucket}/{LATEST}"
         yield Problem(
-            _RESTORE, show(url), "is a folder, not a snapshot", fix, (_RESTORE, right), ONLY_NEW
+            _RESTORE,
+            show(url),
+            "is a folder, not a snapshot",
+            fix,
+            correction=(_RESTORE, right),
+            level=ONLY_NEW,
         )
 
 
@@ -181,6 +188,6 @@ def file_problems(settings: Settings) -> Iterator[Problem]:
             yield from homeless
         elif path and not os.path.isfile(path):
             yield Problem(key, show(path), "is not a file", fix)
-        elif path and (found := problem(path)):
-            reason, special_fix = found
+        elif path and (defect := problem(path)):
+            reason, special_fix = defect
             yield Problem(key, show(path), reason, special_fix or fix)

@@ -43,7 +43,11 @@ def catalogue_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Pro
 
 
 def _new_groups(settings: Settings, catalogue: Catalogue) -> Iterator[Group]:
-    return (one for one in groups(settings) if one.pool.autoscale or one.names - catalogue.servers)
+    return (
+        group
+        for group in groups(settings)
+        if group.pool.autoscale or group.names - catalogue.servers
+    )
 
 
 def _new_orders(settings: Settings, catalogue: Catalogue, of: Iterable[Group]) -> list[str]:
@@ -78,13 +82,14 @@ def _type_path(group: Group, settings: Settings) -> str:
 
     A pool without its own `serverType` has that of `workerServerType`.
     """
-    entries = (one for one in settings.worker_pools if one.name == group.pool.name)
-    is_inherited = any(not one.server_type for one in entries)
+    entries = (entry for entry in settings.worker_pools if entry.name == group.pool.name)
+    is_inherited = any(not entry.server_type for entry in entries)
     return "workerServerType" if is_inherited else group.type_path
 
 
 def _size_problems(path: str, group: Group, catalogue: Catalogue) -> Iterator[Problem]:
-    server_type, is_control_plane = group.pool.server_type, group.pool.name == CONTROL_PLANE_POOL
+    server_type = group.pool.server_type
+    is_control_plane = group.pool.name == CONTROL_PLANE_POOL
     if catalogue.is_large_enough(server_type, is_control_plane=is_control_plane):
         return
     role, least = (
@@ -133,26 +138,34 @@ def _instead(group: Group, catalogue: Catalogue) -> tuple[str, str]:
     The first is the fix for the message, and usually suggests other server types. The second can be
     appended to it, and suggests other locations that have the type. Either string can be empty.
     """
-    server_type, location, now = group.pool.server_type, group.pool.location, datetime.now(UTC)
+    server_type = group.pool.server_type
+    location = group.pool.location
+    now = datetime.now(UTC)
     free = {
         name: {where for where, last in ends.items() if not last or last > now}
         for name, ends in catalogue.server_types.items()
     }
     zone = catalogue.locations.get(location)
     # For an unknown location, suggest types from all locations.
-    others = [one for one in free if one != server_type and (not zone or location in free[one])]
+    others = [
+        other for other in free if other != server_type and (not zone or location in free[other])
+    ]
     is_control_plane = group.pool.name == CONTROL_PLANE_POOL
     others = [x for x in others if catalogue.is_large_enough(x, is_control_plane=is_control_plane)]
     if (server_type, location) in catalogue.sold_out and catalogue.is_offered(
         server_type, location
     ):
         # The list is the only reason to look for another type.
-        others = [one for one in others if catalogue.is_available(one, location)]
+        others = [other for other in others if catalogue.is_available(other, location)]
     if is_control_plane and group.names & catalogue.servers:
         others = list(alternatives(server_type, others))
     named = ", ".join(_likely(others, server_type, location, catalogue))
-    near = [one for one in free.get(server_type, ()) if catalogue.locations.get(one, one) == zone]
-    near = [one for one in near if catalogue.is_available(server_type, one)]
+    near = [
+        place
+        for place in free.get(server_type, ())
+        if catalogue.locations.get(place, place) == zone
+    ]
+    near = [place for place in near if catalogue.is_available(server_type, place)]
     if group.names & catalogue.servers:
         # Existing nodes cannot move.
         near = []
@@ -227,11 +240,12 @@ def _may_find_no_stock(group: Group, catalogue: Catalogue) -> bool:
     if not (catalogue.has_orders if pool.autoscale else group.names - catalogue.servers):
         return False
     types = catalogue.orderable(pool.server_type, pool.fallback_types, pool.location)
-    return not any(catalogue.is_available(one, pool.location) for one in types)
+    return not any(catalogue.is_available(candidate, pool.location) for candidate in types)
 
 
 def _stock_warning(group: Group, catalogue: Catalogue) -> Problem:
-    server_type, location = group.pool.server_type, group.pool.location
+    server_type = group.pool.server_type
+    location = group.pool.location
     reason = f"is listed as unavailable in {location}, but orders often succeed anyway"
     fix = "if Hetzner refuses one, try again later"
     offered = catalogue.available_fallbacks(server_type, location)
@@ -239,10 +253,12 @@ def _stock_warning(group: Group, catalogue: Catalogue) -> Problem:
         if other_fix := "".join(_instead(group, catalogue)):
             fix += f", or {other_fix}"
         return Problem(group.type_path, server_type, reason, fix, level=ATTENTION)
-    best = min(offered, key=lambda one: (catalogue.prices.get((one, location), inf), one))
+    best = min(offered, key=lambda name: (catalogue.prices.get((name, location), inf), name))
     fallback, correction = _fallback_fix(group, best, catalogue)
     fix += f", or {fallback}"
-    return Problem(group.type_path, server_type, reason, fix, correction, level=ATTENTION)
+    return Problem(
+        group.type_path, server_type, reason, fix, correction=correction, level=ATTENTION
+    )
 
 
 def _fallback_fix(group: Group, fallback: str, catalogue: Catalogue) -> tuple[str, Correction]:
@@ -263,14 +279,15 @@ def _likely(names: Iterable[str], wanted: str, location: str, catalogue: Catalog
     Types of the same family (such as `cx`) come first, followed by the others. Within each of these
     two sets, cheaper types come first.
     """
-    cheap = sorted(names, key=lambda one: (catalogue.prices.get((one, location), inf), one))
+    cheap = sorted(names, key=lambda name: (catalogue.prices.get((name, location), inf), name))
     alike = [name for name in cheap if name.rstrip(digits) == wanted.rstrip(digits)][:_NAMED]
     return [*alike, *(name for name in cheap if name not in alike)][: 2 * _NAMED]
 
 
 @check
 def _image_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Problem]:
-    image, image_id = catalogue.image, settings.talos.image_id
+    image = catalogue.image
+    image_id = settings.talos.image_id
     # Only new servers need the image.
     wanted = {group.pool.architecture for group in _new_groups(settings, catalogue)}
     if settings.talos.image and wanted and needs_newer_talos(settings):
@@ -300,7 +317,9 @@ def _image_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Proble
 @check
 def _network_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Problem]:
     """Yield problems if the existing network of `network.id` does not fit the cluster."""
-    network, own, number = catalogue.network, settings.network, settings.network.id
+    network = catalogue.network
+    own = settings.network
+    number = settings.network.id
     if number is None:
         return
     if network is None:
@@ -309,14 +328,18 @@ def _network_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Prob
         return
     is_extended = network.begun and own.cidr.subnet_of(network.range)
     if network.range != own.cidr and not is_extended:
-        reason, right = f"is not the CIDR of network {number}, {network.range}", str(network.range)
+        reason = f"is not the CIDR of network {number}, {network.range}"
+        right = str(network.range)
         correction = ("network.cidr", right)
-        yield Problem("network.cidr", str(own.cidr), reason, f"set it to {right}", correction)
+        yield Problem(
+            "network.cidr", str(own.cidr), reason, f"set it to {right}", correction=correction
+        )
     yield from _subnet_problems(settings, network, has_servers=bool(catalogue.servers))
     zone = catalogue.locations.get(settings.location)
-    for other in sorted({*network.subnets.values()} - {zone}) if zone else ():
-        reason = f"has subnets in zone {other}, but the cluster is in {zone}"
-        yield Problem("network.id", str(number), reason, "use a network of the cluster's zone")
+    if zone:
+        for other in sorted({*network.subnets.values()} - {zone}):
+            reason = f"has subnets in zone {other}, but the cluster is in {zone}"
+            yield Problem("network.id", str(number), reason, "use a network of the cluster's zone")
     has_gateway = own.nat_gateway or IPv4Network("0.0.0.0/0") in network.routes
     if settings.private_nodes and not has_gateway:
         reason = (
@@ -342,7 +365,7 @@ def _subnet_problems(
     """
     name = f"network {settings.network.id}"
     for key, cidr in settings.address_plan.subnets.items():
-        occupants = sorted({one for at, one in network.occupants.items() if at in cidr})
+        occupants = sorted({occupant for at, occupant in network.occupants.items() if at in cidr})
         for subnet in network.subnets:
             if subnet != cidr and subnet.overlaps(cidr):
                 reason = f"overlaps subnet {subnet} of {name}"
@@ -366,12 +389,16 @@ def _route_problems(settings: Settings, network: ExistingNetwork) -> Iterator[Pr
     route to a part of the pod CIDR. This matters only with native routing.
     """
     name = f"network {settings.network.id}"
-    others = [one for one in network.subnets if one not in settings.address_plan.subnets.values()]
+    others = [
+        subnet for subnet in network.subnets if subnet not in settings.address_plan.subnets.values()
+    ]
     # Check routes only for a new cluster. Once it has had nodes, the network has the cluster's own
     # pod routes, and these remain even after the servers are deleted.
     routes = {} if network.begun else network.routes
     for key, cidr in settings.address_plan.cluster_ranges.items():
-        taken = [f"overlaps subnet {one} of {name}" for one in others if one.overlaps(cidr)]
+        taken = [
+            f"overlaps subnet {subnet} of {name}" for subnet in others if subnet.overlaps(cidr)
+        ]
         taken += [
             f"contains the route of {name} to {destination} through {gateway}"
             for destination, gateway in routes.items()

@@ -13,7 +13,7 @@ from ipaddress import IPv4Network
 from typing import Any, Final
 
 from oxide_components.common.facts.addressing import RFC1918, AddressPlan
-from oxide_components.common.formats.paths import as_text, value_at
+from oxide_components.common.formats.paths import as_text, list_at, value_at
 from oxide_components.errors import ONLY_NEW, Problem
 from oxide_components.redaction import show
 from oxide_components.settings.policy import only_warns
@@ -54,16 +54,17 @@ def agent_options(values: Mapping[str, Any]) -> Iterator[tuple[str, str, object]
     Yield the options of Cilium's agent that the Helm values `extraConfig`, `extraEnv` and
     `extraArgs` set. Each item is the path of the Helm value, the option's name and its value.
     """
-    config, arguments, variables = map(values.get, ("extraConfig", "extraArgs", "extraEnv"))
-    for option, value in config.items() if isinstance(config, Mapping) else ():
-        yield f"extraConfig.{option}", str(option), value
-    for variable in variables if isinstance(variables, list) else ():
+    config = values.get("extraConfig")
+    if isinstance(config, Mapping):
+        for option, value in config.items():
+            yield f"extraConfig.{option}", str(option), value
+    for variable in list_at(values, "extraEnv"):
         if isinstance(variable, Mapping):
             name = str(variable.get("name")).removeprefix("CILIUM_").lower().replace("_", "-")
             yield "extraEnv", name, variable.get("value")
-    for argument in arguments if isinstance(arguments, list) else ():
-        if found := _ARGUMENT.fullmatch(str(argument)):
-            yield "extraArgs", found[1], found[2] or ""
+    for argument in list_at(values, "extraArgs"):
+        if match := _ARGUMENT.fullmatch(str(argument)):
+            yield "extraArgs", match[1], match[2] or ""
 
 
 class Agent:
@@ -142,7 +143,8 @@ def _load_balancer_conflicts(agent: Agent, *, is_tunnel: bool) -> Iterator[Probl
     option = "bpf-lb-mode-annotation" if agent["bpf-lb-mode"] == "snat" else "bpf-lb-mode"
     if agent[option] not in ("dsr", "hybrid", "true"):
         return
-    protocol, dispatch = agent["tunnel-protocol"], agent["bpf-lb-dsr-dispatch"]
+    protocol = agent["tunnel-protocol"]
+    dispatch = agent["bpf-lb-dsr-dispatch"]
     if (is_tunnel or dispatch == "geneve") and (protocol, dispatch) != ("geneve", "geneve"):
         reason = f"{_STOPS}, because direct server return through a tunnel requires Geneve"
         fix = "remove it, or set both tunnelProtocol and loadBalancer.dsrDispatch to geneve"

@@ -21,7 +21,7 @@ from oxide_components.common.facts.document_kinds import (
 )
 from oxide_components.common.facts.versions import Minor
 from oxide_components.common.formats.newer_documents import newer_part
-from oxide_components.common.formats.paths import value_at
+from oxide_components.common.formats.paths import list_at, value_at
 from oxide_components.common.formats.translation import Piece, translate
 from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem
 from oxide_components.redaction import SECRET_TEXT, show
@@ -48,7 +48,7 @@ class Document:
 
     def entries(self, path: str) -> list[Any]:
         """Return the items of the list at `path`. Empty if that value is not a list."""
-        return found if isinstance(found := self.at(path), list) else []
+        return list_at(self.content, path)
 
     def problem(
         self, path: str, value: object, reason: str, fix: str, level: Level = ONLY_NEW
@@ -153,20 +153,25 @@ def startup_problems(
     version, or None if it is unknown.
     """
     main = [document for document in config if document.kind is None]
+    yield from _main_problems(main, is_worker=is_worker)
+    for document in config:
+        if document.kind == "VolumeConfig" and document.at("name") in DIRECTORY_VOLUMES:
+            yield from _volume_problems(document, talos, is_worker=is_worker)
+        yield from _version_problems(document, talos)
+
+
+def _main_problems(main: Sequence[Document], *, is_worker: bool) -> Iterator[Problem]:
     for path in _UNIQUE:
         if not (is_worker and path.startswith("cluster.")):
             yield from _duplicates(main, path)
-    for key in () if is_worker else _EXEMPT_BY_DEFAULT:
-        yield from _repeated_exemptions(main, key)
+    if not is_worker:
+        for key in _EXEMPT_BY_DEFAULT:
+            yield from _repeated_exemptions(main, key)
     for document in main:
         yield from _component_problems(document, is_worker=is_worker)
         yield from _boot_problems(document)
         if not is_worker:
             yield from _authorizer_problems(document)
-    for document in config:
-        if document.kind == "VolumeConfig" and document.at("name") in DIRECTORY_VOLUMES:
-            yield from _volume_problems(document, talos, is_worker=is_worker)
-        yield from _version_problems(document, talos)
 
 
 def _authorizer_problems(document: Document) -> Iterator[Problem]:
@@ -174,7 +179,7 @@ def _authorizer_problems(document: Document) -> Iterator[Problem]:
         types = [value_at(entry, "type") for entry in document.entries(AUTHORIZERS)]
         reason = "are the remaining authorizers, but the cluster needs both Node and RBAC"
         fix = "keep one authorizer of each of these types"
-        yield document.problem("KubeAuthorizerConfig.type", types, reason, fix, "refused")
+        yield document.problem("KubeAuthorizerConfig.type", types, reason, fix, level="refused")
 
 
 def _version_problems(document: Document, talos: Minor | None) -> Iterator[Problem]:
@@ -185,9 +190,9 @@ def _version_problems(document: Document, talos: Minor | None) -> Iterator[Probl
         if document.kind not in (*NEWER_KINDS, *NEWER_KEYS):
             reason = f"is not a kind of document that Talos {talos} knows"
         fix = f"remove it, or use Talos {NEWER_TALOS}"
-        yield document.problem("kind", part, reason, fix, "refused")
+        yield document.problem("kind", part, reason, fix, level="refused")
     elif setting := _SETTING_OF.get(part):
-        yield Problem(setting, "true", reason, "disable it", (setting, "false"))
+        yield Problem(setting, "true", reason, "disable it", correction=(setting, "false"))
 
 
 def deletes(document: Document, path: str) -> bool:
@@ -204,14 +209,14 @@ def deletes(document: Document, path: str) -> bool:
 
 def by_object(config: Sequence[Document]) -> dict[tuple[str, str], list[Document]]:
     """Group the documents that Talos merges, by kind and name. Deleted ones are left out."""
-    found: dict[tuple[str, str], list[Document]] = {}
-    for document in (one for one in config if one.kind is not None):
+    objects: dict[tuple[str, str], list[Document]] = {}
+    for document in (document for document in config if document.kind is not None):
         key = str(document.kind), str(document.at("name") or "")
         if document.content.get("$patch") == "delete":
-            found.pop(key, None)
+            objects.pop(key, None)
         else:
-            found.setdefault(key, []).append(document)
-    return found
+            objects.setdefault(key, []).append(document)
+    return objects
 
 
 def last_value(documents: Sequence[Document], path: str) -> tuple[Document | None, Any]:
@@ -255,14 +260,15 @@ def _duplicates(main: Sequence[Document], path: str) -> Iterator[Problem]:
 
 
 def _repeated_exemptions(main: Sequence[Document], key: str) -> Iterator[Problem]:
-    seen, inner = set(_EXEMPT_BY_DEFAULT[key]), f"configuration.exemptions.{key}"
+    seen = set(_EXEMPT_BY_DEFAULT[key])
+    inner = f"configuration.exemptions.{key}"
     reason = (
         "is exempt from Pod Security already: Talos would append it a second time, and then the "
         "API server does not start"
     )
     for document in main:
         plugins = pod_security_plugins(document)
-        is_reset = any("$patch" in one.content or deletes(one, inner) for one in plugins)
+        is_reset = any("$patch" in plugin.content or deletes(plugin, inner) for plugin in plugins)
         if is_reset or deletes(document, ADMISSION):
             seen.clear()
         for name in (str(name) for plugin in plugins for name in plugin.entries(inner)):
@@ -300,7 +306,7 @@ def _boot_problems(document: Document) -> Iterator[Problem]:
             continue
         if device.startswith(HETZNER_VOLUME):
             reason = "stops the boot of every node that does not have this volume attached"
-            yield document.problem("machine.disks", device, reason, _USER_VOLUME, WARNING)
+            yield document.problem("machine.disks", device, reason, _USER_VOLUME, level=WARNING)
         else:
             reason = "stops the boot of a new server, which has no disk other than its system disk"
             yield document.problem("machine.disks", device, reason, _USER_VOLUME)

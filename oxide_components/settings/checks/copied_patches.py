@@ -35,10 +35,12 @@ def placeholder_warnings(config: Sequence[Document]) -> Iterator[Problem]:
     """Yield a warning for each variable that a tool such as talhelper was meant to fill in."""
     reason = "looks like a placeholder, but Oxide passes patches to Talos unchanged"
     fix = "write the value itself, and store the patch as a secret if the value is one"
-    for document in (one for one in config if one.patch.setting):
+    for document in (document for document in config if document.patch.setting):
         for keys, text in _strings(document):
             for placeholder in _placeholders(".".join(keys), text):
-                yield document.problem(_path(document, keys), placeholder, reason, fix, WARNING)
+                yield document.problem(
+                    _path(document, keys), placeholder, reason, fix, level=WARNING
+                )
 
 
 def _placeholders(path: str, text: str) -> list[str]:
@@ -63,7 +65,7 @@ def cluster_dns_warnings(config: Sequence[Document]) -> Iterator[Problem]:
     for document in config:
         for path in ("machine.kubelet.clusterDNS", "machine.kubelet.extraArgs.cluster-dns"):
             if _DEFAULT_DNS in re.findall("[0-9.]+", str(document.at(path))):
-                yield document.problem(path, _DEFAULT_DNS, reason, fix, WARNING)
+                yield document.problem(path, _DEFAULT_DNS, reason, fix, level=WARNING)
 
 
 @only_warns
@@ -78,7 +80,7 @@ def image_warnings(config: Sequence[Document], kubernetes_version: str) -> Itera
         for path, name in STANDARD_IMAGES.items():
             image = document.at(path)
             if is_standard_image(path, image) and image != f"{name}:v{kubernetes_version}":
-                yield document.problem(path, image, reason, fix, WARNING)
+                yield document.problem(path, image, reason, fix, level=WARNING)
 
 
 def _strings(document: Document) -> Iterator[tuple[_Keys, str]]:

@@ -32,7 +32,9 @@ def load_balancer_problems(settings: Settings) -> Iterator[Problem]:
             "to load balancers"
         )
         fix = "set api.allowPublic to true, or use private"
-        yield Problem("api.loadBalancer", PUBLIC, reason, fix, ("api.loadBalancer", "private"))
+        yield Problem(
+            "api.loadBalancer", PUBLIC, reason, fix, correction=("api.loadBalancer", "private")
+        )
     elif settings.api.load_balancer == PUBLIC:
         reason = "keeps the Kubernetes API open to the internet"
         yield Problem(
@@ -42,7 +44,8 @@ def load_balancer_problems(settings: Settings) -> Iterator[Problem]:
 
 def needless_setting_problems(settings: Settings) -> Iterator[Problem]:
     """Yield errors for settings that have no effect because nodes have no public IP addresses."""
-    firewall, network = settings.firewall, settings.network
+    firewall = settings.firewall
+    network = settings.network
     # Detect the user's own ports by comparing with the default. Pulumi passes the defaults in
     # Pulumi.yaml as if the user had set them.
     own_ports = firewall.worker_ports != DEFAULT_WORKER_INGRESS_PORTS
@@ -87,7 +90,8 @@ def nat_problems(settings: Settings) -> Iterator[Problem]:
 
 
 def _gateway_problems(address: IPv4Address, settings: Settings) -> Iterator[Problem]:
-    plan, problem = settings.address_plan, partial(Problem, "network.natGateway", str(address))
+    plan = settings.address_plan
+    problem = partial(Problem, "network.natGateway", str(address))
     control_planes = plan.control_plane_addresses(settings.control_planes)
     taken = {
         plan.network[0]: "the first address of network.cidr",
@@ -116,7 +120,8 @@ def _gateway_problems(address: IPv4Address, settings: Settings) -> Iterator[Prob
 
 
 def rdns_problems(settings: Settings) -> Iterator[Problem]:
-    template, fix = settings.network.rdns or "", "write one like {name}.example.com"
+    template = settings.network.rdns or ""
+    fix = "write one like {name}.example.com"
     cluster = known(lambda: settings.cluster_name, "cluster")
     example = template.replace("{name}", server_name(cluster, CONTROL_PLANE_POOL, 1))
     if template and "{name}" not in template:

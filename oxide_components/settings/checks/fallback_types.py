@@ -17,7 +17,8 @@ def fallback_problems(settings: Settings, catalogue: Catalogue | None) -> Iterat
         users.setdefault(group.fallback_path, []).append(group)
     for path, sharing in users.items():
         for index, fallback in enumerate(sharing[0].pool.fallback_server_types or ()):
-            setting, types = f"{path}[{index}]", [group.pool.server_type for group in sharing]
+            setting = f"{path}[{index}]"
+            types = [group.pool.server_type for group in sharing]
             if problem := architecture_problem(setting, fallback, types):
                 yield problem
             elif catalogue:
@@ -45,7 +46,9 @@ def _offer_problems(
     if not users:
         # The fallback is the pool's own server type.
         return
-    small = [one for one in users if not catalogue.can_stand_in(fallback, one.pool.server_type)]
+    small = [
+        group for group in users if not catalogue.can_stand_in(fallback, group.pool.server_type)
+    ]
     names = sorted(name for group in small for name in group.names)
     kept = [name for name in names if catalogue.types_in_use.get(name) == fallback]
     is_in_use = fallback in catalogue.types_in_use.values()

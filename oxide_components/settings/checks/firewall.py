@@ -61,7 +61,8 @@ def example_address_problems(settings: "Settings") -> Iterator[Problem]:
 
 
 def opening_problems(settings: "Settings") -> Iterator[Problem]:
-    rules, ports = settings.firewall.rules, settings.firewall.worker_ports
+    rules = settings.firewall.rules
+    ports = settings.firewall.worker_ports
     yield from rule_problems(rules)
     admins: tuple[str, ...] = ()
     # CIDRs with host bits are reported by `admin_problems`.
@@ -86,8 +87,8 @@ def admin_cidr_problems(
     if not cidrs:
         fix = "list your CIDRs, or remove the key to have your public IP address detected"
         yield Problem("adminCidrs", "[]", "blocks all access to the APIs, including Pulumi's", fix)
-    if found := list(_range_problems("adminCidrs", cidrs)):
-        yield from found
+    if problems := list(_range_problems("adminCidrs", cidrs)):
+        yield from problems
         return
     texts = normalise(map(str, cidrs))
     listed = ", ".join(CURRENT if text == _EXAMPLE else text for text in texts)
@@ -126,7 +127,8 @@ def _range_problems(setting: str, cidrs: Sequence[object]) -> Iterator[Problem]:
     A bare IPv4 or IPv6 address is accepted as a single-host CIDR.
     """
     for index, cidr in enumerate(cidrs):
-        path, text = f"{setting}[{index}]", str(cidr)
+        path = f"{setting}[{index}]"
+        text = str(cidr)
         fix = "use a public CIDR like 203.0.113.7/32 or 2001:db8::/64"
         if "%" in text:
             reason = "has an interface suffix, which Hetzner firewalls do not support"
@@ -215,12 +217,12 @@ def firewall_problems(
     """
     opened = {key: Rule("in", "tcp", str(port), ANYWHERE, "") for key, port in ports.items()}
     reach = {key: range(port, port + 1) for key, port in ports.items()}
-    for index, one in enumerate(extra):
+    for index, entry in enumerate(extra):
         key = f"{_KEY}[{index}]"
         # Skip a rule that was not parsed completely: its CIDRs may be invalid.
         with suppress(InvalidSettingError, ValueError):
-            if one.is_for(role) and not any(_entry_problems(key, one)):
-                opened[key], reach[key] = one.rule, one.ports
+            if entry.is_for(role) and not any(_entry_problems(key, entry)):
+                opened[key], reach[key] = entry.rule, entry.ports
     own = firewall_rules.rules_for(role, admin_cidrs)
     yield from _duplicates(own, opened)
     yield from _exposed_services(opened, reach, ports, admin_cidrs, allow_public=allow_public)
@@ -236,7 +238,9 @@ def _exposed_services(
     allow_public: bool,
 ) -> Iterator[Problem]:
     """Yield problems for rules that open a TCP port of a cluster service to the internet."""
-    inbound = [key for key, one in opened.items() if (one.direction, one.protocol) == ("in", "tcp")]
+    inbound = [
+        key for key, rule in opened.items() if (rule.direction, rule.protocol) == ("in", "tcp")
+    ]
     reported: set[str] = set()
     wide: dict[str, str] = {}
     for port, service in (firewall_rules.CLUSTER_PORTS | firewall_rules.METRICS_PORTS).items():
@@ -266,7 +270,7 @@ def _exposed_services(
 
 
 def _duplicates(own: Sequence[Rule], opened: Mapping[str, Rule]) -> Iterator[Problem]:
-    first_with = {one.traffic: "adminCidrs" for one in own}
+    first_with = {rule.traffic: "adminCidrs" for rule in own}
     for key, rule in opened.items():
         if (first := first_with.setdefault(rule.traffic, key)) != key:
             value = rule.description or f"{rule.protocol} {rule.port}".strip()
@@ -283,7 +287,7 @@ def too_many(role: "Role", rules: Sequence[Rule], setting: str = _KEY) -> Iterat
         )
         fix = "open fewer ports, or merge rules by using port ranges or several CIDRs"
         yield Problem(setting, f"{len(rules)} rules", reason, fix)
-    effective = sum(one.effective for one in rules)
+    effective = sum(rule.effective for rule in rules)
     if effective > (most := hetzner_limits.MAX_EFFECTIVE_RULES):
         reason = (
             f"for role {role}, including Oxide's own, are more than the {most} that a Hetzner "

@@ -191,12 +191,12 @@ def contradictions(values: Mapping[str, Any], modes: CiliumModes) -> Iterator[Pr
                 fix_without_keys="nest its parts",
             )
     for path, harm in (*_locked(values, modes), *_UNFIT.items()):
-        found = find(values, path)
+        match = find(values, path)
         # Report each value once, even if it replaces a mapping that contains several of these
         # paths.
-        if found is None or found[0] in reported:
+        if match is None or match[0] in reported:
             continue
-        at, value = found
+        at, value = match
         reason = harm.reason
         if value is None:
             reason = f"selects the chart's default, but Oxide must set {path}"
@@ -293,10 +293,12 @@ def weaknesses(release: str, values: Mapping[str, Any]) -> Iterator[Problem]:
 
 def _undone_protections(release: str, values: Mapping[str, Any]) -> Iterator[Problem]:
     for path, harm in _PROTECTIONS.get(release, {}).items():
-        found = find(values, path)
-        if found and found[0] == path and harm.is_done_by(found[1]):
-            yield Problem(path, show(found[1]), harm.reason, level=harm.level)
-    for path, option, value in agent_options(values) if release == "cilium" else ():
+        match = find(values, path)
+        if match and match[0] == path and harm.is_done_by(match[1]):
+            yield Problem(path, show(match[1]), harm.reason, level=harm.level)
+    if release != "cilium":
+        return
+    for path, option, value in agent_options(values):
         if option in _AGENT_OPTIONS and _AGENT_OPTIONS[option].is_done_by(value):
             harm = _AGENT_OPTIONS[option]
             yield Problem(path, f"{option} {show(value)}", harm.reason, level=harm.level)

@@ -23,7 +23,7 @@ from oxide_components.common.facts.ports import KUBEPRISM_PORT
 from oxide_components.common.formats import go_yaml
 from oxide_components.common.formats.newer_documents import is_deletion
 from oxide_components.common.formats.patch_text import doubts, flaw
-from oxide_components.common.formats.paths import as_text, value_at
+from oxide_components.common.formats.paths import as_text, list_at, value_at
 from oxide_components.common.formats.secret_patches import SecretPatch
 from oxide_components.common.formats.split_keys import split_keys
 from oxide_components.common.formats.standard_images import STANDARD_IMAGES, is_standard_image
@@ -182,8 +182,8 @@ def user_patch_problems(
         problems = patch_problems(patch, cluster_name, worker=worker, own=own)
         if parsed := documents(patch):
             problems += [
-                one if one.is_warning else replace(one, level=ONLY_NEW)
-                for one in ineffective_patch(patch, worker=worker)
+                problem if problem.is_warning else replace(problem, level=ONLY_NEW)
+                for problem in ineffective_patch(patch, worker=worker)
             ]
         for problem in problems:
             yield replace(problem, setting=f"{entry} {problem.setting}".rstrip())
@@ -195,7 +195,7 @@ def user_patch_problems(
 def documents(patch: str) -> Sequence[Mapping[str, Any]]:
     """Return the documents of a patch that are mappings. Empty if the patch is not valid YAML."""
     with suppress(go_yaml.YAMLError):
-        return [one for one in go_yaml.load_all(patch) if isinstance(one, Mapping)]
+        return [document for document in go_yaml.load_all(patch) if isinstance(document, Mapping)]
     return []
 
 
@@ -209,12 +209,17 @@ def patch_problems(
     if not parsed:
         return [Problem("", show(patch), "is empty")]
     own = {**_IN_EVERY_CLUSTER, **(own or {})}
-    problems = [one for each in parsed for one in _document_problems(each, cluster_name, own)]
+    problems = [
+        problem
+        for document in parsed
+        for problem in _document_problems(document, cluster_name, own)
+    ]
     for piece in pieces_of(patch, is_worker=worker):
         problems += translation_problems(piece)
-        for translation in documents(piece.text) if piece.path else ():
-            conflicts = _main_document_problems(translation, own)
-            problems += [as_written(problem, piece) for problem in conflicts]
+        if piece.path:
+            for translation in documents(piece.text):
+                conflicts = _main_document_problems(translation, own)
+                problems += [as_written(problem, piece) for problem in conflicts]
     return problems
 
 
@@ -244,8 +249,10 @@ def _document_problems(
 
 
 def _kind_problems(document: Mapping[str, Any], cluster_name: str) -> Iterator[Problem]:
-    kind, name = str(document.get("kind", "")), str(document.get("name", ""))
-    hosts, own_host = document.get("hostnames"), api_hostname(cluster_name)
+    kind = str(document.get("kind", ""))
+    name = str(document.get("name", ""))
+    hosts = document.get("hostnames")
+    own_host = api_hostname(cluster_name)
     for key in ("apiVersion", "kind"):
         if not isinstance(document.get(key), str):
             yield Problem(key, show(document.get(key)), "is missing", "set apiVersion and kind")
@@ -276,8 +283,8 @@ def _main_document_problems(
     for path, value in _touched(document, ["machine.features.hostDNS.forwardKubeDNSToHost"]):
         if value is not False:
             yield Problem(path, show(value), "breaks CoreDNS behind Cilium's masquerading")
-    interfaces = value_at(document, "machine.network.interfaces")
-    for interface in filter(_changes_own_link, interfaces if isinstance(interfaces, list) else ()):
+    interfaces = list_at(document, "machine.network.interfaces")
+    for interface in filter(_changes_own_link, interfaces):
         reason = "conflicts with the LinkConfig documents of eth0 and eth1"
         fix = "write a LinkConfig document"
         yield Problem("machine.network.interfaces", show(interface), reason, fix)
@@ -297,7 +304,7 @@ def _changes_own_link(interface: Any) -> bool:
 
 def _repeats(value: Any, own: Any) -> bool:
     if isinstance(value, Mapping) and isinstance(own, Mapping):
-        return all(key in own and _repeats(one, own[key]) for key, one in value.items())
+        return all(key in own and _repeats(entry, own[key]) for key, entry in value.items())
     if isinstance(value, list) and isinstance(own, list):
         return bool(value) and all(entry in own for entry in value)
     return as_text(value) == as_text(own)
@@ -394,4 +401,4 @@ def _at(document: Mapping[str, Any], path: str) -> Mapping[str, Any]:
 def _entries(document: Mapping[str, Any], path: str) -> list[tuple[str, object]]:
     """Return the keys and values of a mapping, except for those that the patch deletes."""
     entries = _at(document, path).items()
-    return [(str(key), one) for key, one in entries if key != "$patch" and one != _DELETE]
+    return [(str(key), entry) for key, entry in entries if key != "$patch" and entry != _DELETE]

@@ -100,7 +100,8 @@ def named_patches(setting: str, texts: Sequence[str], *, secret: bool = False) -
 
 def node_profiles(settings: "Settings") -> list[NodeProfile]:
     """Return the profiles of the control planes and of each pool that can have nodes."""
-    lists, network = settings.talos.patches, settings.network
+    lists = settings.talos.patches
+    network = settings.network
     common = named_patches("talos.patches.all", lists.all)
     # The patches can be validated while Helm values and firewall sources are still unknown.
     own_values = own_cilium_values(settings)

@@ -10,7 +10,7 @@ from typing import Any, Final, Self
 from oxide_components.common.facts.firewall_rules import Rule, covers_port, is_private, is_wide
 from oxide_components.common.facts.ports import KUBERNETES_API_PORT, TALOS_API_PORT, WIREGUARD_PORT
 from oxide_components.common.facts.versions import Minor
-from oxide_components.common.formats.paths import value_at
+from oxide_components.common.formats.paths import list_at, value_at
 from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem
 from oxide_components.settings.policy import only_warns
 
@@ -111,8 +111,10 @@ class _IngressFirewall:
             is_deleted = "$patch" in document.content
             merged[key] = {} if is_deleted else {**merged.get(key, {}), **document.content}
         return cls(
-            blocks_by_default=any(one.get("ingress") == "block" for one in merged.values()),
-            rules=[one for (kind, _), one in merged.items() if kind == _RULE],
+            blocks_by_default=any(
+                document.get("ingress") == "block" for document in merged.values()
+            ),
+            rules=[document for (kind, _), document in merged.items() if kind == _RULE],
         )
 
     def allows(self, protocol: str, port: int, sources: Sequence[str]) -> bool:
@@ -120,10 +122,10 @@ class _IngressFirewall:
         Return whether the firewall allows at least one address in `sources` to reach the port.
         """
         verdicts = [
-            any(_matches(entry, cidr) for entry in _list(rule, "ingress") for cidr in sources)
+            any(_matches(entry, cidr) for entry in list_at(rule, "ingress") for cidr in sources)
             for rule in self.rules
             if (value_at(rule, "portSelector.protocol") or "tcp") == protocol
-            and any(covers_port(str(one), port) for one in _list(rule, "portSelector.ports"))
+            and any(covers_port(str(ports), port) for ports in list_at(rule, "portSelector.ports"))
         ]
         # If the default action is `block`, one rule that lists the source is enough. If it is
         # `accept`, each rule for the port drops the sources that it does not list.
@@ -138,16 +140,12 @@ class _IngressFirewall:
         return all(self.allows(protocol, port, [str(sample)]) for sample in samples)
 
     def _edges(self) -> Iterator[int]:
-        entries = (entry for rule in self.rules for entry in _list(rule, "ingress"))
+        entries = (entry for rule in self.rules for entry in list_at(rule, "ingress"))
         for entry, key in product(entries, ("subnet", "except")):
             with suppress(ValueError):
                 cidr = IPv4Network(str(value_at(entry, key)), strict=False)
                 yield int(cidr[0])
                 yield int(cidr[-1]) + 1
-
-
-def _list(value: Any, path: str) -> list[Any]:
-    return found if isinstance(found := value_at(value, path), list) else []
 
 
 def _matches(entry: Any, cidr: str) -> bool:
@@ -169,7 +167,8 @@ def ingress_firewall_problems(
     own = [document for document in config if document.kind in (_DEFAULT_ACTION, _RULE)]
     if not own:
         return
-    firewall, last = _IngressFirewall.of(own), own[-1]
+    firewall = _IngressFirewall.of(own)
+    last = own[-1]
 
     def problem(reason: str, fix: str, level: Level) -> Problem:
         return last.problem(str(last.kind), "ingress", reason, fix, level)
@@ -230,7 +229,8 @@ def _partly_closed_ports(
 
 def _needed_ports(profile: NodeProfile) -> list[tuple[str, int, str, list[str]]]:
     """Return the protocol, port, service and source subnets of the traffic between nodes."""
-    control, everyone = [profile.control_subnet], [profile.control_subnet, profile.worker_subnet]
+    control = [profile.control_subnet]
+    everyone = [profile.control_subnet, profile.worker_subnet]
     needed = [("tcp", 10250, "kubelet", control)]
     if profile.tunnel_port:
         needed.append(("udp", profile.tunnel_port, "Cilium's tunnel", everyone))

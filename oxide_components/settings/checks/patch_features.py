@@ -110,7 +110,7 @@ def _enabled(feature: _Feature, main: Sequence[Document]) -> Iterator[Problem]:
         document, value = last_value(main, path)
         if document and as_text(value) in _ENABLED:
             fix = f"unless you install one yourself, remove it and set {feature.setting} to true"
-            yield document.problem(path, value, feature.without_workload, fix, WARNING)
+            yield document.problem(path, value, feature.without_workload, fix, level=WARNING)
 
 
 def _disabled(feature: _Feature, main: Sequence[Document]) -> Iterator[Problem]:
@@ -119,7 +119,7 @@ def _disabled(feature: _Feature, main: Sequence[Document]) -> Iterator[Problem]:
     if document and as_text(value) not in _ENABLED:
         fix = f"remove it, because {feature.setting} manages this value"
         shown = "delete" if value is None else value
-        yield document.problem(path, shown, feature.without_value, fix, WARNING)
+        yield document.problem(path, shown, feature.without_value, fix, level=WARNING)
 
 
 def _disk_warnings(
@@ -144,15 +144,15 @@ def _disk_warnings(
         (other,) = set(SYSTEM_VOLUMES) - {name}
         reason = f"is encrypted, but {other} is not, and both partitions hold secrets"
         fix = f"encrypt {other} too, or remove it and set talos.diskEncryption to true"
-        yield document.problem(path, name, reason, fix, WARNING)
+        yield document.problem(path, name, reason, fix, level=WARNING)
     trim = objects.get(("FilesystemTrimConfig", ""), [])
     _, discards = last_value(objects.get(("VolumeConfig", "EPHEMERAL"), []), _DISCARDS)
     if (
         trim
-        and all(one.patch.setting for one in trim)
+        and all(trim_config.patch.setting for trim_config in trim)
         and "EPHEMERAL" in encrypted
         and not discards
     ):
         reason = f"does not trim EPHEMERAL, which is encrypted without {_DISCARDS}"
         fix = f"set talos.filesystemTrim to true, or set {_DISCARDS} in your own VolumeConfig"
-        yield trim[-1].problem("kind", "FilesystemTrimConfig", reason, fix, WARNING)
+        yield trim[-1].problem("kind", "FilesystemTrimConfig", reason, fix, level=WARNING)

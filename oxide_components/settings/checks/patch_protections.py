@@ -155,7 +155,7 @@ def protection_warnings(config: Sequence[Document], *, is_worker: bool) -> Itera
             continue
         document, value = last_value(config, path)
         if document and re.search(pattern, as_text(value)):
-            yield document.problem(path, value, effect, _FIX, WARNING)
+            yield document.problem(path, value, effect, _FIX, level=WARNING)
 
 
 def _cause(config: Sequence[Document], is_on: IsOn) -> Document:

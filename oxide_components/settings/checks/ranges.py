@@ -174,11 +174,14 @@ def _unrouted_pods(plan: AddressPlan) -> Problem:
         correction = "network.cidr", str(network)
     else:
         fix += ", such as 10.0.128.0/17 with network.cidr 10.0.0.0/16"
-    return Problem("podCidr", str(plan.pods), reason, fix, correction, running_fix=_LAST_ROUTING)
+    return Problem(
+        "podCidr", str(plan.pods), reason, fix, correction=correction, running_fix=_LAST_ROUTING
+    )
 
 
 def _node_mask_problems(plan: AddressPlan, nodes: int) -> Iterator[Problem]:
-    mask, prefix = plan.node_cidr_mask_size, plan.pods.prefixlen
+    mask = plan.node_cidr_mask_size
+    prefix = plan.pods.prefixlen
     longest = min(LONGEST_NODE_MASK, prefix + MAX_NODE_MASK_DIFFERENCE)
     if not prefix <= mask <= longest:
         reason = f"does not divide podCidr {plan.pods} into blocks that Kubernetes accepts"

@@ -61,10 +61,10 @@ def _volume_warnings(
         return
     path = f"{kind}.{_SELECTORS[kind]}"
     alternatives = _NEGATION.sub("", str(selector)).split("||")
-    if not all(_SYSTEM_DISK.search(one) or _NAMED_DISK.search(one) for one in alternatives):
+    if not all(_SYSTEM_DISK.search(term) or _NAMED_DISK.search(term) for term in alternatives):
         reason = "may also match the volume of a PVC, which Hetzner attaches as one more disk"
         fix = f"select each disk by its id: '{HETZNER_VOLUME}ID' in disk.symlinks"
-        yield document.problem(path, selector, reason, fix, WARNING)
+        yield document.problem(path, selector, reason, fix, level=WARNING)
     if kind not in ADDED_VOLUME_KINDS:
         return
     if all(map(_SYSTEM_DISK.search, alternatives)) and _fills_system_disk(ephemeral):
@@ -73,14 +73,14 @@ def _volume_warnings(
             "set provisioning.maxSize in a VolumeConfig named EPHEMERAL, which only new servers "
             "apply, or use a Hetzner volume (docs/storage.md)"
         )
-        yield document.problem(path, selector, reason, fix, WARNING)
+        yield document.problem(path, selector, reason, fix, level=WARNING)
     if last_value(ephemeral, "encryption")[1] and not last_value(volume, "encryption")[1]:
         reason = "is not encrypted: the encryption of the system disk does not cover other volumes"
         fix = "add `encryption: {provider: luks2, keys: [{slot: 0, nodeID: {}}]}` to a new volume"
         if HETZNER_VOLUME in str(selector):
             # A nodeID key would lock the volume when its server is replaced.
             fix = "add `encryption` with a static or kms key to a new volume (docs/storage.md)"
-        yield document.problem(kind, document.at("name"), reason, fix, WARNING)
+        yield document.problem(kind, document.at("name"), reason, fix, level=WARNING)
 
 
 def _fills_system_disk(ephemeral: Sequence[Document]) -> bool:
@@ -100,7 +100,12 @@ def _isolation_warning(profile: Sequence[Document], talos: Version | None) -> It
         )
         correction = "talosVersion", DEFAULT_TALOS_VERSION
         yield Problem(
-            "talosVersion", f"v{talos}", reason, f"use v{fixed} or newer", correction, WARNING
+            "talosVersion",
+            f"v{talos}",
+            reason,
+            f"use v{fixed} or newer",
+            correction=correction,
+            level=WARNING,
         )
 
 
@@ -117,11 +122,11 @@ def _pod_security_warnings(main: Sequence[Document]) -> Iterator[Problem]:
     path = "cluster.apiServer.extraArgs.disable-admission-plugins"
     document, plugins = last_value(main, path)
     if document and re.search(r"\bPodSecurity\b", str(plugins)):
-        yield document.problem(path, plugins, reason, fix, WARNING)
+        yield document.problem(path, plugins, reason, fix, level=WARNING)
     # Without its configuration, the plugin enforces the level `privileged`.
     for document, level in list(_enforced_levels(main))[-1:]:
         if level in (None, "privileged"):
-            yield document.problem(ADMISSION, level or "delete", reason, fix, WARNING)
+            yield document.problem(ADMISSION, level or "delete", reason, fix, level=WARNING)
 
 
 def _enforced_levels(main: Sequence[Document]) -> Iterator[tuple[Document, Any]]:
@@ -146,5 +151,5 @@ def _dns_warnings(main: Sequence[Document], own: Sequence[Document]) -> Iterator
         document, value = last_value(documents, path)
         if document and value is off:
             name = f"{document.kind}.{path}" if document.kind else path
-            problem = document.problem(name, value, reason, fix, WARNING)
+            problem = document.problem(name, value, reason, fix, level=WARNING)
             yield replace(problem, running_fix=running_fix)

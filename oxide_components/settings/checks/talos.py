@@ -31,14 +31,13 @@ uncompressed, then compressed. `_CONTROL_PLANE` has the estimates for a control 
 
 
 def extension_problems(settings: Settings) -> Iterator[Problem]:
-    talos, extensions = settings.talos, list(settings.talos.extensions)
+    talos = settings.talos
+    extensions = list(settings.talos.extensions)
     if talos.workload_isolation and "siderolabs/iscsi-tools" in extensions:
-        key, reason = (
-            "talos.workloadIsolation",
-            "hides the host's iscsid (siderolabs/iscsi-tools) from pods",
-        )
+        key = "talos.workloadIsolation"
+        reason = "hides the host's iscsid (siderolabs/iscsi-tools) from pods"
         fix = "disable workload isolation if your storage driver needs iscsid, as Longhorn does"
-        yield Problem(key, "true", reason, fix, (key, "false"), WARNING)
+        yield Problem(key, "true", reason, fix, correction=(key, "false"), level=WARNING)
     if extensions and talos.image:
         reason = "applies only to images that Oxide creates, but talos.image is set"
         fix = (
@@ -68,15 +67,15 @@ def image_problems(settings: Settings) -> Iterator[Problem]:
 def _patches(settings: Settings) -> dict[str, Sequence[str]]:
     """Return each list of patches that can be read, by the path of its setting."""
     own = settings.talos.patches
-    found: dict[str, Sequence[str]] = {
+    patches: dict[str, Sequence[str]] = {
         "talos.patches.all": own.given("all"),
         "talos.patches.controlPlanes": own.given("control_planes"),
         "talos.patches.workers": own.given("workers"),
     }
     with suppress(InvalidSettingError):
         for index, pool in enumerate(settings.worker_pools):
-            found[f"workerPools[{index}].configPatches"] = pool.given("config_patches")
-    return {path: texts for path, texts in found.items() if not isinstance(texts, Placeholder)}
+            patches[f"workerPools[{index}].configPatches"] = pool.given("config_patches")
+    return {path: texts for path, texts in patches.items() if not isinstance(texts, Placeholder)}
 
 
 def patch_problems(settings: Settings) -> Iterator[Problem]:
@@ -131,7 +130,7 @@ def encryption_problems(settings: Settings) -> Iterator[Problem]:
             if any(map(_encrypts_system_disk, documents(text))):
                 reason = f"conflicts with {path}[{index}], which also encrypts the system disk"
                 fix = f"remove the encryption from that patch, or disable {key}"
-                yield Problem(key, "true", reason, fix, (key, "false"))
+                yield Problem(key, "true", reason, fix, correction=(key, "false"))
 
 
 def _encrypts_system_disk(document: Mapping[str, Any]) -> bool:
@@ -150,7 +149,8 @@ def needs_newer_talos(settings: Settings) -> bool:
 
 def pod_problems(settings: Settings) -> Iterator[Problem]:
     """Yield problems if a kubelet's `maxPods` exceeds the number of pod IP addresses per node."""
-    mask, addresses = settings.network.node_cidr_mask_size, settings.address_plan.pods_per_node
+    mask = settings.network.node_cidr_mask_size
+    addresses = settings.address_plan.pods_per_node
     patched_values = [
         (f"{key}[{index}] {path}", pods)
         for key, texts in _patches(settings).items()
@@ -183,7 +183,8 @@ def user_data_problems(settings: Settings) -> Iterator[Problem]:
     Yield errors for machine configs that exceed Hetzner's size limit for user data even when they
     are compressed.
     """
-    own, limit = settings.talos.patches, hetzner_limits.USER_DATA_LIMIT
+    own = settings.talos.patches
+    limit = hetzner_limits.USER_DATA_LIMIT
     nodes = {
         "talos.patches.controlPlanes": ("a control plane", _CONTROL_PLANE, own.control_planes),
         "talos.patches.workers": ("a worker", _WORKER, own.workers),

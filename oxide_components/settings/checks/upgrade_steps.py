@@ -72,7 +72,8 @@ def kubernetes_step_problem(current: str, wanted: str) -> str | None:
     Any patch release of the same or the next minor version is allowed. talosctl has the same rule
     (kubernetes/upgrade/path.go in siderolabs/go-kubernetes).
     """
-    source, target = version_of(current), version_of(wanted)
+    source = version_of(current)
+    target = version_of(wanted)
     if source.major == target.major and target.minor in (source.minor, source.minor + 1):
         return None
     if target.series < source.series:
@@ -117,7 +118,8 @@ def talos_step_problem(current: str, wanted: str, *, runs_etcd: bool = True) -> 
     a control plane (`runs_etcd`), the running etcd must also be new enough for an upgrade to the
     etcd of `wanted`.
     """
-    source, target = version_of(current, "v"), version_of(wanted, "v")
+    source = version_of(current, "v")
+    target = version_of(wanted, "v")
     if source.major == target.major and abs(source.minor - target.minor) <= 1:
         etcd = versions.etcd_of(wanted)
         oldest = _READY_FOR_ETCD.get(etcd) if etcd else None
@@ -141,7 +143,8 @@ def cilium_step_problem(current: str, wanted: str) -> str | None:
 
     Cilium supports upgrades and rollbacks only between consecutive minor versions.
     """
-    source, target = parse(current), parse(wanted)
+    source = parse(current)
+    target = parse(wanted)
     if not (source and target) or (
         source.major == target.major and abs(source.minor - target.minor) <= 1
     ):
@@ -220,7 +223,8 @@ def _steps_to_next_minor(
     for now, steps in paths:
         if _numbers(now[goal])[:2] > _numbers(source[goal])[:2]:
             return steps
-        for index, releases in enumerate(_UNTESTED_RELEASES if untested else _RELEASES):
+        candidates = _UNTESTED_RELEASES if untested else _RELEASES
+        for index, releases in enumerate(candidates):
             for release in releases:
                 then = (*now[:index], release, *now[index + 1 :])
                 is_new = then not in seen and _numbers(release) > _numbers(now[index])
@@ -304,17 +308,30 @@ def newer_versions(
     if not (versions.parse_talos(talos) and parse(cilium) and parse(kubernetes)):
         return None
     choices = [
-        [old, *(one for one in releases if _numbers(old) < _numbers(one) <= _numbers(newest))]
+        [
+            old,
+            *(
+                release
+                for release in releases
+                if _numbers(old) < _numbers(release) <= _numbers(newest)
+            ),
+        ]
         for old, releases, newest in zip(source, _RELEASES, _DEFAULTS, strict=True)
     ]
-    fitting = [one for one in product(*choices) if is_accepted(source, one, untested=untested)]
+    fitting = [
+        combination
+        for combination in product(*choices)
+        if is_accepted(source, combination, untested=untested)
+    ]
     # Prefer the newest Kubernetes version.
-    best = max(fitting, key=lambda one: [*map(_numbers, reversed(one))], default=source)
+    best = max(
+        fitting, key=lambda combination: [*map(_numbers, reversed(combination))], default=source
+    )
     if best == source:
         return None
     changes = zip(VERSION_SETTINGS, source, best, strict=True)
-    found = [f"{key} {new}" for key, old, new in changes if new != old]
-    return f"newer versions are tested together: {', '.join(found)} (docs/upgrades.md)"
+    upgrades = [f"{key} {new}" for key, old, new in changes if new != old]
+    return f"newer versions are tested together: {', '.join(upgrades)} (docs/upgrades.md)"
 
 
 def _numbers(version: str) -> tuple[int, int, int]:

@@ -83,7 +83,8 @@ class _Skew:
         return {minor: (*tested, tested[-1].successor) for minor, tested in table.items()}
 
     def talos_problems(self) -> Iterator[Problem]:
-        talos, table = self.talos, self._talos_table
+        talos = self.talos
+        table = self._talos_table
         if talos is None:
             return
         if talos.series < min(table):
@@ -104,7 +105,8 @@ class _Skew:
             yield Problem("kubernetesVersion", str(self.kubernetes), reason, fix)
 
     def cilium_problems(self) -> Iterator[Problem]:
-        cilium, table = self.cilium, self._cilium_table
+        cilium = self.cilium
+        table = self._cilium_table
         if cilium is None:
             return
         if cilium.series not in table:

@@ -38,7 +38,7 @@ def read_pool(name: str, args: Mapping[str, Any], join: Mapping[str, Any]) -> Wo
     title = f"WorkerPool {name}"
 
     def read(values: Mapping[str, Any], had_outputs: Mapping[str, Resolved]) -> WorkerPoolConfig:
-        secret = [path for path, one in had_outputs.items() if one.is_secret]
+        secret = [path for path, output in had_outputs.items() if output.is_secret]
         reader = Reader(["configPatches", *secret], from_stack=False)
         reader.had_outputs = had_outputs
         pool = reader.record("", {"name": name, **from_program(title, values)}, WorkerPoolConfig)
@@ -65,13 +65,14 @@ def read_skipped(
 
     `cluster` is the cluster's name, or an Output, in which case any prefix is accepted.
     """
-    title, reader = f"WorkerPool {name}", Reader(from_stack=False)
+    title = f"WorkerPool {name}"
+    reader = Reader(from_stack=False)
     rollout = reader.record("", from_program(title, {"skip_nodes": given}), RolloutSettings)
     names: tuple[str, ...] = known(lambda: rollout.skip_nodes, ())
     prefix = cluster if isinstance(cluster, str) else "*"
-    nodes = [server_name(prefix, pool.name, one, pool.generation) for one in pool.numbers]
+    nodes = [server_name(prefix, pool.name, number, pool.generation) for number in pool.numbers]
     for index, node in enumerate(names):
-        if not any(fnmatchcase(node, one) for one in nodes):
+        if not any(fnmatchcase(node, candidate) for candidate in nodes):
             fix = f"use one of {listed(nodes)}, or remove it" if nodes else "remove it"
             reader.add(
                 Problem(f"skipNodes[{index}]", show(node), "is not a node of this pool", fix)
@@ -108,7 +109,8 @@ def _fallback_problems(pool: WorkerPoolConfig) -> Iterator[Problem]:
 def pool_problems(settings: Settings) -> Iterator[Problem]:
     """Yield errors for invalid pools, duplicate names and unmet requirements of the autoscaler."""
     yield from _without_problems("workersWithout", "workers", settings.pools[0])
-    taken, scaled = {DEFAULT_WORKER_POOL}, []
+    taken = {DEFAULT_WORKER_POOL}
+    scaled = []
     for index, pool in enumerate(settings.worker_pools):
         path = f"workerPools[{index}]."
         yield from _pool_problems(path, pool, taken)
@@ -169,7 +171,8 @@ def _name_problems(path: str, pool: WorkerPoolConfig, taken: Collection[str]) ->
 
 @check
 def _size_problems(path: str, pool: WorkerPoolConfig) -> Iterator[Problem]:
-    scale, count = pool.autoscale, pool.count
+    scale = pool.autoscale
+    count = pool.count
     if scale is None and count is None:
         fix = f"use 0 to {MAX_SERVERS_PER_NETWORK}, or set autoscale"
         yield Problem(f"{path}count", "null", "is missing", fix)

@@ -37,7 +37,9 @@ def changed_number(path: str, value: Any, setting: Setting, file: StackFile) -> 
         reason = f"is read as the octal number {value}"
         correction = path, typed.lstrip("0")
         fix = "remove the leading zero"
-        return Problem(path, show(typed), reason, fix, correction, ONLY_NEW, is_erasable=True)
+        return Problem(
+            path, show(typed), reason, fix, correction=correction, level=ONLY_NEW, is_erasable=True
+        )
     return None
 
 
@@ -63,8 +65,8 @@ def changed_numbers(path: str, value: Any, file: StackFile) -> Iterator[Problem]
             show(value),
             date.reason,
             date.fix,
-            (path, date.right) if date.right else None,
-            WARNING,
+            correction=(path, date.right) if date.right else None,
+            level=WARNING,
             fix_without_keys=date.fix,
         )
 
@@ -88,4 +90,6 @@ def _problem(path: str, typed: str, level: Level) -> Problem:
     correction = None if re.fullmatch("[-+][0-9]+", typed) else (path, typed)
     fix = "put it in quotes" if level != WARNING else "if it is meant as a string, put it in quotes"
     reason = f"has no quotes, and is read as the number {_as_read(typed)}"
-    return Problem(path, show(typed), reason, fix, correction, level, is_erasable=True)
+    return Problem(
+        path, show(typed), reason, fix, correction=correction, level=level, is_erasable=True
+    )

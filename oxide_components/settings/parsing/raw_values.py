@@ -84,7 +84,7 @@ def _parsed(text: str) -> Any:
 
 def _is_deeper(value: Any, levels: int) -> bool:
     inner = value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
-    return levels == 0 or any(_is_deeper(one, levels - 1) for one in inner)
+    return levels == 0 or any(_is_deeper(child, levels - 1) for child in inner)
 
 
 def shaped(value: Any, setting: Setting) -> Any:
@@ -127,7 +127,7 @@ def _split(text: str, entry: Setting) -> Any:
     if has_no_text_form or re.match(r"\s*(\[|\{|- )", text):
         return structure(text)
     without_comments = re.sub(r"(?m)(^|\s)#.*$", "", without_spaces_around("/", tidy(text)))
-    return [one for one in re.split(_SEPARATOR, without_comments) if one]
+    return [word for word in re.split(_SEPARATOR, without_comments) if word]
 
 
 def _as_mapping(value: Any, entry: Setting) -> Any:
@@ -178,7 +178,8 @@ def _text(value: Any, setting: Setting) -> str:
 
     Depending on the setting, whitespace, invisible characters and quotes around it are removed.
     """
-    notes, has_form = setting.notes, setting.type is not str or setting.form is not None
+    notes = setting.notes
+    has_form = setting.type is not str or setting.form is not None
     if isinstance(value, dict | list) or value is None:
         raise ParseError("is not a single value", "use one value")
     is_switch = isinstance(value, bool) and not has_form and ANY_TEXT not in notes

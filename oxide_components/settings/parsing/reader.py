@@ -61,7 +61,8 @@ class Reader(Report):
         written = {key: self._written(key, raw) for key, raw in values.items()}
         if not visible(str(written.get("clusterName") or "")):
             written["clusterName"] = stack
-        self.written, self.texts = written, texts
+        self.written = written
+        self.texts = texts
         settings = self.record("", written, Settings)
         selection = ModeSelection(self.set_paths, self.had_outputs)
         settings = selection.applied_to(settings)
@@ -99,14 +100,16 @@ class Reader(Report):
 
             if meant := report_unknown(self, path, key, values[key], kind, self.accepts):
                 values = {meant: INVALID, **values}
-        return kind(**{one.name: self._member(path, values, one) for one in declared.values()})
+        members = {member.name: self._member(path, values, member) for member in declared.values()}
+        return kind(**members)
 
     def _member(self, above: str, values: dict[str, Any], setting: Setting) -> Any:
         """Parse one setting, or return a `Pending` for it if it has Outputs."""
         if self.from_stack or note.INPUT not in setting.notes:
             return self._setting(above, values, setting)
         path = inside(above, setting.key)
-        resolved, value = self.had_outputs.get(path), values.get(setting.key)
+        resolved = self.had_outputs.get(path)
+        value = values.get(setting.key)
         if resolved and (resolved.has_none or (isinstance(value, str) and not visible(value))):
             # A missing output of another stack is None. The default would remove what the argument
             # used to have.
@@ -129,7 +132,8 @@ class Reader(Report):
         This handles a missing or empty value, and `true` or `false` in place of an add-on's
         mapping.
         """
-        path, value = inside(above, setting.key), values.get(setting.key)
+        path = inside(above, setting.key)
+        value = values.get(setting.key)
         is_switch = note.BOOL_OR_MAPPING in setting.notes
         if value is INVALID:
             return INVALID
@@ -180,7 +184,9 @@ class Reader(Report):
                 self._remember(path, value, date, WARNING)
             return self._single(path, value, setting)
         except ParseError as error:
-            is_hidden = any(note.NEVER_SHOWN in one.notes for one in (setting, *setting.members))
+            is_hidden = any(
+                note.NEVER_SHOWN in member.notes for member in (setting, *setting.members)
+            )
             return self._invalid(path, SECRET_TEXT if is_hidden else value, error)
 
     def _single(self, path: str, value: Any, setting: Setting) -> Any:
@@ -223,18 +229,21 @@ class Reader(Report):
 
     def _list(self, path: str, value: Any, entry: Setting) -> Any:
         if isinstance(value, list):
-            found = [self._read(f"{path}[{index}]", one, entry) for index, one in enumerate(value)]
+            elements = [
+                self._read(f"{path}[{index}]", element, entry)
+                for index, element in enumerate(value)
+            ]
         else:
-            found = [self._read(path, value, entry)]
-        if any(one is INVALID for one in found):
+            elements = [self._read(path, value, entry)]
+        if any(element is INVALID for element in elements):
             # Mark the whole list as invalid. If only the invalid items were dropped, later messages
             # would cite wrong indexes for the remaining ones.
             return INVALID
-        return tuple(dict.fromkeys(found) if note.UNIQUE in entry.notes else found)
+        return tuple(dict.fromkeys(elements) if note.UNIQUE in entry.notes else elements)
 
     def _mapping(self, path: str, value: Any, setting: Setting) -> Any:
         if not isinstance(value, dict):
-            keys = ", ".join(one.key for one in setting.members)
+            keys = ", ".join(member.key for member in setting.members)
             fix = f"use {MAPPING_WITH_KEYS} {keys}" if keys else "write NAME: VALUE pairs"
             raise ParseError("is not a mapping", fix)
         if setting.members:
@@ -249,7 +258,7 @@ class Reader(Report):
         if len(value) > MAX_KEYS:
             reason = f"is more than the limit of {MAX_KEYS}"
             self.add(Problem(path, f"{len(value)} keys", reason, "use fewer", level=ONLY_NEW))
-        found = {}
+        entries = {}
         for name, inner in value.items():
             if isinstance(inner, dict) and inner:
                 self.add(split_key(path, name, inner))
@@ -259,8 +268,8 @@ class Reader(Report):
                 fix = "give each key a value; if a value contains a comma, quote the value"
                 self.add(Problem(path, SECRET_TEXT, "has a key without a value", fix))
             elif (read := self._read(inside(path, name), inner, setting.entry)) is not INVALID:
-                found[name] = read
-        return found
+                entries[name] = read
+        return entries
 
     def _not_plain(self, path: str) -> Any:
         reason = "is not supported here, because Oxide needs this value to declare its resources"
@@ -277,7 +286,9 @@ class Reader(Report):
 
     def _remember(self, path: str, value: Any, error: ParseError, level: Level) -> None:
         correction = (path, error.right) if error.right else None
-        self.add(Problem(path, show(value), error.reason, error.fix, correction, level))
+        self.add(
+            Problem(path, show(value), error.reason, error.fix, correction=correction, level=level)
+        )
 
     @staticmethod
     def accepts(setting: Setting, value: Any) -> bool:

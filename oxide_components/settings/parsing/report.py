@@ -43,7 +43,8 @@ class Report:
         file: StackFile | None = None,
     ) -> None:
         """Start an empty report. `from_stack` is false if the values are a program's arguments."""
-        self.secret_keys, self.from_stack = frozenset(secret_keys), from_stack
+        self.secret_keys = frozenset(secret_keys)
+        self.from_stack = from_stack
         self.file = file or StackFile()
         self.unexpanded: dict[str, str] = {}
         """

@@ -58,22 +58,22 @@ class StackFile:
         if not isinstance(content, dict):
             return cls()
         texts = set(SETTINGS_BY_KEY)
-        found = cls(
+        stack_file = cls(
             name=file.name,
             texts=texts,
             outside={str(key): value for key, value in content.items() if key != "config"},
-            stacks={one.stem.removeprefix("Pulumi.") for one in directory.glob("Pulumi.*.*")},
+            stacks={path.stem.removeprefix("Pulumi.") for path in directory.glob("Pulumi.*.*")},
             inherited={str(key).partition(".")[0] for key in value_at(project, "config") or ()},
         )
         config = _entries(go_yaml.compose_all(file.read_bytes())[0]).get("config")
         for name, node in _entries(config).items():
             # Pulumi adds the project's name to a key without a prefix.
             if (key := name.removeprefix(f"{namespace}:")) in SETTINGS_BY_KEY:
-                found.inherited.discard(key)
-                found._walk(key, node)
-                if key in found.mappings or isinstance(node, yaml.SequenceNode):
+                stack_file.inherited.discard(key)
+                stack_file._walk(key, node)
+                if key in stack_file.mappings or isinstance(node, yaml.SequenceNode):
                     texts.discard(key)
-        return found
+        return stack_file
 
     def _walk(self, path: str, node: yaml.Node, *, in_text: bool = False) -> None:
         if isinstance(node, yaml.SequenceNode):
@@ -114,9 +114,12 @@ def _load(directory: Path, stem: str) -> tuple[Path, Any]:
 def _entries(node: yaml.Node | None) -> dict[str, yaml.Node]:
     """Return the entries of a mapping, including those that it merges with `<<`."""
     entries: dict[str, yaml.Node] = {}
-    for key, value in node.value if isinstance(node, yaml.MappingNode) else ():
+    if not isinstance(node, yaml.MappingNode):
+        return entries
+    for key, value in node.value:
         if key.tag.endswith(":merge"):
-            for merged in value.value if isinstance(value, yaml.SequenceNode) else [value]:
+            mappings = value.value if isinstance(value, yaml.SequenceNode) else [value]
+            for merged in mappings:
                 entries = _entries(merged) | entries
         else:
             entries[str(key.value)] = value

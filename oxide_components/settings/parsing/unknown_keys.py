@@ -94,7 +94,8 @@ def report_unknown(
     Return the key of the same mapping that the user probably meant, or None if there is none.
     """
     name, path = (key, inside(above, key)) if above else (key.partition("[")[0], key)
-    reason, hidden = "is set for a key that does not exist", "a value"
+    reason = "is set for a key that does not exist"
+    hidden = "a value"
     settings = dict(_walk(settings_of(kind)))
     top_level = _top_level_key(above, name, settings.values())
     paths = _paths_by_name(settings, _OTHER_NAMES.get(kind.__name__, {}))
@@ -111,7 +112,8 @@ def report_unknown(
         if above and report.is_secret(above):
             # Hide the key's name. YAML splits an unquoted secret at a comma, so the "key" may be
             # the second half of a secret.
-            path, reason = above, "has a key that does not exist"
+            path = above
+            reason = "has a key that does not exist"
         report.add(Problem(path, hidden, reason, fix))
         return None
     where = f"{above}.{right}" if above and not top_level else right
@@ -119,7 +121,8 @@ def report_unknown(
     fix = f"did you mean {where}?"
     is_certain = _is_certain(above, name, right, paths, is_top_level=bool(top_level))
     if where in (name, key) and not top_level:
-        where, fix = key, ""
+        where = key
+        fix = ""
         reason = "was set without --path, so Pulumi stored the whole path as the name of one key"
     elif name != key:
         # The command would replace the whole list with this entry.
@@ -156,7 +159,11 @@ def _top_level_key(group: str, name: str, members: Iterable[Setting]) -> str | N
 def _paths_by_name(settings: dict[str, Setting], other_names: dict[str, str]) -> dict[str, str]:
     """Map the last keys, the other tools' names and the whole paths to paths. The last one wins."""
     keys = [setting.key for setting in settings.values()]
-    paths = {bare(one.key): path for path, one in settings.items() if keys.count(one.key) == 1}
+    paths = {
+        bare(setting.key): path
+        for path, setting in settings.items()
+        if keys.count(setting.key) == 1
+    }
     for path, names in other_names.items():
         paths |= dict.fromkeys(names.split(), path)
     return paths | {bare(path): path for path in settings}

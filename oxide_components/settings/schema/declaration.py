@@ -151,12 +151,12 @@ def settings_of(kind: type[Any]) -> tuple[Setting, ...]:
     hints = get_type_hints(kind, include_extras=True)
     return tuple(
         Setting(
-            one.name,
-            key_of(one.name),
-            *unwrapped(hints[one.name]),
-            one.default if one.default_factory is MISSING else one.default_factory(),
+            member.name,
+            key_of(member.name),
+            *unwrapped(hints[member.name]),
+            member.default if member.default_factory is MISSING else member.default_factory(),
         )
-        for one in fields(kind)
+        for member in fields(kind)
     )
 
 
@@ -166,9 +166,11 @@ def unwrapped(hint: Any) -> tuple[Any, bool, tuple[Any, ...]]:
     optional = False
     while True:
         if get_origin(hint) is Annotated:
-            hint, notes = hint.__origin__, (*notes, *hint.__metadata__)
+            notes = (*notes, *hint.__metadata__)
+            hint = hint.__origin__
         elif types.NoneType in get_args(hint):
-            (hint,), optional = set(get_args(hint)) - {types.NoneType}, True
+            (hint,) = set(get_args(hint)) - {types.NoneType}
+            optional = True
         else:
             return hint, optional, notes
 
@@ -199,7 +201,7 @@ def outputs_in(value: Any) -> list[Unresolved]:
     if isinstance(value, Unresolved):
         return [value]
     inner = value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
-    return [found for one in inner for found in outputs_in(one)]
+    return [output for child in inner for output in outputs_in(child)]
 
 
 def from_program(title: str, args: Mapping[str, Any]) -> dict[str, Any]:
@@ -209,10 +211,10 @@ def from_program(title: str, args: Mapping[str, Any]) -> dict[str, Any]:
     Each `pulumi.Output` becomes an `Unresolved`. Raises ConfigError for other objects that are not
     plain values.
     """
-    found: dict[str, Any] = {}
+    values: dict[str, Any] = {}
     for name, value in args.items():
         try:
-            found[key_of(name)] = _as_json(value)
+            values[key_of(name)] = _as_json(value)
             continue
         except OxideError as error:
             reason = str(error)
@@ -222,7 +224,7 @@ def from_program(title: str, args: Mapping[str, Any]) -> dict[str, Any]:
             reason = "a circular reference, or a value that is too long"
         raise ConfigError([f"{title}:{name}: contains {reason}; use a plain value"])
     # Treat None as not set.
-    return {key: value for key, value in found.items() if value is not None}
+    return {key: value for key, value in values.items() if value is not None}
 
 
 def _as_json(argument: Any) -> Any:
@@ -272,13 +274,13 @@ def without_pages(meaning: str) -> str:
 @cache
 def descriptions(kind: type[Any]) -> dict[str, str]:
     """Return the docstring of each field of a dataclass and its bases, as one line each."""
-    found: dict[str, str] = {}
+    texts: dict[str, str] = {}
     for base in filter(is_dataclass, kind.__bases__):
-        found |= descriptions(base)
+        texts |= descriptions(base)
     (definition,) = ast.parse(inspect.getsource(kind)).body
     body = cast(ast.ClassDef, definition).body
     for field, below in pairwise(body):
         if isinstance(field, ast.AnnAssign) and isinstance(below, ast.Expr):
             text = str(ast.literal_eval(below.value))
-            found[cast(ast.Name, field.target).id] = " ".join(text.split())
-    return found
+            texts[cast(ast.Name, field.target).id] = " ".join(text.split())
+    return texts

@@ -111,7 +111,7 @@ class WorkerPoolConfig(SettingsGroup):
         """
         if self.count is None and self.autoscale is None:
             raise InvalidSettingError("count")
-        return [one for one in range(1, (self.count or 0) + 1) if one not in self.without]
+        return [number for number in range(1, (self.count or 0) + 1) if number not in self.without]
 
     @property
     def size(self) -> int:

@@ -34,7 +34,9 @@ class Pending(Placeholder):
     dependencies: Sequence[Any] = ()
 
     def __init__(self, path: str, given: Any) -> None:
-        self.path, self.given, self.outputs = path, given, outputs_in(given)
+        self.path = path
+        self.given = given
+        self.outputs = outputs_in(given)
 
 
 class Resolved(NamedTuple):

@@ -195,7 +195,9 @@ _CHARTS: Final = (
     versions.HCLOUD_CCM_CHART_VERSION,
     versions.METRICS_SERVER_CHART_VERSION,
 )
-_CHART_RELEASES: Final = {one.series: str(one) for one in map(versions.parse, _CHARTS) if one}
+_CHART_RELEASES: Final = {
+    version.series: str(version) for version in map(versions.parse, _CHARTS) if version
+}
 _NAME: Final = Format(
     _dns_label,
     "is not a valid DNS label",

@@ -469,7 +469,8 @@ class Settings(SettingsGroup):
 
         The default pool `worker` comes first, even if its count is 0.
         """
-        server_type, location = self.given("worker_server_type"), self.given("location")
+        server_type = self.given("worker_server_type")
+        location = self.given("location")
         default = WorkerPoolConfig(
             name=DEFAULT_WORKER_POOL,
             count=self.given("workers"),
@@ -555,11 +556,11 @@ class Settings(SettingsGroup):
         A pool in `workerPools` counts even if it has no nodes. Users can thus add an empty pool to
         get an image for a `WorkerPool` in another Pulumi program.
         """
-        found = {self.control_plane_architecture}
+        architectures = {self.control_plane_architecture}
         for pool in self.pools:
             if pool.size or pool.name != DEFAULT_WORKER_POOL:
-                found.add(pool.architecture)
-        return tuple(sorted(found))
+                architectures.add(pool.architecture)
+        return tuple(sorted(architectures))
 
     def patches_of(self, pool: WorkerPoolConfig | None = None) -> tuple[str, ...]:
         """
