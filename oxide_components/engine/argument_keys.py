@@ -30,7 +30,7 @@ def unknown_arguments(
     `fixes` maps known mistakes to specific advice. For any other wrong name, the advice suggests a
     similar valid name, or lists all valid names.
     """
-    for name in (str(one) for one in given if one not in known):
+    for name in (str(key) for key in given if key not in known):
         similar = difflib.get_close_matches(name, known, n=1, cutoff=0.75)
         fix = f"did you mean {similar[0]}?" if similar else f"use {', '.join(sorted(known))}"
         yield Problem(name, "the argument", "does not exist", (fixes or {}).get(name, fix))

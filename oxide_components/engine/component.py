@@ -56,7 +56,7 @@ def computed(function: Callable[..., _R], *inputs: Any) -> "pulumi.Output[_R] | 
     If any input is an Output, the result is an Output too. Otherwise it is a plain value, which the
     caller can use where Pulumi accepts no Output, such as in a resource name.
     """
-    if any(isinstance(one, pulumi.Output) for one in inputs):
+    if any(isinstance(value, pulumi.Output) for value in inputs):
         return apply_all(function, *inputs)
     return function(*inputs)
 
@@ -72,15 +72,17 @@ def apply_all(
     """
 
     def bound(known: Sequence[Any], left: Sequence[Any]) -> Any:
-        index = next((index for index, one in enumerate(left) if _holds_output(one)), None)
+        index = next((index for index, value in enumerate(left) if _holds_output(value)), None)
         if index is None:
             return function(*known, *left)
-        first, before, after = left[index], [*known, *left[:index]], left[index + 1 :]
+        first = left[index]
+        before = [*known, *left[:index]]
+        after = left[index + 1 :]
         output = first if isinstance(first, pulumi.Output) else pulumi.Output.from_input(first)
         return output.apply(lambda value: bound([*before, value], after))
 
-    found = bound([], inputs)
-    return found if isinstance(found, pulumi.Output) else pulumi.Output.from_input(found)
+    result = bound([], inputs)
+    return result if isinstance(result, pulumi.Output) else pulumi.Output.from_input(result)
 
 
 def _holds_output(value: Any) -> bool:
@@ -136,7 +138,8 @@ def without_skipped(
     addresses: Sequence[pulumi.Input[str]],
 ) -> "pulumi.Output[list[str]] | list[str]":
     """Return the IP addresses of the resources that the engine has not skipped."""
-    return computed(lambda *known: [one for one in known if one], *none_if_skipped(addresses))
+    optional = none_if_skipped(addresses)
+    return computed(lambda *known: [address for address in known if address], *optional)
 
 
 def _first(value: _R, _other: object) -> _R:

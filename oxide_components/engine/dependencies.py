@@ -28,11 +28,11 @@ def without_dependencies(value: _T) -> _T:
     `--continue-on-error`, the engine then skips the resources that use the value, instead of
     creating them without it.
     """
-    found: Any = value
+    detached: Any = value
     if isinstance(value, Mapping):
-        found = {key: without_dependencies(entry) for key, entry in value.items()}
+        detached = {key: without_dependencies(entry) for key, entry in value.items()}
     elif isinstance(value, list | tuple):
-        found = [without_dependencies(entry) for entry in value]
+        detached = [without_dependencies(entry) for entry in value]
     elif isinstance(value, pulumi.Output):
 
         async def failed() -> set[pulumi.Resource]:
@@ -41,7 +41,7 @@ def without_dependencies(value: _T) -> _T:
 
         try:
             # No public function creates an output with fewer dependencies than its source.
-            found = pulumi.Output(
+            detached = pulumi.Output(
                 _Awaited(failed),
                 _Awaited(partial(value.future, with_unknowns=True)),
                 _Awaited(value.is_known),
@@ -49,7 +49,7 @@ def without_dependencies(value: _T) -> _T:
             )
         except TypeError as error:
             raise UnsupportedVersionError("pulumi", "the constructor of Output") from error
-    return found  # type: ignore[no-any-return]
+    return detached  # type: ignore[no-any-return]
 
 
 def waits_for(resources: Sequence[pulumi.Resource]) -> list[pulumi.Input[pulumi.Resource]]:
@@ -70,9 +70,9 @@ def _any_output(resource: pulumi.Resource) -> pulumi.Output[Any]:
     its URN.
     """
     others = (
-        one
-        for name, one in vars(resource).items()
-        if isinstance(one, pulumi.Output) and name not in ("urn", "id")
+        value
+        for name, value in vars(resource).items()
+        if isinstance(value, pulumi.Output) and name not in ("urn", "id")
     )
     output = next(others, None)
     if output is not None:

@@ -59,14 +59,17 @@ def has_ended(*, stuck_after: float, timeout: float) -> pulumi.Output[bool]:
 
     Call `program_end_check.require_program_end` first.
     """
-    program, end = running_program(), time.monotonic() + timeout
+    program = running_program()
+    end = time.monotonic() + timeout
 
     async def wait() -> bool:
-        last, stuck_at = None, end
+        last = None
+        stuck_at = end
         main = _main_coroutine(program)
         while (place := _place_of(main)) is not None:
             if place != last:
-                last, stuck_at = place, time.monotonic() + stuck_after
+                last = place
+                stuck_at = time.monotonic() + stuck_after
             if time.monotonic() > min(stuck_at, end):
                 return False
             await asyncio.sleep(0.01)

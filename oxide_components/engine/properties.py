@@ -135,30 +135,32 @@ def load(kind: type[_T], recorded: Mapping[str, Any] | _T) -> _T:
     """
     if isinstance(recorded, kind):
         return recorded
-    given, found = cast(Mapping[str, Any], recorded), {}
+    given = cast(Mapping[str, Any], recorded)
+    arguments = {}
     for name, hint, is_flat in _declarations(cast(Any, kind)):
         if is_flat:
-            prefix, inner = f"{name}_", get_args(hint)[1]
-            found[name] = {
+            prefix = f"{name}_"
+            inner = get_args(hint)[1]
+            arguments[name] = {
                 key.removeprefix(prefix): _loaded(inner, value)
                 for key, value in given.items()
                 if key.startswith(prefix)
             }
         elif (value := given.get(name)) is not None:
-            found[name] = _loaded(hint, value)
-    return kind(**found)
+            arguments[name] = _loaded(hint, value)
+    return kind(**arguments)
 
 
 def _entries(value: Any) -> Iterator[tuple[str, Any]]:
-    for one in fields(value):
+    for member in fields(value):
         # Skip these before reading them: `run` is large, and other threads change it.
-        if one.name in ("urn", "run"):
+        if member.name in ("urn", "run"):
             continue
-        inner = dump(getattr(value, one.name))
-        if _FLAT in one.metadata:
-            yield from ((f"{one.name}_{key}", entry) for key, entry in inner.items())
-        elif isinstance(value, Properties) or inner not in (one.default, [], {}):
-            yield one.name, inner
+        inner = dump(getattr(value, member.name))
+        if _FLAT in member.metadata:
+            yield from ((f"{member.name}_{key}", entry) for key, entry in inner.items())
+        elif isinstance(value, Properties) or inner not in (member.default, [], {}):
+            yield member.name, inner
 
 
 @cache
@@ -167,14 +169,14 @@ def _secrets(kind: Any) -> Sequence[str]:
     return [
         name
         for name, hint in get_type_hints(kind, include_extras=True).items()
-        if any(SECRET in getattr(one, "__metadata__", ()) for one in (hint, *get_args(hint)))
+        if any(SECRET in getattr(part, "__metadata__", ()) for part in (hint, *get_args(hint)))
     ]
 
 
 @cache
 def _declarations(kind: Any) -> Sequence[tuple[str, Any, bool]]:
     hints = get_type_hints(kind)
-    return [(one.name, hints[one.name], _FLAT in one.metadata) for one in fields(kind)]
+    return [(member.name, hints[member.name], _FLAT in member.metadata) for member in fields(kind)]
 
 
 @cache

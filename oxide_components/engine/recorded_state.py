@@ -30,13 +30,13 @@ async def _read() -> State:
     # A self-managed backend with the legacy layout knows only the short name.
     for name in (stack, pulumi.get_stack()):
         try:
-            found = await pulumi.runtime.invoke_async(
+            response = await pulumi.runtime.invoke_async(
                 "pulumi:pulumi:readStackResourceOutputs", {"stackName": name}
             )
         except Exception as error:
             reason = str(error)
         else:
-            return (found or {}).get("outputs") or {}
+            return (response or {}).get("outputs") or {}
     pulumi.log.warn(f"could not check whether a component was renamed: {reason}")
     return {}
 

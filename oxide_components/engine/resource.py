@@ -80,8 +80,10 @@ class Resource(pulumi.CustomResource, Generic[P]):
                 dependency, it calls this resource's `diff` with the property set to unknown.
         """
         super().__init_subclass__()
-        cls.type_token, cls.life_cycle = f"{PACKAGE}:index:{cls.__name__}", life_cycle
-        cls._secret_outputs, cls._keeps_dependencies = secret_outputs, tuple(keeps_dependencies)
+        cls.type_token = f"{PACKAGE}:index:{cls.__name__}"
+        cls.life_cycle = life_cycle
+        cls._secret_outputs = secret_outputs
+        cls._keeps_dependencies = tuple(keeps_dependencies)
 
     @without_stack_traces
     def __init__(

@@ -230,8 +230,8 @@ class Servicer(ProviderServicer):
         if not life_cycle.reads_inputs:
             known = self._loaded(life_cycle, request, outputs, _credentials_in(request.inputs))
         lacking = CREDENTIALS if life_cycle.shares_credentials else expired(known)
-        found = life_cycle.read(self._credentials.with_credentials(known, lacking))
-        return proto.ReadResponse(id=request.id, properties=_recorded(life_cycle, found))
+        refreshed = life_cycle.read(self._credentials.with_credentials(known, lacking))
+        return proto.ReadResponse(id=request.id, properties=_recorded(life_cycle, refreshed))
 
     @_in_thread
     def Invoke(self, life_cycle: LifeCycle[P], request: Any) -> Any:
@@ -279,10 +279,10 @@ class Servicer(ProviderServicer):
         `Properties` class. Later maps override earlier ones.
         """
         values: dict[str, Any] = {}
-        for one in recorded:
-            values |= rpc.deserialize_properties(one, keep_unknowns=True)
-        found: P = load(life_cycle.kind, {**values, "urn": request.urn, "run": self._run})
-        return found
+        for struct in recorded:
+            values |= rpc.deserialize_properties(struct, keep_unknowns=True)
+        props: P = load(life_cycle.kind, {**values, "urn": request.urn, "run": self._run})
+        return props
 
 
 def _type_of(urn: str) -> str:
@@ -295,7 +295,8 @@ def _credentials_in(inputs: Any) -> Any:
     newer than the outputs of the same name.
     """
     given = {name: value for name, value in inputs.fields.items() if name in CREDENTIALS}
-    return struct_pb2.Struct(fields={name: one for name, one in given.items() if one.string_value})
+    present = {name: value for name, value in given.items() if value.string_value}
+    return struct_pb2.Struct(fields=present)
 
 
 def _recorded(life_cycle: LifeCycle[Any], properties: Properties) -> Any:

@@ -76,9 +76,9 @@ class SharedCredentials:
         does not arrive in time is left unchanged.
         """
         with self._change:
-            found = self._found.setdefault(getattr(props, "cluster_name", ""), {})
-            self._change.wait_for(lambda: found.keys() >= names, WAIT_TIMEOUT)
-            return replace(props, **{name: found[name] for name in found.keys() & names})
+            known = self._found.setdefault(getattr(props, "cluster_name", ""), {})
+            self._change.wait_for(lambda: known.keys() >= names, WAIT_TIMEOUT)
+            return replace(props, **{name: known[name] for name in known.keys() & names})
 
 
 def expired(props: Properties) -> set[str]:
