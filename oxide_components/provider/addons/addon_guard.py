@@ -74,7 +74,7 @@ def switch_off_refusals(before: Sequence[str], after: Sequence[str], kubeconfig:
         users = _USERS[name]
         path = f"/api/v1/{users.kind.lower()}s"
         try:
-            found = KubernetesApi(kubeconfig, timeout=QUICK_API_TIMEOUT).items(path)
+            resources = KubernetesApi(kubeconfig, timeout=QUICK_API_TIMEOUT).items(path)
         except OxideError as error:
             refusals.append(
                 f"oxide:addons.{name} cannot be disabled: Oxide cannot check whether it is in "
@@ -82,7 +82,8 @@ def switch_off_refusals(before: Sequence[str], after: Sequence[str], kubeconfig:
                 "or keep the setting enabled"
             )
             continue
-        if names := [qualified_name(one) for one in found if users.are(one["spec"])]:
+        names = [qualified_name(resource) for resource in resources if users.are(resource["spec"])]
+        if names:
             count = f"{len(names)} {users.kind}{'s' if len(names) > 1 else ''}"
             reason = users.refusal.format(count=count, names=listed(names, 5, " and "))
             refusals.append(f"oxide:addons.{name} cannot be disabled: {reason}")

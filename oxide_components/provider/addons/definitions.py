@@ -18,11 +18,14 @@ _INTERVAL: Final = 1.0
 def missing_reason(api: KubernetesApi, definition: str) -> str | None:
     """Return why the named CRD is not established yet, or None once it is."""
     try:
-        found = api.call("GET", f"{DEFINITIONS}/{definition}") or {}
+        resource = api.call("GET", f"{DEFINITIONS}/{definition}") or {}
     except ApiUnavailableError as error:
         return str(error)
-    conditions = (found.get("status") or {}).get("conditions") or []
-    served = any(one["type"] == "Established" and one["status"] == "True" for one in conditions)
+    conditions = (resource.get("status") or {}).get("conditions") or []
+    served = any(
+        condition["type"] == "Established" and condition["status"] == "True"
+        for condition in conditions
+    )
     return None if served else f"{definition} is not established"
 
 

@@ -121,7 +121,8 @@ class GatewayApiLifeCycle(LifeCycle[GatewayApiProps]):
         return olds != replace(news, kubeconfig=olds.kubeconfig)
 
     def create(self, props: GatewayApiProps) -> GatewayApiProps:
-        urn, api = props.urn, KubernetesApi(props.kubeconfig)
+        urn = props.urn
+        api = KubernetesApi(props.kubeconfig)
         applied = []
         for definition in definitions(props.version, props.manifest, urn):
             name = definition["metadata"]["name"]
@@ -175,13 +176,15 @@ def definitions(version: str, manifest: str | None, urn: str | None) -> list[dic
             raise OxideError(f"{manifest} cannot be read: {error.strerror}") from None
         _check_size(texts[0], manifest)
     try:
-        found = [document for text in texts for document in go_yaml.load_all(text) if document]
-        found = [one for one in found if one["kind"] == "CustomResourceDefinition"]
+        documents = [document for text in texts for document in go_yaml.load_all(text) if document]
+        documents = [
+            document for document in documents if document["kind"] == "CustomResourceDefinition"
+        ]
     except (go_yaml.YAMLError, TypeError, KeyError):
         raise OxideError(f"{_shown(manifest)} is not a file of Kubernetes objects") from None
-    if not found:
+    if not documents:
         raise OxideError(f"{_shown(manifest)} contains no CustomResourceDefinition")
-    return found
+    return documents
 
 
 def download_source(manifest: str | None) -> str:
@@ -210,8 +213,8 @@ def _download(address: str, checksum: str, urn: str | None) -> bytes:
     """
     kept = Path(tempfile.gettempdir()) / f"oxide-{os.getuid()}-{checksum}.yaml"
     with suppress(OSError):
-        if hashlib.sha256(found := kept.read_bytes()).hexdigest() == checksum:
-            return found
+        if hashlib.sha256(cached := kept.read_bytes()).hexdigest() == checksum:
+            return cached
     log_progress(urn, f"fetching {_shown(address)}")
     try:
         text = download(address, max_bytes=MAX_MANIFEST_SIZE + 1, timeout=60)
@@ -267,8 +270,8 @@ def _apply_or_keep(
 ) -> str | None:
     """Apply a CRD, or return the reason why the cluster keeps the CRD that it has."""
     name = definition["metadata"]["name"]
-    found = api.call("GET", f"{DEFINITIONS}/{name}")
-    present = (found and found["metadata"].get("annotations")) or {}
+    installed = api.call("GET", f"{DEFINITIONS}/{name}")
+    present = (installed and installed["metadata"].get("annotations")) or {}
     wanted = definition["metadata"].get("annotations") or {}
     if reason := _kept_reason(present, wanted):
         return reason
@@ -291,7 +294,7 @@ def _apply_or_keep(
 
 def _kept_reason(present: Mapping[str, str], wanted: Mapping[str, str]) -> str:
     present_version, wanted_version = (
-        parse(one.get(_VERSION, "").removeprefix("v")) for one in (present, wanted)
+        parse(markers.get(_VERSION, "").removeprefix("v")) for markers in (present, wanted)
     )
     if (
         present_version is not None

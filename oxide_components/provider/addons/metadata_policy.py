@@ -61,7 +61,9 @@ def protected_selectors(exceptions: Sequence[Mapping[str, Any]]) -> list[Literal
         for access in exceptions
     ]
     selectors: set[Literals] = {frozenset(choice) for choice in product(*choices)}
-    minimal = [one for one in selectors if not any(other < one for other in selectors)]
+    minimal = [
+        selector for selector in selectors if not any(other < selector for other in selectors)
+    ]
     return sorted(minimal, key=sorted)
 
 

@@ -51,14 +51,14 @@ class PassphraseLifeCycle(LifeCycle[PassphraseProps]):
         snapshot.
         """
         try:
-            found = KubernetesApi(props.kubeconfig or "").items(_LOOK_UP)
+            existing = KubernetesApi(props.kubeconfig or "").items(_LOOK_UP)
         except ApiUnavailableError as error:
             raise OxideError(
                 "cannot check whether the cluster already has a passphrase for encrypted "
                 f"volumes: {error}. No passphrase was generated, because a new one could not "
                 "decrypt existing volumes. Run `pulumi up` again once the Kubernetes API is reachable"
             ) from None
-        data = (found[0].get("data") or {}) if found else {}
+        data = (existing[0].get("data") or {}) if existing else {}
         present = base64.b64decode(data.get(PASSPHRASE_KEY, "")).decode()
         # 32 random bytes, the size of an AES-256 key.
         return replace(props, kubeconfig=None, value=present or secrets.token_urlsafe(32))

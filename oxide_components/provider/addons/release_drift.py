@@ -78,7 +78,7 @@ class ReleaseDriftLifeCycle(LifeCycle[ReleaseDriftProps]):
         except OxideError as error:
             log_warning(props.urn, f"the objects of the Helm releases were not checked: {error}")
             return props
-        return replace(props, missing=[str(one) for one in missing] or None)
+        return replace(props, missing=[str(chart_object) for chart_object in missing] or None)
 
     def diff(self, olds: ReleaseDriftProps, news: ReleaseDriftProps) -> bool:
         if olds.missing and news.run.has_program:
@@ -130,7 +130,8 @@ def _conflicts(
     for release in dict.fromkeys(wanted.release for wanted in objects):
         # Never reject an add-on that an earlier release of Oxide has installed.
         if not (is_first_check and HelmHistory(api, release).newest()):
-            errors += conflicts(api, release, (one for one in objects if one.release == release))
+            of_release = (resource for resource in objects if resource.release == release)
+            errors += conflicts(api, release, of_release)
     return errors
 
 
@@ -141,5 +142,7 @@ def _missing(api: KubernetesApi, props: ReleaseDriftProps) -> list[ReleaseObject
     A release that was uninstalled altogether is skipped, because Pulumi's Kubernetes provider
     handles that case.
     """
-    objects = (one for name in props.releases for one in release_objects(api, name) or ())
-    return [one for one in objects if one.live is None]
+    objects = (
+        chart_object for name in props.releases for chart_object in release_objects(api, name) or ()
+    )
+    return [chart_object for chart_object in objects if chart_object.live is None]

@@ -116,7 +116,7 @@ class AutoscaledPoolProps(ChangeInputs):
     @property
     def groups(self) -> dict[str, str]:
         """The `--nodes` value of each of the pool's node groups, by group name."""
-        fallbacks = {one.rpartition(":")[2]: one for one in self.fallback_options}
+        fallbacks = {option.rpartition(":")[2]: option for option in self.fallback_options}
         return {self.id: self.option, **fallbacks}
 
     def is_outdated(self, server: BoundServer) -> bool:
@@ -131,15 +131,17 @@ class AutoscaledPoolProps(ChangeInputs):
 
     def servers(self, timeout: float = REMOVAL_TIMEOUT) -> list[BoundServer]:
         """Return the pool's servers that are in the same private network as the control planes."""
-        found = Project.of(self.run, self.cluster_name, timeout).servers()
+        servers = Project.of(self.run, self.cluster_name, timeout).servers()
         addresses = {node.name: node.private_address for node in self.control_planes}
         networks = (
             link.network.id
-            for server in found
+            for server in servers
             for link in server.private_net
             if link.ip == addresses.get(naming.node_name(server.name, server.labels))
         )
-        of_pool = [one for one in found if one.labels.get(naming.LABEL_POOL) == self.pool]
+        of_pool = [
+            server for server in servers if server.labels.get(naming.LABEL_POOL) == self.pool
+        ]
         return autoscaled(of_pool, next(networks, None))
 
 
@@ -149,15 +151,20 @@ class AutoscaledNode(ClusterNode):
     def __init__(self, api: KubernetesApi, pool: AutoscaledPoolProps, server: BoundServer) -> None:
         # Find the Node object by the server's name, or else by its provider ID. A user may have
         # renamed the server, and an autoscaled server has no label that holds the node's name.
-        id_, name = f"hcloud://{server.id}", str(server.name)
+        id_ = f"hcloud://{server.id}"
+        name = str(server.name)
         if not ((node := api.node(name)) and node.provider_id in ("", id_)):
-            name = next((one.name for one in api.list_nodes() if one.provider_id == id_), name)
+            name = next(
+                (other.name for other in api.list_nodes() if other.provider_id == id_), name
+            )
         super().__init__(api, pool, name)
-        self._pool, self._server = pool, server
+        self._pool = pool
+        self._server = server
 
     def replace(self, talosctl: Talosctl) -> None:
         """Drain the node, wait until its pods run elsewhere, and delete it."""
-        api, pool = self.api, self._pool
+        api = self.api
+        pool = self._pool
         # A node that stays out of service waits for nothing: the others may be waiting for it.
         if self.is_in_service() or self._recovers():
             wait_for_conditions(api, pool, self.name)
@@ -224,10 +231,10 @@ class AutoscaledNode(ClusterNode):
         except UnmetConditionError as error:
             raise OxideError(f"{error}. {OF_REMOVED_POOL}") from None
 
-    def empty(self, found: Placement | None = None, *, hint: str = "") -> None:
+    def empty(self, pod_placement: Placement | None = None, *, hint: str = "") -> None:
         """Drain the node, and name it in errors: Pulumi shows only the pool's resource name."""
         try:
-            self.drain(found)
+            self.drain(pod_placement)
         except OxideError as error:
             raise OxideError(f"{self.name}: {error}{hint}") from None
 
@@ -271,21 +278,21 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
             log_warning(news.urn, f"cannot list the pool's outdated nodes: {error}. {fate}")
             log_facts(news.urn, outdated=[])
             return True
-        found = list(filter(news.is_outdated, servers))
+        outdated = list(filter(news.is_outdated, servers))
         if not news.held:
-            _refuse_protected(found)
+            _refuse_protected(outdated)
         waits = f"waits ({news.held}): " if news.held else ""
-        for server in found:
+        for server in outdated:
             log_info(news.urn, f"{waits}{server.name} is drained and deleted")
-        if found and not news.held:
-            warn_of_losses(news, found, news.urn)
-            _preview_effects(olds.kubeconfig, found, news)
+        if outdated and not news.held:
+            warn_of_losses(news, outdated, news.urn)
+            _preview_effects(olds.kubeconfig, outdated, news)
         if relabels := _changes_labels(servers, olds.hetzner_labels, news.hetzner_labels):
             log_info(news.urn, "changes the Hetzner labels of the pool's servers")
-        log_facts(news.urn, outdated=[server.name for server in found])
+        log_facts(news.urn, outdated=[server.name for server in outdated])
         return (
-            (bool(found) and not news.held)
-            or any(journal.entry_of(one) for one in servers)
+            (bool(outdated) and not news.held)
+            or any(journal.entry_of(server) for server in servers)
             or bool(olds.homeless)
             or relabels
             or _recorded(olds) != _recorded(news)
@@ -296,7 +303,7 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
         api = KubernetesApi(props.kubeconfig)
         # Sort outdated servers last, so that up-to-date nodes are uncordoned before any drain.
         servers = sorted(props.servers(), key=props.is_outdated)
-        outdated = [one for one in servers if props.is_outdated(one) and not props.held]
+        outdated = [server for server in servers if props.is_outdated(server) and not props.held]
         _refuse_protected(outdated)
         try:
             # Re-enable the pool's node groups in the autoscaler. Deleting a pool disables them
@@ -349,8 +356,9 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
         with _one_removal:
             change = Change(ended_groups=[props.id])
             refuse_left_behind(api, [node.name for node in nodes()], change, props.urn)
-            for node in nodes()[:1] if props.wait_for else ():
-                node.wait_before_removal()
+            if props.wait_for:
+                for node in nodes()[:1]:
+                    node.wait_before_removal()
             stop_if_interrupted(f"removing pool {props.pool}")
             before = autoscaler_groups.command(api)
 
@@ -396,12 +404,14 @@ def _changes_labels(
 ) -> bool:
     if not is_known(desired) or (recorded or {}) != (desired or {}):
         return True
-    return any(needs_relabelling(one, recorded, desired) for one in servers)
+    return any(needs_relabelling(server, recorded, desired) for server in servers)
 
 
 def _relabel(props: AutoscaledPoolProps, recorded: Labels | None) -> None:
     """Apply the custom labels to existing servers. The autoscaler sets them on new ones."""
-    for server in props.servers() if recorded or props.hetzner_labels else ():
+    if not (recorded or props.hetzner_labels):
+        return
+    for server in props.servers():
         if needs_relabelling(server, recorded, props.hetzner_labels):
             # The autoscaler can delete a server at any time.
             with explained(f"labels of {server.name}"), unless_gone():
@@ -416,16 +426,16 @@ def _preview_effects(
     try:
         api = KubernetesApi(kubeconfig, QUICK_API_TIMEOUT)
         names = [AutoscaledNode(api, props, server).name for server in outdated]
-        found = placement(api, names)
+        pod_placement = placement(api, names)
         unschedulable = unschedulable_reason(api, names, props.pool, props.expected)
         warn_of_conditions(api, props)
     except OxideError:
         # An unreachable cluster must not fail the preview. The update checks again.
         return
-    if erased := found.erased_reason():
+    if erased := pod_placement.erased_reason():
         raise LeftBehindError(erased)
-    if found.maybe_local:
-        log_warning(props.urn, maybe_local_warning(found.maybe_local))
+    if pod_placement.maybe_local:
+        log_warning(props.urn, maybe_local_warning(pod_placement.maybe_local))
     if unschedulable:
         log_warning(props.urn, unschedulable)
 
@@ -453,7 +463,7 @@ def _refuse_protected(servers: Iterable[BoundServer]) -> None:
 def _replace_all(
     api: KubernetesApi, outdated: Sequence[BoundServer], props: AutoscaledPoolProps
 ) -> None:
-    current = [one for one in props.servers() if not props.is_outdated(one)]
+    current = [server for server in props.servers() if not props.is_outdated(server)]
     staying = {AutoscaledNode(api, props, server).name for server in current}
     # Also count Node objects whose server is gone as leaving. They remain for about a minute after
     # a scale-down, but cannot run pods.

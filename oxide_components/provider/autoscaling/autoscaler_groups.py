@@ -19,8 +19,8 @@ _PODS: Final = f"/api/v1/namespaces/kube-system/pods?labelSelector=app%3D{CLUSTE
 
 def command(api: KubernetesApi) -> list[str]:
     """Return the autoscaler's container command, or an empty list if it is not installed."""
-    found = api.call("GET", _DEPLOYMENT)
-    return _command(found["spec"]["template"]) if found else []
+    deployment = api.call("GET", _DEPLOYMENT)
+    return _command(deployment["spec"]["template"]) if deployment else []
 
 
 def is_cluster_full(api: KubernetesApi) -> bool:
@@ -55,13 +55,13 @@ def serve(api: KubernetesApi, options: Mapping[str, str], urn: str | None) -> No
     """Add missing node groups (`--nodes` values by name), and start a stopped autoscaler."""
 
     def reason() -> None:
-        found = api.call("GET", _DEPLOYMENT)
-        if found is None:
+        deployment = api.call("GET", _DEPLOYMENT)
+        if deployment is None:
             return
-        known = _command(found["spec"]["template"])
+        known = _command(deployment["spec"]["template"])
         if missing := [option for group, option in options.items() if not _serves(known, group)]:
             start(api, [*known, *(f"{_OPTION}{option}" for option in missing)])
-        elif not found["spec"].get("replicas"):
+        elif not deployment["spec"].get("replicas"):
             start(api, known)
 
     wait_for("the cluster autoscaler", urn, _STOP_TIMEOUT, reason)
@@ -93,4 +93,6 @@ def _command(pod: Mapping[str, Any]) -> list[str]:
 
 
 def _serves(how: Sequence[str], *groups: str) -> bool:
-    return any(one.startswith(_OPTION) and one.rpartition(":")[2] in groups for one in how)
+    return any(
+        argument.startswith(_OPTION) and argument.rpartition(":")[2] in groups for argument in how
+    )

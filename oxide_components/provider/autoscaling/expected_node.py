@@ -76,7 +76,7 @@ def _labels(
     config: "ClusterConfig", pool: "WorkerPoolConfig", machine_config: str
 ) -> dict[str, str]:
     architecture = ARCHITECTURES[pool.architecture]
-    found = {
+    labels = {
         # Set by the kubelet. Kubernetes adds the beta names.
         "kubernetes.io/os": "linux",
         "beta.kubernetes.io/os": "linux",
@@ -89,19 +89,22 @@ def _labels(
         "instance.hetzner.cloud/provided-by": "cloud",
         "csi.hetzner.cloud/location": pool.location,
         # Set by Talos. The values are the extensions' versions, which only a node knows.
-        **{f"extensions.talos.dev/{one.rpartition('/')[2]}": "" for one in config.talos.extensions},
+        **{
+            f"extensions.talos.dev/{extension.rpartition('/')[2]}": ""
+            for extension in config.talos.extensions
+        },
     }
     controller = config.addons.cloud_controller
     switch = find(controller.values, _NO_ZONE) if controller else None
     if switch is None or as_text(switch[1]) != "false":
         zone = _DATACENTERS.get(pool.location, pool.location)
-        found["topology.kubernetes.io/zone"] = zone
-        found["failure-domain.beta.kubernetes.io/zone"] = zone
+        labels["topology.kubernetes.io/zone"] = zone
+        labels["failure-domain.beta.kubernetes.io/zone"] = zone
     machine = documents_by_name(machine_config).get("", {})
     given = value_at(machine, "machine.nodeLabels")
-    found |= given if isinstance(given, Mapping) else {}
+    labels |= given if isinstance(given, Mapping) else {}
     # These labels win: the kubelet registers with them, and Talos never overwrites a label.
     for entry in argument_entries(value_at(machine, "machine.kubelet.extraArgs.node-labels")):
         key, _, value = entry.partition("=")
-        found[key] = value
-    return {key: str(value) for key, value in found.items()}
+        labels[key] = value
+    return {key: str(value) for key, value in labels.items()}

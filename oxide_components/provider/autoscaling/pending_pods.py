@@ -36,14 +36,14 @@ def unschedulable_reason(
     if expected is None or not is_known(expected):
         return placement(api, leaving).erased_reason()
     new = Place(labels=expected.labels, taints=expected.taints)
-    found = placement(api, leaving, Change(coming=[new]))
-    if found.erased or not (pods := found.pods(Answer.NEVER)):
-        return found.erased_reason() or found.not_now_reason()
-    nodes = listed(sorted({one.node for one in pods}))
+    pod_placement = placement(api, leaving, Change(coming=[new]))
+    if pod_placement.erased or not (pods := pod_placement.pods(Answer.NEVER)):
+        return pod_placement.erased_reason() or pod_placement.not_now_reason()
+    nodes = listed(sorted({verdict.node for verdict in pods}))
     return (
         f"No node could run {listed([*map(str, pods)])} after replacing {nodes}, because the new "
         f"nodes of pool {pool} have different labels or taints. Revert your change to the pool, "
-        f"or change the pods' requirements. {found.let_wait(pods)}"
+        f"or change the pods' requirements. {pod_placement.let_wait(pods)}"
     )
 
 

@@ -28,8 +28,8 @@ def keep(file: Path, bucket: Bucket) -> str:
             body.seek(0)
             # No multipart upload, so that the server verifies a checksum of the whole file.
             client.put_object(Bucket=bucket["name"], Key=key, Body=body, ContentMD5=checksum)
-        found: dict[str, Any] = client.head_object(Bucket=bucket["name"], Key=key)
-    if (arrived := found["ContentLength"]) != size:
+        head: dict[str, Any] = client.head_object(Bucket=bucket["name"], Key=key)
+    if (arrived := head["ContentLength"]) != size:
         raise OxideError(
             f"{address}: the upload is incomplete, {arrived} of {size} bytes were stored"
         )
@@ -38,9 +38,9 @@ def keep(file: Path, bucket: Bucket) -> str:
 
 def listed(address: str, bucket: Bucket) -> list[str]:
     """Like `objects`, but raise if there are none."""
-    if not (found := objects(address, bucket)):
+    if not (addresses := objects(address, bucket)):
         raise OxideError(f"{address}: no objects found")
-    return found
+    return addresses
 
 
 def objects(address: str, bucket: Bucket) -> list[str]:
@@ -48,9 +48,9 @@ def objects(address: str, bucket: Bucket) -> list[str]:
     name, folder = _parts(address)
     with _client(bucket, address) as client:
         pages = client.get_paginator("list_objects_v2").paginate(Bucket=name, Prefix=folder)
-        found = [one for page in pages for one in page.get("Contents", ())]
-    found.sort(key=lambda one: one["LastModified"])
-    return [f"s3://{name}/{one['Key']}" for one in found]
+        entries = [entry for page in pages for entry in page.get("Contents", ())]
+    entries.sort(key=lambda entry: entry["LastModified"])
+    return [f"s3://{name}/{entry['Key']}" for entry in entries]
 
 
 def fetch(address: str, bucket: Bucket, file: Path) -> None:

@@ -17,17 +17,17 @@ def last_due(schedule: str, before: datetime) -> datetime | None:
     times = sorted((time(hour, minute) for hour in hours for minute in minutes), reverse=True)
     for day in (before.date() - timedelta(days=back) for back in range(_LONGEST_GAP)):
         if day.month in months and matches((day.day in days, day.isoweekday() % 7 in weekdays)):
-            runs = (datetime.combine(day, one, UTC) for one in times)
-            if found := next((run for run in runs if run <= before), None):
-                return found
+            runs = (datetime.combine(day, time_of_day, UTC) for time_of_day in times)
+            if latest := next((run for run in runs if run <= before), None):
+                return latest
     return None
 
 
 def _values(field: str, allowed: range) -> set[int]:
-    found: set[int] = set()
+    values: set[int] = set()
     for part in field.split(","):
         span, _, step = part.partition("/")
         first, _, last = span.replace("*", f"{allowed[0]}-{allowed[-1]}").partition("-")
         end = int(last or (allowed[-1] if step else first))
-        found.update(range(int(first), end + 1, int(step or 1)))
-    return found
+        values.update(range(int(first), end + 1, int(step or 1)))
+    return values

@@ -32,15 +32,17 @@ _NAME = re.compile(r".*/(.+)-(\d{4}-?\d\d-?\d\dT[\d:]+Z)\..+")
 
 def newest_scheduled(bucket: Bucket, cluster: str) -> tuple[datetime, str] | None:
     """Return the time and URL of the newest snapshot of the backup job, not of an upgrade."""
-    found = object_storage.objects(f"s3://{bucket['name']}/{bucket['prefix']}/{cluster}-", bucket)
-    named = (_NAME.fullmatch(address) for address in found if address.endswith(".snap.age"))
+    prefix = f"s3://{bucket['name']}/{bucket['prefix']}/{cluster}-"
+    addresses = object_storage.objects(prefix, bucket)
+    named = (_NAME.fullmatch(address) for address in addresses if address.endswith(".snap.age"))
     own = (match for match in named if match and match[1] == cluster)
     return max(((datetime.fromisoformat(match[2]), match[0]) for match in own), default=None)
 
 
 def snapshot_file(backup: BackupSettings) -> str | None:
     """Return a local, decrypted file for `backup.restoreFrom`, cached in `backup.directory`."""
-    source, bucket = backup.restore_from, bucket_of(backup.bucket)
+    source = backup.restore_from
+    bucket = bucket_of(backup.bucket)
     if source is None or is_offline():
         return source
     if not source.startswith(IN_STORAGE):
@@ -76,8 +78,8 @@ def _fix() -> Iterator[None]:
 
 @_fix()
 def _latest(folder: str, bucket: Bucket) -> str:
-    found = object_storage.listed(folder, bucket)
-    named = [match for address in found if (match := _NAME.fullmatch(address))]
+    addresses = object_storage.listed(folder, bucket)
+    named = [match for address in addresses if (match := _NAME.fullmatch(address))]
     clusters = {match[1] for match in named}
     if len(clusters) > 1:
         raise OxideError(
@@ -85,7 +87,7 @@ def _latest(folder: str, bucket: Bucket) -> str:
             "specify a snapshot instead of `latest`"
         )
     if not named:
-        return found[-1]
+        return addresses[-1]
     # Compare the timestamps in the names: copying an object resets its modification time.
     return max(named, key=lambda match: re.sub("[-:]", "", match[2]))[0]
 

@@ -84,9 +84,9 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
                 if not (props.can_fail_over and props.serving):
                     log_warning(props.urn, _CANNOT_REFRESH.format(server=server, why=why))
                 return replace(props, was_down=True)
-            if found := incomplete_releases(KubernetesApi(props.kubeconfig)):
+            if incomplete := incomplete_releases(KubernetesApi(props.kubeconfig)):
                 known = props.incomplete_releases or {}
-                return replace(props, incomplete_releases={**known, **found})
+                return replace(props, incomplete_releases={**known, **incomplete})
         return props
 
 

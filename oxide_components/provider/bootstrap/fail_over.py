@@ -39,7 +39,7 @@ def with_selection(olds: ApiGateProps, news: ApiGateProps, timeout: float) -> Ap
     if not news.can_fail_over:
         return news
     api = KubernetesApi(news.kubeconfig, QUICK_API_TIMEOUT)
-    servers = sorted(api.servers, key=lambda one: one != olds.serving)
+    servers = sorted(api.servers, key=lambda server: server != olds.serving)
     if olds.was_down and olds.can_fail_over and olds.serving in servers:
         # Select a different control plane even if the current one has recovered. In
         # `pulumi up --refresh`, once the refresh has failed to connect, the Kubernetes provider
@@ -57,4 +57,4 @@ def with_selection(olds: ApiGateProps, news: ApiGateProps, timeout: float) -> Ap
 
 
 def first_ready(api: KubernetesApi, servers: Sequence[str]) -> str:
-    return next((one for one in servers if api.not_ready_reason(one) is None), "")
+    return next((server for server in servers if api.not_ready_reason(server) is None), "")

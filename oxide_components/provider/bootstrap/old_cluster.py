@@ -24,8 +24,8 @@ def running_refusal(
     """Return an error message if an old control plane at one of `addresses` is still running."""
     servers = {}
     with suppress(OxideError):
-        found = Project.of(run, cluster_name, LOOKUP_TIMEOUT).all("server")
-        servers = {public_address(one): one for one in found}
+        all_servers = Project.of(run, cluster_name, LOOKUP_TIMEOUT).all("server")
+        servers = {public_address(server): server for server in all_servers}
 
     def runs(address: str) -> bool:
         if (server := servers.get(address)) is None:
@@ -35,12 +35,17 @@ def running_refusal(
         return not is_own and server.status not in (server.STATUS_OFF, server.STATUS_DELETING)
 
     # A new control plane can reuse an old IP.
-    asked = [one for one in addresses if one not in own]
+    asked = [address for address in addresses if address not in own]
     with ThreadPoolExecutor() as pool:
-        running = [one for one, is_on in zip(asked, pool.map(runs, asked), strict=True) if is_on]
+        running = [
+            address for address, is_on in zip(asked, pool.map(runs, asked), strict=True) if is_on
+        ]
     if not running:
         return None
-    names = (f"{servers[one].name} ({one})" if one in servers else one for one in running)
+    names = (
+        f"{servers[address].name} ({address})" if address in servers else address
+        for address in running
+    )
     return (
         f"the snapshot was taken from a cluster that is still running: {', '.join(names)}. The "
         "two clusters would compete for the same volumes and load balancers. Power off all "
@@ -51,7 +56,8 @@ def running_refusal(
 def _answers(address: str) -> bool:
     """Try a TLS handshake, because a load balancer accepts TCP connections even without targets."""
     anybody = ssl.create_default_context()
-    anybody.check_hostname, anybody.verify_mode = False, ssl.CERT_NONE
+    anybody.check_hostname = False
+    anybody.verify_mode = ssl.CERT_NONE
     try:
         with socket.create_connection((address, TALOS_API_PORT), ANSWER_TIMEOUT) as connection:
             anybody.wrap_socket(connection).close()

@@ -15,10 +15,10 @@ def delete_stale_objects(api: KubernetesApi, props: ApiGateProps) -> None:
     for node in api.list_nodes():
         if node.name not in props.nodes:
             api.delete_node(node.name)
-    for one in api.items(ATTACHMENTS):
+    for attachment in api.items(ATTACHMENTS):
         # Otherwise Kubernetes waits several minutes before it detaches a missing node's volumes.
-        if one["spec"]["nodeName"] not in props.nodes:
-            api.call("DELETE", f"{ATTACHMENTS}/{one['metadata']['name']}")
+        if attachment["spec"]["nodeName"] not in props.nodes:
+            api.call("DELETE", f"{ATTACHMENTS}/{attachment['metadata']['name']}")
     # The old cluster's manifests are not in the new machine configs. With Talos' inventory of them,
     # a manual `talosctl upgrade-k8s` would prune their objects, such as Cilium.
     api.call("DELETE", INVENTORY)

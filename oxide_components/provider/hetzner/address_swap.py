@@ -38,8 +38,8 @@ class Swapped:
 
 
 def unfinished_swaps(project: Project) -> list[Swapped]:
-    named = ((one, _NAME.fullmatch(one.name)) for _, one in project.own("primary IP"))
-    return [Swapped(name["node"], one, bool(name["new"])) for one, name in named if name]
+    named = ((address, _NAME.fullmatch(address.name)) for _, address in project.own("primary IP"))
+    return [Swapped(name["node"], address, bool(name["new"])) for address, name in named if name]
 
 
 @dataclass(frozen=True)
@@ -51,10 +51,10 @@ class AddressSwap:
     is_control_plane: bool
 
     def addresses(self) -> list[Swapped]:
-        return [one for one in unfinished_swaps(self.project) if one.node == self.node]
+        return [swap for swap in unfinished_swaps(self.project) if swap.node == self.node]
 
     def new(self) -> BoundPrimaryIP | None:
-        return next((one.address for one in self.addresses() if one.is_new), None)
+        return next((swap.address for swap in self.addresses() if swap.is_new), None)
 
     def is_own(self, address: BoundPrimaryIP) -> bool:
         """Return whether the IP came with the node, as opposed to one that a user has assigned."""
@@ -67,8 +67,8 @@ class AddressSwap:
 
     def reserve(self, server: BoundServer, labels: Mapping[str, str]) -> BoundPrimaryIP:
         """Return the new IP, and create it unless an earlier run has."""
-        if found := self.new():
-            return found
+        if reserved := self.new():
+            return reserved
         with explained(f"a new primary IP for {self.node}"):
             try:
                 return self.project.client.primary_ips.create(
@@ -89,8 +89,8 @@ class AddressSwap:
                         "the Hetzner Console, or delete a primary IP that you do not need"
                     ) from None
                 # The client repeats a request whose response was lost.
-                if found := self.new():
-                    return found
+                if reserved := self.new():
+                    return reserved
                 raise
 
     def cancel(self, server: BoundServer) -> None:
@@ -127,7 +127,7 @@ class AddressSwap:
 
     def _unassigned_old(self) -> BoundPrimaryIP | None:
         """Return the IP that an interrupted run has taken from the server."""
-        olds = [one.address for one in self.addresses() if not one.is_new]
+        olds = [swap.address for swap in self.addresses() if not swap.is_new]
         free = [address for address in olds if not address.assignee_id]
         return max(free, key=lambda address: address.id, default=None)
 
@@ -149,8 +149,9 @@ class AddressSwap:
 
     def release(self, *, keep: bool) -> list[str]:
         """Delete the old IPs, and return the addresses of those that are left to the user."""
-        kept, ours = [], new.labels if (new := self.new()) else {}
-        for old in (one.address for one in self.addresses() if not one.is_new):
+        kept = []
+        ours = new.labels if (new := self.new()) else {}
+        for old in (swap.address for swap in self.addresses() if not swap.is_new):
             if keep or old.assignee_id or is_protected(old):
                 with explained(f"primary IP {old.name}"):
                     old.update(labels={k: v for k, v in old.labels.items() if k not in ours})

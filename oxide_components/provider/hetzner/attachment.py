@@ -74,7 +74,7 @@ def restore_missing(
         if drift.subnet_id:
             address = attached(server, drift.subnet_id, address, report)
         for id_ in drift.firewall_ids:
-            if all(one.firewall.id != id_ for one in server.public_net.firewalls or ()):
+            if all(applied.firewall.id != id_ for applied in server.public_net.firewalls or ()):
                 report(f"reapplying firewall {id_}")
                 target = FirewallResource(type="server", server=Server(id=server.id))
                 for action in project.client.firewalls.apply_to_resources(
@@ -117,12 +117,12 @@ def attached(
     """
     network, _, ip_range = subnet_id.partition("-")
 
-    def found() -> str:
+    def private_ip() -> str:
         links = server.private_net or ()
-        return next((str(one.ip) for one in links if one.network.id == int(network)), "")
+        return next((str(link.ip) for link in links if link.network.id == int(network)), "")
 
-    if found():
-        return found()
+    if private_ip():
+        return private_ip()
     report(
         f"{server.name} is not in the cluster's network, perhaps because its creation failed "
         "partway; attaching it"
@@ -134,7 +134,7 @@ def attached(
     except ERRORS as error:
         server.reload()
         # The request may have succeeded even though its response was lost.
-        if not found():
+        if not private_ip():
             fix = (
                 f"If another server in the network has {address}, detach it (`hcloud server "
                 "detach-from-network`), then run"
@@ -149,4 +149,4 @@ def attached(
     if server.status == server.STATUS_OFF:
         # A server without public IP addresses can start only once it is in a network.
         server.power_on().wait_until_finished()
-    return found()
+    return private_ip()

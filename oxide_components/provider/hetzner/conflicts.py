@@ -41,45 +41,50 @@ def conflicts(
     try:
         project = Project.for_preview(run, cluster_name)
         servers = project.all("server")
-        networks = [network_id] if network_id else [one.id for _, one in project.own("network")]
-        things: list[HetznerObject] = [("server", one) for one in servers]
-        things += [("load balancer", one) for one in project.all("load balancer")]
+        if network_id:
+            networks = [network_id]
+        else:
+            networks = [network.id for _, network in project.own("network")]
+        things: list[HetznerObject] = [("server", server) for server in servers]
+        things += [
+            ("load balancer", load_balancer) for load_balancer in project.all("load balancer")
+        ]
     except OxideError:
         return []
-    others = [(kind, one) for kind, one in things if not project.owns(one)]
-    found = []
+    others = [(kind, resource) for kind, resource in things if not project.owns(resource)]
+    refusals = []
     if names:
         balancer = api_load_balancer_name(cluster_name)
-        found += [
-            f"{kind} {one.name} has a name that the cluster needs, but does not belong to the "
-            f"cluster. Rename it (`hcloud {noun(kind)} update {shlex.quote(one.name)} --name "
-            f"my-{shlex.quote(one.name)}`), or choose another clusterName"
-            for kind, one in others
-            if one.name in wanted and (kind == "load balancer") == (one.name == balancer)
+        refusals += [
+            f"{kind} {resource.name} has a name that the cluster needs, but does not belong to the "
+            f"cluster. Rename it (`hcloud {noun(kind)} update {shlex.quote(resource.name)} --name "
+            f"my-{shlex.quote(resource.name)}`), or choose another clusterName"
+            for kind, resource in others
+            if resource.name in wanted and (kind == "load balancer") == (resource.name == balancer)
         ]
-        found += [
-            f"the server of {node} was renamed to {one.name}, but a new node needs that name. "
-            f"Restore the server's name: `hcloud server update {one.id} --name {node}`"
-            for node, one in by_node(servers, {cluster_name: project.uid}, {}).items()
-            if one.name in wanted.keys() - {node}
+        refusals += [
+            f"the server of {node} was renamed to {server.name}, but a new node needs that name. "
+            f"Restore the server's name: `hcloud server update {server.id} --name {node}`"
+            for node, server in by_node(servers, {cluster_name: project.uid}, {}).items()
+            if server.name in wanted.keys() - {node}
         ]
-    return [*found, *_taken_addresses(wanted, others, networks)]
+    return [*refusals, *_taken_addresses(wanted, others, networks)]
 
 
 def _taken_addresses(
     wanted: Mapping[str, str], others: list[HetznerObject], networks: list[int]
 ) -> Iterator[str]:
     heirs = {address: name for name, address in wanted.items() if address}
-    for kind, one in others:
-        for link in one.private_net or ():
+    for kind, occupant in others:
+        for link in occupant.private_net or ():
             for address in (link.ip, *(getattr(link, "alias_ips", None) or ())):
                 heir = heirs.get(str(address))
                 # A resource that has both the wanted name and the wanted address is the cluster's
                 # own, with its labels removed. Skip it: the next run restores the labels.
-                if heir and heir != one.name and link.network.id in networks:
+                if heir and heir != occupant.name and link.network.id in networks:
                     yield (
-                        f"{kind} {one.name} has {address} in the cluster's network, but {heir} "
+                        f"{kind} {occupant.name} has {address} in the cluster's network, but {heir} "
                         f"needs that IP address. Detach the {kind} (`hcloud {noun(kind)} "
-                        f"detach-from-network {shlex.quote(one.name)} --network "
+                        f"detach-from-network {shlex.quote(occupant.name)} --network "
                         f"{link.network.id}`); you can attach it again with a different IP address"
                     )

@@ -46,4 +46,5 @@ def relabel(thing: Any, recorded: Labels | None, desired: Labels | None) -> Any:
 
 def _relabelled(actual: Labels, recorded: Labels | None, desired: Labels | None) -> dict[str, str]:
     old = without_reserved(recorded)
-    return {key: one for key, one in actual.items() if key not in old} | without_reserved(desired)
+    kept = {key: value for key, value in actual.items() if key not in old}
+    return kept | without_reserved(desired)

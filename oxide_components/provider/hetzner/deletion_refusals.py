@@ -46,13 +46,16 @@ def protection(things: Iterable[HetznerObject]) -> tuple[str, str]:
 
     Both strings are empty if no resource is protected.
     """
-    found = [(kind, one) for kind, one in things if is_protected(one)]
-    names = (one.name if kind == "server" else f"{kind} {one.name}" for kind, one in found)
+    protected = [(kind, resource) for kind, resource in things if is_protected(resource)]
+    names = (
+        resource.name if kind == "server" else f"{kind} {resource.name}"
+        for kind, resource in protected
+    )
     commands = (
-        f"hcloud {noun(kind)} disable-protection {shlex.quote(one.name)} delete"
+        f"hcloud {noun(kind)} disable-protection {shlex.quote(resource.name)} delete"
         # Hetzner requires a server's delete and rebuild protection to change together.
         + (" rebuild" if kind == "server" else "")
-        for kind, one in found
+        for kind, resource in protected
     )
     return ", ".join(names), " && ".join(commands)
 
@@ -61,7 +64,7 @@ def protection_refusal(
     servers: Iterable[BoundServer], others: Iterable[HetznerObject] = ()
 ) -> str | None:
     """Return an error message if a server or one of `others` has delete protection, else None."""
-    things: list[HetznerObject] = [("server", one) for one in servers]
+    things: list[HetznerObject] = [("server", server) for server in servers]
     names, command = protection(sorted([*things, *others], key=lambda thing: str(thing[1].name)))
     if not names:
         return None
@@ -96,8 +99,10 @@ def deletion_refusal(
 
     all_servers = project.all("server")
     servers = project.own_among(all_servers, nodes)
-    to_delete = {one.id: one for one in servers if is_of_nodes(one) or is_of_pools(one)}
-    staying = {one.id for one in servers} - to_delete.keys()
+    to_delete = {
+        server.id: server for server in servers if is_of_nodes(server) or is_of_pools(server)
+    }
+    staying = {server.id for server in servers} - to_delete.keys()
     others = project.own("load balancer") if load_balancer else []
     others += [thing for thing in project.own("primary IP") if is_of_nodes(thing[1])]
     for kind, group in project.own("placement group"):
@@ -107,7 +112,8 @@ def deletion_refusal(
             others.append((kind, group))
     if refusal := protection_refusal(to_delete.values(), others):
         return refusal
-    if used := used_by_others(others, [one for one in all_servers if one.id not in to_delete]):
+    remaining = [server for server in all_servers if server.id not in to_delete]
+    if used := used_by_others(others, remaining):
         head = f"{', '.join(sorted(nodes))} cannot be removed yet. Nothing was changed:"
         return "\n  ".join([head, *used])
     return None
@@ -122,19 +128,19 @@ def used_by_others(things: Sequence[HetznerObject], staying: Iterable[Any]) -> l
     """
     names = {server.id: str(server.name) for server in staying}
     uses = [
-        (kind, one, user, through)
-        for kind, one in things
+        (kind, resource, user, through)
+        for kind, resource in things
         if kind in _FREE
-        for user, through in _users(kind, one).items()
+        for user, through in _users(kind, resource).items()
     ]
     return [
-        f"{kind} {one.name}: still in use by {names[user]}, which is not being deleted; "
+        f"{kind} {resource.name}: still in use by {names[user]}, which is not being deleted; "
         + _FREE[kind].format(
-            thing=shlex.quote(one.name),
+            thing=shlex.quote(resource.name),
             server=names[user],
             through=through or f"server --server {names[user]}",
         )
-        for kind, one, user, through in uses
+        for kind, resource, user, through in uses
         if user in names
     ]
 
@@ -154,11 +160,11 @@ def _users(kind: Kind, thing: Any) -> dict[int, str]:
         return dict.fromkeys(thing.servers or (), "")
     if kind == "volume":
         return {thing.server.id: ""} if thing.server else {}
-    found = {}
+    users = {}
     for target in thing.applied_to or ():
         if target.server:
-            found[target.server.id] = ""
-        for one in target.applied_to_resources or ():
+            users[target.server.id] = ""
+        for applied in target.applied_to_resources or ():
             selector = shlex.quote(target.label_selector.selector)
-            found[one.server.id] = f"label_selector --label-selector {selector}"
-    return found
+            users[applied.server.id] = f"label_selector --label-selector {selector}"
+    return users

@@ -153,22 +153,22 @@ class DeletionLifeCycle(LifeCycle[DeletionProps]):
             return
         project = Project.of(props.run, props.cluster_name, REMOVAL_TIMEOUT)
         with _advised(props, _AGAIN):
-            found = _find(project, props)
-            is_cluster_missing = not (found or props.is_gone) and _is_cluster_missing(
+            resource = _find(project, props)
+            is_cluster_missing = not (resource or props.is_gone) and _is_cluster_missing(
                 project, props
             )
         with _advised(props):
             if is_cluster_missing:
                 raise OxideError(_missing_cluster_refusal(props))
-            if found and props.kind == "server":
+            if resource and props.kind == "server":
                 # Workers that join without credentials have no `Roster`.
                 role = props.labels.get(naming.LABEL_ROLE)
                 require_removed(
                     props.run, props.name, needs_roster=role == naming.ROLE_CONTROL_PLANE
                 )
         with _advised(props, _AGAIN):
-            if found and not _is_in_use(project, props, found):
-                _delete(props, found)
+            if resource and not _is_in_use(project, props, resource):
+                _delete(props, resource)
 
 
 class Deletion(Resource[DeletionProps], life_cycle=DeletionLifeCycle, keeps_dependencies=("uses",)):
@@ -197,8 +197,8 @@ def _is_cluster_missing(project: Project, props: DeletionProps) -> bool:
     """Return whether the project has no object of a server's cluster, as with a foreign token."""
     if props.kind != "server" or project.network(_network_id(props)):
         return False
-    things = (one for kind in KINDS.values() for one in project.all(kind))
-    return not any(belongs(one.labels, props.cluster_name, _uid(props)) for one in things)
+    things = (resource for kind in KINDS.values() for resource in project.all(kind))
+    return not any(belongs(resource.labels, props.cluster_name, _uid(props)) for resource in things)
 
 
 def _missing_cluster_refusal(props: DeletionProps) -> str:
@@ -214,8 +214,8 @@ def _is_in_use(project: Project, props: DeletionProps, thing: Any) -> bool:
     """Return whether a placement group still has servers, such as retained ones. If so, warn."""
     if props.kind == "server" or not thing.servers:
         return False
-    servers = (one for one in project.all("server") if one.status != "deleting")
-    if names := [one.name for one in servers if one.id in thing.servers]:
+    servers = (server for server in project.all("server") if server.status != "deleting")
+    if names := [server.name for server in servers if server.id in thing.servers]:
         log_warning(
             props.urn,
             f"placement group {thing.name} is kept, because it still contains {listed(names)}",
@@ -273,24 +273,24 @@ def _find(project: Project, props: DeletionProps) -> Any:
     recorded = Handovers.of(props).recorded_id(props.kind, props.name)
     client = project.client.servers if props.kind == "server" else project.client.placement_groups
     with explained(f"{props.kind} {props.name}"):
-        if recorded and (found := by_id(client, int(recorded))):
-            return found
+        if recorded and (resource := by_id(client, int(recorded))):
+            return resource
     # Search by name and labels: if the creation failed or was interrupted, no ID was recorded.
     candidates = _candidates(project, props)
     if not (candidates or recorded) and props.kind == "placement group":
         return _renamed_group(project, props)
-    own = [one for one in candidates if _is_own(one, props)]
+    own = [candidate for candidate in candidates if _is_own(candidate, props)]
     if len(own) > 1:
-        own = [one for one in own if one.name == props.name]
+        own = [candidate for candidate in own if candidate.name == props.name]
     if not candidates and recorded:
         log_info(props.urn, f"{props.kind} {props.name} was not found at Hetzner")
-    for one in candidates:
-        if one not in own:
+    for candidate in candidates:
+        if candidate not in own:
             log_warning(
                 props.urn,
-                f"{props.kind} {one.name} is kept, because Oxide cannot verify that this stack "
+                f"{props.kind} {candidate.name} is kept, because Oxide cannot verify that this stack "
                 "created it. If it is not needed, run "
-                f"`hcloud {noun(props.kind)} delete {one.id}`",
+                f"`hcloud {noun(props.kind)} delete {candidate.id}`",
             )
     return own[0] if own else None
 
@@ -305,13 +305,13 @@ def _renamed_group(project: Project, props: DeletionProps) -> Any:
     one group matches.
     """
     ids = Handovers.of(props).known_ids(props.kind)
-    found = [
-        one
-        for one in project.all(props.kind)
-        if one.labels.items() >= props.labels.items()
-        and not (one.servers or str(one.id) in ids or _is_declared(props, one.name))
+    groups = [
+        group
+        for group in project.all(props.kind)
+        if group.labels.items() >= props.labels.items()
+        and not (group.servers or str(group.id) in ids or _is_declared(props, group.name))
     ]
-    return found[0] if len(found) == 1 and _uid(props) else None
+    return groups[0] if len(groups) == 1 and _uid(props) else None
 
 
 def _candidates(project: Project, props: DeletionProps) -> list[Any]:
@@ -322,12 +322,12 @@ def _candidates(project: Project, props: DeletionProps) -> list[Any]:
     has renamed also matches, because its original name is derived from its labels.
     """
     return [
-        one
-        for one in project.all(props.kind)
-        if naming.node_name(one.name, one.labels) == props.name
+        resource
+        for resource in project.all(props.kind)
+        if naming.node_name(resource.name, resource.labels) == props.name
         # Hetzner still lists a server for some seconds after its deletion.
-        and getattr(one, "status", None) != "deleting"
-        and (is_unlabelled(one) or belongs(one.labels, props.cluster_name, _uid(props)))
+        and getattr(resource, "status", None) != "deleting"
+        and (is_unlabelled(resource) or belongs(resource.labels, props.cluster_name, _uid(props)))
     ]
 
 

@@ -150,7 +150,8 @@ def talos_snapshot(source: TalosSource, location: str, recorded: str | None = No
     `location` if possible. That server is deleted afterwards, even after an error or Ctrl-C. If its
     deletion fails, a warning is logged and the next run deletes it.
     """
-    hetzner, cluster = client(source.run.account), source.cluster_name
+    hetzner = client(source.run.account)
+    cluster = source.cluster_name
     project = Project(cluster, hetzner, source.uid)
     with explained(f"no Talos image for {source.architecture}"):
         _remove_helpers(source.run.account, cluster, source.architecture, source.uid)
@@ -164,13 +165,13 @@ def talos_snapshot(source: TalosSource, location: str, recorded: str | None = No
         # Look for a snapshot that an interrupted run created but did not record.
         ours = project.certain(existing)
         # Snapshots from earlier releases have no uid, so only the recorded ID proves ownership.
-        unmarked = [one for one in existing if naming.LABEL_UID not in one.labels]
-        candidates = [*ours, *(one for one in unmarked if str(one.id) == recorded)]
-        found = next((one for one in candidates if _is_from(one, source)), None)
-        image = found or _create(hetzner, source, location)
+        unmarked = [snapshot for snapshot in existing if naming.LABEL_UID not in snapshot.labels]
+        candidates = [*ours, *(snapshot for snapshot in unmarked if str(snapshot.id) == recorded)]
+        reusable = next((snapshot for snapshot in candidates if _is_from(snapshot, source)), None)
+        image = reusable or _create(hetzner, source, location)
         if source.uid and image in ours and image in unmarked:
             image.update(labels=with_uid_label(image.labels, source.uid))
-        _remove_images([one for one in ours if one.id != image.id], source.urn)
+        _remove_images([snapshot for snapshot in ours if snapshot.id != image.id], source.urn)
     return str(image.id)
 
 
@@ -192,7 +193,7 @@ def is_gone(account: Account, image_id: str, cluster_name: str, uid: str | None)
         if image := by_id(project.client.images, image_id):
             is_ours = image.labels.get(naming.LABEL_UID, uid) == uid
             return not (is_ours and image.status == "available")
-        return any(project.owns(one) for _, one in project.namesakes())
+        return any(project.owns(namesake) for _, namesake in project.namesakes())
     except (*ERRORS, OxideError):
         return False
 
@@ -257,7 +258,7 @@ def _remove_helpers(
     hetzner = cleanup_client(account, _SNAPSHOT_TIMEOUT)
     selector = owned_by(cluster_name, architecture)
     kinds = (hetzner.servers, hetzner.ssh_keys)
-    existing = [one for kind in kinds for one in kind.get_all(label_selector=selector)]
+    existing = [helper for kind in kinds for helper in kind.get_all(label_selector=selector)]
     delete_all(Project(cluster_name, hetzner, uid).certain(existing), _SNAPSHOT_TIMEOUT)
 
 

@@ -61,8 +61,8 @@ class TalosImageLifeCycle(LifeCycle[TalosImageProps]):
         labels changed, or the snapshot no longer exists.
         """
         before, after = (
-            (one.talos_version, one.schematic_id, one.uid, one.hetzner_labels or {})
-            for one in (olds, news)
+            (props.talos_version, props.schematic_id, props.uid, props.hetzner_labels or {})
+            for props in (olds, news)
         )
         if before != after or olds.is_lost:
             return True

@@ -94,9 +94,9 @@ def belongs(labels: Mapping[str, str] | None, cluster_name: str, uid: str | None
     compared. Otherwise the cluster names are compared. Resources that older Oxide releases or the
     cluster autoscaler created have no uid label.
     """
-    found = labels or {}
-    theirs = found.get(LABEL_UID)
-    return theirs == uid if theirs and uid else found.get(LABEL_CLUSTER) == cluster_name
+    present = labels or {}
+    theirs = present.get(LABEL_UID)
+    return theirs == uid if theirs and uid else present.get(LABEL_CLUSTER) == cluster_name
 
 
 def is_unlabelled(thing: Any) -> bool:
@@ -117,13 +117,13 @@ def by_node(
     IDs in the Pulumi state. A server with such an ID is included even if its labels were removed.
     All other servers are identified by their labels.
     """
-    existing = {str(one.id): one for one in servers}
-    found = {node: existing[id_] for node, id_ in recorded.items() if id_ in existing}
-    known = {str(one.id) for one in found.values()}
-    others = [one for id_, one in existing.items() if id_ not in known]
+    existing = {str(server.id): server for server in servers}
+    node_servers = {node: existing[id_] for node, id_ in recorded.items() if id_ in existing}
+    known = {str(server.id) for server in node_servers.values()}
+    others = [server for id_, server in existing.items() if id_ not in known]
     # If two servers map to the same node, prefer the one with a node index label. A server without
     # that label is identified only by its current name.
-    for one in sorted(others, key=lambda one: LABEL_INDEX not in (one.labels or {})):
-        if any(belongs(one.labels, name, uid) for name, uid in clusters.items()):
-            found.setdefault(node_name(one.name, one.labels), one)
-    return found
+    for server in sorted(others, key=lambda server: LABEL_INDEX not in (server.labels or {})):
+        if any(belongs(server.labels, name, uid) for name, uid in clusters.items()):
+            node_servers.setdefault(node_name(server.name, server.labels), server)
+    return node_servers

@@ -47,7 +47,9 @@ class Project:
     """
 
     def __init__(self, cluster: str, client: Client, uid: str | None = None) -> None:
-        self.cluster, self.client, self.uid = cluster, client, uid
+        self.cluster = cluster
+        self.client = client
+        self.uid = uid
 
     @classmethod
     def of(cls, run: Run, cluster: str, timeout: float = api.REQUEST_TIMEOUT) -> Self:
@@ -102,7 +104,9 @@ class Project:
         its name. A Hetzner label selector cannot express that "or", so all resources are fetched
         and filtered locally.
         """
-        return [(kind, one) for kind in kinds for one in self.all(kind) if self.owns(one)]
+        return [
+            (kind, resource) for kind in kinds for resource in self.all(kind) if self.owns(resource)
+        ]
 
     def namesakes(self) -> list[HetznerObject]:
         """
@@ -112,13 +116,19 @@ class Project:
         Temporary servers, such as those that build Talos images, are excluded.
         """
         selector = f"{naming.LABEL_CLUSTER}={self.cluster},!{naming.LABEL_IMAGE}"
-        found = [(kind, one) for kind in KINDS.values() for one in self.all(kind, selector)]
+        resources = [
+            (kind, resource) for kind in KINDS.values() for resource in self.all(kind, selector)
+        ]
         # Hetzner still lists a server for some seconds after its deletion.
-        return [(kind, one) for kind, one in found if getattr(one, "status", None) != "deleting"]
+        return [
+            (kind, resource)
+            for kind, resource in resources
+            if getattr(resource, "status", None) != "deleting"
+        ]
 
-    def certain(self, found: Collection[Any]) -> list[Any]:
+    def certain(self, resources: Collection[Any]) -> list[Any]:
         """
-        Return the resources in `found` that certainly belong to this cluster, and not to another
+        Return the `resources` that certainly belong to this cluster, and not to another
         cluster with the same name.
 
         A resource that is labelled with this cluster's unique ID (uid) is always included. Whether
@@ -127,9 +137,9 @@ class Project:
         cluster's uid, or if there are no namesakes.
         """
         uid = self.uid
-        marked = [one for one in found if uid and _uid(one) == uid]
-        if unmarked := [one for one in found if _uid(one) is None]:
-            uids = {_uid(one) for _, one in self.namesakes()}
+        marked = [resource for resource in resources if uid and _uid(resource) == uid]
+        if unmarked := [resource for resource in resources if _uid(resource) is None]:
+            uids = {_uid(namesake) for _, namesake in self.namesakes()}
             if not uids or (uid and uid in uids):
                 return [*marked, *unmarked]
         return marked
@@ -142,13 +152,16 @@ class Project:
     ) -> list[BoundServer]:
         """Return the cluster's servers, and those without cluster labels that `nodes` names."""
         return [
-            one for one in servers if self.owns(one) or (one.name in nodes and is_unlabelled(one))
+            server
+            for server in servers
+            if self.owns(server) or (server.name in nodes and is_unlabelled(server))
         ]
 
     def with_server(self, nodes: Collection[str]) -> set[str]:
         """Return the subset of the node names in `nodes` for which a server exists at Hetzner."""
-        found = self.servers(nodes) if nodes else ()
-        return {naming.node_name(one.name, one.labels) for one in found}.intersection(nodes)
+        servers = self.servers(nodes) if nodes else ()
+        names = {naming.node_name(server.name, server.labels) for server in servers}
+        return names.intersection(nodes)
 
     def by_node(self, recorded: Mapping[str, str] | None = None) -> dict[str, BoundServer]:
         """
@@ -190,10 +203,15 @@ class Project:
         either, so the removal would gain nothing.
         """
         with explained(f"load balancer {balancer_name}"):
-            found = list(filter(self.owns, self.client.load_balancers.get_all()))
+            balancers = list(filter(self.owns, self.client.load_balancers.get_all()))
             # Match by name only if the load balancer has lost its role label.
-            ours = [one for one in found if _role(one) == naming.ROLE_CONTROL_PLANE]
-            balancer = next(iter(ours or [one for one in found if one.name == balancer_name]), None)
+            ours = [
+                candidate
+                for candidate in balancers
+                if _role(candidate) == naming.ROLE_CONTROL_PLANE
+            ]
+            namesakes = [candidate for candidate in balancers if candidate.name == balancer_name]
+            balancer = next(iter(ours or namesakes), None)
             if balancer is None:
                 return False
             targets = {target.server.id for target in balancer.targets or () if target.server}
@@ -227,8 +245,12 @@ def autoscaled(servers: Collection[BoundServer], network_id: int | None) -> list
             return bool(server.status != server.STATUS_RUNNING)
         return any(link.network.id == network_id for link in server.private_net)
 
-    found = [one for one in servers if naming.NODE_GROUP_LABEL in one.labels and is_inside(one)]
-    return sorted(found, key=lambda server: int(server.id))
+    members = [
+        server
+        for server in servers
+        if naming.NODE_GROUP_LABEL in server.labels and is_inside(server)
+    ]
+    return sorted(members, key=lambda server: int(server.id))
 
 
 def remove_server(server: BoundServer) -> None:

@@ -123,10 +123,10 @@ class ServerTypesProps(Properties):
 
     def servers(self, timeout: float) -> dict[str, BoundServer]:
         """Return the cluster's servers by the names of their nodes."""
-        found = Project.of(self.run, self.cluster_name, timeout).servers(
+        servers = Project.of(self.run, self.cluster_name, timeout).servers(
             [node.name for node in self.nodes]
         )
-        return {naming.node_name(one.name, one.labels): one for one in found}
+        return {naming.node_name(server.name, server.labels): server for server in servers}
 
 
 class ServerTypesLifeCycle(LifeCycle[ServerTypesProps]):
@@ -142,7 +142,9 @@ class ServerTypesLifeCycle(LifeCycle[ServerTypesProps]):
         Return whether the nodes or types changed, a node has no server, or a trial server
         was left behind.
         """
-        before, after = ((one.nodes, one.server_type, one.fallback_types) for one in (olds, news))
+        before, after = (
+            (props.nodes, props.server_type, props.fallback_types) for props in (olds, news)
+        )
         if before != after:
             return True
         with suppress(OxideError):
@@ -155,7 +157,7 @@ class ServerTypesLifeCycle(LifeCycle[ServerTypesProps]):
         """Choose a type for each node without a server. The others keep their fallback type."""
         _delete_trial_servers(props)
         servers = props.servers(REQUEST_TIMEOUT)
-        has = {name: one.server_type.name for name, one in servers.items()}
+        has = {name: server.server_type.name for name, server in servers.items()}
         chosen = {name: kind for name, kind in has.items() if kind in props.fallback_types}
         if new := [node for node in props.nodes if node.name not in servers]:
             fresh = try_types(replace(props, nodes=new), must_deliver=False)
@@ -263,7 +265,7 @@ class _Trial:
         left = {node: self._candidates(node.location) for node in waiting}
         while waiting := [node for node in waiting if self._must_deliver or len(left[node]) > 1]:
             orders = self._order_all({node: left[node] for node in waiting})
-            waiting = [node for node, one in orders.items() if self._is_sold_out(node, one)]
+            waiting = [node for node, order in orders.items() if self._is_sold_out(node, order)]
             for node in waiting:
                 left[node].pop(0)
                 if not left[node]:
@@ -316,8 +318,8 @@ class _Trial:
 
     def _candidates(self, location: str) -> list[str]:
         props = self._props
-        found = self._catalogue.orderable(props.server_type, props.fallback_types, location)
-        return found or [props.server_type]
+        orderable = self._catalogue.orderable(props.server_type, props.fallback_types, location)
+        return orderable or [props.server_type]
 
     def _order(self, node: PlannedNode, server_type: str) -> CreateServerResponse | None:
         props = self._props
@@ -337,5 +339,5 @@ def _delete_trial_servers(props: ServerTypesProps) -> None:
     )
     with explained(subject):
         hetzner = cleanup_client(props.run.account, ACTION_TIMEOUT)
-        found = hetzner.servers.get_all(label_selector=f"{naming.LABEL_IMAGE}={TRIAL}")
-        delete_all([server for server in found if props.is_trial(server)], ACTION_TIMEOUT)
+        servers = hetzner.servers.get_all(label_selector=f"{naming.LABEL_IMAGE}={TRIAL}")
+        delete_all([server for server in servers if props.is_trial(server)], ACTION_TIMEOUT)

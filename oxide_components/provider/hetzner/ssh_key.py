@@ -65,7 +65,8 @@ def _find(hetzner: Client, key: str) -> BoundSSHKey | None:
 
     Unlike the name and labels, the public key cannot be edited, and it is unique in a project.
     """
-    return next((one for one in hetzner.ssh_keys.get_all() if one.public_key.startswith(key)), None)
+    ssh_keys = hetzner.ssh_keys.get_all()
+    return next((ssh_key for ssh_key in ssh_keys if ssh_key.public_key.startswith(key)), None)
 
 
 def ssh_key_id(project: Project) -> str | None:
@@ -119,7 +120,7 @@ class SshKeyLifeCycle(LifeCycle[SshKeyProps]):
             project = Project(olds.cluster_name, lookup_client(olds.run.account), olds.uid)
             if by_id(project.client.ssh_keys, olds.key_id):
                 return False
-            return any(project.owns(one) for _, one in project.namesakes())
+            return any(project.owns(namesake) for _, namesake in project.namesakes())
         except (*ERRORS, OxideError):
             return False
 
@@ -136,7 +137,8 @@ class SshKeyLifeCycle(LifeCycle[SshKeyProps]):
 
         If that fails, log a warning and continue without a key.
         """
-        hetzner, text = client(props.run.account), public_key(props.cluster_name, props.uid)
+        hetzner = client(props.run.account)
+        text = public_key(props.cluster_name, props.uid)
         name = f"{props.cluster_name}-no-login-{props.uid or ''}".rstrip("-")
         own = with_uid_label(naming.labels(props.cluster_name), props.uid)
         labels = {**(props.hetzner_labels or {}), **own}

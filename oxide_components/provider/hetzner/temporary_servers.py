@@ -98,17 +98,18 @@ def delete_all(objects: Iterable[BoundServer | BoundSSHKey], timeout: float) -> 
     Try to delete each of the servers and SSH keys, even if some deletions fail. Then raise the
     first error, if there was one.
     """
-    end, errors = time.monotonic() + timeout, []
-    for one in objects:
+    end = time.monotonic() + timeout
+    errors = []
+    for resource in objects:
         try:
-            _delete(one, end)
+            _delete(resource, end)
         except ERRORS as error:
             errors.append(error)
     if errors:
         raise errors[0]
 
 
-def _delete(one: BoundServer | BoundSSHKey, end: float) -> None:
+def _delete(resource: BoundServer | BoundSSHKey, end: float) -> None:
     """
     Delete a server or SSH key. After a transient error, retry until `end`, a `time.monotonic()`
     value.
@@ -117,7 +118,7 @@ def _delete(one: BoundServer | BoundSSHKey, end: float) -> None:
     """
     while True:
         try:
-            deletion = one.delete()
+            deletion = resource.delete()
             if isinstance(deletion, BoundAction):
                 deletion.wait_until_finished()
         except ERRORS as error:

@@ -50,7 +50,7 @@ def detect_admin_cidrs(fetch: Callable[[str], str] = _fetch) -> list[str]:
     """Return the operator's public IPv4 address as a /32, and their IPv6 /64 if there is one."""
     try:
         # Nodes are reached over IPv4, so an IPv6 address alone would lock the operator out.
-        found = [_public_cidr(_IPV4_SERVICE, 32, fetch)]
+        cidrs = [_public_cidr(_IPV4_SERVICE, 32, fetch)]
     except OxideError as error:
         raise OxideError(
             "your own public IPv4 address could not be found "
@@ -58,8 +58,8 @@ def detect_admin_cidrs(fetch: Callable[[str], str] = _fetch) -> list[str]:
             "`pulumi config set --path 'adminCidrs[0]' <address>/32`"
         ) from None
     with contextlib.suppress(OxideError):
-        found.append(_public_cidr(_IPV6_SERVICE, 64, fetch))
-    return found
+        cidrs.append(_public_cidr(_IPV6_SERVICE, 64, fetch))
+    return cidrs
 
 
 def own_address() -> str:
@@ -96,8 +96,11 @@ def closed_firewall_warning(project: Project, temporary: Sequence[str]) -> str |
     """
     with never_failing():
         name = f"{project.cluster}-{ROLE_CONTROL_PLANE}"
-        for firewall in (one for one in project.all("firewall") if one.name == name):
-            rules = (one for one in firewall.rules if covers_port(one.port or "", TALOS_API_PORT))
+        firewalls = [firewall for firewall in project.all("firewall") if firewall.name == name]
+        for firewall in firewalls:
+            rules = (
+                rule for rule in firewall.rules if covers_port(rule.port or "", TALOS_API_PORT)
+            )
             allowed = [cidr for rule in rules for cidr in rule.source_ips or ()]
             if address := stranger_address([*allowed, *temporary], _fetch):
                 return (

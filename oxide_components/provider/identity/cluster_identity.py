@@ -253,7 +253,7 @@ class ClusterIdentity(Resource[IdentityProps], life_cycle=ClusterIdentityLifeCyc
         self, name: str, args: ClusterIdentityArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         internal = ("pools_so_far", "history", "unmet_needs", "is_restore")
-        public = {key: one for key, one in args.items() if key not in internal}
+        public = {key: value for key, value in args.items() if key not in internal}
         with_run_error(refuse)(f"ClusterIdentity {name}", key_problems(public, ClusterIdentityArgs))
         super().__init__(name, load(IdentityProps, args), opts)
         unknown_if_skipped(self, *ClusterIdentity.__annotations__)

@@ -13,7 +13,8 @@ from .props import IdentityProps
 
 
 def too_old_refusal(news: IdentityProps) -> str | None:
-    version, oldest = parse_talos(news.talos_version), parse_contract(news.contract)
+    version = parse_talos(news.talos_version)
+    oldest = parse_contract(news.contract)
     if version is None or oldest is None or version.series >= oldest:
         return None
     return (

@@ -148,7 +148,9 @@ def _new_sources(old: Any, new: Any, port: str) -> list[str]:
     return [
         str(cidr)
         for cidr in sources(new)
-        if not any(cidr.version == one.version and cidr.subnet_of(one) for one in allowed)
+        if not any(
+            cidr.version == network.version and cidr.subnet_of(network) for network in allowed
+        )
     ]
 
 
@@ -161,7 +163,7 @@ def _new_metadata_access(old: Any, new: Any) -> str | None:
         if not policy or policy.get("egressDeny") != [{"toCIDR": [METADATA_ADDRESS]}]:
             return set()
         expressions = policy["endpointSelector"].get("matchExpressions") or ()
-        return {value for one in expressions for value in one.get("values") or ()}
+        return {value for expression in expressions for value in expression.get("values") or ()}
 
     return listed(sorted(exempt(new) - exempt(old))) or None
 
@@ -305,7 +307,7 @@ PROTECTIONS: Final = (
     ),
 )
 
-TYPES: Final = frozenset(kind for one in PROTECTIONS for kind in one.source[0])
+TYPES: Final = frozenset(kind for protection in PROTECTIONS for kind in protection.source[0])
 
 _FIRST_WORKER: Final = Protection(
     "workers",

@@ -39,10 +39,10 @@ def missing_download(olds: IdentityProps | None, news: IdentityProps) -> str | N
 def change_refusal(olds: IdentityProps, news: IdentityProps) -> str | None:
     """Return an error that lists the changed immutable settings."""
     changed = [
-        f"oxide:{one.metadata[SETTING]}: {before} cannot become {_shown(after)}"
-        for one in fields(news)
-        if SETTING in one.metadata
-        and (before := getattr(olds, one.name)) != (after := getattr(news, one.name))
+        f"oxide:{member.metadata[SETTING]}: {before} cannot become {_shown(after)}"
+        for member in fields(news)
+        if SETTING in member.metadata
+        and (before := getattr(olds, member.name)) != (after := getattr(news, member.name))
     ]
     if olds.routing_mode != news.routing_mode:
         changed.append(
@@ -73,7 +73,8 @@ def undeclared_pools(olds: IdentityProps | None, news: IdentityProps) -> str | N
 
 
 def lower_generation(olds: IdentityProps, news: IdentityProps) -> str | None:
-    before, after = olds.generation or 1, news.generation or 1
+    before = olds.generation or 1
+    after = news.generation or 1
     if after >= before:
         return None
     return (

@@ -141,7 +141,7 @@ class RunningVersions(Resource[RunningVersionsProps], life_cycle=RunningVersions
                 return {**desired, **before, "cilium": desired["cilium"]} if is_held else desired
             if before == desired:
                 return desired
-            ended: pulumi.Output[Any] = pulumi.Output.all(*(one.urn for one in finished))
+            ended: pulumi.Output[Any] = pulumi.Output.all(*(resource.urn for resource in finished))
             now: pulumi.Output[Any] = ended.apply(lambda _: self._call(self._props))
             return now.apply(lambda seen: {**desired, **seen})
 
@@ -163,7 +163,8 @@ class RunningVersions(Resource[RunningVersionsProps], life_cycle=RunningVersions
 
 def _observed(props: RunningVersionsProps, *, is_finished: bool = False) -> Versions | None:
     """Return the running versions, or the last observed ones if the API is unreachable."""
-    desired, last = props.desired, props.running
+    desired = props.desired
+    last = props.running
     if not (props.kubeconfig and is_known(props.kubeconfig)):
         return last
     with suppress(OxideError):
@@ -172,13 +173,13 @@ def _observed(props: RunningVersionsProps, *, is_finished: bool = False) -> Vers
         if not revision and last is None:
             # Cilium has never been installed, so the cluster is still being created.
             return desired
-        nodes = [one for one in api.list_nodes() if one.name in props.nodes]
+        nodes = [node for node in api.list_nodes() if node.name in props.nodes]
         is_deployed = is_finished or bool(revision and revision.status == "deployed")
         if is_deployed and not is_finished and last and last["cilium"] != desired["cilium"]:
             is_deployed = _have_agents_rolled_out(api)
-        kubelets = [one.kubelet_version.removeprefix("v") for one in nodes]
+        kubelets = [node.kubelet_version.removeprefix("v") for node in nodes]
         return {
-            "talos": _behind([one.talos_version or "" for one in nodes], desired["talos"]),
+            "talos": _behind([node.talos_version or "" for node in nodes], desired["talos"]),
             "kubernetes": _behind(kubelets, desired["kubernetes"]),
             "cilium": (desired if is_deployed else last or desired)["cilium"],
         }
@@ -198,6 +199,6 @@ def _behind(running: Sequence[str], desired: str) -> str:
     Return the lowest version in `running` that differs from `desired`. Return `desired` if there is
     no such version.
     """
-    others = {one: parse(one.removeprefix("v")) for one in running if one != desired}
-    numbers = {one: version.numbers for one, version in others.items() if version}
+    others = {text: parse(text.removeprefix("v")) for text in running if text != desired}
+    numbers = {text: version.numbers for text, version in others.items() if version}
     return min(numbers, key=numbers.__getitem__, default=desired)

@@ -23,8 +23,8 @@ def _existing(run: Run, cluster_name: str) -> list[HetznerObject]:
         return []
 
 
-def _named(found: list[HetznerObject]) -> str:
-    return listed([f"{kind} {one.name}" for kind, one in found], 3, " and ")
+def _named(namesakes: list[HetznerObject]) -> str:
+    return listed([f"{kind} {resource.name}" for kind, resource in namesakes], 3, " and ")
 
 
 def taken_refusal(run: Run, cluster_name: str) -> str | None:
@@ -32,20 +32,20 @@ def taken_refusal(run: Run, cluster_name: str) -> str | None:
     Return an error message if the Hetzner project already has resources of a cluster with this
     name, and otherwise None.
     """
-    if not (found := _existing(run, cluster_name)):
+    if not (namesakes := _existing(run, cluster_name)):
         return None
     taken = f"oxide:clusterName: {cluster_name} is the name of a cluster"
     other = (
         "If the cluster belongs to another stack, select that stack or use a different clusterName."
     )
-    if any(kind == "server" for kind, _ in found):
+    if any(kind == "server" for kind, _ in namesakes):
         return (
-            f"{taken} that has servers. This Hetzner project contains its {_named(found)}. "
+            f"{taken} that has servers. This Hetzner project contains its {_named(namesakes)}. "
             f"{_RENAMED} If the cluster is yours and you lost its Pulumi state, delete nothing: "
             f"docs/backups.md, 'The state is lost', explains how to recover the cluster. {other}"
         )
     return (
-        f"{taken} that has no servers, but this Hetzner project contains its {_named(found)}. "
+        f"{taken} that has no servers, but this Hetzner project contains its {_named(namesakes)}. "
         f"{_RENAMED} {other} If you destroyed the cluster, delete the objects with the label "
         f"{LABEL_CLUSTER}={cluster_name}"
     )
@@ -58,11 +58,15 @@ def other_stack_warning(run: Run, name: str) -> str | None:
     Call it only if this stack's state has no cluster uid yet. This stack then has not set a uid
     label, so a Hetzner resource with that label belongs to another stack.
     """
-    found = [(kind, one) for kind, one in _existing(run, name) if LABEL_UID in (one.labels or {})]
-    if not found:
+    namesakes = [
+        (kind, resource)
+        for kind, resource in _existing(run, name)
+        if LABEL_UID in (resource.labels or {})
+    ]
+    if not namesakes:
         return None
     return (
-        f"another stack manages a cluster {name} in this Hetzner project, with {_named(found)}. "
+        f"another stack manages a cluster {name} in this Hetzner project, with {_named(namesakes)}. "
         "If this stack's state is an older copy of that stack's state, ignore this warning. "
         "Otherwise two clusters share one name: destroy this stack, and create it again with a "
         "different clusterName. The destroy does not delete the other cluster's resources"

@@ -23,7 +23,7 @@ def admin_kubeconfig(config: str) -> str:
         raise OxideError("the machine config has no key for the Kubernetes CA")
     client = new_client({"cert": authority["crt"], "key": authority["key"]}, "system:masters")
     trusted = [authority, *(value_at(main, "cluster.acceptedCAs") or ())]
-    bundle = b"".join(base64.b64decode(one["crt"]).strip() + b"\n" for one in trusted)
+    bundle = b"".join(base64.b64decode(issuer["crt"]).strip() + b"\n" for issuer in trusted)
     cluster = {"certificate-authority-data": base64.b64encode(bundle).decode()}
     user = {"client-certificate-data": client["cert"], "client-key-data": client["key"]}
     return go_yaml.dump({"clusters": [{"cluster": cluster}], "users": [{"user": user}]})

@@ -77,12 +77,13 @@ def changed_keys(old: str, new: str) -> list[str]:
     """
     if old == new:
         return []
-    before, after = documents_by_name(old), documents_by_name(new)
+    before = documents_by_name(old)
+    after = documents_by_name(new)
     # An added or removed document is a single change. Only the main one has an empty name.
-    found = {name for name in before.keys() ^ after.keys() if name}
-    for name in (before.keys() | after.keys()) - found:
-        found.update(_changes(name, before.get(name), after.get(name)))
-    return sorted(found)
+    keys = {name for name in before.keys() ^ after.keys() if name}
+    for name in (before.keys() | after.keys()) - keys:
+        keys.update(_changes(name, before.get(name), after.get(name)))
+    return sorted(keys)
 
 
 def reboot_keys(keys: Iterable[str]) -> list[str]:
@@ -149,7 +150,7 @@ def documents_by_name(config: str) -> dict[str, Any]:
     The main (v1alpha1) document is stored under the empty string. Keys whose value is null, {} or
     [] are removed from the documents. Raises OxideError if the config is invalid.
     """
-    found: dict[str, Any] = {}
+    by_name: dict[str, Any] = {}
     for document in map(_without_empty, _parsed(config)):
         if document is None:
             continue
@@ -159,12 +160,13 @@ def documents_by_name(config: str) -> dict[str, Any]:
                 "patches"
             )
         # Keys are unique, because Talos rejects two documents with the same kind and name.
-        found[_identity(document)] = document
-    return found
+        by_name[_identity(document)] = document
+    return by_name
 
 
 def _identity(document: dict[Any, Any]) -> str:
-    kind, name = document.get("kind"), document.get("name")
+    kind = document.get("kind")
+    name = document.get("name")
     if kind is None:
         return ""
     text = str(kind) if name is None else f"{kind}/{name}"
@@ -222,7 +224,8 @@ def with_versions_of(live: str, wanted: str) -> str:
     replaced: each image's registry and repository still come from `wanted`.
     """
     documents = load_documents(wanted)
-    main, running = _main(documents), _main(load_documents(live))
+    main = _main(documents)
+    running = _main(load_documents(live))
     changed = False
     for path in _COMPONENTS:
         new = _TAGGED.fullmatch(str(value_at(main, f"{path}.image")))
@@ -247,4 +250,7 @@ def api_server_tag(config: str) -> str:
 
 
 def _main(documents: Iterable[Any]) -> dict[str, Any]:
-    return next((one for one in documents if isinstance(one, dict) and "kind" not in one), {})
+    for document in documents:
+        if isinstance(document, dict) and "kind" not in document:
+            return document
+    return {}

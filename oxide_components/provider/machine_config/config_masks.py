@@ -90,7 +90,7 @@ class Masks:
                 # the value alone may no longer match.
                 for text in {secret, *translated_patches([secret])}:
                     self._paths |= {_keys(path) for path, _ in _leaves(go_yaml.load_all(text))}
-        self._parts = [one for one in self._values if len(one) >= _SHORTEST_PART]
+        self._parts = [value for value in self._values if len(value) >= _SHORTEST_PART]
         self._branches = {path[:end] for path in self._paths for end in range(2, len(path) + 1)}
         self._numbers: dict[str, int] = {}
 
@@ -129,7 +129,8 @@ class Masks:
         return list(map(_finished, _hunks(before, after)))
 
     def _is_secret(self, path: Path, value: Any) -> bool:
-        keys, text = _keys(path), str(value)
+        keys = _keys(path)
+        text = str(value)
         above = {keys[:end] for end in range(2, len(keys) + 1)}
         if above & (_MACHINE_SECRETS | self._paths) or not _FREE_FORM.isdisjoint(keys):
             return True
@@ -164,16 +165,18 @@ class Masks:
 
         def walk(path: Path, value: Any) -> Any:
             if isinstance(value, list):
-                return [walk((*path, _ENTRY), one) for one in value]
+                return [walk((*path, _ENTRY), child) for child in value]
             if isinstance(value, dict):
-                return dict(entry((*path, str(key)), key, one) for key, one in value.items())
+                return dict(entry((*path, str(key)), key, child) for key, child in value.items())
             is_masked = _can_be_secret(path, value) and is_secret(path, value)
             return self._placeholder(value) if is_masked else value
 
         def entry(path: Path, key: Any, value: Any) -> tuple[Any, Any]:
             return self._placeholder(key) if is_secret_key(path) else key, walk(path, value)
 
-        return go_yaml.dump_all(walk((_kind(one),), one) for one in documents if one)
+        return go_yaml.dump_all(
+            walk((_kind(document),), document) for document in documents if document
+        )
 
     def _placeholder(self, value: Any) -> str:
         return f"oxide-masked-{self._numbers.setdefault(repr(value), len(self._numbers))}-"
@@ -181,7 +184,7 @@ class Masks:
 
 def plain_diff(live: str, desired: str) -> list[str]:
     """Return the hunks of a unified diff between two machine configs, without masking secrets."""
-    return _hunks(*(go_yaml.dump_all(_comparable(one)) for one in (live, desired)))
+    return _hunks(*(go_yaml.dump_all(_comparable(config)) for config in (live, desired)))
 
 
 def _hunks(before: str, after: str) -> list[str]:
@@ -210,17 +213,17 @@ def _comparable(config: str) -> list[Any]:
 
 
 def _leaves(documents: Iterable[Any]) -> list[tuple[Path, Any]]:
-    mappings = (one for one in documents if isinstance(one, dict))
-    return [leaf for one in mappings for leaf in _leaves_below((_kind(one),), one)]
+    mappings = (document for document in documents if isinstance(document, dict))
+    return [leaf for document in mappings for leaf in _leaves_below((_kind(document),), document)]
 
 
 def _leaves_below(path: Path, value: Any) -> Iterator[tuple[Path, Any]]:
     if isinstance(value, dict):
-        for key, one in value.items():
-            yield from _leaves_below((*path, str(key)), one)
+        for key, child in value.items():
+            yield from _leaves_below((*path, str(key)), child)
     elif isinstance(value, list):
-        for one in value:
-            yield from _leaves_below((*path, _ENTRY), one)
+        for child in value:
+            yield from _leaves_below((*path, _ENTRY), child)
     elif value is not None:
         yield path, value
 

@@ -172,7 +172,7 @@ def _unvalidated_secrets(olds: ValidatedProps | None, news: ValidatedProps) -> I
         # The release that wrote this state recorded no patches, so none is known to be new.
         return
     recorded = {patch.text for profile in _profiles(olds) for patch in profile.patches}
-    for patch in (one for profile in _profiles(news) for one in profile.patches):
+    for patch in (patch for profile in _profiles(news) for patch in profile.patches):
         if (patch.is_secret or patch.has_secret_values) and patch.text not in recorded:
             yield Problem(
                 patch.setting,
@@ -204,8 +204,8 @@ def remaining_problems(
     if current_client_problem(talos_version):
         return []
     readable = [
-        replace(one, patches=[patch for patch in one.patches if documents(patch.text)])
-        for one in profiles
+        replace(profile, patches=[patch for patch in profile.patches if documents(patch.text)])
+        for profile in profiles
     ]
     props = ValidatedProps(
         node_profiles=packed_profiles(readable),
@@ -217,7 +217,8 @@ def remaining_problems(
 
 def _is_due(olds: ValidatedProps | None, news: ValidatedProps) -> bool:
     if not all(
-        one and is_known(one) for one in (news.node_profiles, news.talos_version, news.contract)
+        value and is_known(value)
+        for value in (news.node_profiles, news.talos_version, news.contract)
     ):
         return False
     return (
@@ -262,9 +263,9 @@ def _talos_problems(
     """
     validated = _validated(olds, news)
     changed = [
-        one
-        for one in _profiles(news)
-        if one.pool not in validated or validated[one.pool].patches != one.patches
+        profile
+        for profile in _profiles(news)
+        if profile.pool not in validated or validated[profile.pool].patches != profile.patches
     ]
     if not changed:
         return []
@@ -330,7 +331,10 @@ def _unjudged(profiles: Sequence[NodeProfile], talosctl: Talosctl, version: str)
         f"cannot be checked for Talos {version}: Oxide does not know this kind, and talosctl "
         f"{client} is for another Talos version"
     )
-    return [one.problem("kind", one.kind, reason, f"use talosctl {version}") for one in unknown]
+    return [
+        document.problem("kind", document.kind, reason, f"use talosctl {version}")
+        for document in unknown
+    ]
 
 
 def _validated(olds: ValidatedProps | None, news: ValidatedProps) -> dict[str, NodeProfile]:
@@ -360,8 +364,8 @@ def _fix(setting: str, error: Rejection) -> str:
 
 
 def _nodes(profiles: Sequence[NodeProfile]) -> str:
-    pools = list(dict.fromkeys(one.pool for one in profiles if one.is_worker))
-    names = [] if all(one.is_worker for one in profiles) else ["the control planes"]
+    pools = list(dict.fromkeys(profile.pool for profile in profiles if profile.is_worker))
+    names = [] if all(profile.is_worker for profile in profiles) else ["the control planes"]
     if pools:
         names.append(f"pool{'s' * (len(pools) > 1)} {listed(pools)}")
     return " and ".join(names)
@@ -377,7 +381,7 @@ def _shown(error: Rejection, patch: Patch, patches: Sequence[Patch]) -> str:
             text = f"the patch deletes {error.absent_target}, which does not exist"
         for piece in pieces_of(patch.text):
             text = piece.as_written(text)
-        secrets = [one.text for one in patches if one.is_secret or one.has_secret_values]
+        secrets = [other.text for other in patches if other.is_secret or other.has_secret_values]
         # An error in decoding or applying a patch quotes no other patch.
         if not secrets or ((error.stops_generation or is_absent) and not patch.has_secret_values):
             return on_one_line(text)[:400]
@@ -393,7 +397,8 @@ class _Validator:
     """Generates machine configs with talosctl, and validates them."""
 
     def __init__(self, talosctl: Talosctl, contract: str) -> None:
-        self._talosctl, self._contract = talosctl, contract
+        self._talosctl = talosctl
+        self._contract = contract
         self._secrets = json.dumps(as_secrets_file(throwaway_secrets()))
 
     def rejections(self, profile: NodeProfile) -> list[tuple[Rejection, Patch]]:
@@ -414,7 +419,7 @@ class _Validator:
             if failed is None or not (patch := patches[failed]).setting:
                 break
             patches[failed : failed + 1] = [
-                replace(patch, text=one) for one in parts_of(patch.text)
+                replace(patch, text=part) for part in parts_of(patch.text)
             ]
         return rejections
 

@@ -38,7 +38,8 @@ def outdated_reason(live: str, wanted: str) -> str | None:
 
     Applying `wanted` would bring back the CAs that the rotation has replaced.
     """
-    has, wants = stage_of(live), stage_of(wanted)
+    has = stage_of(live)
+    wants = stage_of(wanted)
     if has <= wants:
         return None
     return (
@@ -56,9 +57,9 @@ def drift(live: str, wanted: str) -> str | None:
 
     CAs that differ only because Oxide is rotating them are ignored.
     """
-    one, other = (documents_by_name(config).get("", {}) for config in (live, wanted))
-    paths = [path for path in SECRET_PATHS if _secret(one, path) != _secret(other, path)]
-    if paths and stage_of(live) != stage_of(wanted) and _accepts(one, other):
+    live_main, other = (documents_by_name(config).get("", {}) for config in (live, wanted))
+    paths = [path for path in SECRET_PATHS if _secret(live_main, path) != _secret(other, path)]
+    if paths and stage_of(live) != stage_of(wanted) and _accepts(live_main, other):
         paths = [path for path in paths if path not in _ROTATED]
     if not paths:
         return None
@@ -86,7 +87,8 @@ def drift_fix(role: str, address: str, cluster: str = "", stack: str = "") -> st
 
 def secrets_patch(machine_secrets: Mapping[str, Any], role: str) -> str:
     """Return a machine config patch that sets a node's secrets to those in the stack's state."""
-    certs, tokens = machine_secrets["certs"], machine_secrets["secrets"]
+    certs = machine_secrets["certs"]
+    tokens = machine_secrets["secrets"]
     has_keys = role == ROLE_CONTROL_PLANE
 
     def authority(name: str) -> dict[str, str]:
@@ -115,7 +117,7 @@ def _accepts(document: Mapping[str, Any], other: Mapping[str, Any]) -> bool:
     `machine.acceptedCAs`.
     """
     accepted = value_at(document, "machine.acceptedCAs") or ()
-    return any(one.get("crt") == value_at(other, "machine.ca.crt") for one in accepted)
+    return any(authority.get("crt") == value_at(other, "machine.ca.crt") for authority in accepted)
 
 
 def _secret(document: Mapping[str, Any], path: str) -> object:

@@ -76,7 +76,8 @@ def with_encryption_of(live: str, wanted: str) -> str:
     changed = encrypted_volumes(live) ^ encrypted_volumes(wanted)
     if not changed:
         return wanted
-    documents, running = load_documents(wanted), load_documents(live)
+    documents = load_documents(wanted)
+    running = load_documents(live)
     for name in sorted(changed):
         volume = _volume(documents, name)
         if volume.pop("encryption", None) is None:
@@ -116,13 +117,15 @@ def fixed_changes(before: str, after: str) -> Iterator[str]:
 
     The caller appends "while the server exists", so each message gives its reason first.
     """
-    old, new = documents_by_name(before), documents_by_name(after)
+    old = documents_by_name(before)
+    new = documents_by_name(after)
     if changed := _encrypted(old, new) ^ _encrypted(new, old):
         volumes = " and ".join(sorted(changed))
         yield f"Talos encrypts only empty disks, so the encryption of {volumes} cannot change"
     for name in sorted(old.keys() | new.keys()):
         kind, _, volume = name.partition("/")
-        was, wanted = old.get(name, {}), new.get(name, {})
+        was = old.get(name, {})
+        wanted = new.get(name, {})
         is_partition = "provisioning" in was, "provisioning" in wanted
         if kind == _SYSTEM and volume in DIRECTORY_VOLUMES and not all(is_partition):
             if any(is_partition):
@@ -148,17 +151,21 @@ def locked_out(before: str, after: str) -> list[str]:
     """
     if "ncryption" not in before:
         return []
-    old, new = (_keys_by_volume(documents_by_name(one)) for one in (before, after))
+    old, new = (_keys_by_volume(documents_by_name(config)) for config in (before, after))
     return sorted(name for name in old.keys() & new.keys() if old[name].isdisjoint(new[name]))
 
 
 def _keys_by_volume(config: Mapping[str, Any]) -> dict[str, set[str]]:
     main = value_at(config.get(""), "machine.systemDiskEncryption") or {}
-    found = {f"{_SYSTEM}/{name.upper()}": one for name, one in main.items()}
-    found |= {name: one["encryption"] for name, one in config.items() if "encryption" in one}
+    encryptions = {f"{_SYSTEM}/{name.upper()}": encryption for name, encryption in main.items()}
+    encryptions |= {
+        name: document["encryption"]
+        for name, document in config.items()
+        if "encryption" in document
+    }
     return {
         name.partition("/")[2]: set(map(_key_identity, keys))
-        for name, encryption in found.items()
+        for name, encryption in encryptions.items()
         if (keys := value_at(encryption, "keys"))
     }
 
@@ -217,7 +224,8 @@ def _changes(
             f"Talos grows a volume only if you increase maxSize, so the minSize of {volume} cannot "
             f"increase to {least}"
         )
-    before, after = value_at(old, _MOST), value_at(new, _MOST)
+    before = value_at(old, _MOST)
+    after = value_at(new, _MOST)
     if before == after:
         return
     whole = "the whole disk"
@@ -251,15 +259,16 @@ def _is_larger(size: object, other: object) -> bool:
     If one size is a percentage and the other is absolute, they cannot be compared, and the result
     is False.
     """
-    (unit, value), (other_unit, other_value) = _parsed(size), _parsed(other)
+    unit, value = _parsed(size)
+    other_unit, other_value = _parsed(other)
     return value > other_value and (unit == other_unit or not other_value)
 
 
 def _parsed(size: object) -> tuple[str, float]:
-    found = _SIZE.fullmatch(str(size).strip())
-    if found is None:
+    match = _SIZE.fullmatch(str(size).strip())
+    if match is None:
         return "", 0
-    number, prefix, binary, share = found.groups()
+    number, prefix, binary, share = match.groups()
     if share:
         return "%", float(number)
     return "B", float(number) * (1024 if binary else 1000) ** _PREFIXES.index(prefix.lower())

@@ -34,21 +34,21 @@ class ConditionCheck:
         """Return a message that lists the objects violating the condition, or None if it holds."""
         wanted = self.condition
         reasons = [
-            f"{qualified_name(one)} {reason}"
-            for one in self._objects()
-            if (reason := self._violation(one))
+            f"{qualified_name(resource)} {reason}"
+            for resource in self._objects()
+            if (reason := self._violation(resource))
         ]
         if not reasons:
             return None
         return f"{wanted.resource} {wanted.json_path} is not {wanted.value}: {listed(reasons)}"
 
-    def _violation(self, one: Mapping[str, Any]) -> str | None:
+    def _violation(self, resource: Mapping[str, Any]) -> str | None:
         wanted = self.condition
-        observed = values_at(one, ".status.observedGeneration")
+        observed = values_at(resource, ".status.observedGeneration")
         if observed and observed[0].isdigit():  # noqa: SIM102  some operators store a hash
-            if int(observed[0]) < one["metadata"].get("generation", 0):
+            if int(observed[0]) < resource["metadata"].get("generation", 0):
                 return "has an outdated status"
-        values = values_at(one, wanted.json_path)
+        values = values_at(resource, wanted.json_path)
         if not values:
             return "lacks the field"
         accepted = {_comparable(value) for value in (wanted.value, *wanted.other_values)}
@@ -60,7 +60,8 @@ class ConditionCheck:
         wanted = self.condition
         by_name = f"metadata.name={wanted.name}" if wanted.name else ""
         selectors = {"labelSelector": wanted.selector, "fieldSelector": by_name}
-        path = f"{self._path}?{urlencode({key: one for key, one in selectors.items() if one})}"
+        query = urlencode({key: selector for key, selector in selectors.items() if selector})
+        path = f"{self._path}?{query}"
         try:
             objects = self.api.items(path)
         except ApiUnavailableError as error:
@@ -94,10 +95,10 @@ class ConditionCheck:
         """
         groups = (self.api.call("GET", "/apis") or {}).get("groups", ())
         prefixes = [] if group else ["/api/v1"]
-        for one in groups:
-            if group in ("", one["name"]):
+        for api_group in groups:
+            if group in ("", api_group["name"]):
                 # Search all versions: a resource can be missing from its group's preferred version.
-                versions = [one["preferredVersion"], *one["versions"]]
+                versions = [api_group["preferredVersion"], *api_group["versions"]]
                 prefixes += [f"/apis/{version['groupVersion']}" for version in versions]
         for prefix in dict.fromkeys(prefixes):
             # When searching all groups, skip unavailable aggregated APIs, such as the metrics

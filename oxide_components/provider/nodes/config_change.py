@@ -49,7 +49,7 @@ def refuse_fixed_changes(node: NodeInputs, before: str, after: str) -> None:
     if node.is_control_plane:
         fix = "revert the patch: a control plane's disk layout is set when its server is created"
     if reasons := [*fixed_changes(before, with_encryption_of(before, after))]:
-        lines = (f"{node.node_name}: {one} while the server exists; {fix}" for one in reasons)
+        lines = (f"{node.node_name}: {reason} while the server exists; {fix}" for reason in reasons)
         raise OxideError("\n  ".join(lines))
     if volumes := locked_out(before, after):
         raise OxideError(
@@ -63,7 +63,7 @@ def preview_secrets(node: NodeInputs, recorded: NodeInputs, config: str) -> None
     """In a preview, raise if a control plane runs with different secrets than `config` has."""
     outages = Outages.of(node)
     has_access = node.talosconfig and is_known(node.talosconfig) and recorded.control_planes
-    me = [one for one in recorded.control_planes if one.name == recorded.node_name]
+    me = [endpoint for endpoint in recorded.control_planes if endpoint.name == recorded.node_name]
     if not (has_access and me) or outages.is_talos_silent:
         return
     try:
@@ -105,7 +105,9 @@ def ineffective_on_new_node(node: NodeInputs, config: str) -> Iterator[str]:
 def _ineffective(config: str, *, is_worker: bool) -> list[Problem]:
     """Return the problems without their values, which can be secrets."""
     documents = documents_by_name(config).values()
-    problems = [problem for one in documents for problem in ineffective(one, worker=is_worker)]
+    problems = [
+        problem for document in documents for problem in ineffective(document, worker=is_worker)
+    ]
     problems += finished_config_problems(config, is_worker=is_worker)
     return [
         replace(problem, value="", evidence="", level=ONLY_NEW)
@@ -118,11 +120,11 @@ def _config_of_pool(node: NodeInputs) -> str | None:
     """Return the config of a node in the same pool: "" if it has no nodes, None if unknown."""
     names = re.compile(rf"{re.escape(node.cluster_name)}-{re.escape(node.pool)}(-g\d+)?-\d+")
     try:
-        for one in KubernetesApi(node.kubeconfig, QUICK_API_TIMEOUT).list_nodes():
-            if names.fullmatch(one.name):
+        for sibling in KubernetesApi(node.kubeconfig, QUICK_API_TIMEOUT).list_nodes():
+            if names.fullmatch(sibling.name):
                 with Talosctl(node.talosconfig) as talosctl:
-                    address = one.internal_address
-                    return TalosNode(talosctl, one.name, address, node.control_planes).config()
+                    address = sibling.internal_address
+                    return TalosNode(talosctl, sibling.name, address, node.control_planes).config()
     except Exception:
         # A new cluster has no credentials yet, and a broken cluster must not fail the preview.
         return None

@@ -69,8 +69,8 @@ def keys_for_reboot(keys: Sequence[str], *, is_control_plane: bool) -> list[str]
     Talos reads the settings for etcd, volumes and workload isolation only at boot, but accepts
     changes to them without asking for a reboot. Since version 1.14, it asks for none at all.
     """
-    found = [*reboot_keys(keys), *filter(waits_for_boot, keys)]
-    found += [key for key in keys if key.startswith("SecurityProfileConfig")]
+    needing_reboot = [*reboot_keys(keys), *filter(waits_for_boot, keys)]
+    needing_reboot += [key for key in keys if key.startswith("SecurityProfileConfig")]
     if is_control_plane:
-        found += [key for key in keys if f"{key}.".startswith("cluster.etcd.")]
-    return found
+        needing_reboot += [key for key in keys if f"{key}.".startswith("cluster.etcd.")]
+    return needing_reboot

@@ -25,15 +25,16 @@ NEVER_UP = f"If the cluster has never started, either restore the previous node 
 
 def answering(talosctl: Talosctl, control_planes: Sequence[Endpoint]) -> tuple[list[Endpoint], str]:
     """Return the control planes whose Talos API responds, and the errors of the others."""
-    found, reasons = [], []
+    endpoints = []
+    reasons = []
     for node in control_planes:
         try:
             ask(talosctl, node, "version", timeout=15)
         except TalosError as error:
             reasons.append(f"{node.name}: {error}")
         else:
-            found.append(node)
-    return found, "; ".join(reasons)
+            endpoints.append(node)
+    return endpoints, "; ".join(reasons)
 
 
 def fresh_kubeconfig(
@@ -48,7 +49,7 @@ def fetched_kubeconfig(
     talosctl: Talosctl, cluster: ClusterAccess, servers: Mapping[str, BoundServer]
 ) -> str:
     """Fetch a kubeconfig from any running control plane. Return "" if none answers."""
-    endpoints = [one for one in cluster.control_planes if one.name in servers]
+    endpoints = [endpoint for endpoint in cluster.control_planes if endpoint.name in servers]
     for index, endpoint in enumerate(endpoints):
         with suppress(TalosError):
             if servers[endpoint.name].status != "off":

@@ -42,7 +42,8 @@ class Health:
     def __init__(
         self, talosctl: Talosctl, api: KubernetesApi, control_planes: Sequence[Endpoint]
     ) -> None:
-        self._talosctl, self._api = talosctl, api
+        self._talosctl = talosctl
+        self._api = api
         self._control_planes = {node.name: node for node in control_planes}
 
     def unhealthy_reason_of(
@@ -61,7 +62,8 @@ class Health:
         """Return the view with the state of a control plane's API server and etcd member."""
         if node.name not in self._control_planes or node.member:
             return node
-        reason, member = self.api_reason(node.name), self.etcd_member(node.name)
+        reason = self.api_reason(node.name)
+        member = self.etcd_member(node.name)
         return replace(node, serves_api=reason is None, api_reason=reason or "", member=member)
 
     def has_failing_api(self, name: str) -> bool:

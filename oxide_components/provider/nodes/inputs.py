@@ -106,7 +106,7 @@ def node_inputs(node: NodeInfo, rollout: ChangeInputs) -> NodeInputs:
 
 def inputs_of(cluster: DrainInputs, **node: str) -> NodeInputs:
     """Return the cluster-wide inputs of any resource, with the fields of one node."""
-    names = (one.name for one in fields(ChangeInputs) if hasattr(cluster, one.name))
+    names = (member.name for member in fields(ChangeInputs) if hasattr(cluster, member.name))
     given: dict[str, Any] = {name: getattr(cluster, name) for name in names} | node
     return NodeInputs(**given)
 
@@ -126,8 +126,8 @@ def inputs_of_server(cluster: ChangeInputs, wanted: WantedNode, server: BoundSer
 
 
 def private_address(cluster: ChangeInputs, name: str, server: BoundServer) -> str:
-    fixed = {one.name: one.private_address for one in cluster.control_planes}
-    return fixed.get(name) or next((str(one.ip) for one in server.private_net), "")
+    fixed = {endpoint.name: endpoint.private_address for endpoint in cluster.control_planes}
+    return fixed.get(name) or next((str(link.ip) for link in server.private_net), "")
 
 
 def failure(error: OxideError) -> str:

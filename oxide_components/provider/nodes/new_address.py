@@ -30,13 +30,17 @@ class NewAddress:
     """Restarts a node with a different public IPv4 address."""
 
     def __init__(self, talosctl: Talosctl, target: Target) -> None:
-        self._talosctl, self._target = talosctl, target
+        self._talosctl = talosctl
+        self._target = target
         self._node = ManagedNode(talosctl, KubernetesApi(target.props.kubeconfig), target.props)
-        self.name, self.swap = self._node.name, swap_of(self._node)
+        self.name = self._node.name
+        self.swap = swap_of(self._node)
 
     def check(self) -> str:
         """Return a sentence that says what the change does. Raise if it is impossible."""
-        name, server, begun = self.name, self._node.server(), self.swap.addresses()
+        name = self.name
+        server = self._node.server()
+        begun = self.swap.addresses()
         old = server.public_net.primary_ipv4
         if not (old or begun):
             raise UntouchedError(
@@ -48,7 +52,7 @@ class NewAddress:
                 f"{name} cannot get a new IP address before the control planes have started. Run "
                 "`pulumi up` first"
             )
-        if any(one.is_new and (not old or old.id == one.address.id) for one in begun):
+        if any(swap.is_new and (not old or old.id == swap.address.id) for swap in begun):
             return f"This finishes the change of the IP address of {name}."
         if not self._node.endpoint and is_api_down(self._node.api, name):
             refuse_running_worker(self._node)
@@ -64,7 +68,8 @@ class NewAddress:
 
     def change(self) -> None:
         """Return once the server is on and has the new address."""
-        node, server = self._node, self._node.server()
+        node = self._node
+        server = self._node.server()
         labels = {k: v for k, v in server.labels.items() if k not in (journal.LABEL, LABEL_STACK)}
         stop_if_interrupted(f"changing the IP address of {self.name}")
         if self.swap.reserve(server, labels).assignee_id == server.id and server.status != "off":
@@ -79,7 +84,8 @@ class NewAddress:
 
     def finish(self) -> str:
         """Return the node to service, and return its address. Raise if that is blocked too."""
-        node, server = self._node, self._node.server()
+        node = self._node
+        server = self._node.server()
         view = NodeView(name=self.name, is_control_plane=node.props.is_control_plane)
         node.see(view.with_server(server), self._target.wanted)
         node.went_down = True

@@ -48,7 +48,9 @@ class Turn:
 
 class Observer:
     def __init__(self, talosctl: Talosctl, api: KubernetesApi, cluster: ChangeInputs) -> None:
-        self._talosctl, self._api, self._cluster = talosctl, api, cluster
+        self._talosctl = talosctl
+        self._api = api
+        self._cluster = cluster
         self._handovers = Handovers.of(cluster)
         self._servers = Servers(cluster)
         self._health = Health(talosctl, api, cluster.control_planes)
@@ -59,10 +61,10 @@ class Observer:
         view = self._nodes(turns)
         for turn in turns:
             view = _with(view, self._examined(view, turn))
-        if any(one.is_control_plane and one.goal in REPAIRS for one in view.nodes):
+        if any(node.is_control_plane and node.goal in REPAIRS for node in view.nodes):
             view = replace(view, is_bootstrapped=self._may_be_bootstrapped(view))
         if any(
-            one.journal and one.journal.action == Do.REMOVE and one.wanted for one in view.nodes
+            node.journal and node.journal.action == Do.REMOVE and node.wanted for node in view.nodes
         ):
             view = self._with_etcd(view)
         asked = [*gated, *((action.node, action.do) for action in needed_actions(view))]
@@ -81,18 +83,20 @@ class Observer:
         objects: dict[str, KubeNode] = {}
         kubernetes_error = None
         try:
-            objects = {one.name: one for one in self._api.list_nodes()}
+            objects = {kube_node.name: kube_node for kube_node in self._api.list_nodes()}
         except ApiUnavailableError as error:
             kubernetes_error = str(error)
-        control_planes = [one.name for one in cluster.control_planes]
-        pools = {name: one.labels.get(POOL_NODE_LABEL, "") for name, one in objects.items()}
-        pools |= {name: one.pool for name, one in wanted.items()}
+        control_planes = [endpoint.name for endpoint in cluster.control_planes]
+        pools = {
+            name: kube_node.labels.get(POOL_NODE_LABEL, "") for name, kube_node in objects.items()
+        }
+        pools |= {name: desired.pool for name, desired in wanted.items()}
         # The servers of removed workers are deleted after the update, in service or not.
         removed = self._handovers.removed()
         workers = sorted(pools if removed is None else pools.keys() - removed)
-        own = {one.name: one for one in turns}
+        own = {entry.name: entry for entry in turns}
         servers = self._servers.by_node() if cluster.skip_nodes else {}
-        found = []
+        views = []
         for name in dict.fromkeys([*own, *control_planes, *workers]):
             turn = own.get(name)
             node = NodeView(
@@ -105,8 +109,8 @@ class Observer:
             )
             if node.is_skipped and name in servers:
                 node = node.with_server(servers[name])
-            found.append(node.with_node(objects.get(name)) if kubernetes_error is None else node)
-        return ClusterView(nodes=found, max_unavailable=cluster.max_unavailable)
+            views.append(node.with_node(objects.get(name)) if kubernetes_error is None else node)
+        return ClusterView(nodes=views, max_unavailable=cluster.max_unavailable)
 
     def _examined(self, view: ClusterView, turn: Turn) -> NodeView:
         """Add the turn, this run's attempts, and as much detail as the node's goal needs."""
@@ -168,7 +172,8 @@ class Observer:
         )
 
     def _asked(self, node: NodeView, turn: Turn) -> NodeView:
-        address, endpoints = turn.props.private_address, self._cluster.control_planes
+        address = turn.props.private_address
+        endpoints = self._cluster.control_planes
         machine = TalosNode(self._talosctl, node.name, address, endpoints)
         reads_schematic = turn.reads_schematic or (node.journal and node.journal.replaces_talos)
         try:
@@ -195,13 +200,13 @@ class Observer:
         with suppress(ApiUnavailableError):
             pod = self._api.pod("kube-system", f"{component}-{node.name}") or {}
             containers = pod.get("status", {}).get("containerStatuses") or ()
-            return any(one.get("restartCount") for one in containers)
+            return any(container.get("restartCount") for container in containers)
         return False
 
     def _may_be_bootstrapped(self, view: ClusterView) -> bool:
-        if any(one.is_registered is not None or one.is_voting for one in view.control_planes):
+        if any(node.is_registered is not None or node.is_voting for node in view.control_planes):
             return True
-        if any(one.goal and one.config is None for one in view.control_planes):
+        if any(node.goal and node.config is None for node in view.control_planes):
             return True
         return etcd.may_have_data(self._talosctl, self._cluster.control_planes)
 
@@ -212,10 +217,13 @@ class Observer:
             view = _with(view, self._health.added_to(node))
         endpoints = self._cluster.control_planes
         with suppress(TalosError):
-            voting = [one for one in endpoints if view.node(one.name).is_voting]
+            voting = [endpoint for endpoint in endpoints if view.node(endpoint.name).is_voting]
             members = etcd.members_of_any(self._talosctl, voting)
-            names = {etcd.member_of(members, one): one.name for one in endpoints}
-            named = [replace(one, name=names.get(one) or one.name or one.id) for one in members]
+            names = {etcd.member_of(members, endpoint): endpoint.name for endpoint in endpoints}
+            named = [
+                replace(member, name=names.get(member) or member.name or member.id)
+                for member in members
+            ]
             return replace(view, members=named)
         return view
 
@@ -231,8 +239,8 @@ class Observer:
             if do == Do.CORDON and not node.is_down:
                 change = Change(staying=staying_nodes(self._cluster))
                 view = self._with_unlisted_workers(view, change.staying)
-                found = placement(self._api, [node.name], change, comes_back=True)
-                node = replace(node, no_room_reason=found.not_now_reason())
+                pod_placement = placement(self._api, [node.name], change, comes_back=True)
+                node = replace(node, no_room_reason=pod_placement.not_now_reason())
         except ApiUnavailableError as error:
             node = replace(node, no_room_reason=str(error))
         view = _with(view, node)
@@ -264,9 +272,9 @@ def _after_recovery(node: NodeView) -> list[str]:
         return [*node.tried]
     recent = node.since(*RESTARTS)
     earlier = node.tried[: len(node.tried) - len(recent)]
-    kept = [*earlier, *(one for one in recent if one != Do.PREPARE)]
-    return [one for one in kept if one != Do.AWAIT]
+    kept = [*earlier, *(action for action in recent if action != Do.PREPARE)]
+    return [action for action in kept if action != Do.AWAIT]
 
 
 def _with(view: ClusterView, node: NodeView) -> ClusterView:
-    return replace(view, nodes=[node if one.name == node.name else one for one in view.nodes])
+    return replace(view, nodes=[node if other.name == node.name else other for other in view.nodes])

@@ -58,13 +58,13 @@ def wait_for(
             next_revival = time.monotonic() + REVIVAL_INTERVAL
             with suppress(TalosError):
                 revive()
-            if found := cause():
-                log_progress(urn, f"waiting for {what}: {found}")
+            if explanation := cause():
+                log_progress(urn, f"waiting for {what}: {explanation}")
         return why
 
     def explained() -> str:
-        found = cause()
-        return f"; {found}" if found and found not in last else ""
+        explanation = cause()
+        return f"; {explanation}" if explanation and explanation not in last else ""
 
     wait_until(what, urn, timeout, reason_to_wait, interval=1, hint=explained)
 

@@ -78,14 +78,17 @@ class Replacement:
     """Reinstalls Talos on a node's server, or deletes the server so that it can be recreated."""
 
     def __init__(self, talosctl: Talosctl, target: Target) -> None:
-        self._talosctl, self._target = talosctl, target
+        self._talosctl = talosctl
+        self._target = target
         self._node = ManagedNode(talosctl, KubernetesApi(target.props.kubeconfig), target.props)
         self._node.wanted = target.wanted
         self.name = self._node.name
 
     def check(self, *, new_server: bool) -> Loss:
         """Raise UntouchedError if the node cannot be replaced safely."""
-        node, wanted, recorded = self._node, self._target.wanted, self._target.recorded
+        node = self._node
+        wanted = self._target.wanted
+        recorded = self._target.recorded
         try:
             self._loop(None, agreed_volumes=None).await_gate(self.name, Do.REBUILD, QUORUM_TIMEOUT)
         except OxideError as error:
@@ -101,16 +104,18 @@ class Replacement:
         at_hetzner = losses_of(node.server()) if new_server else []
         with suppress(ApiUnavailableError):
             if not is_api_down(node.api, self.name):
-                found = placement(node.api, [self.name])
-                volumes = {"/".join(claim) for claim in found.erased}
-                return Loss(volumes=volumes, maybe_local=found.maybe_local, at_hetzner=at_hetzner)
+                pod_placement = placement(node.api, [self.name])
+                volumes = {"/".join(claim) for claim in pod_placement.erased}
+                return Loss(
+                    volumes=volumes, maybe_local=pod_placement.maybe_local, at_hetzner=at_hetzner
+                )
         refuse_running_worker(node)
         return Loss(at_hetzner=at_hetzner)
 
     def hangs(self) -> bool:
         """Return whether the node is neither Ready nor reachable through its Talos API."""
         with suppress(ApiUnavailableError):
-            if (found := self._node.api.node(self.name)) and found.is_ready:
+            if (kube_node := self._node.api.node(self.name)) and kube_node.is_ready:
                 return False
         return self._node.machine.silent_reason() is not None
 
@@ -124,12 +129,14 @@ class Replacement:
         Return True once it is in service. Return False once it has booted, if it cannot become
         Ready without `pulumi up`: the Kubernetes API is down, or Cilium may not be installed yet.
         """
-        node, recorded = self._node, self._target.recorded
+        node = self._node
+        recorded = self._target.recorded
         node.went_down = True
         node.wait_booted()
         if recorded is None or not has_api:
             if node.endpoint:
-                what, timeout = f"{node.name} to join etcd", node.props.node_timeout
+                what = f"{node.name} to join etcd"
+                timeout = node.props.node_timeout
                 wait_for(what, node.urn, timeout, lambda: node.health.etcd_reason(node.name))
             return False
         # Leave a type change to `pulumi up`: the desired type may be sold out.
@@ -150,6 +157,7 @@ class Replacement:
         return True
 
     def _loop(self, goal: Goal | None, *, agreed_volumes: Set[str] | None) -> Loop:
-        props, wanted = self._target.props, self._target.wanted
+        props = self._target.props
+        wanted = self._target.wanted
         turn = Turn(props=props, goal=goal, wanted=wanted, agreed_volumes=agreed_volumes)
         return Loop(self._talosctl, props, [turn])

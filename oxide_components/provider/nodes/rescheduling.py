@@ -138,7 +138,7 @@ class Placement:
     """
 
     def pods(self, answer: Answer) -> list[Verdict]:
-        return [one for one in self.verdicts if one.answer is answer]
+        return [verdict for verdict in self.verdicts if verdict.answer is answer]
 
     @property
     def staying(self) -> list[str]:
@@ -146,7 +146,7 @@ class Placement:
         Names of the pods that a drain should skip because no other node can run them. They stop
         when their node shuts down.
         """
-        return [one.pod for one in self.verdicts if one.stays]
+        return [verdict.pod for verdict in self.verdicts if verdict.stays]
 
     def stays(self, pod: Pod) -> bool:
         return qualified_name(pod) in self.staying
@@ -158,7 +158,9 @@ class Placement:
         """
         if not (pods := self.pods(Answer.NOT_NOW)):
             return None
-        problems = {name: text for one in pods for name, text in sorted(one.blocked_by.items())}
+        problems = {
+            name: text for verdict in pods for name, text in sorted(verdict.blocked_by.items())
+        }
         cordoned = " ".join(name for name in problems if name in self.cordoned)
         fix = (
             f"Run `kubectl uncordon {cordoned}`"
@@ -181,7 +183,11 @@ class Placement:
             return self.erased_reason()
         # If no workers remain, ignore pods that only taints keep off the other nodes: this run
         # makes the control planes schedulable.
-        pods = [one for one in self.pods(Answer.NEVER) if one.needs or self.has_other_workers]
+        pods = [
+            verdict
+            for verdict in self.pods(Answer.NEVER)
+            if verdict.needs or self.has_other_workers
+        ]
         if not pods:
             return None
         return (
@@ -279,12 +285,16 @@ def placement(
     others = [*existing, *change.coming, *_not_joined(change.staying, nodes)]
     if not comes_back and any(LOCATION in place.labels for place in gone.values()):
         others += _not_located(existing)
-    groups = {*change.ended_groups, *(one.labels.get(NODE_GROUP_LABEL) for one in change.coming)}
+    groups = {
+        *change.ended_groups,
+        *(place.labels.get(NODE_GROUP_LABEL) for place in change.coming),
+    }
     scalable = _autoscaled(api, groups)
     volumes = _bound_volumes(api)
     affinity = {claim: terms for claim in volumes if (terms := volume_terms(volumes[claim]))}
 
-    verdicts, lone_pods = [], []
+    verdicts = []
+    lone_pods = []
     erased: dict[_Claim, str] = {}
     refused: set[_Claim] = set()
     for name, place in gone.items():
@@ -343,20 +353,20 @@ def wait_for_removal(
         LeftBehindError: Some pods cannot be rescheduled, or local volumes would be erased.
         ApiUnavailableError: The API did not respond in that time.
     """
-    found = Placement()
+    pod_placement = Placement()
 
     def is_decided() -> bool:
-        nonlocal found
-        found = placement(api, names, change)
-        if found.never_reason() or not (reason := found.not_now_reason()):
+        nonlocal pod_placement
+        pod_placement = placement(api, names, change)
+        if pod_placement.never_reason() or not (reason := pod_placement.not_now_reason()):
             return True
         log_progress(urn, reason)
         return False
 
     comes_true(is_decided, PLACE_TIMEOUT, silence=(ApiUnavailableError,))
-    if reason := found.never_reason() or found.not_now_reason():
+    if reason := pod_placement.never_reason() or pod_placement.not_now_reason():
         raise LeftBehindError(reason)
-    return found
+    return pod_placement
 
 
 def refuse_left_behind(
@@ -395,7 +405,7 @@ def _verdict(
     if the pod fits no node in `others`.
     """
     constraints = [
-        (f"PVC {one[1]}", affinity[one]) for one in sorted(claims_of(pod) & affinity.keys())
+        (f"PVC {claim[1]}", affinity[claim]) for claim in sorted(claims_of(pod) & affinity.keys())
     ]
     if terms := selector_terms(pod):
         constraints.append(("it", terms))
@@ -415,7 +425,9 @@ def _verdict(
     places = [*(tolerated or others), *scalable]
     # List all requirements if each matches some node, but no node matches them all.
     unmet = [
-        one for one in constraints if not any(place.suits(one[1]) for place in places)
+        constraint
+        for constraint in constraints
+        if not any(place.suits(constraint[1]) for place in places)
     ] or constraints
     needs = ", ".join(f"{what} needs {terms_text(terms)}" for what, terms in unmet)
     return replace(verdict, answer=Answer.NEVER, needs="" if any(map(fits, places)) else needs)
@@ -434,7 +446,8 @@ def _local_claims(
         if "ephemeral" in volume
     }
     for claim in sorted(volumes.keys() - ephemeral):
-        spec, terms = volumes[claim]["spec"], volume_terms(volumes[claim])
+        spec = volumes[claim]["spec"]
+        terms = volume_terms(volumes[claim])
         # Look for the node's name in the volume's node affinity under any label key, because CSI
         # drivers for local disks use their own labels.
         is_named = any(
@@ -471,7 +484,7 @@ def _is_fixed_worker(place: Place) -> bool:
 
 
 def _nodes_of(pods: Iterable[Verdict]) -> list[str]:
-    return sorted({one.node for one in pods})
+    return sorted({verdict.node for verdict in pods})
 
 
 def _not_joined(expected: Iterable[PlannedNode], nodes: Collection[str]) -> list[Place]:
@@ -481,9 +494,9 @@ def _not_joined(expected: Iterable[PlannedNode], nodes: Collection[str]) -> list
     Control planes are left out, because their taints keep ordinary pods off them.
     """
     return [
-        replace(Place.planned(one.location, one.pool, one.name), problem="is not in the cluster")
-        for one in expected
-        if one.name not in nodes and one.pool != CONTROL_PLANE_POOL
+        replace(Place.planned(node.location, node.pool, node.name), problem="is not in the cluster")
+        for node in expected
+        if node.name not in nodes and node.pool != CONTROL_PLANE_POOL
     ]
 
 

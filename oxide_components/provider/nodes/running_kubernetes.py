@@ -105,16 +105,16 @@ def _oldest_api_server(props: RunningKubernetesProps, *, is_new: bool) -> str | 
     """Return the reachable API servers' lowest version, or the desired one for a new cluster."""
     if not (props.talosconfig and is_known(props.talosconfig)):
         return None
-    names = {one.name for one in props.control_planes}
+    names = {endpoint.name for endpoint in props.control_planes}
     with suppress(OxideError):
         names = set(Project.of(props.run, props.cluster_name, LOOKUP_TIMEOUT).with_server(names))
     if is_new and not names:
         return props.version
     tags = []
     with Talosctl(props.talosconfig) as talosctl:
-        for one in (one for one in props.control_planes if one.name in names):
+        for endpoint in (endpoint for endpoint in props.control_planes if endpoint.name in names):
             with suppress(OxideError):
-                node = TalosNode(talosctl, one.name, one.private_address, [one])
+                node = TalosNode(talosctl, endpoint.name, endpoint.private_address, [endpoint])
                 tags.append(api_server_tag(node.config(QUICK_API_TIMEOUT)))
     return _oldest(tags)
 
@@ -129,7 +129,8 @@ def _assumed(olds: RunningKubernetesProps, news: RunningKubernetesProps) -> str:
             return olds.version
         # Prefer the servers' labels: the last run may have upgraded the cluster after it had
         # recorded `running`.
-        return _oldest(one.labels.get(LABEL_KUBERNETES, "") for one in servers) or olds.running
+        labelled = (server.labels.get(LABEL_KUBERNETES, "") for server in servers)
+        return _oldest(labelled) or olds.running
     return olds.running
 
 
@@ -156,8 +157,8 @@ def label_upgrade(cluster: ClusterAccess, version: str) -> None:
 
 
 def _servers(cluster: ClusterAccess) -> list[BoundServer]:
-    found = Project.of(cluster.run, cluster.cluster_name, LOOKUP_TIMEOUT).by_node().values()
-    return [one for one in found if one.labels.get(LABEL_ROLE) == ROLE_CONTROL_PLANE]
+    servers = Project.of(cluster.run, cluster.cluster_name, LOOKUP_TIMEOUT).by_node().values()
+    return [server for server in servers if server.labels.get(LABEL_ROLE) == ROLE_CONTROL_PLANE]
 
 
 def _oldest(tags: Iterable[str]) -> str | None:

@@ -29,7 +29,8 @@ def architecture_problem(node: NodeInputs, made_as: str, wanted: str) -> str | N
     """Return an error if `wanted` has a different CPU architecture than the server's first type."""
     if not (made_as and is_known(made_as) and is_known(wanted)):
         return None
-    before, after = server_type_architecture(made_as), server_type_architecture(wanted)
+    before = server_type_architecture(made_as)
+    after = server_type_architecture(wanted)
     if before == after:
         return None
     if node.is_control_plane:
@@ -108,7 +109,9 @@ def obstacles(
             f"{server.primary_disk_size} GB and cannot shrink; {fix}"
         ), ""
     here = server.location.name
-    offer = next((one for one in kind.locations or () if one.location.name == here), None)
+    offer = next(
+        (candidate for candidate in kind.locations or () if candidate.location.name == here), None
+    )
     if offer is None:
         return f"{wanted} is not available in {here}; choose a different type", ""
     end = offer.deprecation.unavailable_after if offer.deprecation else None

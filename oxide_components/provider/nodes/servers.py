@@ -23,7 +23,8 @@ _IF_UNFINISHED = (
 
 class Servers:
     def __init__(self, cluster: ClusterAccess) -> None:
-        self._cluster, self._name = cluster, cluster.cluster_name
+        self._cluster = cluster
+        self._name = cluster.cluster_name
         self._cache = HetznerCache.of(cluster)
 
     def listed(self, timeout: float = REQUEST_TIMEOUT) -> dict[str, BoundServer]:
@@ -55,16 +56,16 @@ class Servers:
             return self._cache.servers is not None
 
     def _list(self, timeout: float) -> None:
-        found = Project.of(self._cluster.run, self._name, timeout).all("server")
-        self._cache.servers = {str(one.id): one for one in found}
+        servers = Project.of(self._cluster.run, self._name, timeout).all("server")
+        self._cache.servers = {str(server.id): server for server in servers}
 
     def fetched(self, node: str, server_id: str) -> BoundServer | None:
         """Fetch one server again. Return None if it does not exist."""
         with explained(node):
             client = Project.of(self._cluster.run, self._name).client
-            found: BoundServer | None = by_id(client.servers, server_id or None)
-        self.keep(server_id, found)
-        return found
+            server: BoundServer | None = by_id(client.servers, server_id or None)
+        self.keep(server_id, server)
+        return server
 
     def close_journal(self, node: str, server_id: str) -> None:
         """Remove a server's entry. Call this once the state records what the node runs."""
@@ -77,4 +78,6 @@ class Servers:
         others = self.by_id()
         with self._cache.lock:
             known = {**(self._cache.servers or others), server_id: server}
-            self._cache.servers = {key: one for key, one in known.items() if one is not None}
+            self._cache.servers = {
+                key: cached for key, cached in known.items() if cached is not None
+            }

@@ -18,26 +18,34 @@ _CONFLICT_TIMEOUT = 60.0
 
 def evicting(config: str) -> list[Taint]:
     """Return a config's NoExecute taints, which delete pods regardless of their PDBs."""
-    found = taints_of(config)
+    taints = taints_of(config)
     # Include `machine.nodeTaints`, which Talos sets on control planes. Each entry maps a taint's
     # key to `value:effect`, or only to the effect.
     of_talos = value_at(documents_by_name(config).get("", {}), "machine.nodeTaints")
-    for key, text in of_talos.items() if isinstance(of_talos, dict) else ():
-        value, _, effect = str(text).rpartition(":")
-        found.append((key, value, effect))
-    return [{"key": k, "value": v, "effect": e} for k, v, e in found if e == "NoExecute"]
+    if isinstance(of_talos, dict):
+        for key, text in of_talos.items():
+            value, _, effect = str(text).rpartition(":")
+            taints.append((key, value, effect))
+    return [{"key": k, "value": v, "effect": e} for k, v, e in taints if e == "NoExecute"]
 
 
 def added(wanted: Iterable[Taint], present: Iterable[Taint]) -> list[Taint]:
     """Return the `wanted` taints that are not in `present` with the same key, value and effect."""
-    known = {(one.get("key"), one.get("value") or "", one.get("effect")) for one in present}
-    return [one for one in wanted if (one["key"], one["value"], one["effect"]) not in known]
+    known = {(taint.get("key"), taint.get("value") or "", taint.get("effect")) for taint in present}
+    return [
+        taint for taint in wanted if (taint["key"], taint["value"], taint["effect"]) not in known
+    ]
 
 
 def survives(pod: Pod, taints: Sequence[Taint]) -> bool:
     """Return whether a pod tolerates all these NoExecute taints without a time limit."""
     matching = [tolerations_of(pod, taint) for taint in taints]
-    limited = (one for found in matching for one in found if "tolerationSeconds" in one)
+    limited = (
+        toleration
+        for tolerations in matching
+        for toleration in tolerations
+        if "tolerationSeconds" in toleration
+    )
     return all(matching) and not any(limited)
 
 
@@ -70,7 +78,11 @@ def replace(
         # Also remove the taints that the `oxide/taints` annotation lists. A killed run may have set
         # taints that are in neither the state nor the node's machine config.
         gone = known.union(node.own_taints.split(","))
-        kept = [one for one in node.taints if f"{one.get('key')}:{one.get('effect')}" not in gone]
+        kept = [
+            taint
+            for taint in node.taints
+            if f"{taint.get('key')}:{taint.get('effect')}" not in gone
+        ]
         is_same = not added(wanted, node.taints) and len(kept + wanted) == len(node.taints)
         if is_same and node.own_taints in ("", own):
             return

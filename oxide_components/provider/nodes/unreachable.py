@@ -56,7 +56,7 @@ def hint(
     """Return what the user can do about the nodes for which the gate waits, or ""."""
     if not blockers:
         return ""
-    names = [one.name for one in blockers]
+    names = [node.name for node in blockers]
     # The view omits a control plane without a server, although etcd still counts it.
     wanted = Handovers.of(cluster).known_wanted().values()
     voters = [
@@ -65,7 +65,8 @@ def hint(
     gone = no_server_reason(cluster.run, cluster.cluster_name, [*names, *voters])
     if fix := gone or advice(talosctl, api, cluster):
         return fix
-    endpoints, health = cluster.control_planes, Health(talosctl, api, cluster.control_planes)
+    endpoints = cluster.control_planes
+    health = Health(talosctl, api, cluster.control_planes)
     machines = (
         TalosNode(talosctl, x.name, x.private_address, endpoints)
         for x in endpoints
@@ -78,15 +79,15 @@ def hint(
 
 
 def _for_not_ready(workers: Sequence[KubeNode]) -> str:
-    autoscaled = [one for one in workers if NODE_GROUP_LABEL in one.labels]
+    autoscaled = [node for node in workers if NODE_GROUP_LABEL in node.labels]
     sentences = ["`oxide diagnose` shows the cause"]
-    if names := ", ".join(one.name for one in workers if one not in autoscaled):
+    if names := ", ".join(node.name for node in workers if node not in autoscaled):
         sentences.append(f"To update the other nodes first, add {names} to rollout.skipNodes")
     if autoscaled:
         # rollout.skipNodes accepts no autoscaled node.
         command = " && ".join(f"hcloud server delete {node.server}" for node in autoscaled)
         sentences.append(
-            f"If a setting broke {', '.join(one.name for one in autoscaled)}, revert it. "
+            f"If a setting broke {', '.join(node.name for node in autoscaled)}, revert it. "
             f"Otherwise delete the autoscaled servers, with the data on their disks: `{command}`"
         )
     return ". ".join(sentences)
@@ -114,10 +115,10 @@ def advice(
     servers = {failed.name: failed.server} if failed else {}
     with suppress(OxideError):
         servers |= Project.of(cluster.run, cluster.cluster_name, LOOKUP_TIMEOUT).by_node()
-    running = {name: one for name, one in servers.items() if one.status != "off"}
+    running = {name: server for name, server in servers.items() if server.status != "off"}
     off = servers.keys() - running.keys()
     endpoints, _ = answering(
-        talosctl, [one for one in cluster.control_planes if one.name not in off]
+        talosctl, [endpoint for endpoint in cluster.control_planes if endpoint.name not in off]
     )
     ready: set[str] | None = None
     with suppress(ApiUnavailableError):
@@ -141,8 +142,8 @@ class _Survey:
 
     def sentences(self, failed: str) -> Iterator[str]:
         health = Health(self.talosctl, self.api, self.cluster.control_planes)
-        has_quorum = any(not health.etcd_reason(one.name) for one in self.endpoints)
-        control_planes = [one.name for one in self.cluster.control_planes]
+        has_quorum = any(not health.etcd_reason(endpoint.name) for endpoint in self.endpoints)
+        control_planes = [endpoint.name for endpoint in self.cluster.control_planes]
         silent = self._silent(control_planes, failed)
         alive = [name for name in silent if not health.api_reason(name)]
         if has_quorum:
@@ -177,7 +178,7 @@ class _Survey:
         return self._silent(sorted({*suspects, failed} - set(control_planes)), failed)
 
     def _is_silent(self, name: str) -> bool:
-        if any(one.name == name for one in self.endpoints):
+        if any(endpoint.name == name for endpoint in self.endpoints):
             return False
         address = private_address(self.cluster, name, self.running[name])
         return (
@@ -231,15 +232,15 @@ class _Survey:
     def _replace_command(self, names: Sequence[str]) -> str:
         servers = (self.running[name] for name in names)
         unprotect = [
-            f"hcloud server disable-protection {one.id} delete rebuild"
-            for one in servers
-            if one.protection.get("rebuild")
+            f"hcloud server disable-protection {server.id} delete rebuild"
+            for server in servers
+            if server.protection.get("rebuild")
         ]
         command = " ".join(["oxide replace", *names])
         if self.ready is not None:
             return " && ".join([*unprotect, command])
         # Without the Kubernetes API, only a server that is off shows that a worker is down.
-        control_planes = {one.name for one in self.cluster.control_planes}
+        control_planes = {endpoint.name for endpoint in self.cluster.control_planes}
         workers = (self.running[name] for name in names if name not in control_planes)
-        power_off = [f"hcloud server poweroff {one.id}" for one in workers]
+        power_off = [f"hcloud server poweroff {server.id}" for server in workers]
         return " && ".join([*unprotect, *power_off, f"{command} --erase-local-volumes"])

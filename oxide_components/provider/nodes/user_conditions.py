@@ -68,13 +68,15 @@ class _Watch:
     """Tracks how long one `rollout.waitFor` condition has been met, or has matched no object."""
 
     def __init__(self, check: ConditionCheck, start: float) -> None:
-        self._check, self._start = check, start
+        self._check = check
+        self._start = start
         self._met_since: float | None = None
         self._empty_since: float | None = None
 
     def reason(self) -> str | None:
         """Evaluate the condition. Return a reason to wait until it has held for `stableFor`."""
-        now, condition = time.monotonic(), self._check.condition
+        now = time.monotonic()
+        condition = self._check.condition
         empty_since, self._empty_since = self._empty_since, None
         try:
             reason = self._check.unmet_reason()
@@ -93,7 +95,8 @@ class _Watch:
 
     def exceeded_limit(self) -> float | None:
         """Return the exceeded timeout in seconds, if any. A met condition never times out."""
-        now, timeout = time.monotonic(), self._check.condition.timeout
+        now = time.monotonic()
+        timeout = self._check.condition.timeout
         if self._empty_since is not None and now - self._empty_since >= NO_MATCH_TIMEOUT:
             return NO_MATCH_TIMEOUT
         return timeout if self._met_since is None and now - self._start >= timeout else None

@@ -183,7 +183,9 @@ def _api(keyring: Keyring, props: AuthoritiesProps) -> KubernetesApi:
         .by_node()
         .items()
         if server.labels.get(naming.LABEL_ROLE) == naming.ROLE_CONTROL_PLANE
-        and (address := public_address(server) or next((one.ip for one in server.private_net), ""))
+        and (
+            address := public_address(server) or next((link.ip for link in server.private_net), "")
+        )
     ]
     if not hosts:
         raise OxideError("no control plane has a server")

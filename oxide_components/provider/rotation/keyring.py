@@ -56,8 +56,8 @@ class Keyring:
 
     @classmethod
     def load(cls, text: str) -> "Keyring":
-        found = json.loads(text)
-        return cls(stage=Stage.parse(found["stage"]), new=found["new"], old=found["old"])
+        stored = json.loads(text)
+        return cls(stage=Stage.parse(stored["stage"]), new=stored["new"], old=stored["old"])
 
     def dump(self) -> str:
         return json.dumps({"stage": str(self.stage), "new": self.new, "old": self.old})
@@ -131,7 +131,7 @@ class Keyring:
 
     def _client(self, authority: str) -> dict[str, str]:
         trusted = (keys[authority]["cert"] for keys in (self.new, self.old) if keys)
-        bundle = b"".join(base64.b64decode(one).strip() + b"\n" for one in trusted)
+        bundle = b"".join(base64.b64decode(certificate).strip() + b"\n" for certificate in trusted)
         client = self._issuing[f"{authority}_client"]
         return {
             "ca_certificate": base64.b64encode(bundle).decode(),
@@ -190,8 +190,8 @@ def rotated_kubeconfig(kubeconfig: str, client_configuration: Mapping[str, Any])
     if not (client := client_configuration.get(_ROTATION)):
         return kubeconfig
     parsed = go_yaml.load(kubeconfig)
-    for one in parsed["clusters"]:
-        one["cluster"]["certificate-authority-data"] = client["ca_certificate"]
+    for entry in parsed["clusters"]:
+        entry["cluster"]["certificate-authority-data"] = client["ca_certificate"]
     parsed["users"][0]["user"] = {
         "client-certificate-data": client["client_certificate"],
         "client-key-data": client["client_key"],

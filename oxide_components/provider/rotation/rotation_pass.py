@@ -95,7 +95,8 @@ def _finish(props: RotationPassProps, *, is_repeated: bool) -> RotationPassProps
     In the first run of a step, this is only a warning: the other programs need that run's stack
     outputs to update their nodes. If the step is run again (`is_repeated`), it is an error.
     """
-    api, stage = KubernetesApi(props.kubeconfig), Stage.parse(props.stage)
+    api = KubernetesApi(props.kubeconfig)
+    stage = Stage.parse(props.stage)
     unfinished = f"The rotation of the CAs to generation {props.generation} is not finished"
     # `Authorities` checks only Node objects, so a node without one must keep the pass unfinished.
     if not (reason := _lasting(lambda: unregistered_reason(api, props, props.nodes, props.stack))):

@@ -102,7 +102,7 @@ class ClusterNetwork(Properties):
         can get an address there too. A load balancer is therefore excluded if it targets any of
         `other_servers`, the IDs of the servers that do not belong to this cluster.
         """
-        targets = {one.server.id for one in balancer.targets or () if one.server}
+        targets = {target.server.id for target in balancer.targets or () if target.server}
         is_ours = self.has(balancer) and targets.isdisjoint(other_servers)
         return SERVICE_LABEL in balancer.labels and is_ours
 
@@ -115,25 +115,25 @@ class ClusterNetwork(Properties):
         to detach or delete them.
         """
         joined = [
-            one.name
-            for kind, one in things
-            if kind == "server" and one.labels.get(naming.LABEL_CLUSTER) == self.cluster_name
+            resource.name
+            for kind, resource in things
+            if kind == "server" and resource.labels.get(naming.LABEL_CLUSTER) == self.cluster_name
         ]
-        found = [
-            f"{kind} {one.name} does not belong to the cluster, but is attached to its network, "
+        reasons = [
+            f"{kind} {resource.name} does not belong to the cluster, but is attached to its network, "
             "so the network cannot be deleted. "
             f"Detach the {kind} (`hcloud {noun(kind)} detach-from-network "
-            f"{shlex.quote(one.name)} --network {self.network_id}`)"
-            for kind, one in things
-            if kind != "server" or one.name not in joined
+            f"{shlex.quote(resource.name)} --network {self.network_id}`)"
+            for kind, resource in things
+            if kind != "server" or resource.name not in joined
         ]
         if not (names := " ".join(joined)):
-            return found
+            return reasons
         return [
             f"the cluster has nodes that this stack does not manage: {names}. Run `pulumi destroy` "
             "in the program that created them. If that program no longer exists, delete their "
             f"servers (`hcloud server delete {names}`)",
-            *found,
+            *reasons,
         ]
 
 
@@ -171,21 +171,23 @@ class Leftovers:
     """A cluster's load balancers, routes and volumes at Hetzner that Pulumi does not manage."""
 
     def __init__(self, project: Project, props: CloudCleanupProps) -> None:
-        self._project, self._props, self._urn = project, props, props.urn
+        self._project = project
+        self._props = props
+        self._urn = props.urn
         self._network = project.network(int(props.network_id))
-        others = {one.id for one in project.all("server") if not project.owns(one)}
+        others = {server.id for server in project.all("server") if not project.owns(server)}
         balancers = project.all("load balancer", SERVICE_LABEL)
         self._balancers = [
-            one
-            for one in balancers
-            if props.is_of_service(one, others)
-            or is_test_balancer(one, props.cluster_name, props.network_id)
+            balancer
+            for balancer in balancers
+            if props.is_of_service(balancer, others)
+            or is_test_balancer(balancer, props.cluster_name, props.network_id)
         ]
         self._volumes = project.volumes(int(props.network_id))
         self._kept = [
-            one
-            for one in self._volumes
-            if is_protected(one) or not (props.delete_volumes or is_test_volume(one))
+            volume
+            for volume in self._volumes
+            if is_protected(volume) or not (props.delete_volumes or is_test_volume(volume))
         ]
 
     def announce(self) -> None:
@@ -216,7 +218,7 @@ class Leftovers:
                 self._clear_balancer(balancer)
         failures += self._clear_routes()
         # An interrupted `oxide replace --new-address` leaves primary IPs that the state lacks.
-        for address in (one.address for one in unfinished_swaps(self._project)):
+        for address in (swap.address for swap in unfinished_swaps(self._project)):
             if not (address.assignee_id or is_protected(address)):
                 with _noted(failures, f"primary IP {address.name}"):
                     address.delete()
@@ -248,18 +250,19 @@ class Leftovers:
         """Delete the routes that the cloud controller has created for native routing."""
         if self._network is None:
             return []
-        props, failures = self._props, []
+        props = self._props
+        failures = []
         routes = [
-            one
-            for one in self._network.routes or ()
-            if IPv4Network(one.destination).subnet_of(IPv4Network(props.pod_cidr))
-            and props.has_address(one.gateway)
+            route
+            for route in self._network.routes or ()
+            if IPv4Network(route.destination).subnet_of(IPv4Network(props.pod_cidr))
+            and props.has_address(route.gateway)
         ]
         if props.route_prefix_length is None and routes and not self._project.owns(self._network):
             self._report_kept_routes(routes)
         # A prefix length of 0 or None matches no route, so nothing is deleted.
         size = props.route_prefix_length
-        routes = [one for one in routes if IPv4Network(one.destination).prefixlen == size]
+        routes = [route for route in routes if IPv4Network(route.destination).prefixlen == size]
         for route in routes:
             try:
                 self._network.delete_route(route).wait_until_finished()
@@ -271,9 +274,9 @@ class Leftovers:
 
     def _report_kept_routes(self, routes: Sequence[NetworkRoute]) -> None:
         commands = (
-            f"hcloud network remove-route --destination {one.destination} --gateway {one.gateway} "
+            f"hcloud network remove-route --destination {route.destination} --gateway {route.gateway} "
             f"{self._props.network_id}"
-            for one in routes
+            for route in routes
         )
         log_warning(
             self._urn,
@@ -408,10 +411,11 @@ def _remove_autoscaled(project: Project, props: ClusterNetwork) -> None:
     One pass may not be enough: a server that the autoscaler has only just requested may be locked,
     or may appear in the list later.
     """
-    network_id, removed = int(props.network_id), set[int]()
+    network_id = int(props.network_id)
+    removed: set[int] = set()
     # Skip deleted servers, which Hetzner still lists for a few seconds.
     while servers := [
-        one for one in autoscaled(project.servers(), network_id) if one.id not in removed
+        server for server in autoscaled(project.servers(), network_id) if server.id not in removed
     ]:
         for server in servers:
             if is_interrupted():

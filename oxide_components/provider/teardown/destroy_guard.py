@@ -107,7 +107,8 @@ def _obstacles(project: Project, props: DestroyGuardProps, stack: StackObjects) 
     stack. If no server has this stack's label, the cluster is assumed to be partly destroyed
     already, and all its servers count as this stack's.
     """
-    cluster, network_id = props.cluster_name, int(props.network_id)
+    cluster = props.cluster_name
+    network_id = int(props.network_id)
     network = project.network(network_id)
     network_goes = network is not None and (
         props.own_network or network.labels.get(naming.LABEL_CLUSTER) == cluster
@@ -119,51 +120,61 @@ def _obstacles(project: Project, props: DestroyGuardProps, stack: StackObjects) 
         return props.has(thing)
 
     servers = project.all("server")
-    inside = [one for one in servers if is_inside(one)]
-    marked = [one for one in inside if one.labels.get(naming.LABEL_STACK) == props.stack]
+    inside = [server for server in servers if is_inside(server)]
+    marked = [server for server in inside if server.labels.get(naming.LABEL_STACK) == props.stack]
     known: list[BoundNetwork | BoundServer] = [network] if network and network_goes else []
-    uids = (one.labels.get(naming.LABEL_UID) for one in known + marked)
+    uids = (resource.labels.get(naming.LABEL_UID) for resource in known + marked)
     # Read the cluster's UID from labels, because the `ClusterIdentity` resource that normally
     # provides it does not run in a destroy. Store it for `CloudCleanup` too.
     if uid := next(filter(None, uids), None):
         project.uid = uid
         Handovers.of(props).record_uid(uid)
-    nodes = [one for one in inside if props.is_own(one, is_marked=bool(marked))]
-    foreign: list[HetznerObject] = [("server", one) for one in inside if one not in nodes]
-    others = {one.id for one in servers if not project.owns(one)}
+    nodes = [server for server in inside if props.is_own(server, is_marked=bool(marked))]
+    foreign: list[HetznerObject] = [("server", server) for server in inside if server not in nodes]
+    others = {server.id for server in servers if not project.owns(server)}
     foreign += [
-        ("load balancer", one)
-        for one in project.all("load balancer")
+        ("load balancer", balancer)
+        for balancer in project.all("load balancer")
         # Ignore load balancers of Services: `CloudCleanup` deletes them before the subnets.
-        if is_inside(one) and not project.owns(one) and not props.is_of_service(one, others)
+        if is_inside(balancer)
+        and not project.owns(balancer)
+        and not props.is_of_service(balancer, others)
     ]
-    found = props.in_the_way([thing for thing in foreign if not stack.will_leave(*thing)])
+    reasons = props.in_the_way([thing for thing in foreign if not stack.will_leave(*thing)])
     # Include servers in no network: they are being created, or their creation failed.
-    nodes += [one for one in servers if not one.private_net and props.is_own(one, is_marked=True)]
+    nodes += [
+        server
+        for server in servers
+        if not server.private_net and props.is_own(server, is_marked=True)
+    ]
     if network is None:
-        found += _stranded_servers(nodes)
-    things: list[HetznerObject] = [("server", one) for one in nodes]
+        reasons += _stranded_servers(nodes)
+    things: list[HetznerObject] = [("server", server) for server in nodes]
     if network_goes:
         things.append(("network", network))
     things += [
-        (kind, one)
-        for kind, one in project.own(*_LABELLED)
-        if one.labels.get(naming.LABEL_POOL) in (None, *props.pools)
+        (kind, resource)
+        for kind, resource in project.own(*_LABELLED)
+        if resource.labels.get(naming.LABEL_POOL) in (None, *props.pools)
     ]
     names, command = protection(things)
     if names:
-        found.append(
+        reasons.append(
             f"{names}: protected against deletion. To allow the deletion, disable the protection "
             f"(`{command}`)"
         )
     if props.delete_volumes:
         # Protected volumes are kept, so they block nothing.
-        things += [("volume", one) for one in project.volumes(network_id) if not is_protected(one)]
-    to_delete = {one.id for one in (*inside, *nodes)}
+        things += [
+            ("volume", volume) for volume in project.volumes(network_id) if not is_protected(volume)
+        ]
+    to_delete = {server.id for server in (*inside, *nodes)}
     staying = [
-        one for one in servers if not (one.id in to_delete or stack.will_leave("server", one))
+        server
+        for server in servers
+        if not (server.id in to_delete or stack.will_leave("server", server))
     ]
-    return found + used_by_others(things, staying)
+    return reasons + used_by_others(things, staying)
 
 
 def _stranded_servers(nodes: Sequence[BoundServer]) -> list[str]:
@@ -215,9 +226,9 @@ class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
         # A refresh must succeed even if the cluster is down.
         with suppress(OxideError):
             project = Project.for_preview(props.run, props.cluster_name)
-            found = obstacles(project, props, is_forecast=True)
+            reasons = obstacles(project, props, is_forecast=True)
             if engine_command().operation != "update":
-                for line in found:
+                for line in reasons:
                     log_info(props.urn, f"a destroy would be refused: {line}")
             return replace(props, is_gone=_is_cluster_missing(project, props) or None)
         return props
@@ -226,8 +237,10 @@ class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
         """Raise if anything would block the destroy, or if Hetzner is unreachable."""
         project = Project.of(props.run, props.cluster_name)
         try:
-            found = obstacles(project, props)
-            found += missing_objects(project.client, read_stack_state(props.urn), [props.urn or ""])
+            reasons = obstacles(project, props)
+            reasons += missing_objects(
+                project.client, read_stack_state(props.urn), [props.urn or ""]
+            )
             is_cluster_missing = not props.is_gone and _is_cluster_missing(project, props)
         except OxideError as error:
             raise OxideError(
@@ -242,13 +255,13 @@ class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
                 f"run `pulumi refresh --exclude '{naming.KUBERNETES_OBJECTS}'`, then the same "
                 "command again"
             )
-        if found:
+        if reasons:
             # Put the reasons first, because terminals may cut off the end.
             end = (
                 "Nothing was deleted, because the destroy would have failed halfway. Fix the "
                 "problems above, then run the same command again"
             )
-            raise OxideError("\n  ".join([*found, end]))
+            raise OxideError("\n  ".join([*reasons, end]))
 
 
 class DestroyGuard(Resource[DestroyGuardProps], life_cycle=DestroyGuardLifeCycle):

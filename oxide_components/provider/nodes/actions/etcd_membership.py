@@ -34,7 +34,8 @@ class Membership:
 
     def is_healthy(self) -> bool:
         """Return whether the node's etcd member is running and voting."""
-        name, address = self.node.name, self.node.private_address
+        name = self.node.name
+        address = self.node.private_address
         via = self.staying[0].public_address
         me = Endpoint(name=name, private_address=address, public_address=via)
         return not etcd.unhealthy_reasons(self.talosctl, [me])
@@ -71,9 +72,14 @@ def power_off(project: Project, name: str, membership: Membership | None) -> Non
 
 def clear_stale_member(talosctl: Talosctl, props: NodeInputs) -> None:
     """Remove the etcd member of a control plane's previous server, so that the new one can join."""
-    name, urn = props.node_name, props.urn
-    me = next(one for one in props.control_planes if one.name == name)
-    others = [one for one in props.control_planes if one.name not in (name, *props.skip_nodes)]
+    name = props.node_name
+    urn = props.urn
+    me = next(endpoint for endpoint in props.control_planes if endpoint.name == name)
+    others = [
+        endpoint
+        for endpoint in props.control_planes
+        if endpoint.name not in (name, *props.skip_nodes)
+    ]
     first_seen: dict[str, float] = {}
 
     def reason() -> str | None:

@@ -34,7 +34,8 @@ def set_installer(node: ManagedNode) -> None:
 
 def apply(node: ManagedNode) -> None:
     """Apply the config without a reboot. If Talos asks for one, nothing changes."""
-    config, keys = checked(node), config_changes(node.view, node.wanted)
+    config = checked(node)
+    keys = config_changes(node.view, node.wanted)
     node.report(f"applying {summary(keys) or 'its config'}")
     node.record(Do.APPLY, is_configured=True)
     set_taints(node)
@@ -58,7 +59,8 @@ def _send(node: ManagedNode, config: str) -> bool:
 
 def stage(node: ManagedNode) -> None:
     """Prepare a restart. Until the next boot, the node keeps reporting its old config."""
-    view, config = node.view, checked(node)
+    view = node.view
+    config = checked(node)
     has_config = bool(config) and (config != view.config or view.was_configured_in_this_boot)
     node.record(Do.REBOOT, is_configured=has_config)
     if config:
@@ -86,11 +88,13 @@ def evict(node: ManagedNode) -> None:
 
 def set_taints(node: ManagedNode) -> None:
     """Update a worker's taints. Call this first: only the old config shows which are Oxide's."""
-    view, live = node.view, node.view.config or ""
+    view = node.view
+    live = node.view.config or ""
     if not (view.is_control_plane or node.has_taints):
         recorded = view.recorded.config if view.recorded else ""
         is_certain = view.journal is None
-        before, after = [live, recorded or live], node.wanted.config or live
+        before = [live, recorded or live]
+        after = node.wanted.config or live
         taints.replace(
             node.api, node.name, node.urn, before=before, after=after, certain=is_certain
         )

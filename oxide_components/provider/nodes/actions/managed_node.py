@@ -32,9 +32,12 @@ class ManagedNode(ClusterNode):
 
     def __init__(self, talosctl: Talosctl, api: KubernetesApi, props: NodeInputs) -> None:
         super().__init__(api, props, props.node_name)
-        self.talosctl, self.props = talosctl, props
+        self.talosctl = talosctl
+        self.props = props
         self.attempts = Activity.of(props).attempts(self.name)
-        self.endpoint = next((one for one in props.control_planes if one.name == self.name), None)
+        self.endpoint = next(
+            (endpoint for endpoint in props.control_planes if endpoint.name == self.name), None
+        )
         self.machine = TalosNode(talosctl, self.name, props.private_address, props.control_planes)
         self.health = Health(talosctl, api, props.control_planes)
         self.boot_id = ""
@@ -48,13 +51,16 @@ class ManagedNode(ClusterNode):
         self._entry: Entry | None = None
 
     def see(self, view: NodeView, wanted: WantedNode) -> None:
-        self.view, self.wanted, self.boot_id = view, wanted, view.boot_id
+        self.view = view
+        self.wanted = wanted
+        self.boot_id = view.boot_id
         self._entry = self._entry or view.journal
         self.went_down |= view.was_restarted
 
     def record(self, do: Do, *, is_configured: bool = False, **fields: str) -> None:
         """Write the journal. `is_configured` says that the action sends the node a config."""
-        entry, boot = self._entry or Entry(), journal.boot_tag(self.boot_id)
+        entry = self._entry or Entry()
+        boot = journal.boot_tag(self.boot_id)
         if entry.action == Do.BOOTSTRAP and do != Do.FINISH:
             # Only the bootstrap ends that entry, which is the evidence for a type change.
             do = Do.BOOTSTRAP

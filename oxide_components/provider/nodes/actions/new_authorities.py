@@ -21,7 +21,8 @@ SETTLE = 1.5
 
 def follow_up(node: ManagedNode) -> None:
     """Run the steps that follow a config change of a CA rotation. They are safe to repeat."""
-    view, config = node.view, node.wanted.config
+    view = node.view
+    config = node.wanted.config
     if (stage := stage_of(config)) == Stage():
         return
     if not view.is_control_plane:
@@ -32,7 +33,7 @@ def follow_up(node: ManagedNode) -> None:
 
 
 def _is_last_control_plane(node: ManagedNode) -> bool:
-    names = [one.name for one in node.props.control_planes]
+    names = [endpoint.name for endpoint in node.props.control_planes]
     return node.name == [name for name in names if name not in node.props.skip_nodes][-1]
 
 
@@ -44,9 +45,11 @@ def _request_certificate(node: ManagedNode) -> None:
     previous step for 12 hours. Talos asks again only after a config change, hence the dummy SAN.
     """
     node.report("renews its Talos certificate")
-    live, extra = node.machine.config(), "renewal.invalid"
+    live = node.machine.config()
+    extra = "renewal.invalid"
     documents = load_documents(live)
-    machine = next(one for one in documents if one and "kind" not in one)["machine"]
+    main = next(document for document in documents if document and "kind" not in document)
+    machine = main["machine"]
     names = [name for name in machine.get("certSANs") or () if name != extra]
     for value in ([*names, extra], names):
         machine["certSANs"] = value
@@ -56,7 +59,8 @@ def _request_certificate(node: ManagedNode) -> None:
 
 def _restart_system_pods(node: ManagedNode, config: str) -> None:
     """Restart kube-system now, because the workers' updates need Cilium and the CSR approver."""
-    api, timeout = node.api, node.props.node_timeout
+    api = node.api
+    timeout = node.props.node_timeout
     authority = value_at(documents_by_name(config)[""], "cluster.ca.crt")
     pem = base64.b64decode(str(authority)).decode()
 

@@ -112,7 +112,8 @@ def for_conditions(node: ManagedNode) -> None:
 
 def revive(node: ManagedNode) -> None:
     """Start failed services, and make a working kubelet register again if its Node is missing."""
-    view, revival = node.view, _revival(node)
+    view = node.view
+    revival = _revival(node)
     revival.start_services(partial(_may_reboot, node))
     if view.is_registered is not False:
         return
@@ -133,17 +134,18 @@ def recover(node: ManagedNode) -> None:
 
 def finish(node: ManagedNode) -> None:
     """Wait until the node is healthy with its change, then return it to service."""
-    revival, found = _revival(node, is_new=node.view.is_new), None
+    revival = _revival(node, is_new=node.view.is_new)
+    kube_node = None
     awaits_boot = node.view.may_be_booted_by_oxide
 
     def reason() -> str | None:
-        nonlocal found
-        found = revival.registered_node()
-        if found and found.is_ready and node.sign_of_life:
+        nonlocal kube_node
+        kube_node = revival.registered_node()
+        if kube_node and kube_node.is_ready and node.sign_of_life:
             if why := node.sign_of_life():
                 return why
             node.sign_of_life = None
-        if why := node.health.unhealthy_reason_of(node.name, found, node.boot_id):
+        if why := node.health.unhealthy_reason_of(node.name, kube_node, node.boot_id):
             return why
         boot = unfinished_boot(node.machine) if awaits_boot else None
         return str(boot) if boot else None
@@ -152,7 +154,7 @@ def finish(node: ManagedNode) -> None:
     if not awaits_boot:
         _warn_of_unfinished_boot(node)
     node.put_back()
-    older_releases.remove_annotation(node.api, found)
+    older_releases.remove_annotation(node.api, kube_node)
     if node.view.journal:
         node.record(Do.FINISH, configured_in="")
 
@@ -164,12 +166,12 @@ def _warn_of_unfinished_boot(node: ManagedNode) -> None:
 
 
 def _down_reason(node: ManagedNode, revival: Revival) -> str | None:
-    found = revival.registered_node()
-    if found and node.went_down and node.boot_id not in ("", found.boot_id):
+    kube_node = revival.registered_node()
+    if kube_node and node.went_down and node.boot_id not in ("", kube_node.boot_id):
         return "its kubelet has not reported since the restart"
     view = NodeView(name=node.name, is_control_plane=node.endpoint is not None, power=Power.ON)
-    if not (found and found.awaits_cni):
-        view = view.with_node(found)
+    if not (kube_node and kube_node.awaits_cni):
+        view = view.with_node(kube_node)
     return node.health.added_to(view).down_reason
 
 

@@ -74,8 +74,9 @@ def delete_server(node: ManagedNode) -> None:
     node.report(f"deleting the server of {node.name}")
     with _started_if_refused(node):
         remove_server(server)
+    servers = Servers(node.props)
+    server_id = node.props.server_id
     # Wait until Hetzner no longer lists the server, so that a refresh sees the deletion.
-    servers, server_id = Servers(node.props), node.props.server_id
     comes_true(lambda: servers.fetched(node.name, server_id) is None, _DELETION_TIMEOUT)
 
 
@@ -91,7 +92,8 @@ def _started_if_refused(node: ManagedNode) -> AbstractContextManager[None]:
 
 def _take_down(node: ManagedNode, do: Do) -> BoundServer:
     """Remove the node from the API load balancer and from etcd, and power off its server."""
-    server, entry = node.server(), node.view.journal
+    server = node.server()
+    entry = node.view.journal
     # A rebuild from an interrupted run may still be in progress.
     _wait_until_idle(node, server)
     if entry and entry.action == Do.REMOVE and node.view.goal not in REPLACEMENTS:
@@ -100,7 +102,8 @@ def _take_down(node: ManagedNode, do: Do) -> BoundServer:
     else:
         # If this is interrupted, `pulumi up` restarts the node, which then joins etcd again.
         node.record(do, is_configured=True)
-    node.went_down, membership = True, None
+    node.went_down = True
+    membership = None
     if node.endpoint:
         membership = Membership(node.talosctl, node.endpoint, _voting_others(node), node.urn)
         node.set_balancer_target(on=False)
@@ -110,8 +113,9 @@ def _take_down(node: ManagedNode, do: Do) -> BoundServer:
 
 
 def _voting_others(node: ManagedNode) -> list[Endpoint]:
-    others = [one for one in node.props.control_planes if one != node.endpoint]
-    if voting := [one for one in others if node.health.etcd_member(one.name).is_voting]:
+    others = [endpoint for endpoint in node.props.control_planes if endpoint != node.endpoint]
+    voting = [endpoint for endpoint in others if node.health.etcd_member(endpoint.name).is_voting]
+    if voting:
         return voting
     raise OxideError("no other control plane has a healthy etcd member")
 
@@ -133,7 +137,8 @@ def _image(node: ManagedNode, server: BoundServer, image_id: str) -> BoundImage:
 
 def _matched(node: ManagedNode) -> str:
     """Return the desired config, with the Kubernetes versions that the cluster runs now."""
-    healthy, config = _voting_others(node), node.wanted.config
+    healthy = _voting_others(node)
+    config = node.wanted.config
     model = healthy[0]
     live = TalosNode(node.talosctl, model.name, model.private_address, healthy).config()
     # Do not restore a CA that has been rotated outside Oxide.

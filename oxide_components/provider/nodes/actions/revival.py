@@ -31,8 +31,12 @@ class Revival:
         *,
         is_new: bool,
     ) -> None:
-        self._talosctl, self._api, self._machine = talosctl, api, machine
-        self._endpoint, self._urn, self._name = endpoint, urn, machine.name
+        self._talosctl = talosctl
+        self._api = api
+        self._machine = machine
+        self._endpoint = endpoint
+        self._urn = urn
+        self._name = machine.name
         self._missing_since: float | None = None
         self._should_be_registered = not is_new
         """
@@ -57,8 +61,9 @@ class Revival:
 
     def registered_node(self) -> KubeNode | None:
         """Return the Node object. If repeated calls find none, restart the kubelet to register."""
-        found, now = self._api.node(self._name), time.monotonic()
-        if found is not None or not self._should_be_registered:
+        kube_node = self._api.node(self._name)
+        now = time.monotonic()
+        if kube_node is not None or not self._should_be_registered:
             self._missing_since = None
         elif self._missing_since is None:
             self._missing_since = now
@@ -68,7 +73,7 @@ class Revival:
             log_warning(self._urn, f"{self._name} had no Node object in Kubernetes; {done}")
             # Restart only once: if the kubelet still does not register, the cause is elsewhere.
             self._missing_since = math.inf
-        return found
+        return kube_node
 
     def _has_pods(self) -> bool:
         """Return whether pods may be running on the node; False if the Kubernetes API is down."""

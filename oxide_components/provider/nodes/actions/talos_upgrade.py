@@ -47,7 +47,7 @@ def prepare(node: ManagedNode) -> None:
     endpoints = node.props.control_planes
     is_down = node.view.is_down
     if not node.endpoint or (
-        is_down and all(node.health.etcd_reason(one.name) for one in endpoints)
+        is_down and all(node.health.etcd_reason(endpoint.name) for endpoint in endpoints)
     ):
         return
     # A downgrade converts etcd's data first, so that both etcd versions can restore the snapshot.
@@ -55,12 +55,13 @@ def prepare(node: ManagedNode) -> None:
     what = f"etcd to be ready for Talos {version}"
     wait_for(what, node.urn, GATE_TIMEOUT, partial(_prepare_etcd, node))
     # Prefer the other control planes, which are known to be healthy.
-    others_first = sorted(endpoints, key=lambda one: one.name == node.name)
+    others_first = sorted(endpoints, key=lambda endpoint: endpoint.name == node.name)
     etcd_snapshot.take_once(node.talosctl, replace(node.props, control_planes=others_first))
 
 
 def install(node: ManagedNode) -> None:
-    view, wanted = node.view, node.wanted
+    view = node.view
+    wanted = node.wanted
     machine_config.set_taints(node)
     if unreadable_parts(view.config or "", wanted.talos_version):
         # Any reboot from now on starts the older Talos, which cannot read the current config.
@@ -111,7 +112,8 @@ def _refuse_version(node: ManagedNode) -> None:
 
     The preview has the same check, but only knows the recorded version.
     """
-    view, version = node.view, node.wanted.talos_version
+    view = node.view
+    version = node.wanted.talos_version
     came_from = (
         view.journal and view.journal.replaces_talos,
         view.recorded and view.recorded.journal and view.recorded.talos_version,

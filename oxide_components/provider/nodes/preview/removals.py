@@ -46,14 +46,15 @@ def preview_removals(
         after_repairs: Whether the other nodes are repaired first, so that a lack of room is only a
             warning.
     """
-    urn, cluster = recorded.urn, recorded.cluster_name
+    urn = recorded.urn
+    cluster = recorded.cluster_name
     _report_servers(recorded, leaving, ended_pools)
     change = Change(
         coming=[
-            Place.planned(one.location if is_known(one.location) else "", one.pool)
-            for one in coming
+            Place.planned(node.location if is_known(node.location) else "", node.pool)
+            for node in coming
             # Count only workers: control planes are tainted.
-            if one.role == naming.ROLE_WORKER
+            if node.role == naming.ROLE_WORKER
         ],
         staying=[*staying],
         ended_groups=[naming.node_group(cluster, pool) for pool in ended_pools],
@@ -67,11 +68,11 @@ def preview_removals(
             with Talosctl(recorded.talosconfig) as talosctl:
                 kubeconfig = fresh_kubeconfig(talosctl, [node], cluster, QUICK_API_TIMEOUT)
             api = KubernetesApi(kubeconfig, QUICK_API_TIMEOUT)
-            found = placement(api, leaving, change)
+            pod_placement = placement(api, leaving, change)
         except OxideError as error:
             reason = str(error)
         else:
-            _report(urn, found, after_repairs=after_repairs)
+            _report(urn, pod_placement, after_repairs=after_repairs)
             warn_of_conditions(api, wanted)
             return
     log_info(
@@ -90,24 +91,26 @@ def _report_servers(cluster: ClusterAccess, nodes: Collection[str], pools: Colle
             warn_of_losses(cluster, [server], cluster.urn)
 
 
-def _report(urn: str | None, found: Placement, *, after_repairs: bool) -> None:
-    if reason := found.never_reason() or found.not_now_reason():
+def _report(urn: str | None, pod_placement: Placement, *, after_repairs: bool) -> None:
+    if reason := pod_placement.never_reason() or pod_placement.not_now_reason():
         # Only warn if the replacement workers may not exist yet. Data loss is always an error.
-        if found.erased or not after_repairs:
+        if pod_placement.erased or not after_repairs:
             raise LeftBehindError(reason)
         log_warning(urn, reason)
-    elif found.staying:
+    elif pod_placement.staying:
         log_warning(
             urn,
-            f"No other node accepts {listed(found.staying)} yet. These pods will stop when their "
+            f"No other node accepts {listed(pod_placement.staying)} yet. These pods will stop when their "
             "nodes are removed, without a drain and regardless of PDBs",
         )
-    if found.maybe_local:
-        log_warning(urn, maybe_local_warning(found.maybe_local))
-    if found.claims:
-        log_warning(urn, f"No remaining node can attach the volumes of PVCs {listed(found.claims)}")
-    if found.lone_pods:
+    if pod_placement.maybe_local:
+        log_warning(urn, maybe_local_warning(pod_placement.maybe_local))
+    if pod_placement.claims:
+        log_warning(
+            urn, f"No remaining node can attach the volumes of PVCs {listed(pod_placement.claims)}"
+        )
+    if pod_placement.lone_pods:
         log_warning(
             urn,
-            f"{listed(found.lone_pods)} will be deleted: no controller recreates these pods",
+            f"{listed(pod_placement.lone_pods)} will be deleted: no controller recreates these pods",
         )

@@ -29,14 +29,14 @@ def announce_repairs(cluster: ChangeInputs, names: Collection[str]) -> None:
     reported.repairs.update(names)
     if not Servers(cluster).are_known():
         return
-    if (found := _nodes_and_failing_apis(cluster)) is None:
+    if (observation := _nodes_and_failing_apis(cluster)) is None:
         log_info(
             cluster.urn,
             "The preview cannot reach the Kubernetes API. The update may restart any node that it "
             "finds down or with an unfinished change",
         )
         return
-    nodes, failing = found
+    nodes, failing = observation
     servers = Servers(cluster).by_node()
     for name in names:
         node = NodeView(name=name, is_control_plane=False, serves_api=name not in failing)
@@ -63,9 +63,13 @@ def _nodes_and_failing_apis(cluster: ChangeInputs) -> tuple[dict[str, KubeNode],
     except OxideError:
         outages.is_kubernetes_silent = True
         return None
-    endpoints = (one for one in cluster.control_planes if is_known(one.public_address))
+    endpoints = (
+        endpoint for endpoint in cluster.control_planes if is_known(endpoint.public_address)
+    )
     return nodes, {
-        one.name for one in endpoints if api.not_ready_reason(server_url(one.public_address))
+        endpoint.name
+        for endpoint in endpoints
+        if api.not_ready_reason(server_url(endpoint.public_address))
     }
 
 
@@ -82,9 +86,9 @@ def preview_restart(node: NodeInputs) -> None:
     staying = staying_nodes(node) if are_staying_known(node) else ()
     try:
         api = KubernetesApi(node.kubeconfig, QUICK_API_TIMEOUT)
-        found = placement(api, [node.node_name], Change(staying=staying), comes_back=True)
+        pod_placement = placement(api, [node.node_name], Change(staying=staying), comes_back=True)
         warn_of_conditions(api, node)
-        if not (reason := found.not_now_reason()):
+        if not (reason := pod_placement.not_now_reason()):
             return
         others = {other.name: other for other in api.list_nodes()}
     except OxideError:
@@ -93,13 +97,17 @@ def preview_restart(node: NodeInputs) -> None:
         return
     withheld = {*node.skip_nodes}
     withheld |= {
-        name for name, one in others.items() if one.is_cordoned and not one.has_cordon_annotation
+        name
+        for name, other in others.items()
+        if other.is_cordoned and not other.has_cordon_annotation
     }
-    pods = found.pods(Answer.NOT_NOW)
+    pods = pod_placement.pods(Answer.NOT_NOW)
     if any(pod.blocked_by.keys() <= withheld for pod in pods):
         raise OxideError(f"{node.node_name} cannot be drained. {reason}")
     returning = {
-        name for name, one in others.items() if one.is_cordoned_by_oxide or _was_uncordoned(one)
+        name
+        for name, other in others.items()
+        if other.is_cordoned_by_oxide or _was_uncordoned(other)
     }
     if any(returning.isdisjoint(pod.blocked_by) for pod in pods):
         log_warning(node.urn, f"The drain of {node.node_name} will wait. {reason}")

@@ -208,7 +208,8 @@ def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
 
     With `is_due`, talosctl runs even if all components already have the desired version.
     """
-    version, skipped = props.version, set(props.skip_nodes)
+    version = props.version
+    skipped = set(props.skip_nodes)
     api = KubernetesApi(props.kubeconfig)
     nodes = api.list_nodes()
     behind = _not_at_version(api, props, nodes)
@@ -231,7 +232,7 @@ def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
         # talosctl upgrades every node that has a Node object, even if it is in `rollout.skipNodes`.
         # Only skipped nodes without a Node object can be left out.
         absent = skipped - {node.name for node in nodes}
-        present = [one for one in props.control_planes if one.name not in absent]
+        present = [endpoint for endpoint in props.control_planes if endpoint.name not in absent]
         if not present:
             raise OxideError(
                 "rollout.skipNodes lists all control planes; remove a healthy one from the list"
@@ -331,7 +332,9 @@ def _reached_version(
 def _control_plane(api: KubernetesApi, nodes: Sequence[KubeNode]) -> dict[str, set[str]]:
     """Return the image tags of Talos' static pods by pod name. Other pods can have the label."""
     label = quote("tier=control-plane")
-    static = COMPONENTS.union(f"{one}-{node.name}" for one in COMPONENTS for node in nodes)
+    static = COMPONENTS.union(
+        f"{component}-{node.name}" for component in COMPONENTS for node in nodes
+    )
     return {
         pod["metadata"]["name"]: {
             container.get("image", "").partition("@")[0].rpartition(":")[2]

@@ -303,22 +303,22 @@ def _with_journal(olds: NodeProps) -> NodeProps:
 
 def _observe(props: NodeProps) -> NodeView:
     """Query a node for a refresh. Ignore errors, so that it succeeds on a broken cluster."""
-    found = NodeView(name=props.node_name, is_control_plane=props.is_control_plane)
+    view = NodeView(name=props.node_name, is_control_plane=props.is_control_plane)
     with suppress(Exception):
-        found = found.with_node(KubernetesApi(props.kubeconfig, QUICK_API_TIMEOUT).node(found.name))
+        view = view.with_node(KubernetesApi(props.kubeconfig, QUICK_API_TIMEOUT).node(view.name))
     with suppress(Exception):
         client = hetzner_api.client(props.run.account, server_type_checks.PREVIEW_TIMEOUT)
-        found = found.with_server(client.servers.get_by_id(int(props.server_id)))
+        view = view.with_server(client.servers.get_by_id(int(props.server_id)))
     # A request to a node that is not Ready would time out through each control plane.
-    endpoints = props.control_planes if found.is_ready else []
+    endpoints = props.control_planes if view.is_ready else []
     # Always ask a control plane: its config may be the reason why the Kubernetes API is down.
     if endpoints := endpoints or [
-        one for one in props.control_planes if one.name == props.node_name
+        endpoint for endpoint in props.control_planes if endpoint.name == props.node_name
     ]:
         with suppress(Exception), Talosctl(props.talosconfig) as talosctl:
             machine = TalosNode(talosctl, props.node_name, props.private_address, endpoints)
-            found = replace(found, config=machine.config(QUICK_API_TIMEOUT))
-    return found
+            view = replace(view, config=machine.config(QUICK_API_TIMEOUT))
+    return view
 
 
 def _refuse(olds: NodeProps, news: NodeProps, *, has_changes: bool) -> None:
@@ -332,7 +332,8 @@ def _refuse(olds: NodeProps, news: NodeProps, *, has_changes: bool) -> None:
         if olds.server_type and not olds.pending:
             server_type_checks.warn_of_firmware(news, olds.server_type, news.server_type)
             planned.warn_of_type_change(news, unpack(olds.machine_configuration))
-    before, after = unpack(olds.machine_configuration), news.wanted.config
+    before = unpack(olds.machine_configuration)
+    after = news.wanted.config
     if has_changes and before and after:
         # If the new config is unknown, check the recorded one, which has the same secrets.
         config_change.preview_secrets(news, olds, after if is_known(after) else before)
@@ -366,7 +367,8 @@ def _changes(olds: NodeProps, news: NodeProps) -> Iterator[PlannedChange]:
         yield PlannedChange(
             Effect.SERVING, f"restores missing settings of its server: {news.lacks}"
         )
-    recorded, wanted = replace(olds.view, journal=None), news.wanted
+    recorded = replace(olds.view, journal=None)
+    wanted = news.wanted
     if wanted.is_held and (upgrade := planned.upgrade_text(recorded, wanted)):
         yield PlannedChange(Effect.WAITING, f"waits ({news.held}): {upgrade}")
     if not is_known(wanted.talos_version):

@@ -14,7 +14,8 @@ from .node_props import NodeProps
 
 def label_changes(olds: NodeProps, news: NodeProps) -> Iterator[str]:
     """Describe the change of a server's custom labels, if there is one. This sends no request."""
-    recorded, desired = olds.hetzner_labels or {}, news.hetzner_labels or {}
+    recorded = olds.hetzner_labels or {}
+    desired = news.hetzner_labels or {}
     if olds.server_id != news.server_id:
         return
     if not is_known(desired):
@@ -34,7 +35,8 @@ def apply_labels(news: NodeProps, previous: NodeProps | None) -> None:
 
     `previous` is the record of the same server, if there is one.
     """
-    recorded, desired = previous.hetzner_labels if previous else None, news.hetzner_labels
+    recorded = previous.hetzner_labels if previous else None
+    desired = news.hetzner_labels
     if not (recorded or desired):
         return
     servers = Servers(news)

@@ -59,7 +59,8 @@ class NodeProps(NodeInputs):
             return own
         if (declared := Handovers.of(self).wanted(self.node_name)) is None:
             return own
-        image, pins = declared.image_id, declared.pins_schematic
+        image = declared.image_id
+        pins = declared.pins_schematic
         return replace(own, image_id=image, pins_schematic=pins, config=declared.config)
 
     @property

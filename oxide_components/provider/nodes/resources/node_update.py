@@ -34,10 +34,8 @@ def take_turn(news: NodeProps, olds: NodeProps | None) -> NodeProps:
     apply_labels(news, previous)
     try:
         if news.lacks:
-            project, report = (
-                Project.of(news.run, news.cluster_name),
-                partial(log_warning, news.urn),
-            )
+            project = Project.of(news.run, news.cluster_name)
+            report = partial(log_warning, news.urn)
             with journal_locked(news):
                 address = restore_missing(
                     project, news.server_id, news.lacks, news.private_address, report
@@ -100,7 +98,8 @@ def _may_have_older_image(news: NodeProps) -> bool:
 
 def _recorded(news: NodeProps, previous: NodeProps | None, seen: NodeView | None) -> NodeProps:
     """Return the properties after a successful update. A paused upgrade stays to be done."""
-    before, config = previous or news, news.wanted.config
+    before = previous or news
+    config = news.wanted.config
     is_held = seen is None or announced_state(seen).is_held
     if seen:
         _warn_of_changes_by_hand(news, seen)
@@ -135,7 +134,7 @@ def _unfinished(news: NodeProps, olds: NodeProps | None) -> NodeProps:
     # Keep the old config until the node is changed: it shows which taints are Oxide's.
     config = olds.machine_configuration if olds else ""
     tried = Activity.of(news).attempts(news.node_name).tried
-    if news.wanted.config and (not unpack(config) or any(one in CHANGES for one in tried)):
+    if news.wanted.config and (not unpack(config) or any(action in CHANGES for action in tried)):
         config = pack(news.wanted.config)
     return replace(
         news,

@@ -37,9 +37,10 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
         self, _olds: ReplacedWorkersProps | None, news: ReplacedWorkersProps
     ) -> Iterable[str]:
         """Announce the removals, which `Roster` does only if the desired nodes change."""
-        for node in news.nodes if news.nodes and is_known(news.nodes) else ():
-            if deletion_blocks.is_blocked(news.run, [node.name]):
-                log_info(news.urn, f"{node.name} will be removed: drained, reset and deleted")
+        if news.nodes and is_known(news.nodes):
+            for node in news.nodes:
+                if deletion_blocks.is_blocked(news.run, [node.name]):
+                    log_info(news.urn, f"{node.name} will be removed: drained, reset and deleted")
         return ()
 
     def diff(self, olds: ReplacedWorkersProps, news: ReplacedWorkersProps) -> bool:
@@ -93,15 +94,16 @@ def _whole_pool(props: ReplacedWorkersProps) -> list[PlannedNode]:
 
     Also return the nodes that only have the pool's label: a failed run records none.
     """
-    found, pools = {node.name: node for node in props.pool}, {node.pool for node in props.pool}
+    workers = {node.name: node for node in props.pool}
+    pools = {node.pool for node in props.pool}
     # If the API is unreachable, use only the workers in the state.
     with suppress(OxideError):
         for node in KubernetesApi(props.kubeconfig, QUICK_API_TIMEOUT).list_nodes():
             pool = node.labels.get(POOL_NODE_LABEL, "")
             if pool in pools and NODE_GROUP_LABEL not in node.labels:
                 worker = PlannedNode(name=node.name, role=ROLE_WORKER, pool=pool, index=0)
-                found.setdefault(node.name, worker)
-    return list(found.values())
+                workers.setdefault(node.name, worker)
+    return list(workers.values())
 
 
 class ReplacedWorkers(Resource[ReplacedWorkersProps], life_cycle=ReplacedWorkersLifeCycle):

@@ -50,7 +50,9 @@ def needs_room(olds: RosterProps, news: RosterProps) -> bool:
 
 def _spare_servers(project: Project, left: Collection[str]) -> list[Any]:
     servers = project.by_node().items() if left else ()
-    return [one for name, one in servers if name in left and one.status == one.STATUS_OFF]
+    return [
+        server for name, server in servers if name in left and server.status == server.STATUS_OFF
+    ]
 
 
 def _spare_addresses(project: Project, news: RosterProps, left: Collection[str]) -> list[Any]:
@@ -64,10 +66,10 @@ def _spare_addresses(project: Project, news: RosterProps, left: Collection[str])
         # The IPs belong to another stack or component.
         return []
     return [
-        one
-        for _, one in project.own("primary IP")
-        if (node := node_name("", one.labels)) not in news.names
-        and (node in left or (project.uid and one.labels.get(LABEL_UID) == project.uid))
-        and one.name == f"{node}-ipv4"
-        and not (one.assignee_id or is_protected(one))
+        address
+        for _, address in project.own("primary IP")
+        if (node := node_name("", address.labels)) not in news.names
+        and (node in left or (project.uid and address.labels.get(LABEL_UID) == project.uid))
+        and address.name == f"{node}-ipv4"
+        and not (address.assignee_id or is_protected(address))
     ]

@@ -98,7 +98,8 @@ def move_refusal(olds: RosterProps, news: RosterProps) -> str | None:
     """Reject a new location for a node that is bound to its old location."""
     before = {node.name: node.location for node in _bound_to_location(olds, news)}
     for node in news.planned:
-        old_location, new_location = before.get(node.name), node.location
+        old_location = before.get(node.name)
+        new_location = node.location
         if (
             not (
                 old_location and new_location and is_known(old_location) and is_known(new_location)
@@ -166,7 +167,11 @@ def _bound_to_location(olds: RosterProps, news: RosterProps) -> list[PlannedNode
         if is_known(location := wanted.get(node.name, node.location)) and location != node.location
     ]
     endpoints = news.control_planes if is_known(news.control_planes) else olds.control_planes
-    kept = {one.name for one in olds.control_planes if one.is_public and one in endpoints}
+    kept = {
+        endpoint.name
+        for endpoint in olds.control_planes
+        if endpoint.is_public and endpoint in endpoints
+    }
     with_server = olds.with_server(moved)
     return [node for node in moved if node in with_server or node.name in kept]
 
@@ -176,7 +181,8 @@ def protection_refusal(olds: RosterProps, news: RosterProps) -> str | None:
     # that any node is removed.
     if not all(map(is_known, news.names)):
         return None
-    removed, pools = olds.names - news.names, {*olds.autoscaled_pools} - {*news.autoscaled_pools}
+    removed = olds.names - news.names
+    pools = {*olds.autoscaled_pools} - {*news.autoscaled_pools}
     balancer_goes = bool(olds.load_balancer) and not news.load_balancer
     if removed or pools or balancer_goes:
         # Ignore errors. The update checks again before it removes a node.

@@ -38,14 +38,16 @@ def wanted_digest(cluster: ChangeInputs, names: Collection[str]) -> str:
     wanted = [declared[name] for name in sorted(names) if name in declared]
     if not all(map(is_resolved, wanted)):
         return ""
-    text = " ".join(f"{one.name} {one.server_type} {journal.digest(one)}" for one in wanted)
+    text = " ".join(f"{node.name} {node.server_type} {journal.digest(node)}" for node in wanted)
     return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 
 def unfinished(cluster: ChangeInputs, names: Collection[str]) -> dict[str, journal.Do]:
     """Return the last action on each named node that has not been healthy since."""
     skipped = cluster.skip_nodes if is_known(cluster.skip_nodes) else ()
-    entries = {name: journal.entry_of(one) for name, one in Servers(cluster).by_node().items()}
+    entries = {
+        name: journal.entry_of(server) for name, server in Servers(cluster).by_node().items()
+    }
     return {
         name: entry.action
         for name, entry in sorted(entries.items())
@@ -69,7 +71,9 @@ def preview(recorded: ChangeInputs, news: ChangeInputs, names: Collection[str]) 
 def keep(cluster: ChangeInputs, names: Collection[str]) -> None:
     """Make the `Node` resources check these nodes, whose removal was planned or begun."""
     servers = Servers(cluster)
-    for name, server in servers.listed().items() if names else ():
+    if not names:
+        return
+    for name, server in servers.listed().items():
         if name in names and journal.entry_of(server) is None:
             servers.keep(str(server.id), journal.write(server, older_releases.UNKNOWN_REMOVAL))
 
@@ -82,10 +86,20 @@ def repair_first(
         servers = Servers(cluster).listed(LOOKUP_TIMEOUT)
         Handovers.of(cluster).record_without_server({*names} - servers.keys())
         # A control plane that is about to be removed still votes.
-        leaving = [one for one in recorded if one.name not in names and one.name in servers]
-        leaving = [one for one in leaving if servers[one.name].status not in ("off", "deleting")]
+        leaving = [
+            endpoint
+            for endpoint in recorded
+            if endpoint.name not in names and endpoint.name in servers
+        ]
+        leaving = [
+            endpoint
+            for endpoint in leaving
+            if servers[endpoint.name].status not in ("off", "deleting")
+        ]
         endpoints = {
-            one.name: one for one in (*leaving, *cluster.control_planes) if one.name in servers
+            endpoint.name: endpoint
+            for endpoint in (*leaving, *cluster.control_planes)
+            if endpoint.name in servers
         }
         if not endpoints or servers.keys().isdisjoint(names):
             return True
@@ -111,13 +125,18 @@ def _repair(talosctl: Talosctl, cluster: ChangeInputs, names: Collection[str]) -
     if not kubeconfig:
         # For example, after a change to a server type that does not boot.
         if not (
-            config := next((wanted[one.name].config for one in endpoints if one.name in wanted), "")
+            config := next(
+                (wanted[endpoint.name].config for endpoint in endpoints if endpoint.name in wanted),
+                "",
+            )
         ):
             return True
         kubeconfig = issued_kubeconfig(config, endpoints, cluster.cluster_name)
     cluster = replace(cluster, kubeconfig=kubeconfig)
     view = repair(talosctl, cluster, sorted(names))
-    left = [one for one in view.nodes if one.goal and (one.looks_down or one.is_registered is None)]
+    left = [
+        node for node in view.nodes if node.goal and (node.looks_down or node.is_registered is None)
+    ]
     # Give the advice now: the run may fail because of these nodes before it reaches them. With
     # `--replace`, it could name a server that this run deletes.
     api = KubernetesApi(kubeconfig, QUICK_API_TIMEOUT)
@@ -128,5 +147,5 @@ def _repair(talosctl: Talosctl, cluster: ChangeInputs, names: Collection[str]) -
     ):
         log_warning(cluster.urn, fix)
     # A journal entry already causes another try, and may be closed later in this run.
-    missed = (one for one in left if one.error or one.is_talos_silent)
-    return not any(one.is_control_plane and not one.journal for one in missed)
+    missed = (node for node in left if node.error or node.is_talos_silent)
+    return not any(node.is_control_plane and not node.journal for node in missed)
