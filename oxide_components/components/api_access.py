@@ -174,7 +174,9 @@ def _hosts_for_users(
 
     `direct` has the addresses of the control planes. The load balancer is added, if there is one.
     """
-    cluster, hosts, default = args["cluster"], direct, next(iter(direct.values()))
+    cluster = args["cluster"]
+    hosts = direct
+    default = next(iter(direct.values()))
     if balancer := args.get("load_balancer"):
         private = balancer["private_address"]
         name = naming.api_load_balancer_name(cluster["name"])

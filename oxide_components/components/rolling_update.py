@@ -135,7 +135,7 @@ _Link = tuple[NodeInfo, str | None]
 def _ends(made: Mapping[str, pulumi.Resource], turns: Sequence[_Link]) -> list[pulumi.Resource]:
     """Return the `Node` resources that no other `Node` resource depends on in the update order."""
     followed = {before for _, before in turns}
-    return [one for name, one in made.items() if name not in followed]
+    return [resource for name, resource in made.items() if name not in followed]
 
 
 def _turns(stages: Sequence[Sequence[NodeInfo]], workers_at_once: int) -> list[_Link]:

@@ -140,7 +140,9 @@ class NodeGroup:
         The pool's own server type comes first, followed by the fallback types in order of
         preference.
         """
-        fallbacks = {f"{self.name}-{one}": one for one in self.fallback_types}
+        fallbacks = {
+            f"{self.name}-{server_type}": server_type for server_type in self.fallback_types
+        }
         return {self.name: self.pool.server_type, **fallbacks}
 
     @property
@@ -149,7 +151,8 @@ class NodeGroup:
         The values of the autoscaler's `--nodes` flag for the node groups of the fallback server
         types. These groups have a minimum size of 0.
         """
-        pool, (_, *others) = self.pool, self.types.items()
+        pool = self.pool
+        _, *others = self.types.items()
         return [f"0:{pool.most}:{kind}:{pool.location}:{name}" for name, kind in others]
 
 
@@ -260,7 +263,9 @@ def _priorities(
     group for a while, and so uses the group with the next server type.
     """
     ranks = zip_longest(*(group.types for group in groups))
-    priorities = {100 - n: [f"^{one}$" for one in rank if one] for n, rank in enumerate(ranks)}
+    priorities = {
+        100 - n: [f"^{group}$" for group in rank if group] for n, rank in enumerate(ranks)
+    }
     config_map: pulumi.Resource = kubernetes.core.v1.ConfigMap(
         name,
         metadata=objects.named(_PRIORITIES),
@@ -302,7 +307,7 @@ def _pod(
             f"--startup-taint={NETWORK_NOT_READY}",
             *(["--expander=priority,least-waste"] if _has_fallbacks(groups) else []),
             *_limit_flags(config, groups),
-            *(f"--nodes={one}" for g in groups for one in (g.option, *g.fallback_options)),
+            *(f"--nodes={option}" for g in groups for option in (g.option, *g.fallback_options)),
         ],
         "env": [
             *objects.variables(environment),

@@ -39,7 +39,8 @@ def certificate_approver(
     (`ClusterArgs.kubelet_serving_certificates`). There is no upstream Helm chart, so these objects
     follow the manifests in deploy/ of alex1989hu/kubelet-serving-cert-approver.
     """
-    here, everywhere = named(NAME, labels=_LABELS), {"name": NAME, "labels": _LABELS}
+    here = named(NAME, labels=_LABELS)
+    everywhere = {"name": NAME, "labels": _LABELS}
     template = {"metadata": {"labels": _LABELS}, "spec": _pod()}
     return [
         kubernetes.core.v1.ServiceAccount(f"{name}-serviceaccount", metadata=here, opts=opts),

@@ -106,7 +106,11 @@ def with_endpoint(values: Mapping[str, Any], credentials: Credentials) -> Mappin
     if not isinstance(given, list | tuple):
         return values
     names = [variable.get("name") for variable in mappings_in(given)]
-    missing = [one for one in variables(credentials.endpoint_variable) if one["name"] not in names]
+    missing = [
+        variable
+        for variable in variables(credentials.endpoint_variable)
+        if variable["name"] not in names
+    ]
     return merge(values, {"controller": {"extraEnvVars": [*given, *missing]}})
 
 

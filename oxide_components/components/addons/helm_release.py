@@ -64,16 +64,16 @@ def helm_release(
             the installed release already has them.
     """
 
-    def checked(found: Mapping[str, Any]) -> pulumi.Input[Mapping[str, Any]]:
+    def checked(resolved: Mapping[str, Any]) -> pulumi.Input[Mapping[str, Any]]:
         """
         Return the Helm values, or fail if they disable a security feature that the installed
         release has enabled.
         """
-        if kubeconfig is None or not judge(_problems(name, found, check), ()).errors:
-            return found
+        if kubeconfig is None or not judge(_problems(name, resolved, check), ()).errors:
+            return resolved
         # Depend on the kubeconfig only if the check needs it. The kubeconfig is unknown in a new
         # cluster's preview, and would make the values unknown too.
-        refuse = with_run_error(partial(_refuse_new_weaknesses, name, found, check=check))
+        refuse = with_run_error(partial(_refuse_new_weaknesses, name, resolved, check=check))
         return pulumi.Output.from_input(kubeconfig).apply(refuse)
 
     def before_upgrade(history: HelmHistory) -> list[str]:
@@ -129,12 +129,12 @@ async def _description(release: str, kubeconfig: pulumi.Input[str] | None) -> An
     It does not read the description, so a new description makes it upgrade the release again. The
     resource that records such revisions is one of the kubeconfig's dependencies.
     """
-    for one in await pulumi.Output.from_input(kubeconfig).resources():
-        if isinstance(one, KnowsReleases):
+    for resource in await pulumi.Output.from_input(kubeconfig).resources():
+        if isinstance(resource, KnowsReleases):
             # A preview treats an unset output as unknown, and `future` turns that into None.
-            found = await one.incomplete_releases.future() or {}
-            if release in found:
-                return f"Applied by Pulumi. Last incomplete: {found[release]}"
+            incomplete = await resource.incomplete_releases.future() or {}
+            if release in incomplete:
+                return f"Applied by Pulumi. Last incomplete: {incomplete[release]}"
     return None
 
 
@@ -165,6 +165,6 @@ def _refuse_new_weaknesses(
         return values
     history = fingerprints(_problems(release, recorded, check))
     if new := judge(_problems(release, values, check), history).errors:
-        reasons = [f"{one.setting} {one.reason}; {one.fix}" for one in new]
+        reasons = [f"{problem.setting} {problem.reason}; {problem.fix}" for problem in new]
         raise OxideError(f"values of {release}: {'. '.join(sorted(reasons))}")
     return values

@@ -50,7 +50,8 @@ from .rollouts import Rollouts
 
 def guarded_addons(config: ClusterConfig) -> list[str]:
     """Return the enabled add-ons that cannot be disabled while Services or volumes use them."""
-    controller, driver = config.addons.cloud_controller, config.addons.csi
+    controller = config.addons.cloud_controller
+    driver = config.addons.csi
     wanted = {
         CLOUD_CONTROLLER: controller is not None,
         CSI: driver is not None,
@@ -136,23 +137,24 @@ class Addons:
         self, nodes: Sequence[NodeInfo], access: ClusterAccess, after: Sequence[pulumi.Resource]
     ) -> list[pulumi.Resource]:
         """Declare the add-ons that are installed after all nodes are ready."""
-        config, scope = self._config, self._scope
-        found: list[pulumi.Resource] = []
+        config = self._config
+        scope = self._scope
+        resources: list[pulumi.Resource] = []
         finished = waits_for(after)
         if config.addons.cloud_controller:
             known = self._cloud_nodes(nodes, access)
             opts = scope.options(depends_on=finished)
-            found.append(CloudNodes(scope.name("cloud-nodes"), known, opts))
-            finished = [*found]
+            resources.append(CloudNodes(scope.name("cloud-nodes"), known, opts))
+            finished = [*resources]
         opts = options_after(self._in_cluster, finished)
         if config.addons.csi and self.credentials:
-            found.append(self._storage(config.addons.csi, self.credentials, finished))
+            resources.append(self._storage(config.addons.csi, self.credentials, finished))
         if metrics := config.addons.metrics_server:
             values = metrics_server_values(schedulable_workers=config.untainted_workers)
-            found.append(self._release("metrics-server", metrics, values, opts))
-        applied = [self.rollouts.baseline, *waits_for([*after, *found])]
-        found.append(self.rollouts.wait("addons", applied, addon=None))
-        return [*found, *etcd_backup(scope.name("etcd-backup"), config, self._kubeconfig, opts)]
+            resources.append(self._release("metrics-server", metrics, values, opts))
+        applied = [self.rollouts.baseline, *waits_for([*after, *resources])]
+        resources.append(self.rollouts.wait("addons", applied, addon=None))
+        return [*resources, *etcd_backup(scope.name("etcd-backup"), config, self._kubeconfig, opts)]
 
     def _cloud_nodes(self, nodes: Sequence[NodeInfo], access: ClusterAccess) -> CloudNodesProps:
         skipped = self._config.rollout.skip_nodes
@@ -172,7 +174,8 @@ class Addons:
     ) -> pulumi.Resource:
         if end := volumes_deadline(driver.version, versions.today()):
             pulumi.log.warn(spelled(f"{end}; `oxide diagnose` shows what to do"))
-        scope, opts = self._scope, self._in_cluster
+        scope = self._scope
+        opts = self._in_cluster
         if driver.encrypted_storage_class:
             # Wait for the nodes, because this looks for an existing passphrase in the cluster.
             passphrase = Passphrase(
@@ -180,7 +183,8 @@ class Addons:
                 PassphraseProps(kubeconfig=cast_input(self._kubeconfig)),
                 scope.options(depends_on=after),
             )
-            name, texts = scope.name("csi-encryption"), {PASSPHRASE_KEY: passphrase.value}
+            name = scope.name("csi-encryption")
+            texts = {PASSPHRASE_KEY: passphrase.value}
             after = [*after, fixed_secret(name, named(ENCRYPTION_SECRET), texts, opts)]
         values = csi_values(self._config, driver, id_text(self._network_id), credentials)
         return self._release("csi", driver, values, options_after(opts, after))

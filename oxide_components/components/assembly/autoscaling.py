@@ -103,8 +103,8 @@ def _obstacle(config: ClusterConfig, group: NodeGroup) -> pulumi.Input[str]:
         return "talos.image is missing" if deleted or image == NO_IMAGE else ""
 
     # A preview that does not know the image must announce the replacements.
-    found = none_if_unknown(apply_all(reason, group.image, config.once_validated(is_deleted)))
-    return pulumi.Output.unsecret(found.apply(lambda text: text or ""))
+    obstacle = none_if_unknown(apply_all(reason, group.image, config.once_validated(is_deleted)))
+    return pulumi.Output.unsecret(obstacle.apply(lambda text: text or ""))
 
 
 def _node_group(cluster: Assembly, pool: WorkerPoolConfig, join: JoinArgs) -> NodeGroup:

@@ -178,24 +178,24 @@ def select_images(cluster: Assembly) -> pulumi.Input[Images]:
         name: image.image_id for name, image in cluster.snapshots.items()
     }
     if user_image := resource_args.user_image(cluster.config):
-        found = computed(given_images, user_image, cluster.scope.parent)
-        images = cast(Images, computed(partial(_with_lost_images, cluster.config), found))
+        given = computed(given_images, user_image, cluster.scope.parent)
+        images = cast(Images, computed(partial(_with_lost_images, cluster.config), given))
     if cluster.image:
         cluster.image.finish(images)
     return images
 
 
-def _with_lost_images(config: ClusterConfig, found: Images) -> Images:
+def _with_lost_images(config: ClusterConfig, given: Images) -> Images:
     """Do without the image of an architecture if all of its servers exist."""
     if not (config.catalogue and (servers := config.catalogue.servers)):
-        return found
+        return given
     used = {group.pool.architecture for group in groups(config) if group.pool.most}
     needed = {group.pool.architecture for group in groups(config) if group.names - servers}
-    lost = sorted(used - needed - found.keys())
+    lost = sorted(used - needed - given.keys())
     if lost:
         text = (
             f"talos.image matches no snapshot for {' or '.join(lost)}, so no such server can be "
             "created; label one to match, or remove talos.image to let Oxide create the images"
         )
         pulumi.log.warn(worded(text, form=config.form))
-    return {**found, **dict.fromkeys(lost, NO_IMAGE)}
+    return {**given, **dict.fromkeys(lost, NO_IMAGE)}

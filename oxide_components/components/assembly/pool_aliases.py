@@ -21,7 +21,9 @@ def following(pools: Sequence[Any]) -> pulumi.ResourceOptions:
     def aliased(
         args: pulumi.ResourceTransformationArgs,
     ) -> pulumi.ResourceTransformationResult | None:
-        for pool in pools if args.type_ in (Node.type_token, NodeConfig.type_token) else ():
+        if args.type_ not in (Node.type_token, NodeConfig.type_token):
+            return None
+        for pool in pools:
             given = pool.options and pool.options.aliases
             if given and any(node["resource_name"] == args.name for node in pool.nodes):
                 of_node = partial(_node_alias, pool.pulumi_resource_name, args.name)

@@ -10,6 +10,7 @@ import pulumi
 from oxide_components.common.formats.paths import value_at
 from oxide_components.common.formats.project_file import find_project_file, read_project
 from oxide_components.config_commands import inside
+from oxide_components.settings.argument_messages import POOL_ARGUMENTS
 from oxide_components.settings.checks.all_checks import with_defaults
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.parsing.reader import Reader
@@ -18,13 +19,7 @@ from oxide_components.settings.schema.declaration import settings_of
 from oxide_components.settings.schema.invalid_values import Placeholder, SettingsGroup
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 
-_POOL_FIELDS: Final = {
-    "workers": "count",
-    "workersWithout": "without",
-    "workerServerType": "server_type",
-    "fallbackServerTypes": "fallback_server_types",
-    "rollout.workersGeneration": "generation",
-}
+_POOL_FIELDS: Final = {**POOL_ARGUMENTS, "fallbackServerTypes": "fallback_server_types"}
 """A program may pass these settings to any pool."""
 
 

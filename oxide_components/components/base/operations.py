@@ -25,8 +25,9 @@ class Operations(pulumi.ComponentResource):
     """
 
     def __init__(self, plane: Part, opts: pulumi.ResourceOptions | None = None) -> None:
-        name, given = plane.pulumi_resource_name, plane.options or pulumi.ResourceOptions()
-        aliases = [computed(_own_alias, one) for one in given.aliases or ()]
+        name = plane.pulumi_resource_name
+        given = plane.options or pulumi.ResourceOptions()
+        aliases = [computed(_own_alias, alias) for alias in given.aliases or ()]
         own = pulumi.ResourceOptions(parent=given.parent, aliases=aliases)
         super().__init__(_TYPE, name, {}, providers_of(plane).merge(own).merge(opts))
         self.scope = Scope(self, f"{name}-")
@@ -48,5 +49,7 @@ def providers_of(plane: pulumi.Resource) -> pulumi.ResourceOptions:
     Return resource options with the oxide, hcloud and talos providers of a `ControlPlane`, so that
     other components of its cluster use the same providers.
     """
-    providers = (plane.get_provider(f"{one}:index:Any") for one in ("oxide", "hcloud", "talos"))
-    return pulumi.ResourceOptions(providers=[one for one in providers if one])
+    providers = (
+        plane.get_provider(f"{package}:index:Any") for package in ("oxide", "hcloud", "talos")
+    )
+    return pulumi.ResourceOptions(providers=[provider for provider in providers if provider])

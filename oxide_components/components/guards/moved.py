@@ -25,22 +25,29 @@ def refuse_if_moved(
 
     Only the engine knows whether an alias applies. If none does, the child's ID is unknown.
     """
-    id_, type_token = child.id, child.pulumi_resource_type
+    id_ = child.id
+    type_token = child.pulumi_resource_type
 
     async def check() -> None:
         if await id_.is_known():
             return
-        kind, wanted = KINDS[type_token], await pulumi.Output.from_input(name).future()
+        kind = KINDS[type_token]
+        wanted = await pulumi.Output.from_input(name).future()
         taken = {
-            one.id
-            for one in await existing(component, kind) or ()
-            if wanted == (node_name(one.name, one.labels) if type_token == SERVER else one.name)
+            candidate.id
+            for candidate in await existing(component, kind) or ()
+            if wanted
+            == (
+                node_name(candidate.name, candidate.labels)
+                if type_token == SERVER
+                else candidate.name
+            )
         }
         # The ID of a resource that Pulumi replaces is unknown too.
         if not taken or await child.urn.future() in (state := await recorded_state()):
             return
-        for old, one in state.items():
-            if one["type"] == type_token and int(one["outputs"].get("id") or 0) in taken:
+        for old, resource in state.items():
+            if resource["type"] == type_token and int(resource["outputs"].get("id") or 0) in taken:
                 raise pulumi.RunError(
                     f"{title_of(component)} would create the {kind} {wanted}, which this stack "
                     f"already has. Nothing was changed. {alias_advice(state, old)}"
@@ -65,8 +72,8 @@ async def existing(component: pulumi.Resource, kind: Kind) -> list[Any] | None:
     key = component.get_provider(SERVER), kind
     if key not in listings:
         listings[key] = asyncio.ensure_future(listed())
-    found: list[Any] | None = await listings[key]
-    return found
+    resources: list[Any] | None = await listings[key]
+    return resources
 
 
 def _listed(account: Account, kind: Kind) -> list[Any] | None:

@@ -58,8 +58,8 @@ async def _refusal(
     if is_new and not is_restored:
         return None
     state = await recorded_state()
-    names = [one["cluster_name"] for one in _outputs(state, Bootstrap.type_token)]
-    names += [(one.get("labels") or {}).get(LABEL_CLUSTER) for one in _outputs(state, SERVER)]
+    names = [bootstrap["cluster_name"] for bootstrap in _outputs(state, Bootstrap.type_token)]
+    names += [(server.get("labels") or {}).get(LABEL_CLUSTER) for server in _outputs(state, SERVER)]
     if cluster_name not in names:
         return None
     return (
@@ -73,11 +73,13 @@ def _advice(state: State, urn: str, cluster_name: str) -> str:
     if urn in state:
         return f"Do not replace the secrets. To rotate the CAs, see {PAGE}"
     # The cluster's resources have the Talos CA in their talosconfig, or as a rotation's old CA.
-    own = str([one for one in _outputs(state) if one.get("cluster_name") == cluster_name])
-    for old, one in state.items():
+    own = str(
+        [outputs for outputs in _outputs(state) if outputs.get("cluster_name") == cluster_name]
+    )
+    for old, resource in state.items():
         if (
-            one["type"] == _SECRETS
-            and one["outputs"]["clientConfiguration"]["caCertificate"] in own
+            resource["type"] == _SECRETS
+            and resource["outputs"]["clientConfiguration"]["caCertificate"] in own
         ):
             return alias_advice(state, old)
     return (
@@ -87,4 +89,4 @@ def _advice(state: State, urn: str, cluster_name: str) -> str:
 
 
 def _outputs(state: State, kind: str = "") -> list[Any]:
-    return [one["outputs"] for one in state.values() if kind in ("", one["type"])]
+    return [resource["outputs"] for resource in state.values() if kind in ("", resource["type"])]

@@ -63,14 +63,25 @@ def _add_hook(
 
 
 async def _warn(parent: pulumi.Resource, update: pulumi.ResourceHookArgs) -> None:
-    word = partial(worded_for, parent, urn=update.urn)
     both = [*(update.old_inputs or {}).items(), *(update.new_inputs or {}).items()]
     secrets = {key for key, value in both if isinstance(value, pulumi.Output)}
-    olds, news = await _plain(update.old_inputs), await _plain(update.new_inputs)
+    olds = await _plain(update.old_inputs)
+    news = await _plain(update.new_inputs)
     for warning in protections.update_warnings(update.type, olds, news, secrets):
-        pulumi.log.warn(word(warning), parent)
-    if update.type not in _OVERWRITTEN or LABEL_CLUSTER not in (olds.get("labels") or {}):
-        return
+        pulumi.log.warn(worded_for(parent, warning, urn=update.urn), parent)
+    if update.type in _OVERWRITTEN and LABEL_CLUSTER in (olds.get("labels") or {}):
+        await _warn_of_removals(parent, update, olds, news, has_secrets=bool(secrets))
+
+
+async def _warn_of_removals(
+    parent: pulumi.Resource,
+    update: pulumi.ResourceHookArgs,
+    olds: Mapping[str, Any],
+    news: Mapping[str, Any],
+    *,
+    has_secrets: bool,
+) -> None:
+    word = partial(worded_for, parent, urn=update.urn)
     kind = KINDS[update.type]
     subject = f"the {kind} {olds.get('name')}"
     things = await existing(parent, kind)
@@ -84,9 +95,10 @@ async def _warn(parent: pulumi.Resource, update: pulumi.ResourceHookArgs) -> Non
         for addition in unrecorded:
             text = f"this update removes {addition.description}, which was added to {subject}"
             pulumi.log.warn(word(f"{text} at Hetzner; to keep it, {addition.fix}"), parent)
-        for addition in () if secrets else _recorded_losses(thing, olds, news, unrecorded):
-            text = f"this update removes {addition.description} from {subject}"
-            pulumi.log.info(word(f"{text}; to keep it, {addition.fix}"), parent)
+        if not has_secrets:
+            for addition in _recorded_losses(thing, olds, news, unrecorded):
+                text = f"this update removes {addition.description} from {subject}"
+                pulumi.log.info(word(f"{text}; to keep it, {addition.fix}"), parent)
 
 
 async def _refuse_missing(parent: pulumi.Resource, subject: str, labels: Mapping[str, str]) -> None:

@@ -36,14 +36,14 @@ def reported(
         }
         facts = {key: await inputs.resolved(value) for key, value in dump(node).items()}
         shared = patch_entries(known.get("config_patches") or [])
-        given = [await inputs.resolved(one) for one in (*shared, *patches)]
-        texts = patch_texts([one for one in given if not _is_unknown(one)])
+        given = [await inputs.resolved(patch) for patch in (*shared, *patches)]
+        texts = patch_texts([patch for patch in given if not _is_unknown(patch)])
         # Labels, annotations and the API's hostname can be unknown too.
         unknown: dict[str, Any] = {
             key: {} for key in ("labels", "annotations") if _is_unknown(facts.get(key))
         }
         omitted = {key: None for key in ("api_hostname",) if _is_unknown(known.get(key))}
-        inputs.secrets += [one for one in texts if isinstance(one, SecretPatch)]
+        inputs.secrets += [patch for patch in texts if isinstance(patch, SecretPatch)]
         is_new = isinstance(known["machine_secrets"], pulumi.Output)
         if (text := await config.future()) is None:
             # Generate it again from plain values: Pulumi skips invokes that use outputs of a new
@@ -77,7 +77,7 @@ class _Inputs:
     async def resolved(self, value: Any, *, is_masked: bool = True) -> Any:
         """Return the plain value, or an output if it is unknown. Resolve lists entry by entry."""
         if isinstance(value, list | tuple):
-            return [await self.resolved(one) for one in value]
+            return [await self.resolved(entry) for entry in value]
         output: pulumi.Output[Any] = pulumi.Output.from_input(value)
         if not await output.is_known():
             return output

@@ -304,7 +304,7 @@ def _links(cluster: ClusterFacts, node: NodeFacts) -> list[Document]:
     return [
         *_link("eth0", mtu=PRIVATE_NETWORK_MTU, routes=[default_route]),
         # Hetzner's DHCP announces resolvers only on public interfaces.
-        _document("ResolverConfig", nameservers=[{"address": one} for one in RESOLVERS]),
+        _document("ResolverConfig", nameservers=[{"address": address} for address in RESOLVERS]),
     ]
 
 

@@ -120,5 +120,6 @@ def strings_in(value: Any) -> Iterator[str]:
     if isinstance(value, str):
         yield value
     elif isinstance(value, dict | list | tuple):
-        for one in value.values() if isinstance(value, dict) else value:
-            yield from strings_in(one)
+        entries = value.values() if isinstance(value, dict) else value
+        for entry in entries:
+            yield from strings_in(entry)

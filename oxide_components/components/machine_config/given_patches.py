@@ -15,4 +15,10 @@ def patch_entries(patches: pulumi.Input[Sequence[str]]) -> list[GivenPatches]:
 
 def patch_texts(resolved: Sequence[str | Sequence[str]]) -> list[str]:
     """Return the patches in resolved entries."""
-    return [text for one in resolved for text in ([one] if isinstance(one, str) else one)]
+    texts = []
+    for entry in resolved:
+        if isinstance(entry, str):
+            texts.append(entry)
+        else:
+            texts.extend(entry)
+    return texts

@@ -48,6 +48,8 @@ def preview_patches(
             parent=parent,
         ).future()
 
-    for machine_type, texts in patches if pulumi.runtime.is_dry_run() else ():
+    if not pulumi.runtime.is_dry_run():
+        return
+    for machine_type, texts in patches:
         # An output's error ends the program, even if nothing uses the output.
         _: pulumi.Output[str | None] = pulumi.Output.from_input(read(machine_type, texts))

@@ -91,7 +91,7 @@ def generate_config(
         opts=pulumi.InvokeOutputOptions(parent=parent),
     )
     result = with_explanation(generated, _GET_CONFIGURATION, what, fix, known)
-    config = result.apply(lambda one: with_documents(one.machine_configuration, newer))
+    config = result.apply(lambda response: with_documents(response.machine_configuration, newer))
     # An invoke with an unknown argument loses its dependencies. Without them, the engine would
     # update a node although it has skipped a resource that a patch needs.
     return pulumi.Output.secret(apply_all(lambda _: config, config_patches))
@@ -132,7 +132,7 @@ def _with_provider_names(value: Any) -> Any:
     if not isinstance(value, Mapping):
         return value
     return {
-        re.sub("_(.)", lambda found: found[1].upper(), key): _with_provider_names(entry)
+        re.sub("_(.)", lambda match: match[1].upper(), key): _with_provider_names(entry)
         for key, entry in value.items()
         if entry is not None
     }

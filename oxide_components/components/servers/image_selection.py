@@ -37,9 +37,9 @@ def given_images(image: str, parent: pulumi.Resource) -> pulumi.Input[Images]:
     )
     fix = "check hcloud:token and the connection"
     token = "hcloud:index/getImages:getImages"
-    found = with_explanation(asked, token, "Hetzner's images cannot be listed", fix)
+    listing = with_explanation(asked, token, "Hetzner's images cannot be listed", fix)
     # The newest image comes first, so reverse the list to let it win.
-    return found.images.apply(
+    return listing.images.apply(
         lambda images: {image.architecture: str(image.id) for image in reversed(images)}
     )
 

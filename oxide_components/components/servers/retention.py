@@ -18,11 +18,11 @@ def retention() -> Iterator[tuple[pulumi.Output[bool], pulumi.ResourceTransforma
     The output resolves to that resource's final `retain_on_delete`. It is deferred because a
     `Deletion` is declared before its object.
     """
-    found: list[bool] = []
+    noted: list[bool] = []
     errors: list[Exception] = []
 
     def note(args: pulumi.ResourceTransformationArgs) -> None:
-        found.append(bool(args.opts.retain_on_delete))
+        noted.append(bool(args.opts.retain_on_delete))
 
     def note_last(args: pulumi.ResourceTransformationArgs) -> None:
         run_last(args.resource, note)
@@ -31,14 +31,14 @@ def retention() -> Iterator[tuple[pulumi.Output[bool], pulumi.ResourceTransforma
         # Fail, so that the `Deletion` does not record a guess.
         if errors:
             raise errors[0]
-        return any(found)
+        return any(noted)
 
     is_retained: pulumi.Output[bool]
     resolve: Callable[[pulumi.Output[bool]], None]
     is_retained, resolve = pulumi.deferred_output()
     try:
         yield is_retained, note_last
-        _require_noted(found)
+        _require_noted(noted)
     except Exception as error:
         errors.append(error)
         raise
@@ -46,6 +46,6 @@ def retention() -> Iterator[tuple[pulumi.Output[bool], pulumi.ResourceTransforma
         resolve(pulumi.Output.from_input(outcome()))
 
 
-def _require_noted(found: list[bool]) -> None:
-    if not found:
+def _require_noted(noted: list[bool]) -> None:
+    if not noted:
         raise UnsupportedVersionError("pulumi", "the way in which it reads _transformations")

@@ -274,7 +274,7 @@ class ServerPool:
             )
             shown = lookup.recover(lambda error: _warn_if_gone(server, node.name, error))
             return shown.apply(
-                lambda one: _address_in(one.networks or (), subnet_id) if one else ""
+                lambda details: _address_in(details.networks or (), subnet_id) if details else ""
             )
 
         return apply_all(address, server.networks, self.subnet_id, server.id)
@@ -309,24 +309,24 @@ class ServerPool:
         """
         if not self.rdns:
             return []
-        name, text = (
-            f"{self.resource_name(node)}-rdns",
-            computed(self.rdns.replace, "{name}", node.name),
-        )
+        name = f"{self.resource_name(node)}-rdns"
+        text = computed(self.rdns.replace, "{name}", node.name)
 
         def entry(name: str, address: pulumi.Output[str], **owner: Any) -> hcloud.Rdns:
             options = child_options(self.parent, opts)
             return hcloud.Rdns(name, ip_address=address, dns_ptr=text, opts=options, **owner)
 
         if primary_ip is None:
-            found = [entry(name, server.ipv4_address, server_id=server.id.apply(int))]
+            entries = [entry(name, server.ipv4_address, server_id=server.id.apply(int))]
         else:
-            found = [entry(name, primary_ip.ip_address, primary_ip_id=primary_ip.id.apply(int))]
+            entries = [entry(name, primary_ip.ip_address, primary_ip_id=primary_ip.id.apply(int))]
         # Skip the IPv6 entry unless `ipv6` is a plain True. It can be an unresolved output of
         # another program.
         if self.ipv6 is True:
-            found.append(entry(f"{name}-ipv6", server.ipv6_address, server_id=server.id.apply(int)))
-        return found
+            entries.append(
+                entry(f"{name}-ipv6", server.ipv6_address, server_id=server.id.apply(int))
+            )
+        return entries
 
     def _type_to_order(self, node: PlannedNode) -> pulumi.Input[str]:
         if not self.fallback_types:
@@ -467,13 +467,13 @@ def _address_in(networks: Sequence[Any], subnet_id: str) -> str:
     needed because the results of `hcloud.get_server` contain no subnet IDs.
     """
     ip_range = subnet_id.partition("-")[2]
-    for one in networks:
+    for network in networks:
         # After a failed creation, the state has the planned attachment, without a MAC address.
-        if not one.ip or one.mac_address == "":
+        if not network.ip or network.mac_address == "":
             continue
-        is_own = getattr(one, "subnet_id", None) == subnet_id
-        if is_own or IPv4Address(one.ip) in IPv4Network(ip_range):
-            return str(one.ip)
+        is_own = getattr(network, "subnet_id", None) == subnet_id
+        if is_own or IPv4Address(network.ip) in IPv4Network(ip_range):
+            return str(network.ip)
     return ""
 
 

@@ -49,7 +49,8 @@ class TransformedServer:
 
     def __init__(self, own_labels: pulumi.Input[Labels], warn: Warn) -> None:
         """`own_labels` are Oxide's labels of the server, without the cluster's unique ID."""
-        self._own, self._warn = own_labels, warn
+        self._own = own_labels
+        self._warn = warn
         self._declared: dict[str, Any] = {}
         self._ignored: dict[str, Any] = {}
         self.custom_labels: pulumi.Input[Labels | None] = None
@@ -151,8 +152,8 @@ class TransformedGroup:
 
 def _custom(labels: Labels) -> Labels | None:
     # Filter by key first: the unique ID must not make the result unknown.
-    found = without_reserved(labels)
-    return cast_input(apply_all(_without_none, found)) if found else None
+    custom = without_reserved(labels)
+    return cast_input(apply_all(_without_none, custom)) if custom else None
 
 
 def _without_none(labels: Mapping[str, str | None]) -> Labels | None:
@@ -162,8 +163,12 @@ def _without_none(labels: Mapping[str, str | None]) -> Labels | None:
 def _contains(recorded: Any, value: Any) -> bool:
     """Return whether an output of a server has everything that the input of the same name sets."""
     if isinstance(value, list | tuple):
-        return all(any(_contains(one, entry) for one in recorded or ()) for entry in value)
+        return all(
+            any(_contains(candidate, entry) for candidate in recorded or ()) for entry in value
+        )
     if isinstance(value, Mapping) or hasattr(value, "__dict__"):
         fields = (value if isinstance(value, Mapping) else vars(value)).items()
-        return all(_contains(getattr(recorded, name_of(k), None), one) for k, one in fields)
+        return all(
+            _contains(getattr(recorded, name_of(k), None), expected) for k, expected in fields
+        )
     return value is None or value == recorded or not (value or recorded)

@@ -29,7 +29,7 @@ def check_config_first(
     """Declare a `ConfigCheck`, for which the component's later resources wait."""
     # Pulumi interrupts the program if the check fails.
     exit_on_interrupt()
-    facts = {key: one for key, one in cluster.items() if key in ClusterFacts.__annotations__}
+    facts = {key: value for key, value in cluster.items() if key in ClusterFacts.__annotations__}
     argument = "cluster" if node.pool == CONTROL_PLANE_POOL else "join"
 
     def profiles(known: Any, of_node: Any, of_all: Sequence[str], own: Sequence[Any]) -> str:

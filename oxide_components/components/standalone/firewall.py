@@ -42,7 +42,8 @@ def _risks(args: FirewallArgs) -> Iterator[Problem]:
     The checks assume Cilium's default tunnel port and the default time server, because the
     component does not know the cluster's settings.
     """
-    extra, allow_public = args.get("extra_rules", ()), args.get("allow_public_api", False)
+    extra = args.get("extra_rules", ())
+    allow_public = args.get("allow_public_api", False)
     if isinstance(admins := args["admin_cidrs"], list | tuple):
         plain = [cidr for cidr in admins if isinstance(cidr, str)]
         problems = admin_cidr_problems(plain, allow_public=allow_public)
@@ -59,7 +60,8 @@ def _argument_problems(args: FirewallArgs) -> list[Problem]:
     Return the problems of the arguments, including rules that open an API to the internet by
     mistake.
     """
-    extra, allow_public = args.get("extra_rules", ()), args.get("allow_public_api", False)
+    extra = args.get("extra_rules", ())
+    allow_public = args.get("allow_public_api", False)
     problems = []
     if not all(isinstance(rule, ExtraRule) for rule in extra):
         fix = "write each entry as ExtraRule(...)"

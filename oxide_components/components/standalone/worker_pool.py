@@ -134,7 +134,7 @@ def _pool_rollout(join: JoinArgs) -> ChangeInputs:
     is_output = isinstance(given, pulumi.Output)
     return ChangeInputs(
         cluster_name=cast_input(join["name"]),
-        control_planes=given if is_output else [load(Endpoint, one) for one in given],
+        control_planes=given if is_output else [load(Endpoint, endpoint) for endpoint in given],
         kubeconfig=cast_input(join["kubeconfig"]),
         talosconfig=cast_input(join["talosconfig"]),
         **limits,
@@ -165,9 +165,10 @@ def planned_pool(name: str, args: Mapping[str, Any]) -> PlannedPool:
 def _join_problems(join: object) -> Iterator[Problem]:
     if isinstance(join, Mapping):
         yield from missing_arguments(join, JoinArgs, prefix="join.")
-        for key in ("control_planes", "kubeconfig") if "talosconfig" in join else ():
-            if key not in join:
-                yield Problem(f"join.{key}", "the argument", "is missing", "set it")
+        if "talosconfig" in join:
+            for key in ("control_planes", "kubeconfig"):
+                if key not in join:
+                    yield Problem(f"join.{key}", "the argument", "is missing", "set it")
     elif not isinstance(join, pulumi.Output | Awaitable):
         reason = "is missing" if join is None else "is not a mapping or an output"
         fix = "pass the `join` of a cluster, or a ControlPlane as control_plane"
