@@ -167,15 +167,15 @@ def _type(hint: Any, types: dict[str, Any], setting: Setting | None = None) -> d
     kind, _, notes = unwrapped(hint)
     inner = get_args(kind)
     if is_dataclass(kind):
-        found = {"$ref": f"#/types/{_declared(kind, types)}"}
+        reference = {"$ref": f"#/types/{_declared(kind, types)}"}
         switch = BOOL_OR_MAPPING in (*notes, *(setting.notes if setting else ()))
-        return {"oneOf": [{"type": "boolean"}, found]} if switch else found
-    if setting and tuple(one for one in setting.notes if one != INPUT) in _NUMBERS_TOO:
+        return {"oneOf": [{"type": "boolean"}, reference]} if switch else reference
+    if setting and tuple(remark for remark in setting.notes if remark != INPUT) in _NUMBERS_TOO:
         return {"oneOf": [_TEXT, {"type": "integer"}]}
     if get_origin(kind) is Literal and setting:
         # Declare an enum or a string, so that SDKs list the values but accept any string.
         name = f"{setting.key[0].upper()}{setting.key[1:]}"
-        types[f"oxide:index:{name}"] = {**_TEXT, "enum": [{"value": one} for one in inner]}
+        types[f"oxide:index:{name}"] = {**_TEXT, "enum": [{"value": choice} for choice in inner]}
         return {"oneOf": [_TEXT, {"$ref": f"#/types/oxide:index:{name}"}]}
     if get_origin(kind) is tuple:
         return {"type": "array", "items": _type(inner[0], types)}
