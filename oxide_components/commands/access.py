@@ -31,7 +31,7 @@ Maps the stack outputs `kubeconfig` and `talosconfig` to the environment variabl
 kubectl and talosctl read the paths of these files.
 """
 
-NO_ACCESS = f"export {' '.join(f'{one}=/dev/null' for one in _FILES.values())}; false"
+NO_ACCESS = f"export {' '.join(f'{variable}=/dev/null' for variable in _FILES.values())}; false"
 """
 The shell code that `oxide access` prints if it fails.
 
@@ -57,7 +57,8 @@ def access(pulumi: PulumiCli) -> str:
     different Pulumi backends have the same name, the symlinks would be ambiguous, and are replaced
     with configs that only cause an error message.
     """
-    recorded, state = _credentials(pulumi), with_keyrings(pulumi)
+    recorded = _credentials(pulumi)
+    state = with_keyrings(pulumi)
     outputs = current_outputs(state, recorded)
     _check_dates({name: outputs[name] for name in _FILES}, pulumi.stack)
     stack = Path.home() / ".oxide" / pulumi.stack_name() / (pulumi.cluster or "")
@@ -116,8 +117,9 @@ def _identity(state: Mapping[str, Any], outputs: Mapping[str, Any]) -> str:
     of its Kubernetes CA certificate instead.
     """
     cluster = (outputs.get("join") or {}).get("name")
-    identities = (one.get("outputs") or {} for one in identities_of(state))
-    uid = next((one.get("uid") for one in identities if one.get("cluster_name") == cluster), None)
+    identities = (resource.get("outputs") or {} for resource in identities_of(state))
+    of_cluster = (identity for identity in identities if identity.get("cluster_name") == cluster)
+    uid = next((identity.get("uid") for identity in of_cluster), None)
     return uid or _digest(_authority(outputs["kubeconfig"]))
 
 
@@ -127,7 +129,8 @@ def _backend(pulumi: PulumiCli) -> str:
     directly, because it can contain a password.
     """
     url = pulumi.backend()
-    scheme, path = url[:7], url[7:]
+    scheme = url[:7]
+    path = url[7:]
     # Pulumi resolves a relative file:// URL against the working directory.
     is_relative = scheme == "file://" and path[:1] not in "/~"
     return _digest(str(Path.cwd() / path) if is_relative else url)
@@ -143,7 +146,7 @@ def _is_ambiguous(stack: Path, kubeconfig: str, backend: str) -> bool:
         # If the kubeconfig is a regular file instead of a symlink, it was written by an older
         # release, or it is the error-only config from `_refusals`.
         return _authority(known.read_text()) != _authority(kubeconfig)
-    return any(one.read_text() != backend for one in stack.glob(f"*/{_BACKEND}"))
+    return any(file.read_text() != backend for file in stack.glob(f"*/{_BACKEND}"))
 
 
 def _refusals(stack: Path) -> dict[str, str]:
@@ -166,8 +169,8 @@ def _refusals(stack: Path) -> dict[str, str]:
 
 
 def _authority(kubeconfig: str) -> str:
-    found = re.search(r"certificate-authority-data\W+([\w+/=]+)", kubeconfig)
-    return found[1] if found else ""
+    match = re.search(r"certificate-authority-data\W+([\w+/=]+)", kubeconfig)
+    return match[1] if match else ""
 
 
 def _digest(text: str) -> str:

@@ -67,21 +67,21 @@ def config(
     configs = select(run.configs, node, pulumi.cluster)
     if diff:
         return _compare(pulumi, run, configs, show_secrets=show_secrets)
-    if len(clusters := sorted({one.cluster for one in configs if one.cluster})) > 1:
+    if len(clusters := sorted({desired.cluster for desired in configs if desired.cluster})) > 1:
         options = ", ".join(f"--cluster {name}" for name in clusters)
         raise OxideError(f"the stack has several clusters; name a node, or use one of: {options}")
     chosen = files_of(configs) if out else {"": configs[0]}
     masks = None if show_secrets else Masks(run.secrets)
-    texts = {name: _text(one, run, masks) for name, one in chosen.items() if one.text}
+    texts = {name: _text(desired, run, masks) for name, desired in chosen.items() if desired.text}
     if out:
         write(out, texts)
     else:
         _print_yaml(*texts.values(), end="")
     if out and show_secrets:
         _tell(f"warning: the files in {out} contain secrets; do not commit them")
-    unknown = [one for one in chosen.values() if not one.text]
-    for one in unknown:
-        _tell(_unknown(one))
+    unknown = [desired for desired in chosen.values() if not desired.text]
+    for desired in unknown:
+        _tell(_unknown(desired))
     return 1 if unknown else 0
 
 
@@ -111,13 +111,13 @@ def select(
     configs: Sequence[DesiredConfig], name: str | None, cluster: str | None
 ) -> list[DesiredConfig]:
     """Return the configs of a node or pool. Without a name, return those of all nodes."""
-    if not (found := [one for one in configs if cluster in (None, one.cluster)]):
-        names = ", ".join(dict.fromkeys(one.cluster for one in configs if one.cluster))
+    if not (of_cluster := [desired for desired in configs if cluster in (None, desired.cluster)]):
+        names = ", ".join(dict.fromkeys(desired.cluster for desired in configs if desired.cluster))
         raise OxideError(f"the stack has no cluster {cluster}; use one of: {names}")
-    named = [one for one in found if name in (None, one.name)]
-    if selected := named or [one for one in found if one.pool == name]:
+    named = [desired for desired in of_cluster if name in (None, desired.name)]
+    if selected := named or [desired for desired in of_cluster if desired.pool == name]:
         return selected
-    names = listed(spans(one.name for one in found), 12)
+    names = listed(spans(desired.name for desired in of_cluster), 12)
     raise OxideError(f"the program has no node or pool {name}; use one of: {names}")
 
 
@@ -130,10 +130,10 @@ def files_of(configs: Sequence[DesiredConfig]) -> dict[str, DesiredConfig]:
     other worker pools.
     """
     files: dict[str, DesiredConfig] = {}
-    for one in configs:
-        first = files.setdefault(f"{one.machine_type}.yaml", one)
-        if first.pool != one.pool:
-            files.setdefault(f"{one.machine_type}-{one.pool}.yaml", one)
+    for desired in configs:
+        first = files.setdefault(f"{desired.machine_type}.yaml", desired)
+        if first.pool != desired.pool:
+            files.setdefault(f"{desired.machine_type}-{desired.pool}.yaml", desired)
     return files
 
 
@@ -151,77 +151,86 @@ def write(directory: Path, texts: Mapping[str, str]) -> None:
             print((scratch / name).replace(directory / name))
 
 
-def _text(one: DesiredConfig, run: DryRun, masks: Masks | None) -> str:
-    subject = one.node or f"the nodes of the autoscaled pool {one.pool}"
+def _text(desired: DesiredConfig, run: DryRun, masks: Masks | None) -> str:
+    subject = desired.node or f"the nodes of the autoscaled pool {desired.pool}"
     notes = ["Oxide never reads this file. To change the config, set talos.patches."]
     if masks:
         notes.append(f"Secrets are shown as {SECRET_TEXT}. Do not apply this file to a node.")
-    if one.has_placeholder_secrets:
+    if desired.has_placeholder_secrets:
         notes.append("The keys and tokens are placeholders: `pulumi up` creates the real ones.")
-    head = [f"{_GENERATED} for {subject}.", *(f"# {note}" for note in (*notes, *_gaps(one, run)))]
-    return "\n".join([*head, masks.config(one.text) if masks else one.text])
+    head = [
+        f"{_GENERATED} for {subject}.",
+        *(f"# {note}" for note in (*notes, *_gaps(desired, run))),
+    ]
+    return "\n".join([*head, masks.config(desired.text) if masks else desired.text])
 
 
-def _gaps(one: DesiredConfig, run: DryRun) -> Iterator[str]:
+def _gaps(desired: DesiredConfig, run: DryRun) -> Iterator[str]:
     """
     Yield a note for each known difference between the machine config that is shown and the config
     that `pulumi up` will actually apply.
     """
-    if one.unknown_patches:
+    if desired.unknown_patches:
         yield (
-            f"Left out: {one.unknown_patches} patch(es) with values that are unknown until "
+            f"Left out: {desired.unknown_patches} patch(es) with values that are unknown until "
             "`pulumi up` runs, such as the IP addresses of a new load balancer."
         )
-    if one.node and (version := run.upgrades.get(one.cluster)):
+    if desired.node and (version := run.upgrades.get(desired.cluster)):
         yield (
             f"Not shown: the upgrade to Kubernetes {version} changes the image tags after this "
             "config is applied."
         )
 
 
-def _unknown(one: DesiredConfig) -> str:
-    return f"the config of {one.name} depends on resources that do not exist yet; run `pulumi up`"
+def _unknown(desired: DesiredConfig) -> str:
+    return (
+        f"the config of {desired.name} depends on resources that do not exist yet; run `pulumi up`"
+    )
 
 
 def _compare(
     pulumi: PulumiCli, run: DryRun, configs: Sequence[DesiredConfig], *, show_secrets: bool
 ) -> int:
-    names = {one.cluster for one in configs}
-    clusters = [one for one in recorded_clusters(pulumi) if one.name in names]
-    reports = {node.name: node for one in clusters for node in Survey(one, THOROUGH_TIMEOUT).nodes}
+    names = {desired.cluster for desired in configs}
+    clusters = [cluster for cluster in recorded_clusters(pulumi) if cluster.name in names]
+    reports = {
+        node.name: node for cluster in clusters for node in Survey(cluster, THOROUGH_TIMEOUT).nodes
+    }
     masks = Masks(run.secrets)
     earlier = Masks(secret_patches(initial_state(pulumi)))
     # Nodes with the same result share one section.
-    sections, failed = defaultdict[tuple[str, ...], list[str]](list), False
-    for one in configs:
-        report = reports.get(one.node)
+    sections = defaultdict[tuple[str, ...], list[str]](list)
+    failed = False
+    for desired in configs:
+        report = reports.get(desired.node)
         has_server = report and report.recorded and report.recorded.has_server
-        if one.text and not one.node:
+        if desired.text and not desired.node:
             lines = ["# Not compared: autoscaled nodes are replaced when their config changes."]
-        elif one.text and not has_server:
+        elif desired.text and not has_server:
             lines = ["# New: `pulumi up` creates the node."]
-        elif reason := _obstacle(one, report):
-            lines, failed = [spelled(f"# Not compared: {reason}.")], True
+        elif reason := _obstacle(desired, report):
+            lines = [spelled(f"# Not compared: {reason}.")]
+            failed = True
         else:
-            live = reports[one.node].observed.config or ""
-            both = live, for_running_node(live, one.text)
+            live = reports[desired.node].observed.config or ""
+            both = live, for_running_node(live, desired.text)
             changes = plain_diff(*both) if show_secrets else masks.diff(*both, earlier)
-            lines = [*(changes or ["# No changes."]), *(f"# {gap}" for gap in _gaps(one, run))]
-        sections[tuple(lines)].append(one.name)
+            lines = [*(changes or ["# No changes."]), *(f"# {gap}" for gap in _gaps(desired, run))]
+        sections[tuple(lines)].append(desired.name)
     for section, nodes in sections.items():
         title = ", ".join(spans(nodes))
         _print_yaml(f"--- {title} (running)", f"+++ {title} (next `pulumi up`)", *section)
     return 1 if failed else 0
 
 
-def _obstacle(one: DesiredConfig, report: NodeReport | None) -> str | None:
+def _obstacle(desired: DesiredConfig, report: NodeReport | None) -> str | None:
     """
     Return the reason why a generated machine config cannot be compared with the config on the
     running node, or None if it can be compared.
     """
-    if not (one.text and report):
-        return _unknown(one)
-    if one.has_placeholder_secrets:
+    if not (desired.text and report):
+        return _unknown(desired)
+    if desired.has_placeholder_secrets:
         return "the update changes the cluster's CAs, so the new config is not known yet"
     if report.is_stopped:
         return f"the server is {report.observed.power}; see `oxide diagnose`"
@@ -230,9 +239,9 @@ def _obstacle(one: DesiredConfig, report: NodeReport | None) -> str | None:
     return None
 
 
-def _order(one: DesiredConfig) -> tuple[object, ...]:
-    pool = one.machine_type, one.pool != DEFAULT_WORKER_POOL, one.pool
-    return not one.cluster, one.cluster, pool, len(one.node), one.node
+def _order(desired: DesiredConfig) -> tuple[object, ...]:
+    pool = desired.machine_type, desired.pool != DEFAULT_WORKER_POOL, desired.pool
+    return not desired.cluster, desired.cluster, pool, len(desired.node), desired.node
 
 
 def _print_yaml(*lines: str, end: str = "\n") -> None:

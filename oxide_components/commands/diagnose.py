@@ -33,28 +33,28 @@ def diagnose(pulumi: PulumiCli, *, as_json: bool) -> int:
     backend = state_backend(pulumi)
     survey = Survey(recorded_cluster(pulumi, partial=True), THOROUGH_TIMEOUT)
     survey.await_starting_pods()
-    found = with_blocked_addresses(survey, findings(survey, pulumi.cluster))
-    found = [finding.masked() for finding in found]
+    all_findings = with_blocked_addresses(survey, findings(survey, pulumi.cluster))
+    all_findings = [finding.masked() for finding in all_findings]
     if as_json:
-        print_json([asdict(finding) for finding in found])
+        print_json([asdict(finding) for finding in all_findings])
     else:
         gaps = production_gaps(survey.cluster, backend.result(), pulumi.cluster)
-        print_report([*_lines(survey, found), *_gap_lines(gaps)])
-    return int(verdict(found) != "healthy")
+        print_report([*_lines(survey, all_findings), *_gap_lines(gaps)])
+    return int(verdict(all_findings) != "healthy")
 
 
-def _lines(survey: Survey, found: Sequence[Finding]) -> Iterator[Line]:
-    yield from findings_with_fixes(found)
-    if verdict(list(found)) == "healthy":
+def _lines(survey: Survey, all_findings: Sequence[Finding]) -> Iterator[Line]:
+    yield from findings_with_fixes(all_findings)
+    if verdict(list(all_findings)) == "healthy":
         yield Line(Styled("No problems found.", Tone.HEALTHY, bold=True))
     checked = [
         "stack state",
         "credentials",
-        *(one for one in survey.topics if one not in survey.unknown),
+        *(topic for topic in survey.topics if topic not in survey.unknown),
     ]
     yield Line()
     yield Line(Styled("Checked:", bold=True), f" {', '.join(checked)}.", always_wrap=True)
-    if unknown := [one for one in Topic if one in survey.unknown]:
+    if unknown := [topic for topic in Topic if topic in survey.unknown]:
         title = Styled("Not checked:", Tone.WARNING, bold=True)
         yield Line(title, f" {', '.join(unknown)}.", always_wrap=True)
 
@@ -68,8 +68,8 @@ def _gap_lines(gaps: Sequence[Gap]) -> Iterator[Line]:
         yield _fix(gap.next_step)
 
 
-def findings_with_fixes(found: Sequence[Finding]) -> Iterator[Line]:
-    for subject, problem, step in grouped(found):
+def findings_with_fixes(all_findings: Sequence[Finding]) -> Iterator[Line]:
+    for subject, problem, step in grouped(all_findings):
         yield Line(subject, f" {problem}")
         yield _fix(step)
 
@@ -78,14 +78,14 @@ def _fix(step: str) -> Line:
     return Line(f"  -> {step}", indent=5)
 
 
-def grouped(found: Sequence[Finding]) -> Iterator[tuple[Styled, str, str]]:
+def grouped(all_findings: Sequence[Finding]) -> Iterator[tuple[Styled, str, str]]:
     """
     Yield (subject, problem, suggested next step) for each problem or warning. Findings that differ
     only in the affected node or object are merged into one.
     """
     subjects = defaultdict[tuple[str, str, Severity], list[str]](list)
-    for one in found:
-        subjects[one.problem, one.next_step, one.severity].append(one.subject)
+    for finding in all_findings:
+        subjects[finding.problem, finding.next_step, finding.severity].append(finding.subject)
     for (problem, step, severity), names in subjects.items():
         prefix = "" if severity == Severity.PROBLEM else f"{severity}: "
         subject = Styled(f"{prefix}{listed(spans(names), 8)}:", _TONES[severity], bold=True)

@@ -28,7 +28,7 @@ def _run(given: argparse.Namespace) -> int:
     if given.command == "new":
         from .new.command import Request, new
 
-        new(Request(**{key: one for key, one in vars(given).items() if key != "command"}))
+        new(Request(**{key: value for key, value in vars(given).items() if key != "command"}))
         return 0
     if given.command == "move-in":
         from .move_in import move_in

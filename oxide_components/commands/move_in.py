@@ -67,20 +67,23 @@ def move_in(file: str, node: str | None) -> str:
         secrets = _secrets_of(talosctl, machine)
         raw = ask(talosctl, endpoint, "kubeconfig", "-")
         cluster = go_yaml.load(raw)["clusters"][0]
-        name, server = str(cluster["name"]), str(cluster["cluster"]["server"])
+        name = str(cluster["name"])
+        server = str(cluster["cluster"]["server"])
         api = KubernetesApi(external_kubeconfig(raw, name, [(name, endpoint.public_address)], None))
         nodes = api.list_nodes(CONTROL_PLANE)
-        found = list(differences(api, nodes[0], go_yaml.load_all(machine), server))
+        comparison = list(differences(api, nodes[0], go_yaml.load_all(machine), server))
         _keep_secrets(secrets)
         snapshot = _keep_snapshot(talosctl, endpoint, name)
-    ips = [one for node in nodes for one in node.addresses("ExternalIP", "InternalIP")]
-    settings = {key: value for one in found for key, value in one.settings.items()}
+    ips = [address for node in nodes for address in node.addresses("ExternalIP", "InternalIP")]
+    settings = {
+        key: value for difference in comparison for key, value in difference.settings.items()
+    }
     backup = {
         "backup.secretsFile": f"./{SECRETS}",
         "backup.restoreFrom": f"./{snapshot}",
         "backup.movedFrom": ",".join(dict.fromkeys([*endpoints, endpoint.public_address, *ips])),
     }
-    rows = [("", "old cluster", "new cluster"), *(one[:3] for one in found)]
+    rows = [("", "old cluster", "new cluster"), *(difference[:3] for difference in comparison)]
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     lines = [
         f"# Saved {SECRETS} and {snapshot}, which hold all keys and Secrets of the cluster {name}.",
@@ -107,7 +110,9 @@ def _read(file: str) -> tuple[str, str, list[str]]:
     """
     try:
         text = Path(whole_path(file)).read_text("utf-8-sig", "replace")
-        documents = [one for one in go_yaml.load_all(text) if isinstance(one, Mapping)]
+        documents = [
+            document for document in go_yaml.load_all(text) if isinstance(document, Mapping)
+        ]
     except OSError as error:
         raise OxideError(f"{file} cannot be read: {error.strerror}") from None
     except go_yaml.LimitError as error:
@@ -115,13 +120,13 @@ def _read(file: str) -> tuple[str, str, list[str]]:
     except go_yaml.YAMLError:
         # Omit the parser's message, which would quote secrets.
         documents = []
-    for one in documents:
+    for document in documents:
         # In a talosconfig `contexts` is a mapping. In a kubeconfig it is a list.
-        if isinstance(contexts := one.get("contexts"), Mapping):
-            found = value_at(contexts.get(str(one.get("context"))), "endpoints")
-            endpoints = map(str, found if isinstance(found, list) else ())
-            return text, "", [urlsplit(f"//{each}").hostname or each for each in endpoints]
-    if not any("machine" in one for one in documents):
+        if isinstance(contexts := document.get("contexts"), Mapping):
+            configured = value_at(contexts.get(str(document.get("context"))), "endpoints")
+            endpoints = map(str, configured if isinstance(configured, list) else ())
+            return text, "", [urlsplit(f"//{host}").hostname or host for host in endpoints]
+    if not any("machine" in document for document in documents):
         raise OxideError(f"{file} is neither a talosconfig nor the machine config of a node")
     with Talosctl("") as talosctl, talosctl.file(_secrets_of(talosctl, text)) as secrets:
         options = (f"--with-secrets={secrets}", "--output-types=talosconfig", "--output=-")
@@ -141,8 +146,8 @@ def _secrets_of(talosctl: Talosctl, machine: str) -> str:
 
 def _answering(talosctl: Talosctl, addresses: Sequence[str]) -> Endpoint:
     reasons = [] if addresses else ["the file lists no endpoints"]
-    for one in addresses:
-        endpoint = Endpoint(name=one, private_address=one, public_address=one)
+    for address in addresses:
+        endpoint = Endpoint(name=address, private_address=address, public_address=address)
         try:
             ask(talosctl, endpoint, "version")
         except TalosError as error:
@@ -202,29 +207,31 @@ def differences(
         ("pod CIDR", "podSubnets", "podCidr"),
         ("service CIDR", "serviceSubnets", "serviceCidr"),
     ):
-        ranges = [str(one) for one in _first(machine, key) or []]
-        settings = {setting: next((one for one in ranges if ":" not in one), "")}
+        ranges = [str(cidr) for cidr in _first(machine, key) or []]
+        settings = {setting: next((cidr for cidr in ranges if ":" not in cidr), "")}
         kept = _KEPT if len(ranges) == 1 else "IPv4 only"
         yield Difference(subject, ", ".join(ranges), kept, settings)
     running = {
-        one["metadata"]["name"]
+        workload["metadata"]["name"]
         for kind in ("daemonsets", "deployments")
-        for one in api.items(f"/apis/apps/v1/{kind}")
+        for workload in api.items(f"/apis/apps/v1/{kind}")
     }
-    yield Difference("network", *next(_NETWORKS[one] for one in _NETWORKS if one in {*running, ""}))
+    cni = next(workload for workload in _NETWORKS if workload in {*running, ""})
+    yield Difference("network", *_NETWORKS[cni])
     if "kube-proxy" in running:
         yield Difference("kube-proxy", "runs", "removed; Cilium replaces it")
     services = api.items("/api/v1/services")
-    balancers = sum(one["spec"].get("type") == "LoadBalancer" for one in services)
+    balancers = sum(service["spec"].get("type") == "LoadBalancer" for service in services)
     if balancers or "hcloud-cloud-controller-manager" in running:
         settings = {"addons.cloudController": "true"}
         yield Difference("load balancers", f"{balancers} Services", _AT_HETZNER, settings)
     if "metrics-server" in running:
         yield Difference("metrics-server", "runs", _KEPT, {"addons.metricsServer": "true"})
-    yield from _volumes([one["spec"] for one in api.items("/api/v1/persistentvolumes")])
+    yield from _volumes([volume["spec"] for volume in api.items("/api/v1/persistentvolumes")])
     yield _address(server)
     yield Difference("nodes", "their names", "new names: check your nodeSelectors")
-    talos, version = node.talos_version or "", parse_talos(node.talos_version or "")
+    talos = node.talos_version or ""
+    version = parse_talos(node.talos_version or "")
     wanted = talos if version and version.series in TALOS_RELEASES else DEFAULT_TALOS_VERSION
     yield Difference("Talos", talos, wanted, {"talosVersion": wanted})
     kubernetes = node.kubelet_version.removeprefix("v")
@@ -237,9 +244,9 @@ def _volumes(specs: Sequence[Mapping[str, Any]]) -> Iterator[Difference]:
         locations = {
             location
             for spec in specs
-            for one in _first(spec.get("nodeAffinity"), "matchExpressions") or []
-            if one["key"] == f"{CSI_DRIVER}/location"
-            for location in one["values"]
+            for expression in _first(spec.get("nodeAffinity"), "matchExpressions") or []
+            if expression["key"] == f"{CSI_DRIVER}/location"
+            for location in expression["values"]
         }
         settings = {"addons.csi": "true"} | ({"location": min(locations)} if locations else {})
         old = " ".join([f"{count} at Hetzner", *sorted(locations)])
@@ -280,5 +287,5 @@ def _first(value: object, key: str) -> Any:
         if key in value:
             return value[key]
         value = list(value.values())
-    found = (_first(one, key) for one in value) if isinstance(value, list) else ()
-    return next((one for one in found if one), None)
+    results = (_first(entry, key) for entry in value) if isinstance(value, list) else ()
+    return next((result for result in results if result), None)

@@ -56,22 +56,23 @@ def status(pulumi: PulumiCli, *, as_json: bool, timeout: float | None) -> int:
     cluster = recorded_cluster(pulumi, partial=True)
     survey = Survey(cluster, timeout or brief_timeout(len(cluster.nodes)))
     survey.await_starting_pods()
-    found = [finding.masked() for finding in findings(survey, pulumi.cluster)]
+    all_findings = [finding.masked() for finding in findings(survey, pulumi.cluster)]
     gaps = production_gaps(cluster, backend.result(), pulumi.cluster)
-    data = {**_data(survey, found), "production_gaps": [asdict(one) for one in gaps]}
+    data = {**_data(survey, all_findings), "production_gaps": [asdict(gap) for gap in gaps]}
     if as_json:
         print_json(data)
     else:
-        print_report(_blocks(data, found, pulumi))
+        print_report(_blocks(data, all_findings, pulumi))
     return int(data["health"] != "healthy")
 
 
-def _data(survey: Survey, found: list[Finding]) -> dict[str, Any]:
+def _data(survey: Survey, all_findings: list[Finding]) -> dict[str, Any]:
     """
     Return the cluster's status as the dictionary that `--json` prints. A value of None in it means
     that the value is unknown.
     """
-    cluster, components = survey.cluster, survey.components
+    cluster = survey.cluster
+    components = survey.components
     configs = credentials_of(cluster)
     ends = {name: client_expiry(config) for name, config in configs.items()}
     ends["CAs"] = min(filter(None, map(authority_expiry, configs.values())), default=None)
@@ -79,23 +80,25 @@ def _data(survey: Survey, found: list[Finding]) -> dict[str, Any]:
     backups = {"is_scheduled": bool(survey.backups), "last_success": last}
     names = ("talos", "kubernetes", "cilium")
     desired = {name: cluster.identity.get(f"{name}_version") for name in names}
-    nodes = [_node(survey, one) for one in survey.nodes]
+    nodes = [_node(survey, node) for node in survey.nodes]
     support = {
-        f"{name}_support": _support([one[name] for one in nodes], desired[name], table)
+        f"{name}_support": _support([node[name] for node in nodes], desired[name], table)
         for name, table in (("kubernetes", KUBERNETES_ENDS), ("talos", TALOS_ENDS))
     }
     return {
         "cluster": cluster.name,
-        "health": verdict(found),
+        "health": verdict(all_findings),
         "desired_versions": desired,
         "nodes": nodes,
-        "workloads": None if components is None else [asdict(one) for one in components],
+        "workloads": None
+        if components is None
+        else [asdict(component) for component in components],
         "backups": None if Topic.BACKUPS in survey.unknown else backups,
         "credentials_expire": {name: end and f"{end:%Y-%m-%d}" for name, end in ends.items()},
         **support,
         "monthly_cost": _cost(survey.catalogue),
         "temporary_access": _temporary_access(survey),
-        "findings": [asdict(one) for one in found],
+        "findings": [asdict(finding) for finding in all_findings],
         "not_checked": {
             topic: publishable(survey.unknown[topic]) for topic in Topic if topic in survey.unknown
         },
@@ -103,7 +106,10 @@ def _data(survey: Survey, found: list[Finding]) -> dict[str, Any]:
 
 
 def _node(survey: Survey, report: NodeReport) -> dict[str, Any]:
-    seen, own, server, node = report.observed, report.recorded, report.server, report.observed.node
+    seen = report.observed
+    own = report.recorded
+    server = report.server
+    node = report.observed.node
     prices = survey.catalogue.prices if survey.catalogue else {}
     is_compared = report.steps is not None and seen.is_registered is not None
     # For a node that the stack does not declare, take the Talos version from its Kubernetes Node
@@ -160,7 +166,7 @@ def _support(
 
 
 def _blocks(
-    data: Mapping[str, Any], found: Sequence[Finding], pulumi: PulumiCli
+    data: Mapping[str, Any], all_findings: Sequence[Finding], pulumi: PulumiCli
 ) -> Iterator[Block]:
     yield Line(Styled(f"Cluster {data['cluster']}: ", bold=True), _HEALTH[data["health"]])
     if all(data["desired_versions"].values()):
@@ -177,11 +183,11 @@ def _blocks(
     yield Line()
     for title, text in _facts(data):
         yield Line(Styled(f"{title + ':':<14}", bold=True), text, indent=14, always_wrap=True)
-    if found:
+    if all_findings:
         yield Line()
-    for subject, problem, _ in grouped(found):
+    for subject, problem, _ in grouped(all_findings):
         yield Line("- ", subject, f" {problem}", always_wrap=True)
-    if found or data["production_gaps"]:
+    if all_findings or data["production_gaps"]:
         yield Line(for_stack("Run `oxide diagnose` for the fixes.", pulumi.stack, pulumi.cluster))
 
 
@@ -199,10 +205,16 @@ def _node_row(node: Mapping[str, Any]) -> list[str]:
     return [node["name"], *cells, state, member, Styled(", ".join(drift), Tone.WARNING) or "none"]
 
 
-def _workload_row(one: Mapping[str, Any]) -> list[str]:
-    pods = f"{one['ready']}/{one['desired']}" if one["exists"] else "missing"
-    tone = Tone.HEALTHY if one["exists"] and one["ready"] >= one["desired"] else Tone.HARM
-    return [one["name"], one["kind"], one["version"] or _NOT_APPLICABLE, Styled(pods, tone)]
+def _workload_row(workload: Mapping[str, Any]) -> list[str]:
+    pods = f"{workload['ready']}/{workload['desired']}" if workload["exists"] else "missing"
+    is_healthy = workload["exists"] and workload["ready"] >= workload["desired"]
+    tone = Tone.HEALTHY if is_healthy else Tone.HARM
+    return [
+        workload["name"],
+        workload["kind"],
+        workload["version"] or _NOT_APPLICABLE,
+        Styled(pods, tone),
+    ]
 
 
 def _facts(data: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
@@ -215,9 +227,9 @@ def _facts(data: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
         expiry = f"{datetime.fromisoformat(access['expires']):%Y-%m-%d %H:%M} UTC"
         yield "Firewall", f"temporary access for {access['address']} (expiry: {expiry})"
     support = [
-        f"{name} {one['version']} until {one['ends'] or otherwise}"
+        f"{name} {period['version']} until {period['ends'] or otherwise}"
         for name, otherwise in (("Kubernetes", _UNKNOWN), ("Talos", "its next minor release"))
-        if (one := data[f"{name.lower()}_support"])["version"]
+        if (period := data[f"{name.lower()}_support"])["version"]
     ]
     if support:
         yield "Support", ", ".join(support)
@@ -226,7 +238,7 @@ def _facts(data: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
         parts = ", ".join(f"{kind} {price:.2f}" for kind, price in cost["parts"].items())
         text = f"{cost['total']:.2f} {cost['currency']} at list prices without VAT ({parts})"
     yield "Monthly cost", text
-    gaps = Styled(", ".join(one["name"] for one in data["production_gaps"]), Tone.WARNING)
+    gaps = Styled(", ".join(gap["name"] for gap in data["production_gaps"]), Tone.WARNING)
     yield "Production", gaps or f"no gaps found; {PAGE} lists what to check yourself"
 
 

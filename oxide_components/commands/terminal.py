@@ -84,11 +84,13 @@ def _columns(rows: Sequence[Sequence[str]]) -> Iterator[str]:
 
 def spans(names: Iterable[str]) -> list[str]:
     """Collapse consecutive node names into ranges, such as `prod-worker-1..20`."""
-    found: list[list[str]] = []
+    runs: list[list[str]] = []
     for name in names:
         stem, _, number = name.rpartition("-")
-        if found and number.isdecimal() and found[-1][-1] == f"{stem}-{int(number) - 1}":
-            found[-1].append(name)
+        if runs and number.isdecimal() and runs[-1][-1] == f"{stem}-{int(number) - 1}":
+            runs[-1].append(name)
         else:
-            found.append([name])
-    return [one[0] + (f"..{one[-1].rpartition('-')[2]}" if len(one) > 1 else "") for one in found]
+            runs.append([name])
+    return [
+        span[0] + (f"..{span[-1].rpartition('-')[2]}" if len(span) > 1 else "") for span in runs
+    ]

@@ -20,20 +20,25 @@ from .finding import Finding, Severity
 from .hetzner import kind_of
 
 
-def with_blocked_addresses(survey: Survey, found: Sequence[Finding]) -> list[Finding]:
+def with_blocked_addresses(survey: Survey, findings: Sequence[Finding]) -> list[Finding]:
     """Put these findings first, in place of the other findings of the same nodes."""
     swaps = [*_swaps(survey)]
-    causes = {one.subject: one for one in _blocked(survey)}
+    causes = {finding.subject: finding for finding in _blocked(survey)}
     # A blocked node keeps its old address on purpose.
     unused = [x for x in swaps if x.severity == Severity.WARNING and x.subject not in causes]
-    causes |= {one.subject: one for one in swaps if one.severity == Severity.PROBLEM}
+    causes |= {
+        finding.subject: finding for finding in swaps if finding.severity == Severity.PROBLEM
+    }
     stack = survey.cluster.stack
-    first = [replace(one, next_step=for_stack(one.next_step, stack)) for one in causes.values()]
-    return [*first, *(one for one in found if one.subject not in causes), *unused]
+    first = [
+        replace(finding, next_step=for_stack(finding.next_step, stack))
+        for finding in causes.values()
+    ]
+    return [*first, *(finding for finding in findings if finding.subject not in causes), *unused]
 
 
 def _blocked(survey: Survey) -> Iterator[Finding]:
-    suspects = [one for one in survey.nodes if _is_suspect(one)]
+    suspects = [node for node in survey.nodes if _is_suspect(node)]
     if not suspects:
         return
     cluster = survey.cluster
@@ -42,11 +47,11 @@ def _blocked(survey: Survey) -> Iterator[Finding]:
             TalosNode(talosctl, x.name, x.address, cluster.control_planes) for x in suspects
         )
         answers = list(threads.map(probe, machines))
-    for one, is_blocked in zip(suspects, answers, strict=True):
+    for node, is_blocked in zip(suspects, answers, strict=True):
         if is_blocked:
-            is_autoscaled = kind_of(survey, one) == "autoscaled"
-            address = public_address(one.server) if one.server else ""
-            yield Finding(one.name, *explanation(one.name, address, is_autoscaled=is_autoscaled))
+            is_autoscaled = kind_of(survey, node) == "autoscaled"
+            address = public_address(node.server) if node.server else ""
+            yield Finding(node.name, *explanation(node.name, address, is_autoscaled=is_autoscaled))
 
 
 def _is_suspect(report: NodeReport) -> bool:
@@ -56,18 +61,19 @@ def _is_suspect(report: NodeReport) -> bool:
 
 
 def _swaps(survey: Survey) -> Iterator[Finding]:
-    cluster, found = survey.cluster, []
+    cluster = survey.cluster
+    swaps = []
     if survey.servers and not survey.servers.is_elsewhere:
         with suppress(OxideError):
             client = hetzner_api.lookup_client(cluster.account)
-            found = unfinished_swaps(Project(cluster.name, client, cluster.identity.get("uid")))
-    nodes = {one.name for one in survey.nodes if one.recorded and one.server}
-    changing = {one.node for one in found if one.is_new} & nodes
+            swaps = unfinished_swaps(Project(cluster.name, client, cluster.identity.get("uid")))
+    nodes = {node.name for node in survey.nodes if node.recorded and node.server}
+    changing = {swap.node for swap in swaps if swap.is_new} & nodes
     for name in sorted(changing):
         step = f"run `oxide replace {name} --new-address`"
         yield Finding(name, "the change of its IP address has not finished", step)
-    for one in found:
-        if not (one.node in changing or one.address.assignee_id):
-            problem = f"the unused primary IP {one.address.ip} is still billed"
-            step = f"run `hcloud primary-ip delete {one.address.id}`"
-            yield Finding(one.node, problem, step, Severity.WARNING)
+    for swap in swaps:
+        if not (swap.node in changing or swap.address.assignee_id):
+            problem = f"the unused primary IP {swap.address.ip} is still billed"
+            step = f"run `hcloud primary-ip delete {swap.address.id}`"
+            yield Finding(swap.node, problem, step, Severity.WARNING)

@@ -56,33 +56,36 @@ def findings(survey: Survey, selected: str | None = None) -> list[Finding]:
 
     `selected` is the value of `--cluster`, for the suggested commands.
     """
-    cluster, configs = survey.cluster, credentials_of(survey.cluster)
-    found = [*_expiry(configs), *_rotation(cluster), *server_findings(survey)]
+    cluster = survey.cluster
+    configs = credentials_of(survey.cluster)
+    all_findings = [*_expiry(configs), *_rotation(cluster), *server_findings(survey)]
     # Skip these checks if credentials have expired. They would only report that nothing responds,
     # and the expired credentials are already reported as the cause.
     if not any(map(has_expired, configs.values())):
-        found += access_findings(survey)
+        all_findings += access_findings(survey)
         changing = survey.changing_nodes
         checks = [etcd_findings] if survey.is_bootstrapped else []
         for check in (*checks, secret_findings, health_findings, silent_findings, address_findings):
             # Skip a node or object that an earlier check has already reported, because further
             # findings about it are usually consequences of the first.
-            named = {one.subject for one in found}
-            found += [
-                one.as_consequence(when=one.subject in changing)
-                for one in check(survey)
-                if one.subject not in named
+            named = {finding.subject for finding in all_findings}
+            all_findings += [
+                finding.as_consequence(when=finding.subject in changing)
+                for finding in check(survey)
+                if finding.subject not in named
             ]
-    with_other_secrets = {one.subject for one in secret_findings(survey)}
-    found += [one for one in drift_findings(survey) if one.subject not in with_other_secrets]
-    found += [
+    with_other_secrets = {finding.subject for finding in secret_findings(survey)}
+    all_findings += [
+        finding for finding in drift_findings(survey) if finding.subject not in with_other_secrets
+    ]
+    all_findings += [
         *provider_id_findings(survey),
         *volume_findings(survey),
         *_releases(survey),
         *_components(survey),
     ]
-    found += [*_certificates(survey), *_budgets(survey), *_backups(survey)]
-    found += [
+    all_findings += [*_certificates(survey), *_budgets(survey), *_backups(survey)]
+    all_findings += [
         *encryption_findings(survey),
         *firewall_findings(survey),
         *_conditions(survey),
@@ -91,15 +94,18 @@ def findings(survey: Survey, selected: str | None = None) -> list[Finding]:
         *support_findings(cluster, versions.today()),
         *csi_findings(cluster, versions.today()),
     ]
-    found = with_last_update(survey, found)
-    if all(one.severity == Severity.WARNING for one in found):
-        found += _unchecked(survey)
-    return [replace(one, next_step=cluster.advice(one.next_step, selected)) for one in found]
+    all_findings = with_last_update(survey, all_findings)
+    if all(finding.severity == Severity.WARNING for finding in all_findings):
+        all_findings += _unchecked(survey)
+    return [
+        replace(finding, next_step=cluster.advice(finding.next_step, selected))
+        for finding in all_findings
+    ]
 
 
-def verdict(found: list[Finding]) -> str:
+def verdict(all_findings: list[Finding]) -> str:
     """Summarize the findings as "healthy", "unhealthy" or "unknown"."""
-    severities = {one.severity for one in found}
+    severities = {finding.severity for finding in all_findings}
     if Severity.PROBLEM in severities:
         return "unhealthy"
     return "unknown" if Severity.UNKNOWN in severities else "healthy"
@@ -145,20 +151,26 @@ def _releases(survey: Survey) -> Iterator[Finding]:
 
 def _components(survey: Survey) -> Iterator[Finding]:
     can_restore = bool(survey.cluster.inputs("ReleaseDrift"))
-    for one in survey.components or ():
-        subject = f"{one.kind} {one.name}"
-        if one.kind == RELEASE and one.name not in survey.cluster.installed_releases:
+    for component in survey.components or ():
+        subject = f"{component.kind} {component.name}"
+        if component.kind == RELEASE and component.name not in survey.cluster.installed_releases:
             step = "run `pulumi up`, which installs it or reports the cause"
             yield Consequence(subject, "is enabled in the settings, but not installed", step)
-        elif not one.exists:
-            owner = f" from the Helm release {one.release}" if one.release else ""
-            yield Finding(subject, f"is missing{owner}", _restoring(one, can_restore=can_restore))
-        elif one.ready < one.desired:
-            step = f"look at `kubectl -n {one.namespace} get pods -o wide`"
-            finding = Finding(subject, f"has {one.ready} of {one.desired} pods ready", step)
+        elif not component.exists:
+            owner = f" from the Helm release {component.release}" if component.release else ""
+            yield Finding(
+                subject, f"is missing{owner}", _restoring(component, can_restore=can_restore)
+            )
+        elif component.ready < component.desired:
+            step = f"look at `kubectl -n {component.namespace} get pods -o wide`"
+            finding = Finding(
+                subject, f"has {component.ready} of {component.desired} pods ready", step
+            )
             yield finding.as_consequence(when=bool(survey.changing_nodes))
-        elif not one.desired and one.kind == "Deployment":
-            scale = f"kubectl -n {one.namespace} scale deployment {one.name} --replicas=1"
+        elif not component.desired and component.kind == "Deployment":
+            scale = (
+                f"kubectl -n {component.namespace} scale deployment {component.name} --replicas=1"
+            )
             yield Finding(subject, "is scaled to 0", f"run `{scale}`", Severity.WARNING)
 
 
@@ -173,7 +185,7 @@ def _restoring(component: Component, *, can_restore: bool) -> str:
 
 
 def _certificates(survey: Survey) -> Iterator[Finding]:
-    registered = {one.name for one in survey.nodes if one.observed.node} - survey.changing_nodes
+    registered = {node.name for node in survey.nodes if node.observed.node} - survey.changing_nodes
     if names := [name for name in survey.uncertified or () if name in registered]:
         yield Finding(
             "kubelet certificates",
@@ -189,7 +201,8 @@ def _certificates(survey: Survey) -> Iterator[Finding]:
 def _budgets(survey: Survey) -> Iterator[Finding]:
     """Yield a finding for each PodDisruptionBudget that would block a drain."""
     for budget in survey.budgets or ():
-        status, metadata = budget.get("status") or {}, budget["metadata"]
+        status = budget.get("status") or {}
+        metadata = budget["metadata"]
         if not status.get("expectedPods") or status.get("disruptionsAllowed"):
             continue
         subject = f"PDB {qualified_name(budget)}"
@@ -236,10 +249,8 @@ def _conditions(survey: Survey) -> Iterator[Finding]:
 def _backups(survey: Survey) -> Iterator[Finding]:
     if (backups := survey.backups) is None:
         return
-    good, kubectl = (
-        f"last successful backup: {backups.last_success or 'none'}",
-        "kubectl -n kube-system",
-    )
+    good = f"last successful backup: {backups.last_success or 'none'}"
+    kubectl = "kubectl -n kube-system"
     if backups.is_suspended:
         patch = '{"spec":{"suspend":false}}'
         step = f"run `{kubectl} patch cronjob {ETCD_BACKUP} -p '{patch}'`"

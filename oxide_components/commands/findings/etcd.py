@@ -22,28 +22,29 @@ _Answer = tuple[NodeReport, MemberStatus]
 
 def etcd_findings(survey: Survey) -> Iterator[Finding]:
     members = [
-        one
-        for one in survey.nodes
-        if one.observed.is_control_plane and one.recorded and one.recorded.has_server
+        node
+        for node in survey.nodes
+        if node.observed.is_control_plane and node.recorded and node.recorded.has_server
     ]
     yield from _votes(survey, members)
-    answers = [(one, one.member) for one in members if one.member and one.member.is_voting]
+    answers = [(node, node.member) for node in members if node.member and node.member.is_voting]
     yield from _space(answers)
     yield from _corruption(survey, answers)
 
 
 def _votes(survey: Survey, members: Sequence[NodeReport]) -> Iterator[Finding]:
-    failed = [one for one in members if one.observed.is_voting is False]
-    for one in (one for one in failed if "etcd" in one.given_up):
-        step = f"run `talosctl -n {one.address} reboot`: Talos retries etcd only after a reboot"
+    failed = [node for node in members if node.observed.is_voting is False]
+    for node in (node for node in failed if "etcd" in node.given_up):
+        step = f"run `talosctl -n {node.address} reboot`: Talos retries etcd only after a reboot"
         if not survey.may_have_etcd_data:
             step = "run `pulumi up`, which bootstraps it again"
-        yield Finding(one.name, f"Talos has stopped retrying etcd: {one.given_up['etcd']}", step)
+        yield Finding(node.name, f"Talos has stopped retrying etcd: {node.given_up['etcd']}", step)
     quorum = Quorum(members=len(members), voting=len(members) - len(failed))
     if failed and not quorum.holds:
         reasons = (
-            f"{one.name}: {one.member.not_voting_reason if one.member else one.observed.down_reason}"
-            for one in failed
+            f"{node.name}: "
+            f"{node.member.not_voting_reason if node.member else node.observed.down_reason}"
+            for node in failed
         )
         yield Finding(
             "etcd",
@@ -54,21 +55,22 @@ def _votes(survey: Survey, members: Sequence[NodeReport]) -> Iterator[Finding]:
             "lost (docs/backups.md)",
         ).as_consequence(when=survey.is_control_plane_changing)
         return
-    for one in failed:
-        if one.member and "etcd" not in one.given_up:
-            talosctl = f"talosctl -n {one.address}"
+    for node in failed:
+        if node.member and "etcd" not in node.given_up:
+            talosctl = f"talosctl -n {node.address}"
             step = (
                 f"look at `{talosctl} service etcd`, and try `{talosctl} reboot`. If that does not "
-                f"help, run `oxide replace {one.name}`, which erases the disk"
+                f"help, run `oxide replace {node.name}`, which erases the disk"
             )
-            yield Finding(one.name, f"etcd: {one.member.not_voting_reason}", step)
+            yield Finding(node.name, f"etcd: {node.member.not_voting_reason}", step)
 
 
 def _space(answers: Sequence[_Answer]) -> Iterator[Finding]:
     if not answers:
         return
     members = [member for _, member in answers]
-    size, in_use = max(one.size for one in members), max(one.size_in_use for one in members)
+    size = max(member.size for member in members)
+    in_use = max(member.size_in_use for member in members)
     quota = min(_quota(report.observed.config) for report, _ in answers)
     is_full = any(member.is_full for member in members)
     if not is_full and size < _NEARLY_FULL * quota:
@@ -123,12 +125,12 @@ def _corruption(survey: Survey, answers: Sequence[_Answer]) -> Iterator[Finding]
     )
     quorum = Quorum(members=len(survey.cluster.control_planes), voting=len(intact))
     if len(corrupt) == len(ids) and quorum.holds:
-        names = [one.name for one in corrupt]
+        names = [node.name for node in corrupt]
         problem += f", because the data of {listed(names)} differs from that of the other members"
         # Stop the corrupt members first, so that they serve no request once the alarm is cleared.
-        commands = [f"talosctl -n {one.address} shutdown --force" for one in corrupt]
+        commands = [f"talosctl -n {node.address} shutdown --force" for node in corrupt]
         commands += [_disarm(intact[0]), f"oxide replace {' '.join(names)}"]
-        step = "run " + ", then ".join(f"`{one}`" for one in commands)
+        step = "run " + ", then ".join(f"`{command}`" for command in commands)
     yield Finding("etcd data", problem, step)
 
 

@@ -32,7 +32,8 @@ NEEDS_OTHERS: Final = "a node can be reinstalled only while other control planes
 def server_findings(survey: Survey) -> Iterator[Finding]:
     account = survey.cluster.account
     if survey.servers is None:
-        problem, error = survey.unknown[Topic.SERVERS], survey.hetzner_error or Exception()
+        problem = survey.unknown[Topic.SERVERS]
+        error = survey.hetzner_error or Exception()
         yield Finding(
             "Hetzner", f"does not answer: {problem}", suggested_fix(error), Severity.UNKNOWN
         )
@@ -63,13 +64,21 @@ def server_findings(survey: Survey) -> Iterator[Finding]:
 
 def firewall_findings(survey: Survey) -> Iterator[Finding]:
     """Yield a warning for expired temporary access, and each rule that was added at Hetzner."""
-    for access in survey.servers.temporary_access if survey.servers else ():
-        if access.has_expired:
-            problem = f"the temporary access of {access.address} has expired, but was not removed"
-            yield Finding("firewall", problem, f"run `{access.close_command}`", Severity.WARNING)
-    declared = {one.get("name"): one.get("rules") or () for one in survey.cluster.inputs(FIREWALL)}
+    if survey.servers:
+        for access in survey.servers.temporary_access:
+            if access.has_expired:
+                problem = (
+                    f"the temporary access of {access.address} has expired, but was not removed"
+                )
+                yield Finding(
+                    "firewall", problem, f"run `{access.close_command}`", Severity.WARNING
+                )
+    declared = {
+        firewall.get("name"): firewall.get("rules") or ()
+        for firewall in survey.cluster.inputs(FIREWALL)
+    }
     firewalls = survey.servers.firewalls if survey.servers else ()
-    for firewall in (one for one in firewalls if one.name in declared):
+    for firewall in (firewall for firewall in firewalls if firewall.name in declared):
         for rule in added_rules(firewall, declared[firewall.name]):
             yield Finding(
                 f"firewall {firewall.name}",
@@ -99,7 +108,7 @@ def kind_of(survey: Survey, report: NodeReport) -> str:
     if report.name in survey.cluster.server_ids:
         return "removed"
     # A node whose pool this stack does not declare may belong to another stack.
-    pools = {one.pool for one in survey.cluster.nodes}
+    pools = {recorded.pool for recorded in survey.cluster.nodes}
     return "unrecorded" if labels.get(LABEL_POOL) in pools else "external"
 
 
@@ -112,9 +121,9 @@ def is_unrecorded(survey: Survey, report: NodeReport) -> bool:
 
 def is_replaceable(survey: Survey, report: NodeReport) -> bool:
     """Return False if `oxide replace` would reject the node because etcd needs its data or vote."""
-    planes = [one for one in survey.nodes if one.observed.is_control_plane]
-    others = [one for one in planes if one is not report]
-    voting = sum(one.observed.is_voting is not False for one in others)
+    planes = [node for node in survey.nodes if node.observed.is_control_plane]
+    others = [node for node in planes if node is not report]
+    voting = sum(node.observed.is_voting is not False for node in others)
     return not planes or Quorum(members=len(others), voting=voting).holds
 
 
@@ -125,19 +134,19 @@ def fits_disk(survey: Survey, report: NodeReport, server_type: str) -> bool:
 
 
 def _missing(survey: Survey) -> Iterator[Finding]:
-    reports = [one for one in survey.nodes if one.recorded]
+    reports = [node for node in survey.nodes if node.recorded]
     # Before the bootstrap there is no data to restore, so every server can be created again.
     with_data = reports if survey.is_bootstrapped else []
-    created = [one for one in with_data if one.recorded and one.recorded.has_server]
-    if created and not any(one.server for one in reports):
+    created = [node for node in with_data if node.recorded and node.recorded.has_server]
+    if created and not any(node.server for node in reports):
         yield Finding("Hetzner", "has none of the cluster's servers", _RESTORE)
         return
-    members = [one for one in created if one.observed.is_control_plane]
-    lost = [one.name for one in members if one.server is None]
+    members = [node for node in created if node.observed.is_control_plane]
+    lost = [node.name for node in members if node.server is None]
     if lost and not Quorum(members=len(members), voting=len(members) - len(lost)).holds:
         yield Finding("etcd", f"has lost its quorum: {', '.join(lost)} have no server", _RESTORE)
-        reports = [one for one in reports if one.name not in lost]
-    for report in (one for one in reports if one.server is None):
+        reports = [node for node in reports if node.name not in lost]
+    for report in (node for node in reports if node.server is None):
         if report.recorded and report.recorded.has_server:
             step = "run `pulumi up --refresh`, which creates it again"
             yield Finding(report.name, "has no server at Hetzner any more", step)
@@ -146,7 +155,10 @@ def _missing(survey: Survey) -> Iterator[Finding]:
 
 
 def _unexpected(survey: Survey, report: NodeReport) -> Iterator[Finding]:
-    server, name, own, kind = report.server, report.name, report.recorded, kind_of(survey, report)
+    server = report.server
+    name = report.name
+    own = report.recorded
+    kind = kind_of(survey, report)
     assert server is not None  # noqa: S101
     address = server.public_net.ipv4.ip if server.public_net.ipv4 else "no public address"
     is_changing = name in survey.changing_nodes
@@ -176,7 +188,7 @@ def _unexpected(survey: Survey, report: NodeReport) -> Iterator[Finding]:
 
 def _recorded_addresses(survey: Survey) -> set[str]:
     servers = of_type(resources_of(survey.cluster.deployment), SERVER)
-    return {(one.get("outputs") or {}).get("ipv4Address", "") for one in servers}
+    return {(server.get("outputs") or {}).get("ipv4Address", "") for server in servers}
 
 
 def stock_findings(survey: Survey) -> Iterator[Finding]:
@@ -196,8 +208,8 @@ def stock_findings(survey: Survey) -> Iterator[Finding]:
         # Each option is a value of the cluster autoscaler's `--nodes` flag, in the form
         # min:max:type:location:name.
         options = filter(None, (pool.get("option"), *(pool.get("fallback_options") or ())))
-        if groups := [one.lower().split(":") for one in options]:
-            types = tuple(one[2] for one in groups)
+        if groups := [option.lower().split(":") for option in options]:
+            types = tuple(group[2] for group in groups)
             yield from _autoscaler_ends(catalogue, types, groups[0][3], pool["pool"])
     for (types, location), names in pools.items():
         if catalogue.end_reason(types[0], location):
@@ -234,7 +246,7 @@ def _not_sold(catalogue: Catalogue, types: Sequence[str], location: str, pools: 
     first = types[0]
     problem = f"{catalogue.end_reason(first, location)} (pool {pools})"
     usable = catalogue.successors(first, location)
-    if stand_in := next((one for one in types if one in usable), None):
+    if stand_in := next((candidate for candidate in types if candidate in usable), None):
         problem += f"; new servers get {_priced(catalogue, stand_in, first, location)}"
         step = "no action is needed: existing servers keep their type"
     elif usable:
@@ -260,9 +272,11 @@ def _cheaper(
     survey: Survey, catalogue: Catalogue, report: NodeReport, types: Sequence[str]
 ) -> Iterator[Finding]:
     assert report.server is not None  # noqa: S101
-    has, location = report.observed.server_type or "", report.server.location.name
+    has = report.observed.server_type or ""
+    location = report.server.location.name
     earlier = types[: types.index(has)] if has in types else ()
-    better = next((one for one in earlier if catalogue.is_offered(one, location)), "")
+    offered = (candidate for candidate in earlier if catalogue.is_offered(candidate, location))
+    better = next(offered, "")
     if catalogue.prices.get((better, location), inf) < catalogue.prices.get((has, location), 0):
         options = []
         if better == types[0] and fits_disk(survey, report, better):
@@ -286,7 +300,9 @@ def _cheaper(
 
 
 def _priced(catalogue: Catalogue, server_type: str, other: str, location: str) -> str:
-    price, usual = (catalogue.prices.get((one, location)) for one in (server_type, other))
+    price, usual = (
+        catalogue.prices.get((type_name, location)) for type_name in (server_type, other)
+    )
     if not (price and usual and catalogue.billing):
         return server_type
     return (

@@ -16,13 +16,13 @@ from .hetzner import is_unrecorded
 _MOST_DETAILS: Final = 3
 
 
-def with_last_update(survey: Survey, found: Sequence[Finding]) -> list[Finding]:
+def with_last_update(survey: Survey, findings: Sequence[Finding]) -> list[Finding]:
     """If the last update did not finish, put that first, in place of its consequences."""
-    consequences = [one for one in found if isinstance(one, Consequence)]
+    consequences = [finding for finding in findings if isinstance(finding, Consequence)]
     update = survey.cluster.last_update
     is_created = bool(survey.cluster.outputs["kubeconfig"])
     if is_created and not (update.is_unfinished or (update.lacks_versions and consequences)):
-        return list(found)
+        return list(findings)
     if is_created or update.pending or update.errors:
         subject = "last update"
         cause = _cause(update)
@@ -30,7 +30,7 @@ def with_last_update(survey: Survey, found: Sequence[Finding]) -> list[Finding]:
         subject = "cluster"
         cause = "its creation has not finished"
     problem = ". ".join(filter(None, [cause, _progress(survey), _details(consequences)]))
-    others = [one for one in found if not isinstance(one, Consequence)]
+    others = [finding for finding in findings if not isinstance(finding, Consequence)]
     return [Finding(subject, problem, _next_step(survey)), *others]
 
 

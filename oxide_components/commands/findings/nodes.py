@@ -26,7 +26,9 @@ from .versions import kubernetes_fix, talos_fix
 
 def access_findings(survey: Survey) -> Iterator[Finding]:
     """Yield a finding if no running control plane responds, usually because of the firewall."""
-    running = [one for one in survey.nodes if one.observed.is_control_plane and not one.is_stopped]
+    running = [
+        node for node in survey.nodes if node.observed.is_control_plane and not node.is_stopped
+    ]
     if survey.is_reachable or not running:
         return
     admitted = survey.cluster.admin_cidrs
@@ -38,7 +40,11 @@ def access_findings(survey: Survey) -> Iterator[Finding]:
     elif address := survey.refused_address:
         wanted = json.dumps([*admitted, f"{address}/32"])
         step = f"run `pulumi config set adminCidrs '{wanted}'`, then {open_it}"
-        rules = (rule for one in survey.cluster.inputs(FIREWALL) for rule in one.get("rules") or ())
+        rules = (
+            rule
+            for firewall in survey.cluster.inputs(FIREWALL)
+            for rule in firewall.get("rules") or ()
+        )
         if any(str(rule.get("description")).endswith(FOR_CURRENT) for rule in rules):
             step = f"run {open_it}"
         yield Finding(
@@ -62,13 +68,19 @@ def _lost_admin_cidrs(survey: Survey) -> list[str]:
     Return the CIDRs that may reach the Talos API according to the firewall rules in the state, but
     that the actual firewall at Hetzner no longer allows.
     """
-    recorded = {one.get("name"): one.get("rules") or () for one in survey.cluster.inputs(FIREWALL)}
+    recorded = {
+        firewall.get("name"): firewall.get("rules") or ()
+        for firewall in survey.cluster.inputs(FIREWALL)
+    }
     lost = set[str]()
-    for firewall in survey.servers.firewalls if survey.servers else ():
-        before = [
-            (one.get("port"), one.get("sourceIps")) for one in recorded.get(firewall.name, ())
-        ]
-        lost |= _to_talos(before) - _to_talos((one.port, one.source_ips) for one in firewall.rules)
+    if survey.servers:
+        for firewall in survey.servers.firewalls:
+            before = [
+                (rule.get("port"), rule.get("sourceIps"))
+                for rule in recorded.get(firewall.name, ())
+            ]
+            after = [(rule.port, rule.source_ips) for rule in firewall.rules]
+            lost |= _to_talos(before) - _to_talos(after)
     return sorted(lost)
 
 
@@ -78,19 +90,21 @@ def _to_talos(rules: Iterable[tuple[str | None, Sequence[str] | None]]) -> set[s
 
 
 def secret_findings(survey: Survey) -> Iterator[Finding]:
-    secrets, cluster = survey.cluster.join.get("machine_secrets"), survey.cluster
-    for one in survey.nodes:
-        own, live = one.recorded, one.observed.config
+    secrets = survey.cluster.join.get("machine_secrets")
+    cluster = survey.cluster
+    for node in survey.nodes:
+        own = node.recorded
+        live = node.observed.config
         # If the node's machine config equals the desired config, its secrets are correct too. Skip
         # the comparison of secrets in that case, because parsing the config is slow.
-        if not (secrets and own and live) or (own.wanted and "config" not in one.drift):
+        if not (secrets and own and live) or (own.wanted and "config" not in node.drift):
             continue
         # During a CA rotation, use the node's desired config: the secrets in the stack outputs can
         # be those of the previous update.
         wanted = own.wanted.config if cluster.keyring and own.wanted else ""
         if problem := drift(live, wanted or secrets_patch(secrets, own.role)):
-            fix = drift_fix(own.role, one.address, cluster.name, cluster.stack or "")
-            yield Finding(one.name, problem, fix)
+            fix = drift_fix(own.role, node.address, cluster.name, cluster.stack or "")
+            yield Finding(node.name, problem, fix)
 
 
 def health_findings(survey: Survey) -> Iterator[Finding]:
@@ -103,7 +117,9 @@ def health_findings(survey: Survey) -> Iterator[Finding]:
 
 
 def _health(survey: Survey, report: NodeReport) -> Iterator[Finding]:
-    name, seen, talosctl = report.name, report.observed, f"talosctl -n {report.address}"
+    name = report.name
+    seen = report.observed
+    talosctl = f"talosctl -n {report.address}"
     if event := report.given_up.get("kubelet"):
         step = f"run `{talosctl} service kubelet start`"
         yield Finding(name, f"Talos has stopped retrying the kubelet: {event}", step)
@@ -153,44 +169,47 @@ def provider_id_findings(survey: Survey) -> Iterator[Finding]:
 
 
 def silent_findings(survey: Survey) -> Iterator[Finding]:
-    for one in survey.nodes if survey.is_reachable else ():
+    if not survey.is_reachable:
+        return
+    for node in survey.nodes:
         # Until the first run has finished, the state may lack the addresses of the workers.
-        is_expected = one.address or survey.cluster.outputs["kubeconfig"]
-        if one.recorded and is_expected and not one.is_stopped and one.observed.config is None:
-            reason = one.observed.talos_error or "its IP address is unknown"
-            step = f"check again; `talosctl -n {one.address} version` waits longer"
+        is_expected = node.address or survey.cluster.outputs["kubeconfig"]
+        if node.recorded and is_expected and not node.is_stopped and node.observed.config is None:
+            reason = node.observed.talos_error or "its IP address is unknown"
+            step = f"check again; `talosctl -n {node.address} version` waits longer"
             yield Finding(
-                one.name, f"its Talos API does not answer: {reason}", step, Severity.UNKNOWN
+                node.name, f"its Talos API does not answer: {reason}", step, Severity.UNKNOWN
             )
 
 
 def drift_findings(survey: Survey) -> Iterator[Finding]:
-    pools = {one["pool"]: one for one in survey.cluster.inputs("AutoscaledPool")}
-    for one in survey.nodes:
-        held = one.recorded.held if one.recorded else {}
-        if open_ := {kind: text for kind, text in one.drift.items() if kind not in held}:
-            fixes = (fix(survey, one) for kind, fix in _DRIFT_FIXES.items() if kind in open_)
+    pools = {inputs["pool"]: inputs for inputs in survey.cluster.inputs("AutoscaledPool")}
+    for node in survey.nodes:
+        held = node.recorded.held if node.recorded else {}
+        if open_ := {kind: text for kind, text in node.drift.items() if kind not in held}:
+            fixes = (fix(survey, node) for kind, fix in _DRIFT_FIXES.items() if kind in open_)
             step = next(filter(None, fixes), "run `pulumi up --refresh`")
-            finding = Finding(one.name, f"has {', '.join(open_.values())}", step)
-            is_outstanding = bool(one.recorded and open_.keys() <= one.recorded.outstanding)
-            yield finding.as_consequence(when=is_outstanding or one.name in survey.changing_nodes)
-        if waiting := {text: held[kind] for kind, text in one.drift.items() if kind in held}:
+            finding = Finding(node.name, f"has {', '.join(open_.values())}", step)
+            is_outstanding = bool(node.recorded and open_.keys() <= node.recorded.outstanding)
+            yield finding.as_consequence(when=is_outstanding or node.name in survey.changing_nodes)
+        if waiting := {text: held[kind] for kind, text in node.drift.items() if kind in held}:
             settings = " and ".join(sorted({*waiting.values()}))
             step = f"to continue, remove {settings} and run `pulumi up`"
             problem = f"has {', '.join(waiting)}, because of {settings}"
-            yield Finding(one.name, problem, step, Severity.WARNING)
-        pool = pools.get(one.server.labels.get(LABEL_POOL)) if one.server else None
-        if pool and one.server and one.server.labels.get(LABEL_CONFIG) != pool["config"]:
+            yield Finding(node.name, problem, step, Severity.WARNING)
+        pool = pools.get(node.server.labels.get(LABEL_POOL)) if node.server else None
+        if pool and node.server and node.server.labels.get(LABEL_CONFIG) != pool["config"]:
             severity = Severity.WARNING if pool.get("held") else Severity.PROBLEM
             step = f"remove {pool['held']} and run" if pool.get("held") else "run"
             step += " `pulumi up`, which replaces it"
-            finding = Finding(one.name, "has an outdated config", step, severity)
+            finding = Finding(node.name, "has an outdated config", step, severity)
             yield finding.as_consequence(when=not pool.get("held"))
 
 
 def _type_fix(survey: Survey, report: NodeReport) -> str:
     assert report.recorded and report.recorded.wanted  # noqa: S101, PT018
-    has, wanted = report.observed.server_type or "", report.recorded.wanted.server_type
+    has = report.observed.server_type or ""
+    wanted = report.recorded.wanted.server_type
     keep = f"to keep {has}, add it to fallbackServerTypes and run `pulumi up --refresh`"
     if fits_disk(survey, report, wanted):
         return f"{keep}. To restart the node as {wanted} instead, run only that command"
@@ -210,8 +229,9 @@ def encryption_findings(survey: Survey) -> Iterator[Finding]:
 
     Enabling or disabling encryption takes effect only when a node is reinstalled.
     """
-    for one in survey.nodes:
-        wanted, live = one.recorded and one.recorded.wanted, one.observed.config
+    for node in survey.nodes:
+        wanted = node.recorded and node.recorded.wanted
+        live = node.observed.config
         if not (wanted and wanted.config and live) or live == wanted.config:
             continue
         encrypted = encrypted_volumes(live)
@@ -221,13 +241,13 @@ def encryption_findings(survey: Survey) -> Iterator[Finding]:
                 "loses disk encryption if it is replaced: a patch overrides talos.diskEncryption"
             )
             step = "if that is not intended, remove the patch of VolumeConfig and run `pulumi up`"
-            yield Finding(one.name, problem, step, Severity.WARNING)
+            yield Finding(node.name, problem, step, Severity.WARNING)
         elif encrypted != to_encrypt:
             problem = f"has {'an encrypted' if encrypted else 'an unencrypted'} system disk"
-            step = f"run `oxide replace {one.name}`, which erases the disk"
-            if not is_replaceable(survey, one):
+            step = f"run `oxide replace {node.name}`, which erases the disk"
+            if not is_replaceable(survey, node):
                 step = f"add or repair control planes first: {NEEDS_OTHERS}"
-            yield Finding(one.name, f"{problem}, unlike its settings", step, Severity.WARNING)
+            yield Finding(node.name, f"{problem}, unlike its settings", step, Severity.WARNING)
 
 
 def _has_encryption_setting(survey: Survey) -> bool:
@@ -263,21 +283,21 @@ def _owners(survey: Survey) -> Iterator[tuple[str, tuple[str, str]]]:
     do if the address does not respond.
     """
     control_planes = survey.cluster.control_planes
-    stopped = {one.name for one in survey.nodes if one.is_stopped}
-    for node in (one for one in control_planes if one.name not in stopped):
+    stopped = {node.name for node in survey.nodes if node.is_stopped}
+    for node in (endpoint for endpoint in control_planes if endpoint.name not in stopped):
         yield (
             node.public_address,
             (node.name, f"look at `talosctl -n {node.private_address} dmesg`"),
         )
-    for one in survey.servers.load_balancers if survey.servers else ():
-        step = (
-            f"run `pulumi up`; `hcloud load-balancer describe {one.id}` shows its targets' health"
-        )
-        net = one.public_net
+    if not survey.servers:
+        return
+    for balancer in survey.servers.load_balancers:
+        step = f"run `pulumi up`; `hcloud load-balancer describe {balancer.id}` shows its targets' health"
+        net = balancer.public_net
         addresses = [net.ipv4.ip, net.ipv6.ip] if net.enabled else []
         # If the load balancer has no public interface, check its private IPs only if the control
         # planes have no public IPs either. Otherwise this machine may be outside the private
         # network.
         if net.enabled or not any(node.is_public for node in control_planes):
-            addresses += [link.ip for link in one.private_net or ()]
-        yield from ((address, (f"load balancer {one.name}", step)) for address in addresses)
+            addresses += [link.ip for link in balancer.private_net or ()]
+        yield from ((address, (f"load balancer {balancer.name}", step)) for address in addresses)

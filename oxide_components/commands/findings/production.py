@@ -71,7 +71,7 @@ def production_gaps(cluster: RecordedCluster, backend: str, selected: str | None
 
 
 def _availability(cluster: RecordedCluster) -> Iterator[tuple[str, str]]:
-    if sum(one.is_control_plane for one in cluster.nodes) == 1:
+    if sum(node.is_control_plane for node in cluster.nodes) == 1:
         yield "one control plane", _run(set_command("controlPlanes", "3"))
     workers = [node for node in cluster.nodes if not node.is_control_plane]
     if len(workers) != 1 or cluster.inputs("AutoscaledPool"):
@@ -87,19 +87,20 @@ def _recovery(cluster: RecordedCluster) -> Iterator[tuple[str, str]]:
         yield "no scheduled backup", "set one up (docs/backups.md#scheduling-backups-to-s3)"
     # Read the inputs: setting a version to its current value does not update the outputs.
     if unpinned := cluster.inputs("ClusterIdentity")[0].get("unpinned"):
-        yield "unpinned versions", _run(*(set_command(*one) for one in unpinned.items()))
+        yield "unpinned versions", _run(*(set_command(*setting) for setting in unpinned.items()))
     if not cluster.is_protected:
         yield "no deletion protection", _run(set_command("deletionProtection", "true"))
 
 
 def _access(cluster: RecordedCluster) -> Iterator[tuple[str, str]]:
-    (given,), cidrs = cluster.inputs("ClusterIdentity"), cluster.admin_cidrs
+    (given,) = cluster.inputs("ClusterIdentity")
+    cidrs = cluster.admin_cidrs
     if given.get("detect_admin_cidrs") and given.get("access") != "private":
         command = set_command("adminCidrs", json.dumps(cidrs))
         yield "adminCidrs not set", f"add your office or VPN to this list, and {_run(command)}"
-    if everyone := [one for one in cidrs if ip_network(one, strict=False).prefixlen == 0]:
+    if everyone := [cidr for cidr in cidrs if ip_network(cidr, strict=False).prefixlen == 0]:
         yield "open APIs", f"replace {listed(everyone)} in adminCidrs with your own CIDRs"
-    addresses = [one.public_address for one in cluster.control_planes]
+    addresses = [endpoint.public_address for endpoint in cluster.control_planes]
     kubeconfig = cluster.outputs["kubeconfig"]
     direct = set(map(server_url, addresses))
     if kubeconfig and len(addresses) > 1 and direct.issuperset(credentials(kubeconfig).servers):

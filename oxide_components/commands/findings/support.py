@@ -18,7 +18,8 @@ from .finding import Finding, Severity
 
 def support_findings(cluster: RecordedCluster, today: date) -> Iterator[Finding]:
     talos, cilium, kubernetes = (
-        cluster.identity.get(f"{one}_version", "") for one in ("talos", "cilium", "kubernetes")
+        cluster.identity.get(f"{product}_version", "")
+        for product in ("talos", "cilium", "kubernetes")
     )
     if not kubernetes:
         return

@@ -41,7 +41,7 @@ def update_renovate(project: Path) -> None:
             print(f"warning: {file} keeps its version limits, because it is not JSON: {error}")
             continue
         rules = config.get("packageRules", [])
-        others = [one for one in rules if not str(one.get("description")).startswith(_OWN_RULE)]
+        others = [rule for rule in rules if not str(rule.get("description")).startswith(_OWN_RULE)]
         updated = config | {"packageRules": [*_limits(), *others]}
         if updated != config:
             pending = file.with_suffix(".new")
@@ -50,8 +50,8 @@ def update_renovate(project: Path) -> None:
 
 
 def _limits() -> Iterator[dict[str, Any]]:
-    talos = [one for one in TALOS_KUBERNETES if one >= versions.MINIMUM_TALOS]
-    on_talos = {minor for one in talos for minor in TALOS_KUBERNETES[one]}
+    talos = [release for release in TALOS_KUBERNETES if release >= versions.MINIMUM_TALOS]
+    on_talos = {minor for release in talos for minor in TALOS_KUBERNETES[release]}
     with_cilium = {minor for minors in CILIUM_KUBERNETES.values() for minor in minors}
     yield from _steps("talos", talos)
     yield from _steps("kubernetes", on_talos & with_cilium)
@@ -66,7 +66,7 @@ def _steps(name: str, known: Collection[Minor]) -> Iterator[dict[str, Any]]:
         "matchDepNames": [name],
         "allowedVersions": f"<{newest.successor}.0",
     }
-    for minor in sorted(one for one in known if one.successor < newest):
+    for minor in sorted(minor for minor in known if minor.successor < newest):
         yield {
             "description": f"{_OWN_RULE}{name} {minor} is followed by {minor.successor}",
             "matchDepNames": [name],

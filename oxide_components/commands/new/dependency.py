@@ -31,10 +31,10 @@ _TOOLCHAIN: Final = re.compile(r"""^[^#\n]*\btoolchain: *["']?(\w+)""", re.M)
 
 def installation() -> Path:
     """Return the `.dist-info` directory of the running Oxide."""
-    found = next(SITE.glob("oxide_components-*.dist-info"), None)
-    if found is None or not FILES.is_dir():
+    metadata = next(SITE.glob("oxide_components-*.dist-info"), None)
+    if metadata is None or not FILES.is_dir():
         raise OxideError(f"this Oxide runs from a checkout; use {SITE / 'bin' / 'new'} instead")
-    return found
+    return metadata
 
 
 def project_template() -> Any:

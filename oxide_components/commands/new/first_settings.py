@@ -44,7 +44,7 @@ def first_settings(given: Mapping[str, str]) -> dict[str, str]:
     if talos and talos.series < NEWER_TALOS:
         del own["talos.workloadIsolation"]
         del own["talos.filesystemTrim"]
-    return {**{path: one for path, one in own.items() if not is_given(path, given)}, **given}
+    return {**{path: value for path, value in own.items() if not is_given(path, given)}, **given}
 
 
 def is_given(path: str, given: Iterable[str]) -> bool:

@@ -81,7 +81,9 @@ class SecretMask:
         A registry's password has two `layers` of Base64 in a Secret.
         """
         yield from self._plain_spans(text)
-        for match in _BASE64.finditer(text) if layers else ():
+        if not layers:
+            return
+        for match in _BASE64.finditer(text):
             digits = _LINE_BREAK_OR_PADDING.sub("", match[0])
             if len(digits) > _SHORTEST and any(self._spans(_decoded(digits), layers - 1)):
                 yield match.span()

@@ -43,7 +43,7 @@ UNCHANGED, REFUSED, CHANGED = 0, 1, 2
 """Exit codes, the same as for `terraform plan -detailed-exitcode`."""
 
 _COMPANIONS: Final = {
-    one.type_token for one in (Deletion, NodeConfig, Repairs, Roster, ServerTypes)
+    kind.type_token for kind in (Deletion, NodeConfig, Repairs, Roster, ServerTypes)
 }
 """
 Oxide's helper resource types, which only change together with a node or server. The plan does not
@@ -113,7 +113,7 @@ def plan_of(preview: Preview) -> Plan:
     changed = {urn: step for urn, step in preview.steps.items() if _is_change(step)}
     nodes = [step.both(NodeProps) for step in preview.of(Node.type_token)]
     steps = node_steps(preview)
-    minutes = max((one.ends for one in steps), default=0)
+    minutes = max((step.ends for step in steps), default=0)
     if any(step.op != "same" for step in preview.of(TalosImage.type_token)):
         minutes += _IMAGE_MINUTES
     if not any(old for old, _ in nodes):
@@ -128,7 +128,7 @@ def plan_of(preview: Preview) -> Plan:
         others=other_changes(changed),
         monthly_price=[now, lowest] if nodes else [],
         highest_monthly_price=highest,
-        currency=", ".join(dict.fromkeys(one["currency"] for one in costs if one)),
+        currency=", ".join(dict.fromkeys(cost["currency"] for cost in costs if cost)),
         versions=list(_versions(preview)),
         notes=list(dict.fromkeys(_notes(preview, steps))),
     )
@@ -148,7 +148,7 @@ def _is_change(step: Step) -> bool:
 
 def _notes(preview: Preview, steps: Sequence[NodeStep]) -> Iterator[str]:
     """Yield the preview's messages, except those that the node table already shows."""
-    in_rows = " ".join(one.change for one in steps)
+    in_rows = " ".join(step.change for step in steps)
     for urn, text in preview.messages:
         is_of_node = urn in preview.steps and preview.steps[urn].kind in READERS
         if not is_of_node or (text in preview.warnings and text not in in_rows):
@@ -162,11 +162,11 @@ def _amounts(
     nodes: Sequence[tuple[NodeProps | None, NodeProps | None]],
 ) -> Sequence[float | None]:
     """Return the current, lowest future and highest future monthly cost of all clusters."""
-    known = [one for one in costs if one]
+    known = [cost for cost in costs if cost]
     if len(known) < len(costs):
         return None, None, None
     prices = {k: v for facts in preview.facts.values() for k, v in facts.get("prices", {}).items()}
-    counted = {name for one in known for name in one["nodes"]}
+    counted = {name for cost in known for name in cost["nodes"]}
 
     def extra(node: NodeProps | None, latest: NodeProps | None) -> float:
         """
@@ -185,12 +185,13 @@ def _amounts(
         rows = [(extra(old, new), extra(new, new), extra(new, new)) for old, new in nodes]
     except KeyError:
         return None, None, None
-    columns = zip((0, 0, 0), *rows, *(one["amounts"] for one in known), strict=True)
+    columns = zip((0, 0, 0), *rows, *(cost["amounts"] for cost in known), strict=True)
     return [round(sum(column), 2) for column in columns]
 
 
 def _cost(plan: Plan) -> str:
-    (now, lowest), highest = plan.monthly_price, plan.highest_monthly_price
+    now, lowest = plan.monthly_price
+    highest = plan.highest_monthly_price
     if now is None or lowest is None or highest is None:
         return "Monthly cost: unknown"
     change = " -> ".join(dict.fromkeys([f"{now:.2f}", str(Span(lowest, highest))]))
@@ -264,7 +265,7 @@ def _blocks(plan: Plan) -> Iterator[Block]:
 def _summary(plan: Plan) -> Line:
     counts = []
     for effect in Effect:
-        if nodes := {one.node for one in plan.nodes if one.effect == effect}:
+        if nodes := {step.node for step in plan.nodes if step.effect == effect}:
             outcome = f"changed with {effect}" if effect == Effect.SERVING else effect
             counts.append(Styled(f"{len(nodes)} {outcome}", _TONES[effect], bold=True))
     if plan.unknown:
@@ -276,15 +277,15 @@ def _summary(plan: Plan) -> Line:
 
 def _items(plan: Plan) -> list[str]:
     items: list[str] = [
-        Styled(spelled(f"Not checked for drift (see `oxide diagnose`): {one}"), Tone.WARNING)
-        for one in plan.unknown
+        Styled(spelled(f"Not checked for drift (see `oxide diagnose`): {gap}"), Tone.WARNING)
+        for gap in plan.unknown
     ]
     if plan.nodes:
         duration = f"Takes about {max(plan.minutes, 1)} min"
         if any(step.effect.takes_out or step.effect == Effect.UNCERTAIN for step in plan.nodes):
             duration += ", longer if pods are slow to stop"
         items.append(duration)
-    items += (Styled(one, Tone.WARNING) for one in plan.obstacles)
+    items += (Styled(obstacle, Tone.WARNING) for obstacle in plan.obstacles)
     if plan.others:
         items.append(f"{_OTHERS}: {listed(with_creations_counted(plan.others), 8)}")
     elif plan.has_changes and not plan.nodes:
@@ -297,12 +298,13 @@ def _items(plan: Plan) -> list[str]:
 def _rows(steps: Sequence[NodeStep]) -> Iterator[Sequence[str]]:
     yield "node", "change", "effect", "after", "etcd votes"
     # Consecutive nodes that get the same change without downtime share a row.
-    for _, found in groupby(steps, lambda one: (one.change, one.effect.takes_out and one.node)):
-        group = list(found)
-        one, names = group[0], listed(spans(each.node for each in group), 8)
-        effect = Styled(one.effect, _TONES[one.effect])
-        votes = Styled(one.votes_text, Tone.HARM if one.loses_quorum else Tone.PLAIN)
-        yield names, one.change, effect, listed(spans(one.after), 8), votes
+    for _, alike in groupby(steps, lambda step: (step.change, step.effect.takes_out and step.node)):
+        group = list(alike)
+        first = group[0]
+        names = listed(spans(step.node for step in group), 8)
+        effect = Styled(first.effect, _TONES[first.effect])
+        votes = Styled(first.votes_text, Tone.HARM if first.loses_quorum else Tone.PLAIN)
+        yield names, first.change, effect, listed(spans(first.after), 8), votes
 
 
 def plan(
@@ -314,18 +316,18 @@ def plan(
     The code is 1 if the update would be rejected, or if `refresh` is set and a part of the cluster
     could not be checked. It is 2 if there are changes and `detailed` is set. Otherwise it is 0.
     """
-    found = _refreshed(pulumi) if refresh else plan_of(next_run(pulumi))
-    if found.has_changes or not (found.refused or found.unknown):
-        found = replace(found, obstacles=[*_obstacles(pulumi, found.nodes)])
+    next_plan = _refreshed(pulumi) if refresh else plan_of(next_run(pulumi))
+    if next_plan.has_changes or not (next_plan.refused or next_plan.unknown):
+        next_plan = replace(next_plan, obstacles=[*_obstacles(pulumi, next_plan.nodes)])
     if as_json:
-        print_json(_as_data(found))
+        print_json(_as_data(next_plan))
     elif markdown:
-        print_unfiltered(as_text(found, markdown=True))
+        print_unfiltered(as_text(next_plan, markdown=True))
     else:
-        print_report(_blocks(found))
-    if found.refused or found.unknown:
+        print_report(_blocks(next_plan))
+    if next_plan.refused or next_plan.unknown:
         return REFUSED
-    return CHANGED if detailed and found.has_changes else UNCHANGED
+    return CHANGED if detailed and next_plan.has_changes else UNCHANGED
 
 
 def _refreshed(pulumi: PulumiCli) -> Plan:
@@ -336,17 +338,22 @@ def _refreshed(pulumi: PulumiCli) -> Plan:
     A refresh silently treats an unreachable node as unchanged, so the cluster is also queried
     directly to find out what is unreachable.
     """
-    unknown, can_refresh = [], True
+    unknown = []
+    can_refresh = True
     for cluster in recorded_clusters(pulumi):
         survey = Survey(cluster, THOROUGH_TIMEOUT)
         gaps = (
-            one for one in survey.unknown if one in (Topic.SERVERS, Topic.DRIFT, Topic.COMPONENTS)
+            topic
+            for topic in survey.unknown
+            if topic in (Topic.SERVERS, Topic.DRIFT, Topic.COMPONENTS)
         )
-        unknown += [f"{cluster.name}: {one}: {publishable(survey.unknown[one])}" for one in gaps]
+        unknown += [
+            f"{cluster.name}: {topic}: {publishable(survey.unknown[topic])}" for topic in gaps
+        ]
         # Skip the refresh if the API is down: the Kubernetes provider would fail after a long wait.
         can_refresh &= not all(survey.api_errors.values())
-    found = plan_of(next_run(pulumi, refresh=True)) if can_refresh else Plan(refused=())
-    return replace(found, unknown=unknown)
+    next_plan = plan_of(next_run(pulumi, refresh=True)) if can_refresh else Plan(refused=())
+    return replace(next_plan, unknown=unknown)
 
 
 def _obstacles(pulumi: PulumiCli, steps: Sequence[NodeStep]) -> Iterator[str]:
@@ -356,7 +363,7 @@ def _obstacles(pulumi: PulumiCli, steps: Sequence[NodeStep]) -> Iterator[str]:
     """
     state = initial_state(pulumi)
     begun = state.get("deployment", {}).get("pending_operations") or ()
-    if names := [one["resource"]["urn"].rpartition("::")[2] for one in begun]:
+    if names := [operation["resource"]["urn"].rpartition("::")[2] for operation in begun]:
         fix = for_stack("wait for it, or finish it with `oxide recover`", pulumi.stack)
         yield f"Another run is changing {listed(names)}, or was killed: {fix}"
     for name, api in apis_of(state, QUICK_API_TIMEOUT):

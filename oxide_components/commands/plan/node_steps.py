@@ -78,13 +78,15 @@ class NodeStep:
 
 def node_steps(preview: Preview) -> list[NodeStep]:
     """Return all planned node changes in execution order."""
-    found = {
+    steps_by_urn = {
         urn: changes
         for urn, step in preview.steps.items()
         if step.kind in READERS and (changes := list(READERS[step.kind](preview, urn, step)))
     }
-    waiting = {urn for urn, (first, *_) in found.items() if first.effect == Effect.WAITING}
-    autoscaled = {urn for urn in found if preview.steps[urn].kind == AutoscaledPool.type_token}
+    waiting = {urn for urn, (first, *_) in steps_by_urn.items() if first.effect == Effect.WAITING}
+    autoscaled = {
+        urn for urn in steps_by_urn if preview.steps[urn].kind == AutoscaledPool.type_token
+    }
 
     @cache
     def before(urn: str) -> frozenset[str]:
@@ -96,25 +98,29 @@ def node_steps(preview: Preview) -> list[NodeStep]:
         if urn in autoscaled:
             # An autoscaled pool is updated after all non-autoscaled nodes of its cluster, although
             # it has no Pulumi dependency on them.
-            cluster = found[urn][0].cluster
-            near = [one for one in found.keys() - autoscaled if found[one][0].cluster == cluster]
-        return frozenset(near).intersection(found.keys() - waiting).union(*map(before, near))
+            cluster = steps_by_urn[urn][0].cluster
+            near = [
+                other
+                for other in steps_by_urn.keys() - autoscaled
+                if steps_by_urn[other][0].cluster == cluster
+            ]
+        return frozenset(near).intersection(steps_by_urn.keys() - waiting).union(*map(before, near))
 
     members = defaultdict[str, set[str]](set)
-    for one in preview.of(Node.type_token):
-        node, _ = one.both(NodeProps)
+    for step in preview.of(Node.type_token):
+        node, _ = step.both(NodeProps)
         if node and node.is_control_plane:
             members[node.cluster_name].add(node.node_name)
     steps: list[NodeStep] = []
     ends: dict[str, float] = {}
-    for urn, changes in found.items():
+    for urn, changes in steps_by_urn.items():
         is_new = changes[0].effect == Effect.CREATED
         # For a new node, use the dependencies of its server resource instead of those of the `Node`
         # resource, because new servers are created in parallel.
         begun = before(preview.steps[urn].wanted["server_urn"] if is_new else urn)
         direct = begun.difference(*map(before, begun))
-        after = [found[one][-1].node for one in found if one in direct]
-        ends[urn] = max((ends[one] for one in begun), default=0)
+        after = [steps_by_urn[earlier][-1].node for earlier in steps_by_urn if earlier in direct]
+        ends[urn] = max((ends[earlier] for earlier in begun), default=0)
         is_upgrade = preview.steps[urn].kind == KubernetesVersion.type_token
         for change in changes:
             ends[urn] += _KUBERNETES_MINUTES if is_upgrade else _MINUTES[change.effect]
@@ -149,7 +155,8 @@ def _leaving(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
     `ReplacedWorkers` removes replaced workers later, once their replacements are Ready.
     """
     is_late = step.kind == ReplacedWorkers.type_token
-    for other in step.dependencies if is_late else (urn,):
+    candidates = step.dependencies if is_late else (urn,)
+    for other in candidates:
         roster = preview.steps.get(other)
         if roster and roster.kind == Roster.type_token:
             olds, news = roster.both(RosterProps)
@@ -163,15 +170,17 @@ def _node(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
     if news is None:
         # Removed nodes are normally reported for the `Roster` resource, which removes them. Report
         # the node here only if the program no longer declares any `Roster`.
-        if olds and not any(one.wanted for one in preview.of(Roster.type_token)):
+        if olds and not any(roster.wanted for roster in preview.of(Roster.type_token)):
             yield NodeStep(olds.cluster_name, olds.node_name, olds.role, _GONE, Effect.DELETED)
     elif olds and olds.server_id == news.server_id:
         yield from _announced(preview, urn, news)
     elif is_known(news.server_id) and preview.steps[news.server_urn].recorded:
         # Only the `Node` resource is new, for example because a failed run created the server.
-        change, effect = f"finishes its creation, so {MAY_RESTART}", Effect.UNCERTAIN
+        change = f"finishes its creation, so {MAY_RESTART}"
+        effect = Effect.UNCERTAIN
         if news.is_skipped:
-            change, effect = "skipped (rollout.skipNodes)", Effect.WAITING
+            change = "skipped (rollout.skipNodes)"
+            effect = Effect.WAITING
         yield NodeStep(news.cluster_name, news.node_name, news.role, change, effect)
     else:
         new = "new server" if olds is None else "new server replaces the old one"
@@ -181,8 +190,8 @@ def _node(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
 
 def _kubernetes(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
     olds, news = step.both(KubernetesVersionProps)
-    for one in preview.of(Node.type_token):
-        previous, node = one.both(NodeProps)
+    for resource in preview.of(Node.type_token):
+        previous, node = resource.both(NodeProps)
         if olds and news and previous and node and node.cluster_name == news.cluster_name:
             yield from _announced(preview, urn, node)
 
@@ -192,9 +201,9 @@ def _announced(preview: Preview, urn: str, node: NodeInputs) -> Iterator[NodeSte
     Yield a `NodeStep` for `node`, built from the change that the resource `urn` logged during the
     preview. Yield nothing if the resource logged no change.
     """
-    if (found := preview.facts.get(urn)) is not None:
-        effect = Effect(found["effect"])
-        yield NodeStep(node.cluster_name, node.node_name, node.role, found["change"], effect)
+    if (facts := preview.facts.get(urn)) is not None:
+        effect = Effect(facts["effect"])
+        yield NodeStep(node.cluster_name, node.node_name, node.role, facts["change"], effect)
 
 
 def _autoscaled(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:

@@ -41,7 +41,9 @@ class Step:
         The old properties are None for a new resource, and the new properties are None for a
         deleted one. The new properties can contain unknown values.
         """
-        old, new = (load(kind, one) if one else None for one in (self.recorded, self.wanted))
+        old, new = (
+            load(kind, values) if values else None for values in (self.recorded, self.wanted)
+        )
         return old, new
 
 
@@ -86,26 +88,33 @@ def next_run(pulumi: PulumiCli, *, refresh: bool = False) -> Preview:
 def read(text: str) -> Preview:
     """Parse the output of `pulumi preview --json`."""
     digest = json.loads(text)
-    steps, refusals, messages, warnings, facts = {}, [], [], set(), {}
+    steps = {}
+    refusals = []
+    messages = []
+    warnings = set()
+    facts = {}
     # A replaced resource has a delete step and a create step with the same URN. Process deletions
     # first, so that the create step is the one that stays in `steps`.
-    for one in sorted(digest.get("steps") or (), key=lambda one: "newState" in one):
-        old, new = one.get("oldState") or {}, one.get("newState") or {}
+    for entry in sorted(digest.get("steps") or (), key=lambda entry: "newState" in entry):
+        old = entry.get("oldState") or {}
+        new = entry.get("newState") or {}
         state = new or old
         if state.get("custom") and not state["type"].startswith("pulumi:"):
-            needs, wanted = state.get("dependencies", ()), new.get("inputs", {})
+            needs = state.get("dependencies", ())
+            wanted = new.get("inputs", {})
             recorded = {**old.get("inputs", {}), **old.get("outputs", {})}
-            step = Step(one["op"], state["type"], needs, recorded, wanted)
-            steps[one["urn"]] = replace(step, op="same") if _moves_current(step) else step
-    for one in digest.get("diagnostics") or ():
-        urn, text = one.get("urn", ""), one["message"].strip()
+            step = Step(entry["op"], state["type"], needs, recorded, wanted)
+            steps[entry["urn"]] = replace(step, op="same") if _moves_current(step) else step
+    for entry in digest.get("diagnostics") or ():
+        urn = entry.get("urn", "")
+        text = entry["message"].strip()
         if text.startswith(PLAN_DATA):
             facts[urn] = json.loads(text.removeprefix(PLAN_DATA))
-        elif one["severity"] == "error":
+        elif entry["severity"] == "error":
             refusals.append(with_size_advice(_FRAME.sub("", text)))
         else:
             messages.append((urn, text))
-            if one["severity"] == "warning":
+            if entry["severity"] == "warning":
                 warnings.add(text)
     return Preview(steps, refusals, messages, warnings, facts)
 
@@ -121,7 +130,11 @@ def _moves_current(step: Step) -> bool:
     def fixed(firewall: Mapping[str, Any]) -> object:
         # Normalize the rules: the provider adds empty values and uses its own order.
         rules = (
-            {key: sorted(one) if isinstance(one, list) else one for key, one in rule.items() if one}
+            {
+                key: sorted(value) if isinstance(value, list) else value
+                for key, value in rule.items()
+                if value
+            }
             for rule in firewall.get("rules") or ()
             if not str(rule.get("description")).endswith(FOR_CURRENT)
         )

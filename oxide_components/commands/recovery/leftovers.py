@@ -21,11 +21,11 @@ def remove_leftovers(deployment: Mapping[str, Any], *, quietly: bool = False) ->
     Delete the temporary files that earlier runs have left on this machine. `deployment` is the
     stack's state, exported with `--show-secrets`.
     """
-    inputs = (one.get("inputs") or {} for one in resources_of(deployment))
-    named = (one.get("etcd_snapshot_directory") for one in inputs)
+    inputs = (resource.get("inputs") or {} for resource in resources_of(deployment))
+    named = (values.get("etcd_snapshot_directory") for values in inputs)
     parents = {tempfile.gettempdir(), ".", BackupSettings().directory}
-    parents |= {one for one in named if isinstance(one, str) and one}
-    removed = [one for parent in sorted(parents) for one in remove_abandoned(parent)]
+    parents |= {directory for directory in named if isinstance(directory, str) and directory}
+    removed = [directory for parent in sorted(parents) for directory in remove_abandoned(parent)]
     removed += _remove_credentials(json.dumps(deployment))
     if removed and not quietly:
         print(
@@ -41,7 +41,8 @@ def _remove_credentials(state: str) -> list[Path]:
     Files of other clusters are kept. These files are not locked while in use, so a run on another
     stack may still need them.
     """
-    temporary, removed = Path(tempfile.gettempdir()), []
+    temporary = Path(tempfile.gettempdir())
+    removed = []
     # Pulumi's Kubernetes provider leaves a kubeconfig file behind in each run.
     for file in temporary.glob("kubeconfig*"):
         with suppress(OSError):

@@ -83,11 +83,11 @@ def unrecorded_warnings(view: View) -> list[str]:
     Such objects are never changed, because another stack may own them.
     """
     return [
-        f"{label} {found.name} (id {id_}) has this cluster's label but is not in the stack's "
+        f"{label} {resource.name} (id {id_}) has this cluster's label but is not in the stack's "
         "state. It may belong to a worker pool in another Pulumi "
         f"program{' (check `kubectl get nodes`)' if type_token == SERVER else ''}; "
         f"if nothing needs it: hcloud {label} delete {id_}"
-        for (type_token, id_), found in view.unrecorded.items()
+        for (type_token, id_), resource in view.unrecorded.items()
         if (label := noun(KINDS[type_token]))
     ]
 
@@ -108,7 +108,8 @@ def recover(pulumi: PulumiCli, *, confirmed: bool) -> int:
     remove_leftovers(deployment)
     accounts = Accounts(pulumi, deployment)
     is_renewed = accounts.renew_tokens()
-    begun, current = dict[str, str](), deployment
+    begun: dict[str, str] = {}
+    current = deployment
     for account in accounts.of_clusters:
         begun |= _begun(deployment, accounts, account)
         current = _with_addresses(current, accounts, account)
@@ -158,7 +159,9 @@ def _begun(deployment: Mapping[str, Any], accounts: Accounts, account: Account) 
     Find the Hetzner objects that a killed run created but did not save in the state. Return their
     IDs by URN.
     """
-    recorded = [(one["type"], str(one.get("id"))) for one in resources_of(deployment)]
+    recorded = [
+        (resource["type"], str(resource.get("id"))) for resource in resources_of(deployment)
+    ]
     resources = accounts.resources_in(account, pending_resources(deployment))
     for resource in resources:
         if resource["type"] == ServerTypes.type_token:
@@ -167,13 +170,14 @@ def _begun(deployment: Mapping[str, Any], accounts: Accounts, account: Account) 
             # pool, no later run would delete them.
             props = load(ServerTypesProps, {**resource["inputs"], "run": Run(account=account)})
             ServerTypesLifeCycle().delete(props)
-    pending = [PendingCreate.of(one) for one in resources]
-    found = existing_ids(pending, api.client(account), recorded)
-    for one in pending:
-        id_ = found.get(one.urn)
-        again = "can be created again" if one.type in SAFE_TO_RECREATE else "does not exist"
-        _tell(one.urn, f"exists as {id_}: imported" if id_ else f"{again}: removed from the state")
-    return found
+    pending = [PendingCreate.of(resource) for resource in resources]
+    ids = existing_ids(pending, api.client(account), recorded)
+    for creation in pending:
+        id_ = ids.get(creation.urn)
+        again = "can be created again" if creation.type in SAFE_TO_RECREATE else "does not exist"
+        outcome = f"exists as {id_}: imported" if id_ else f"{again}: removed from the state"
+        _tell(creation.urn, outcome)
+    return ids
 
 
 def record_addresses(pulumi: PulumiCli) -> None:
@@ -196,7 +200,7 @@ def _with_addresses(
     if moved := view.moved_addresses():
         # Replace the old IPs throughout the state. They also occur in the kubeconfig and
         # talosconfig, which the refresh uses.
-        text = _IPV4.sub(lambda one: moved.get(one[0], one[0]), text)
+        text = _IPV4.sub(lambda match: moved.get(match[0], match[0]), text)
     current: dict[str, Any] = json.loads(text)
     for resource in resources_of(current):
         if (
@@ -204,16 +208,17 @@ def _with_addresses(
             and resource.get("id")
             and accounts.of(resource) == account
         ):
-            before, found = str(resource["id"]), view.public_net_for(resource["inputs"])
-            if found and str(found.primary_ipv4.id) != before:
-                _tell(resource["urn"], f"is {found.ipv4.ip} at Hetzner now: imported")
+            before = str(resource["id"])
+            public_net = view.public_net_for(resource["inputs"])
+            if public_net and str(public_net.primary_ipv4.id) != before:
+                _tell(resource["urn"], f"is {public_net.ipv4.ip} at Hetzner now: imported")
                 with contextlib.suppress(APIException):
                     # If the old primary IP still exists, rename it so that its name can be reused.
                     # At the end, `recover` warns that this IP is not in the state.
                     left = api.client(account).primary_ips.get_by_id(int(before))
                     left.update(name=f"{left.name}-{before}")
                 # Keep the other outputs: an update without a refresh reads the address there.
-                id_ = resource["id"] = str(found.primary_ipv4.id)
+                id_ = resource["id"] = str(public_net.primary_ipv4.id)
                 resource["outputs"] = {**(resource.get("outputs") or resource["inputs"]), "id": id_}
     return current
 
@@ -226,26 +231,29 @@ def _find_lost(pulumi: PulumiCli, accounts: Accounts, deployment: Mapping[str, A
     is_over = False
     while not is_over:
         unmade, is_all = _unmade(pulumi)
-        wanted = [one for one in unmade if _is_clear(one)]
+        wanted = [resource for resource in unmade if _is_clear(resource)]
         if not wanted:
             return
-        found, warnings = dict[str, str](), list[str]()
+        lost_ids: dict[str, str] = {}
+        warnings: list[str] = []
         for account in accounts.of_clusters:
-            planned = [PendingCreate.of(one) for one in accounts.resources_in(account, wanted)]
+            planned = [
+                PendingCreate.of(resource) for resource in accounts.resources_in(account, wanted)
+            ]
             view = accounts.view(account, deployment)
-            found |= view.lost(planned)
+            lost_ids |= view.lost(planned)
             warnings += _taken_names(view, planned)
-        if not found:
+        if not lost_ids:
             for line in warnings:
                 print(f"warning: {line}", file=sys.stderr)
             return
-        for urn, id_ in found.items():
+        for urn, id_ in lost_ids.items():
             _tell(urn, f"exists as {id_}: imported")
-        deployment = with_lost(deployment, wanted, found)
+        deployment = with_lost(deployment, wanted, lost_ids)
         pulumi.write(json.dumps(deployment), "stack", "import")
         # Repeat if needed: servers and sub-resources can be matched only once their parents are in
         # the state.
-        is_over = is_all and len(found) == len(unmade)
+        is_over = is_all and len(lost_ids) == len(unmade)
 
 
 def _taken_names(view: View, planned: Sequence[PendingCreate]) -> list[str]:
@@ -253,13 +261,13 @@ def _taken_names(view: View, planned: Sequence[PendingCreate]) -> list[str]:
     Return a warning for each Hetzner object that is not in the state but has the name of a resource
     that Pulumi plans to create. That create would fail with Hetzner's `uniqueness_error`.
     """
-    wanted = {(one.type, one.inputs.get("name")) for one in planned}
+    wanted = {(creation.type, creation.inputs.get("name")) for creation in planned}
     return [
-        f"{label} {found.name} (id {id_}) has a name that this program needs. It was not "
+        f"{label} {resource.name} (id {id_}) has a name that this program needs. It was not "
         "imported, because it may not belong to this cluster. If another cluster owns it, use a different "
         f"clusterName; if nothing owns it: hcloud {label} delete {id_}"
-        for (type_token, id_), found in view.unrecorded.items()
-        if (type_token, found.name) in wanted and (label := noun(KINDS[type_token]))
+        for (type_token, id_), resource in view.unrecorded.items()
+        if (type_token, resource.name) in wanted and (label := noun(KINDS[type_token]))
     ]
 
 
@@ -280,7 +288,8 @@ def _unmade(pulumi: PulumiCli) -> tuple[list[dict[str, Any]], bool]:
         targets = ["--target", f"**{_HCLOUD_PREFIX}**", "--target", f"**{Deletion.type_token}::*"]
         text = pulumi.read("preview", "--json", *targets)
     except PulumiError as error:
-        text, is_all = error.output, False
+        text = error.output
+        is_all = False
     try:
         steps = json.loads(text)["steps"]
     except (ValueError, KeyError):
@@ -288,7 +297,7 @@ def _unmade(pulumi: PulumiCli) -> tuple[list[dict[str, Any]], bool]:
         # failed, the `pulumi up` at the end of the recovery reports the error.
         return [], is_all
     created = [_recordable(step["newState"]) for step in steps if step["op"] == "create"]
-    return [one for one in created if one["type"].startswith(_HCLOUD_PREFIX)], is_all
+    return [resource for resource in created if resource["type"].startswith(_HCLOUD_PREFIX)], is_all
 
 
 def _is_clear(resource: Mapping[str, Any]) -> bool:
@@ -316,27 +325,28 @@ def _recordable(resource: Mapping[str, Any]) -> dict[str, Any]:
     return {**resource, "inputs": inputs}
 
 
-def taken_over(deployment: Mapping[str, Any], found: Mapping[str, str]) -> dict[str, Any]:
+def taken_over(deployment: Mapping[str, Any], ids: Mapping[str, str]) -> dict[str, Any]:
     """
-    Return a copy of the state in which the pending create operations in `found` have become
+    Return a copy of the state in which the pending create operations in `ids` have become
     ordinary resources.
 
-    `found` maps their URNs to the IDs of the objects at Hetzner. A later refresh fills in their
+    `ids` maps their URNs to the IDs of the objects at Hetzner. A later refresh fills in their
     outputs.
     """
     inner = deployment["deployment"]
-    made, pending = {}, []
+    made = {}
+    pending = []
     for operation in inner.get("pending_operations") or []:
         resource = operation["resource"]
-        if operation.get("type") == "creating" and resource["urn"] in found:
-            made[resource["urn"]] = _with_id(resource, found[resource["urn"]])
+        if operation.get("type") == "creating" and resource["urn"] in ids:
+            made[resource["urn"]] = _with_id(resource, ids[resource["urn"]])
         else:
             pending.append(operation)
     # If the new resource replaces an old one, put it at the old one's position. In the state, a
     # resource must be listed before the resources that depend on it.
     resources = [
-        made.pop(one["urn"], one) if one.get("pendingReplacement") else one
-        for one in resources_of(deployment)
+        made.pop(recorded["urn"], recorded) if recorded.get("pendingReplacement") else recorded
+        for recorded in resources_of(deployment)
     ]
     inner = {**inner, "resources": [*resources, *made.values()], "pending_operations": pending}
     return {**deployment, "deployment": inner}
@@ -352,24 +362,24 @@ def _with_id(resource: Mapping[str, Any], id_: str) -> dict[str, Any]:
 
 
 def with_lost(
-    deployment: Mapping[str, Any], wanted: Iterable[Mapping[str, Any]], found: Mapping[str, str]
+    deployment: Mapping[str, Any], wanted: Iterable[Mapping[str, Any]], ids: Mapping[str, str]
 ) -> dict[str, Any]:
     """
     Return a copy of the state with existing Hetzner objects added as resources.
 
-    `wanted` holds the resources that a preview plans to create. Only those in `found`, which maps
+    `wanted` holds the resources that a preview plans to create. Only those in `ids`, which maps
     URNs to Hetzner IDs, are added.
     """
     resources = list(resources_of(deployment))
     known = {resource["urn"] for resource in resources}
     for resource in wanted:
-        if resource["urn"] in found:
+        if resource["urn"] in ids:
             # Keep the parent and the dependencies only if they are in the state. The next update
             # records the missing references.
             parent = {"parent": resource["parent"]} if resource.get("parent") in known else {}
             depends = [urn for urn in resource.get("dependencies") or () if urn in known]
             kept = {key: resource[key] for key in ("urn", "custom", "type", "provider", "inputs")}
-            made = _with_id({**kept, **parent, "dependencies": depends}, found[resource["urn"]])
+            made = _with_id({**kept, **parent, "dependencies": depends}, ids[resource["urn"]])
             resources.append(made)
             known.add(resource["urn"])
     return {**deployment, "deployment": {**deployment["deployment"], "resources": resources}}
@@ -384,7 +394,9 @@ def wait_for_api(deployment: Mapping[str, Any]) -> bool:
     """
     was_killed = bool(deployment.get("deployment", {}).get("pending_operations"))
     seconds = RESTART_TIMEOUT if was_killed else API_TIMEOUT
-    reasons = [why for _, one in apis_of(deployment) for why in _wait_for_one(one, seconds)]
+    reasons = [
+        why for _, kubernetes in apis_of(deployment) for why in _wait_for_one(kubernetes, seconds)
+    ]
     if reasons:
         print(
             "Helm releases and Kubernetes objects are not refreshed, because "
@@ -399,8 +411,8 @@ def _wait_for_one(kubernetes: KubernetesApi, seconds: float) -> list[str]:
     reasons: list[str] = []
 
     def serves() -> bool:
-        found = ((one, kubernetes.not_ready_reason(one)) for one in kubernetes.servers)
-        reasons[:] = [f"{server}: {why}" for server, why in found if why]
+        answers = ((server, kubernetes.not_ready_reason(server)) for server in kubernetes.servers)
+        reasons[:] = [f"{server}: {why}" for server, why in answers if why]
         return len(reasons) < len(kubernetes.servers)
 
     if not serves():

@@ -26,7 +26,7 @@ def checked(pulumi: PulumiCli, names: Sequence[str]) -> list[Target]:
 
 
 def change_addresses(pulumi: PulumiCli, targets: Sequence[Target]) -> None:
-    for name in (one.wanted.name for one in targets):
+    for name in (planned.wanted.name for planned in targets):
         # Read the state again after each change, because it has the control planes' addresses.
         (target,) = _targets(pulumi, [name])
         with _changing(target) as node:
@@ -46,7 +46,7 @@ def change_addresses(pulumi: PulumiCli, targets: Sequence[Target]) -> None:
         with _changing(target) as node:
             node.swap.end()
     then = "Run `pulumi up --refresh` next"
-    if any(one.props.is_control_plane for one in targets):
+    if any(planned.props.is_control_plane for planned in targets):
         then += ', then `eval "$(oxide access)"` for credentials with the new address'
     print(f"{for_stack(then, pulumi.stack)}.")
 
@@ -58,7 +58,7 @@ def _changing(target: Target) -> Iterator[NewAddress]:
 
 
 def _targets(pulumi: PulumiCli, names: Sequence[str]) -> list[Target]:
-    found = targets_of(pulumi, names, new_address=True)
-    if gone := sorted({*names} - {one.wanted.name for one in found}):
+    targets = targets_of(pulumi, names, new_address=True)
+    if gone := sorted({*names} - {target.wanted.name for target in targets}):
         raise OxideError(f"{', '.join(gone)} has no server. Run `pulumi up --refresh` first")
-    return found
+    return targets

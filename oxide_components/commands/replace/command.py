@@ -64,7 +64,7 @@ def replace_nodes(pulumi: PulumiCli, request: Request) -> int:
         if request.new_server and not request.ignore_stock:
             _refuse_without_stock(request, batch)
         _run(request, batch, losses, pulumi.stack)
-        request = request.without([one.wanted.name for one in batch])
+        request = request.without([target.wanted.name for target in batch])
         if request.new_server:
             _create_servers(pulumi, request)
     if request.nodes and not (request.new_server and targets):
@@ -108,7 +108,9 @@ def _checked(
 
     Nodes that hang are erased together and first: etcd adds no member while another is down.
     """
-    losses, hanging, others = {}, [], []
+    losses = {}
+    hanging = []
+    others = []
     for target in targets:
         with _replacing(target) as replacement:
             losses[replacement.name] = replacement.check(new_server=request.new_server)
@@ -129,18 +131,19 @@ def _run(
                 replacement.erase(new_server=request.new_server, agreed=losses[replacement.name])
             if request.new_server:
                 _delete_node(target)
-        for target in () if request.new_server else batch:
-            with _replacing(target) as replacement:
-                name = replacement.name
-                is_in_service = replacement.finish(has_api=losses[name].volumes is not None)
-            request = request.without([name])
-            if is_in_service:
-                print(
-                    f"{name} is healthy and in service, with Talos reinstalled on the same server."
-                )
-            else:
-                then = for_stack("Run `pulumi up --refresh` next", stack)
-                print(f"{name} has booted with Talos reinstalled. {then}.")
+        if not request.new_server:
+            for target in batch:
+                with _replacing(target) as replacement:
+                    name = replacement.name
+                    is_in_service = replacement.finish(has_api=losses[name].volumes is not None)
+                request = request.without([name])
+                if is_in_service:
+                    print(
+                        f"{name} is healthy and in service, with Talos reinstalled on the same server."
+                    )
+                else:
+                    then = for_stack("Run `pulumi up --refresh` next", stack)
+                    print(f"{name} has booted with Talos reinstalled. {then}.")
     except OxideError as error:
         raise OxideError(f"{error}. To resume, run `{request.command()}`") from None
 
@@ -182,7 +185,8 @@ def _is_agreed(request: Request, targets: Sequence[Target], losses: Mapping[str,
     _refuse_volumes(request, losses)
     what = "deletes its server" if request.new_server else "erases its disk"
     for target in targets:
-        name, loss = target.wanted.name, losses[target.wanted.name]
+        name = target.wanted.name
+        loss = losses[target.wanted.name]
         if loss.volumes is None:
             print(f"This stops {name} without a drain and {what}, including any local volumes.")
         else:
@@ -197,7 +201,7 @@ def _is_agreed(request: Request, targets: Sequence[Target], losses: Mapping[str,
     if request.new_server and not request.ignore_stock:
         print("Before each deletion, a trial server checks the stock. It is billed for one hour.")
     if not request.new_server:
-        versions = listed(sorted({one.wanted.talos_version for one in targets}))
+        versions = listed(sorted({target.wanted.talos_version for target in targets}))
         print(
             f"The nodes get Talos {versions} and the machine config of the last `pulumi up`. "
             "Settings that you have changed since then are not used."
@@ -214,7 +218,9 @@ def _confirms(request: Request) -> bool:
 
 def _refuse_volumes(request: Request, losses: Mapping[str, Loss]) -> None:
     """Require `--erase-local-volumes`, unless the prompt can name the PVCs."""
-    for name, loss in () if request.erase_local_volumes else losses.items():
+    if request.erase_local_volumes:
+        return
+    for name, loss in losses.items():
         if loss.volumes is None:
             reason = (
                 f"The Kubernetes API does not answer, so {name} cannot be drained, and Oxide "

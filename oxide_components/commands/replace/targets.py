@@ -75,7 +75,8 @@ class _TargetFinder:
         cluster, servers = self._clusters[roster["urn"]]
         if (server := servers.get(name)) is None or server.status == "deleting":
             return None
-        if all(one.get("id") != str(server.id) for one in of_type(self._resources, SERVER)):
+        server_ids = [resource.get("id") for resource in of_type(self._resources, SERVER)]
+        if str(server.id) not in server_ids:
             raise OxideError(f"The server of {name} is not in the state. Run `oxide recover`")
         if edits_state and not cluster.kubeconfig:
             # An interrupted change has left the only control plane off, or at another address.
@@ -91,7 +92,7 @@ class _TargetFinder:
                 f"control plane boots, {fix}"
             )
             raise OxideError(with_arguments(text, form_of([roster], self._resources)))
-        skipped = [one for one in cluster.skip_nodes if one != name]
+        skipped = [other for other in cluster.skip_nodes if other != name]
         props = inputs_of_server(replace(cluster, skip_nodes=skipped), config.wanted, server)
         if (recorded := self._recorded(name, server)) and recorded.private_address:
             # The server can be attached to several networks.
@@ -104,13 +105,15 @@ class _TargetFinder:
             form=form_of([roster], self._resources),
             is_bootstrapped=self._is_bootstrapped(cluster.cluster_name),
             retains_address=any(
-                one.get("retainOnDelete") and one["inputs"].get("name") == f"{name}-ipv4"
-                for one in of_type(self._resources, PRIMARY_IP)
+                address.get("retainOnDelete") and address["inputs"].get("name") == f"{name}-ipv4"
+                for address in of_type(self._resources, PRIMARY_IP)
             ),
         )
 
     def _by_node(self, kind: str) -> dict[str, Resource]:
-        return {one["inputs"]["node_name"]: one for one in of_type(self._resources, kind)}
+        return {
+            resource["inputs"]["node_name"]: resource for resource in of_type(self._resources, kind)
+        }
 
     def _settings(self, name: str) -> tuple[NodeConfigProps, Mapping[str, Any]]:
         if name not in self._configs:
@@ -121,9 +124,9 @@ class _TargetFinder:
             )
         inputs = unwrapped(self._configs[name]["inputs"])
         rosters = [
-            one
-            for one in of_type(self._resources, "Roster")
-            if one["inputs"]["cluster_name"] == inputs["cluster_name"]
+            roster
+            for roster in of_type(self._resources, "Roster")
+            if roster["inputs"]["cluster_name"] == inputs["cluster_name"]
         ]
         if not (rosters and inputs.get("image_id")):
             raise OxideError(
@@ -132,13 +135,14 @@ class _TargetFinder:
             )
         # Each separately declared pool has its own.
         own = max(
-            rosters, key=lambda one: name in load(RosterProps, unwrapped(one["inputs"])).names
+            rosters, key=lambda roster: name in load(RosterProps, unwrapped(roster["inputs"])).names
         )
         return load(NodeConfigProps, inputs), own
 
     def _cluster(self, roster: Mapping[str, Any]) -> tuple[RosterProps, dict[str, BoundServer]]:
         cluster = load(RosterProps, unwrapped(roster["inputs"]))
-        run, name = Run(account=self._accounts.of(roster)), cluster.cluster_name
+        run = Run(account=self._accounts.of(roster))
+        name = cluster.cluster_name
         if has_expired(cluster.talosconfig):
             raise OxideError("The state has no valid talosconfig. Run `pulumi up` first")
         handovers = run.shared(Handovers, name)
@@ -149,17 +153,17 @@ class _TargetFinder:
             if outputs.get("cluster_name") == name and (uid := outputs.get("uid")):
                 handovers.record_uid(uid)
         ids = {
-            node: one["inputs"].get("server_id", "")
-            for node, one in self._nodes.items()
-            if one["inputs"]["cluster_name"] == name
+            node: resource["inputs"].get("server_id", "")
+            for node, resource in self._nodes.items()
+            if resource["inputs"]["cluster_name"] == name
         }
         servers = Project.of(run, name).by_node(ids)
         # After a failed run, the outputs also list the control planes that have yet to leave.
         before = load(RosterProps, unwrapped(roster["outputs"])).control_planes
         running = [x for x in before if x.name in servers and servers[x.name].status != "off"]
-        endpoints = {one.name: one for one in (*running, *cluster.control_planes)}
+        endpoints = {endpoint.name: endpoint for endpoint in (*running, *cluster.control_planes)}
         cluster = replace(
-            cluster, run=run, control_planes=[endpoints[one] for one in sorted(endpoints)]
+            cluster, run=run, control_planes=[endpoints[node] for node in sorted(endpoints)]
         )
         with cluster.locked() as talosctl:
             kubeconfig = fetched_kubeconfig(talosctl, cluster, servers)
@@ -179,8 +183,12 @@ class _TargetFinder:
         Also True if the stack only has workers of a cluster that another stack has created.
         """
         has_control_planes = any(
-            (one["inputs"]["cluster_name"], one["inputs"]["role"]) == (cluster, ROLE_CONTROL_PLANE)
-            for one in self._configs.values()
+            (config["inputs"]["cluster_name"], config["inputs"]["role"])
+            == (cluster, ROLE_CONTROL_PLANE)
+            for config in self._configs.values()
         )
-        names = (one["inputs"]["cluster_name"] for one in of_type(self._resources, "Bootstrap"))
+        names = (
+            bootstrap["inputs"]["cluster_name"]
+            for bootstrap in of_type(self._resources, "Bootstrap")
+        )
         return cluster in names or not has_control_planes

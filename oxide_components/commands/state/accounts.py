@@ -34,7 +34,9 @@ class Accounts:
         self, pulumi: PulumiCli, deployment: Mapping[str, Any], of_stack: Account | None = None
     ) -> None:
         """`of_stack` takes the place of the account in the stack's config."""
-        self._pulumi, self._resources, self._of_stack = pulumi, resources_of(deployment), of_stack
+        self._pulumi = pulumi
+        self._resources = resources_of(deployment)
+        self._of_stack = of_stack
         providers = of_type(self._resources, _HCLOUD, _OXIDE)
         self._providers = {provider["urn"]: provider for provider in providers}
 
@@ -51,8 +53,13 @@ class Accounts:
     @cached_property
     def by_provider(self) -> list[Account]:
         """The account of each hcloud provider that Oxide's components use."""
-        own = [one for one in _at_hetzner(self._resources) if f"{PACKAGE}:index:" in one["urn"]]
-        return list({one.provider: one for one in map(self.of, own)}.values()) or [self.of_stack]
+        own = [
+            resource
+            for resource in _at_hetzner(self._resources)
+            if f"{PACKAGE}:index:" in resource["urn"]
+        ]
+        accounts = {account.provider: account for account in map(self.of, own)}
+        return list(accounts.values()) or [self.of_stack]
 
     def of(self, resource: Resource) -> Account:
         """Return the Hetzner account of an hcloud or Oxide resource."""
@@ -61,7 +68,7 @@ class Accounts:
 
     def resources_in(self, account: Account, resources: Iterable[Resource]) -> list[Resource]:
         """Return the hcloud and Oxide resources that use the given account."""
-        return [one for one in _at_hetzner(resources) if self.of(one) == account]
+        return [resource for resource in _at_hetzner(resources) if self.of(resource) == account]
 
     def view(
         self, account: Account, deployment: Mapping[str, Any], client: Client | None = None
@@ -71,7 +78,7 @@ class Accounts:
         objects that exist in the account's Hetzner project.
         """
         resources = self.resources_in(account, resources_of(deployment))
-        own = [one for one in resources if self.of(one).provider == account.provider]
+        own = [resource for resource in resources if self.of(resource).provider == account.provider]
         client = client or api.client(account)
         # First check only the resources of this account's own provider. The token may have been set
         # by mistake to that of another cluster in the stack. A check of all resources with that
@@ -104,7 +111,8 @@ class Accounts:
             provider = self._providers.get(_plain(provider, HCLOUD_PROVIDER))
         if provider is None or _is_default(provider):
             return self.of_stack
-        token, endpoint = _plain(provider, "token"), _plain(provider, "endpoint")
+        token = _plain(provider, "token")
+        endpoint = _plain(provider, "endpoint")
         return Account(token=token, endpoint=endpoint, provider=provider["urn"]).with_environment()
 
 
@@ -146,7 +154,11 @@ def token_fix(account: Account) -> str:
 def _at_hetzner(resources: Iterable[Resource]) -> list[Resource]:
     """Return the custom resources of the hcloud and Oxide providers. Components are left out."""
     types = ("hcloud:", f"{PACKAGE}:index:")
-    return [one for one in resources if one["type"].startswith(types) and one.get("custom", True)]
+    return [
+        resource
+        for resource in resources
+        if resource["type"].startswith(types) and resource.get("custom", True)
+    ]
 
 
 def _is_default(provider: Resource) -> bool:

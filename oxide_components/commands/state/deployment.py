@@ -33,14 +33,16 @@ def outputs_of(
         if isinstance(value, Mapping) and value.keys() >= set(needed)
     }
     if cluster is None:
-        found = alone or [*named.values()]
+        matching = alone or [*named.values()]
     elif cluster in named:
-        found = [named[cluster]]
+        matching = [named[cluster]]
     else:
         every = [*alone, *named.values()]
-        found = [one for one in every if (one.get("join") or {}).get("name") == cluster][:1]
-    if len(found) == 1:
-        return dict(found[0])
+        matching = [
+            candidate for candidate in every if (candidate.get("join") or {}).get("name") == cluster
+        ][:1]
+    if len(matching) == 1:
+        return dict(matching[0])
     if named:
         raise OxideError(
             f"the stack has {'no cluster ' + cluster if cluster else 'several clusters'}; select "

@@ -19,7 +19,11 @@ class LastUpdate:
         stopped = [resource for resource in resources if resource.get("initErrors")]
         self.interrupted = sorted(map(_name, filter(_is_interrupted, stopped)))
         """The resources whose change was stopped with Ctrl-C."""
-        self.errors = {_name(one): _error(one) for one in stopped if not _is_interrupted(one)}
+        self.errors = {
+            _name(resource): _error(resource)
+            for resource in stopped
+            if not _is_interrupted(resource)
+        }
 
     @property
     def is_unfinished(self) -> bool:
@@ -37,7 +41,9 @@ class LastUpdate:
         return bool((talos and old_talos) or (kubernetes and old_kubernetes))
 
     def _inputs(self, kind: str, key: str) -> set[Any]:
-        values = (unwrapped(one["inputs"].get(key)) for one in of_type(self._resources, kind))
+        values = (
+            unwrapped(resource["inputs"].get(key)) for resource in of_type(self._resources, kind)
+        )
         return set(filter(None, values))
 
 

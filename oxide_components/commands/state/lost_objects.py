@@ -23,8 +23,10 @@ class View:
 
     def __init__(self, resources: Sequence[Mapping[str, Any]], client: Client) -> None:
         self._client = client
-        self._nodes = [one.get("inputs") or {} for one in resources if one["type"] == _NODE]
-        self._addresses = [one for one in resources if one["type"] == PRIMARY_IP]
+        self._nodes = [
+            resource.get("inputs") or {} for resource in resources if resource["type"] == _NODE
+        ]
+        self._addresses = [resource for resource in resources if resource["type"] == PRIMARY_IP]
         self._server_ids = _recorded_servers(resources, self._nodes)
         self._recorded = {
             (resource["type"], str(resource["id"]))
@@ -32,10 +34,10 @@ class View:
             if resource["type"] in KINDS and resource.get("id")
         }
         # Oxide's resources record server IDs, even if the servers are missing from the state.
-        own = [one for one in resources if one["type"].startswith("oxide:index:")]
+        own = [resource for resource in resources if resource["type"].startswith("oxide:index:")]
         servers = {(SERVER, id_) for id_ in _texts(own, "server_id") if id_.isdigit()}
         self._expected = self._recorded | servers
-        clouds = [one.get("inputs") for one in resources if one["type"] in KINDS]
+        clouds = [resource.get("inputs") for resource in resources if resource["type"] in KINDS]
         self._names = sorted({*_texts(own, "cluster_name"), *_texts(clouds, LABEL_CLUSTER)})
 
     @cached_property
@@ -62,12 +64,12 @@ class View:
         """
         more = f"!{naming.NODE_GROUP_LABEL},!{naming.LABEL_IMAGE}"
         selectors = (f"{LABEL_CLUSTER}={name},{more}" for name in self._names)
-        return {key: found for selector in selectors for key, found in self._listed(selector)}
+        return {key: resource for selector in selectors for key, resource in self._listed(selector)}
 
     def _listed(self, selector: str | None = None) -> Iterator[tuple[Key, Any]]:
         for type_token, kind in KINDS.items():
-            for found in api.listing(self._client, kind).get_all(label_selector=selector):
-                yield (type_token, str(found.id)), found
+            for resource in api.listing(self._client, kind).get_all(label_selector=selector):
+                yield (type_token, str(resource.id)), resource
 
     @property
     def unrecorded(self) -> dict[Key, Any]:
@@ -76,7 +78,9 @@ class View:
 
         They may belong to a worker pool that another Pulumi program manages.
         """
-        return {key: found for key, found in self._labelled.items() if key not in self._recorded}
+        return {
+            key: resource for key, resource in self._labelled.items() if key not in self._recorded
+        }
 
     def lost(self, planned: Sequence[PendingCreate]) -> dict[str, str]:
         """
@@ -89,17 +93,26 @@ class View:
         """
         ours = self._connected()
 
-        def is_own(one: PendingCreate, key: Key) -> bool:
-            uid, theirs = one.labels.get(LABEL_UID), self.unrecorded[key].labels.get(LABEL_UID)
+        def is_own(creation: PendingCreate, key: Key) -> bool:
+            uid = creation.labels.get(LABEL_UID)
+            theirs = self.unrecorded[key].labels.get(LABEL_UID)
             return bool(theirs == uid if theirs and uid else key in ours)
 
-        parts = [one for one in planned if one.type in PARTS and whole_of(one) in ours]
+        parts = [
+            creation
+            for creation in planned
+            if creation.type in PARTS and whole_of(creation) in ours
+        ]
         in_use = {
-            one.urn: str(found.primary_ipv4.id)
-            for one in planned
-            if one.type == PRIMARY_IP and (found := self.public_net_for(one.inputs))
+            creation.urn: str(public_net.primary_ipv4.id)
+            for creation in planned
+            if creation.type == PRIMARY_IP and (public_net := self.public_net_for(creation.inputs))
         }
-        wholes = [one for one in planned if one.type not in PARTS and one.urn not in in_use]
+        wholes = [
+            creation
+            for creation in planned
+            if creation.type not in PARTS and creation.urn not in in_use
+        ]
         return {
             **existing_ids(parts, self._client),
             **matched(wholes, self.unrecorded, is_own),
@@ -124,10 +137,10 @@ class View:
         """
         # A first update that failed has recorded the primary IPs, but no `Node` yet.
         moved = {
-            before: str(found.ipv4.ip)
-            for one in self._addresses
-            if (before := (one.get("outputs") or {}).get("ipAddress"))
-            and (found := self.public_net_for(one.get("inputs") or {}))
+            before: str(public_net.ipv4.ip)
+            for address in self._addresses
+            if (before := (address.get("outputs") or {}).get("ipAddress"))
+            and (public_net := self.public_net_for(address.get("inputs") or {}))
         }
         for node in self._nodes:
             server = self._recorded_server(node.get("node_name", ""))
@@ -153,7 +166,7 @@ class View:
         resources that are attached to them directly or indirectly, as a server is attached to its
         network and firewalls.
         """
-        groups = [{key, *_needs(*key, found)} for key, found in self._labelled.items()]
+        groups = [{key, *_needs(*key, resource)} for key, resource in self._labelled.items()]
         ours = self._expected & self._labelled.keys()
         while True:
             known = ours & self._labelled.keys()
@@ -166,12 +179,12 @@ def _recorded_servers(
     resources: Sequence[Mapping[str, Any]], nodes: Sequence[Mapping[str, Any]]
 ) -> dict[str, str]:
     """Return the server IDs in the state, by node name."""
-    servers = [one for one in resources if one["type"] == SERVER]
-    ids = {one.get("urn"): str(one["id"]) for one in servers}
+    servers = [resource for resource in resources if resource["type"] == SERVER]
+    ids = {server.get("urn"): str(server["id"]) for server in servers}
     labelled = {
-        name: str(one["id"])
-        for one in servers
-        if (name := naming.node_name("", (one.get("inputs") or {}).get("labels") or {}))
+        name: str(server["id"])
+        for server in servers
+        if (name := naming.node_name("", (server.get("inputs") or {}).get("labels") or {}))
     }
     return labelled | {
         # Prefer the ID of the hcloud server resource to the ID that the `Node` resource recorded.
@@ -185,28 +198,28 @@ def _recorded_servers(
 def _texts(value: Any, name: str) -> Iterator[str]:
     """Yield every string under the key `name`, at any depth of a nested structure."""
     if isinstance(value, Mapping):
-        if isinstance(found := value.get(name), str):
-            yield found
+        if isinstance(text := value.get(name), str):
+            yield text
         value = list(value.values())
     if isinstance(value, list):
         for inner in value:
             yield from _texts(inner, name)
 
 
-def _needs(type_token: str, _id: str, found: Any) -> Iterator[Key]:
+def _needs(type_token: str, _id: str, resource: Any) -> Iterator[Key]:
     """
-    Yield the (type, ID) of each Hetzner resource that the server or load balancer `found` uses:
+    Yield the (type, ID) of each Hetzner resource that a server or load balancer uses:
     networks, firewalls, placement group and primary IP.
     """
     if type_token not in (SERVER, LOAD_BALANCER):
         return
-    for private in found.private_net or ():
+    for private in resource.private_net or ():
         yield api.NETWORK, str(private.network.id)
     if type_token == LOAD_BALANCER:
         return
-    if found.placement_group:
-        yield api.PLACEMENT_GROUP, str(found.placement_group.id)
-    if found.public_net.primary_ipv4:
-        yield PRIMARY_IP, str(found.public_net.primary_ipv4.id)
-    for applied in found.public_net.firewalls or ():
+    if resource.placement_group:
+        yield api.PLACEMENT_GROUP, str(resource.placement_group.id)
+    if resource.public_net.primary_ipv4:
+        yield PRIMARY_IP, str(resource.public_net.primary_ipv4.id)
+    for applied in resource.public_net.firewalls or ():
         yield api.FIREWALL, str(applied.firewall.id)

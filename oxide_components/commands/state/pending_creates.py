@@ -57,7 +57,9 @@ only sets a value at Hetzner, so it is safe to repeat.
 def pending_resources(deployment: Mapping[str, Any]) -> list[Mapping[str, Any]]:
     """Return the resources of an exported stack whose creation is pending."""
     operations = deployment.get("deployment", {}).get("pending_operations") or []
-    return [one["resource"] for one in operations if one.get("type") == "creating"]
+    return [
+        operation["resource"] for operation in operations if operation.get("type") == "creating"
+    ]
 
 
 def existing_ids(
@@ -75,62 +77,69 @@ def existing_ids(
     A sub-resource, such as a subnet, is looked up in its parent, and belongs to the cluster that
     owns the parent.
     """
-    parts = {one.urn: _part_id(one, client) for one in pending if one.type in PARTS}
-    wholes, found = [], dict[Key, Any]()
-    for one in pending:
-        label = LABEL_UID if one.labels.get(LABEL_UID) else LABEL_CLUSTER
-        if one.type in KINDS and (value := one.labels.get(label)):
-            wholes.append(one)
-            existing = listing(client, KINDS[one.type]).get_all(label_selector=f"{label}={value}")
-            found |= {(one.type, str(it.id)): it for it in existing}
+    parts = {
+        creation.urn: _part_id(creation, client) for creation in pending if creation.type in PARTS
+    }
+    wholes = []
+    candidates: dict[Key, Any] = {}
+    for creation in pending:
+        label = LABEL_UID if creation.labels.get(LABEL_UID) else LABEL_CLUSTER
+        if creation.type in KINDS and (value := creation.labels.get(label)):
+            wholes.append(creation)
+            selector = f"{label}={value}"
+            existing = listing(client, KINDS[creation.type]).get_all(label_selector=selector)
+            candidates |= {(creation.type, str(resource.id)): resource for resource in existing}
     for key in recorded:
-        found.pop(key, None)
-    return {urn: id_ for urn, id_ in parts.items() if id_} | matched(wholes, found)
+        candidates.pop(key, None)
+    return {urn: id_ for urn, id_ in parts.items() if id_} | matched(wholes, candidates)
 
 
 def matched(
     planned: Sequence[PendingCreate],
-    found: Mapping[Key, Any],
+    candidates: Mapping[Key, Any],
     is_own: Callable[[PendingCreate, Key], bool] = lambda *_: True,
 ) -> dict[str, str]:
     """
-    Match the `planned` resources with the existing Hetzner resources in `found`. Return the Hetzner
+    Match the `planned` resources with the `candidates` that exist at Hetzner. Return the Hetzner
     IDs by URN.
 
     Resources are matched by their labels, because users can rename them. The name decides only
     between resources with the same labels, such as a pool's placement groups. `is_own` can reject a
     match.
     """
-    left, result = dict(found), dict[str, str]()
+    left = dict(candidates)
+    result: dict[str, str] = {}
     for fits in (_is_named, _is_alike):
-        for one in planned:
+        for creation in planned:
             keys = (
                 key
-                for key, it in left.items()
-                if key[0] == one.type and fits(one, it) and is_own(one, key)
+                for key, candidate in left.items()
+                if key[0] == creation.type and fits(creation, candidate) and is_own(creation, key)
             )
-            if one.urn not in result and (key := next(keys, None)):
-                result[one.urn] = key[1]
+            if creation.urn not in result and (key := next(keys, None)):
+                result[creation.urn] = key[1]
                 del left[key]
     return result
 
 
-def _is_named(one: PendingCreate, found: Any) -> bool:
+def _is_named(creation: PendingCreate, candidate: Any) -> bool:
     """
-    Return whether the Hetzner resource `found` matches the pending create `one` by name. An
-    identifying label may be missing from `found`, but must not have a different value.
+    Return whether the Hetzner resource `candidate` matches a pending create by name. An
+    identifying label may be missing from `candidate`, but must not have a different value.
     """
-    wanted, labels = one.labels, found.labels or {}
-    return found.name == one.inputs.get("name") and all(
+    wanted = creation.labels
+    labels = candidate.labels or {}
+    return candidate.name == creation.inputs.get("name") and all(
         labels.get(key) in (None, wanted.get(key)) for key in _ROLE
     )
 
 
-def _is_alike(one: PendingCreate, found: Any) -> bool:
-    wanted, labels = one.labels, found.labels or {}
+def _is_alike(creation: PendingCreate, candidate: Any) -> bool:
+    wanted = creation.labels
+    labels = candidate.labels or {}
     # Match a server by labels only if they include its index. The other labels are the same for all
     # servers of a pool.
-    return (one.type != SERVER or LABEL_INDEX in wanted) and all(
+    return (creation.type != SERVER or LABEL_INDEX in wanted) and all(
         labels.get(key) == wanted.get(key) for key in _ROLE
     )
 

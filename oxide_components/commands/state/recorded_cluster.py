@@ -77,8 +77,10 @@ class RecordedCluster:
     """One cluster, also read from the resources, because a failed run keeps the old outputs."""
 
     def __init__(self, outputs: Mapping[str, Any], state: "_State") -> None:
-        self.outputs, self.stack = current_outputs(state.deployment, outputs), state.stack
-        self.deployment, self.accounts = state.deployment, state.accounts
+        self.outputs = current_outputs(state.deployment, outputs)
+        self.stack = state.stack
+        self.deployment = state.deployment
+        self.accounts = state.accounts
         self.join: Mapping[str, Any] = outputs.get("join") or {}
         self.name: str = self.join.get("name") or next(iter(state.names), "")
         self.keyring = keyring_of(state.deployment, outputs)
@@ -89,9 +91,9 @@ class RecordedCluster:
         )
         self.account = self.accounts.of(next(iter(of_type(self._resources, "Roster")), {}))
         self.server_ids = {
-            naming.node_name(given["name"], given.get("labels") or {}): str(one.get("id"))
-            for one in of_type(self._resources, SERVER)
-            if (given := unwrapped(one["inputs"]))
+            naming.node_name(given["name"], given.get("labels") or {}): str(server.get("id"))
+            for server in of_type(self._resources, SERVER)
+            if (given := unwrapped(server["inputs"]))
         }
         """The ID of each server in the state, by node name. Includes removed nodes."""
         self.nodes = list(self._nodes())
@@ -103,8 +105,8 @@ class RecordedCluster:
         """A stack that has only a `WorkerPool` gets its control planes from the pool's `join`."""
         joined = (
             endpoint
-            for one in self.inputs("Roster")
-            for endpoint in one.get("control_planes") or ()
+            for roster in self.inputs("Roster")
+            for endpoint in roster.get("control_planes") or ()
         )
         return [
             Endpoint(
@@ -127,7 +129,9 @@ class RecordedCluster:
         """`rollout.waitFor`, from the `Roster`, which a run updates before any node."""
         rosters = self.inputs("Roster")[:1]
         return [
-            load(WaitCondition, one) for roster in rosters for one in roster.get("wait_for") or ()
+            load(WaitCondition, condition)
+            for roster in rosters
+            for condition in roster.get("wait_for") or ()
         ]
 
     @property
@@ -136,7 +140,7 @@ class RecordedCluster:
         firewalls = self.inputs(FIREWALL)
         cidrs = (
             cidr
-            for rule in (rule for one in firewalls for rule in one.get("rules") or ())
+            for rule in (rule for firewall in firewalls for rule in firewall.get("rules") or ())
             if str(rule.get("description")).endswith((FOR_ADMINISTRATORS, FOR_CURRENT))
             for cidr in rule.get("sourceIps") or ()
         )
@@ -144,7 +148,9 @@ class RecordedCluster:
 
     @property
     def is_protected(self) -> bool:
-        return any(one.get("protect") for one in of_type(self._resources, "ClusterIdentity"))
+        return any(
+            identity.get("protect") for identity in of_type(self._resources, "ClusterIdentity")
+        )
 
     @property
     def form(self) -> Form:
@@ -183,33 +189,41 @@ class RecordedCluster:
         return sorted(names)
 
     def _properties(self, kind: str, part: str) -> list[dict[str, Any]]:
-        return [unwrapped(one.get(part) or {}) for one in of_type(self._resources, kind)]
+        return [unwrapped(resource.get(part) or {}) for resource in of_type(self._resources, kind)]
 
     def _by_node(self, kind: str, part: str) -> dict[str, dict[str, Any]]:
-        return {one.get("node_name", ""): one for one in self._properties(kind, part)}
+        return {
+            properties.get("node_name", ""): properties
+            for properties in self._properties(kind, part)
+        }
 
     def _nodes(self) -> Iterator[RecordedNode]:
-        shown = {one["name"]: one for one in self.outputs["nodes"]}
+        shown = {node["name"]: node for node in self.outputs["nodes"]}
         rosters = self.inputs("Roster")
-        planned = [node for one in rosters for node in one.get("nodes") or ()] or shown.values()
+        of_rosters = [node for roster in rosters for node in roster.get("nodes") or ()]
+        planned = of_rosters or shown.values()
         endpoints = {
-            node["name"]: node for one in rosters for node in one.get("control_planes") or ()
+            node["name"]: node for roster in rosters for node in roster.get("control_planes") or ()
         }
-        turns, configs = self._by_node("Node", "inputs"), self._by_node("NodeConfig", "inputs")
+        turns = self._by_node("Node", "inputs")
+        configs = self._by_node("NodeConfig", "inputs")
         reached = self._by_node("Node", "outputs")
         upgrade = {"Kubernetes": next(iter(self.inputs("KubernetesVersion")), {}).get("held")}
         lacks_kubernetes = any(
-            one.get("pending") or one.get("version") != self.identity.get("kubernetes_version")
-            for one in self._properties("KubernetesVersion", "outputs")
+            outputs.get("pending")
+            or outputs.get("version") != self.identity.get("kubernetes_version")
+            for outputs in self._properties("KubernetesVersion", "outputs")
         )
         for node in planned:
             name = node["name"]
             given = {**turns.get(name, {}), **configs.get(name, {})}
-            where, output = {**given, **endpoints.get(name, {})}, shown.get(name, {})
+            where = {**given, **endpoints.get(name, {})}
+            output = shown.get(name, {})
             held = {"Talos": given.get("held"), "extensions": given.get("held"), **upgrade}
             if name in (given.get("skip_nodes") or ()):
                 held = dict.fromkeys([*held, "type", "config", "unfinished"], "rollout.skipNodes")
-            done, schematic = reached.get(name, {}), given.get("schematic_id") or ""
+            done = reached.get(name, {})
+            schematic = given.get("schematic_id") or ""
             wanted = self._wanted(given)
             outstanding = _outstanding(wanted, done)
             if lacks_kubernetes:
@@ -267,12 +281,12 @@ class _State:
 
     def unexported(self, name: str, *, partial: bool = False) -> RecordedCluster | None:
         """Read a cluster without the outputs. None if a credential is missing, unless `partial`."""
-        own = [one for one in self._inputs if one["cluster_name"] == name]
-        found = {key: one[key] for one in own for key in CREDENTIALS if one.get(key)}
+        own = [inputs for inputs in self._inputs if inputs["cluster_name"] == name]
+        credentials = {key: inputs[key] for inputs in own for key in CREDENTIALS if inputs.get(key)}
         if partial:
-            found = dict.fromkeys(CREDENTIALS, "") | found
-        outputs = {**found, "nodes": [], "join": {"name": name}}
-        return RecordedCluster(outputs, self) if found.keys() == CREDENTIALS else None
+            credentials = dict.fromkeys(CREDENTIALS, "") | credentials
+        outputs = {**credentials, "nodes": [], "join": {"name": name}}
+        return RecordedCluster(outputs, self) if credentials.keys() == CREDENTIALS else None
 
 
 def _read_state(pulumi: PulumiCli) -> _State:
@@ -303,18 +317,22 @@ def recorded_clusters(pulumi: PulumiCli) -> list[RecordedCluster]:
 def _of_cluster(state: _State, name: str) -> Iterator[Resource]:
     """Yield the resources that Oxide's components declared for one cluster."""
     identities = identities_of(state.deployment)
-    inside = {one.get("parent") for one in identities if one["inputs"]["cluster_name"] == name}
-    for one in state.resources:
-        inputs = one.get("inputs") or {}
-        if one.get("parent") in inside:
-            inside.add(one["urn"])
-        if TYPE_PREFIX in one["urn"] and not one.get("delete"):
+    inside = {
+        identity.get("parent")
+        for identity in identities
+        if identity["inputs"]["cluster_name"] == name
+    }
+    for resource in state.resources:
+        inputs = resource.get("inputs") or {}
+        if resource.get("parent") in inside:
+            inside.add(resource["urn"])
+        if TYPE_PREFIX in resource["urn"] and not resource.get("delete"):
             # Also match by the cluster name in the inputs or labels, because a separately declared
             # worker pool is not a child of its cluster's component.
             label = (unwrapped(inputs.get("labels")) or {}).get(naming.LABEL_CLUSTER)
             is_named = name in (inputs.get("cluster_name"), label)
-            if len(state.names) <= 1 or one["urn"] in inside or is_named:
-                yield one
+            if len(state.names) <= 1 or resource["urn"] in inside or is_named:
+                yield resource
 
 
 def _outstanding(wanted: WantedNode | None, outputs: Mapping[str, Any]) -> set[str]:

@@ -31,7 +31,8 @@ class PulumiCli:
         if executable is None:
             raise OxideError("pulumi is not on PATH; install it and run this command again")
         self._executable = executable
-        self.stack, self.cluster = stack, cluster
+        self.stack = stack
+        self.cluster = cluster
         self._stack = ["--stack", stack] if stack else []
         self._variables: dict[str, str] = {}
 
@@ -109,9 +110,9 @@ class PulumiCli:
         Return the cluster's stack outputs, with secrets in plain text. `needed` names the outputs
         that must exist. See `outputs_of`.
         """
-        found = json.loads(self.read("stack", "output", "--json", "--show-secrets"))
+        outputs = json.loads(self.read("stack", "output", "--json", "--show-secrets"))
         try:
-            return outputs_of(found, self.cluster, needed)
+            return outputs_of(outputs, self.cluster, needed)
         except OxideError:
             require_cluster(exported(self))
             raise

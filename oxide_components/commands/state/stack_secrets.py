@@ -54,7 +54,7 @@ class StackSecrets:
         masked if the stack's configuration stores it unencrypted.
         """
         plain = {*self.plain, *map(patch_text, self.plain)}
-        return self.encrypted.union(one for one in marked if one not in plain)
+        return self.encrypted.union(value for value in marked if value not in plain)
 
 
 def hide_stack_secrets(pulumi: PulumiCli, *, needs_config: bool) -> None:

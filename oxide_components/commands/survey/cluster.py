@@ -78,7 +78,9 @@ class Survey:
     """
 
     def __init__(self, cluster: RecordedCluster, timeout: float) -> None:
-        self.cluster, self._timeout, self._start = cluster, timeout, time.monotonic()
+        self.cluster = cluster
+        self._timeout = timeout
+        self._start = time.monotonic()
         self.unknown: dict[Topic, str] = {}
         self.servers: Servers | None = None
         self.catalogue: Catalogue | None = None
@@ -96,7 +98,7 @@ class Survey:
         self.unmet_conditions: list[str] | None = None
         self.verify_leftovers: list[str] = []
         self._conditions = cluster.wait_conditions
-        self.topics = [one for one in Topic if one != Topic.CONDITIONS or self._conditions]
+        self.topics = [topic for topic in Topic if topic != Topic.CONDITIONS or self._conditions]
         self.may_have_etcd_data = True
         self.refused_address: str | None = None
         """This machine's IP address, if the cluster is unreachable and no firewall allows it."""
@@ -111,10 +113,10 @@ class Survey:
     @property
     def is_reachable(self) -> bool:
         """Whether a node responds. The load balancer does not count: it may be open to everyone."""
-        own = {one.public_address for one in self.cluster.control_planes}
+        own = {endpoint.public_address for endpoint in self.cluster.control_planes}
         serving = (server for server, error in list(self.api_errors.items()) if not error)
         return any(urlsplit(server).hostname in own for server in serving) or any(
-            one.observed.talos_version for one in self.nodes
+            node.observed.talos_version for node in self.nodes
         )
 
     @property
@@ -128,18 +130,19 @@ class Survey:
         names = {*update.pending, *update.interrupted}
         if not update.errors:
             names.update(node.name for node in self.cluster.nodes if node.is_new)
-            names.update(self.cluster.server_ids.keys() - {one.name for one in self.cluster.nodes})
+            declared = {node.name for node in self.cluster.nodes}
+            names.update(self.cluster.server_ids.keys() - declared)
             names.update(self.cluster.leaving_nodes)
-        return {one.name for one in self.nodes if one.name in names and not one.given_up}
+        return {node.name for node in self.nodes if node.name in names and not node.given_up}
 
     @property
     def is_control_plane_changing(self) -> bool:
         """Whether `changing_nodes` explains an outage of etcd and the Kubernetes API."""
-        return {one.name for one in self.cluster.control_planes} <= self.changing_nodes
+        return {endpoint.name for endpoint in self.cluster.control_planes} <= self.changing_nodes
 
     def await_starting_pods(self) -> None:
         """Query the workloads again while pods are starting. `pulumi up` waits only for nodes."""
-        if not (self._lacks_pods() and all(one.is_ready for one in self.nodes if one.recorded)):
+        if not (self._lacks_pods() and all(node.is_ready for node in self.nodes if node.recorded)):
             return
         serving = [server for server, error in self.api_errors.items() if not error]
         kubeconfig = self.cluster.outputs["kubeconfig"]
@@ -158,17 +161,17 @@ class Survey:
                 self.budgets = api.items(_BUDGETS)
 
     def _lacks_pods(self) -> bool:
-        if any(one.ready < one.desired for one in self.components or ()):
+        if any(component.ready < component.desired for component in self.components or ()):
             return True
         statuses = [budget.get("status") or {} for budget in self.budgets or ()]
         blocking = [status for status in statuses if not status.get("disruptionsAllowed")]
-        return any(one.get("currentHealthy", 0) < one.get("expectedPods", 0) for one in blocking)
+        return any(
+            status.get("currentHealthy", 0) < status.get("expectedPods", 0) for status in blocking
+        )
 
     def _look(self) -> None:
-        talosconfig, control_planes = (
-            self.cluster.outputs["talosconfig"],
-            self.cluster.control_planes,
-        )
+        talosconfig = self.cluster.outputs["talosconfig"]
+        control_planes = self.cluster.control_planes
         servers = self._submit(self._ask_hetzner)
         with (
             TimedTalosctl(talosconfig, self._timeout) as quick,
@@ -181,7 +184,7 @@ class Survey:
             # together.
             hints: list[Future[Any]] = [servers, kubernetes]
             wait(hints, self._timeout / 3)
-            self._list_nodes(*(_if_done(one) for one in hints))
+            self._list_nodes(*(_if_done(hint) for hint in hints))
             survey = NodeSurvey(
                 quick=quick, retry=retry, patient=patient, control_planes=control_planes
             )
@@ -192,13 +195,15 @@ class Survey:
                 wait(self._probes)
                 errors = self.api_errors
                 failed = [
-                    one.name for one in control_planes if errors.get(server_url(one.public_address))
+                    endpoint.name
+                    for endpoint in control_planes
+                    if errors.get(server_url(endpoint.public_address))
                 ]
                 check_health(self.nodes, Health(patient, answer[0], control_planes), failed)
             members = [
-                one.observed.is_voting for one in self.nodes if one.observed.is_control_plane
+                node.observed.is_voting for node in self.nodes if node.observed.is_control_plane
             ]
-            if all(one is False for one in members):
+            if all(is_voting is False for is_voting in members):
                 self.may_have_etcd_data = etcd.may_have_data(patient, control_planes)
         if not self.is_reachable:
             self.unknown[Topic.API] = "no control plane answers"
@@ -220,8 +225,8 @@ class Survey:
             return hetzner_api.lookup_client(cluster.account, 1.5 * self._timeout)
 
         def ask_prices(servers: Servers) -> None:
-            if found := self._try(Topic.PRICES, lambda: prices_of(cluster, client(), servers)):
-                self.catalogue, self.disk_sizes = found
+            if prices := self._try(Topic.PRICES, lambda: prices_of(cluster, client(), servers)):
+                self.catalogue, self.disk_sizes = prices
             billed = self._try(Topic.PRICES, lambda: verify_leftovers.at_hetzner(cluster, client()))
             self.verify_leftovers.extend(billed or ())
 
@@ -246,9 +251,9 @@ class Survey:
         # The state has no kubeconfig until the Kubernetes API has been ready once.
         if kubeconfig:
             quick = TimedApi(kubeconfig, self._timeout)
-            self._probes = [self._threads.submit(probe, one) for one in quick.servers]
+            self._probes = [self._threads.submit(probe, url) for url in quick.servers]
         probes = as_completed(self._probes)
-        serving = (server for one in probes if not self.api_errors[server := one.result()])
+        serving = (server for future in probes if not self.api_errors[server := future.result()])
         if (first := next(serving, None)) is None:
             topics = [Topic.NODES, Topic.COMPONENTS, Topic.BUDGETS, Topic.BACKUPS]
             topics += [Topic.CONDITIONS] if self._conditions else []
@@ -288,10 +293,10 @@ class Survey:
         self, servers: Servers | None, kubernetes: tuple[KubernetesApi, list[KubeNode]] | None
     ) -> None:
         """Create or update a report for each node that the state, Hetzner or Kubernetes has."""
-        recorded = {one.name: one for one in self.cluster.nodes}
+        recorded = {node.name: node for node in self.cluster.nodes}
         at_hetzner = servers.by_node if servers and not servers.is_elsewhere else None
-        objects = {one.name: one for one in kubernetes[1]} if kubernetes else None
-        reports = {one.name: one for one in self.nodes}
+        objects = {node.name: node for node in kubernetes[1]} if kubernetes else None
+        reports = {node.name: node for node in self.nodes}
         for name in [*recorded, *sorted({*(at_hetzner or ()), *(objects or ())} - {*recorded})]:
             own = recorded.get(name)
             seen = NodeView(name=name, is_control_plane=bool(own and own.is_control_plane))
@@ -320,18 +325,18 @@ class Survey:
             thread.join(self._timeout / 3)
 
     def _note_unknown_nodes(self) -> None:
-        own = [one for one in self.nodes if one.recorded and not one.is_stopped]
+        own = [node for node in self.nodes if node.recorded and not node.is_stopped]
         gaps: Mapping[Topic, Iterator[NodeReport]] = {
-            Topic.NODES: (one for one in own if one.is_healthy is None),
+            Topic.NODES: (node for node in own if node.is_healthy is None),
             Topic.ETCD: (
-                one
-                for one in own
-                if one.observed.is_control_plane and one.observed.is_voting is None
+                node
+                for node in own
+                if node.observed.is_control_plane and node.observed.is_voting is None
             ),
-            Topic.DRIFT: (one for one in own if one.observed.config is None),
+            Topic.DRIFT: (node for node in own if node.observed.config is None),
         }
         for topic, nodes in gaps.items():
-            if names := [one.name for one in nodes]:
+            if names := [node.name for node in nodes]:
                 self.unknown.setdefault(topic, f"no answer from {listed(names)}")
 
 

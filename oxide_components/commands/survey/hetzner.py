@@ -40,13 +40,13 @@ def image_ids(cluster: RecordedCluster) -> dict[str, str | None]:
     The resources take precedence, because a failed run does not update the stack outputs.
     """
     built = {
-        one["outputs"]["architecture"]: unwrapped(one["outputs"].get("image_id"))
-        for one in of_type(resources_of(cluster.deployment), "TalosImage")
-        if one["inputs"]["cluster_name"] == cluster.name
+        image["outputs"]["architecture"]: unwrapped(image["outputs"].get("image_id"))
+        for image in of_type(resources_of(cluster.deployment), "TalosImage")
+        if image["inputs"]["cluster_name"] == cluster.name
     }
     exported = cluster.join.get("images") or {}
     # If talos.image has changed, the nodes' settings have the new ID.
-    used = {one.get("image_id") for one in cluster.inputs("NodeConfig")} - {None, ""}
+    used = {inputs.get("image_id") for inputs in cluster.inputs("NodeConfig")} - {None, ""}
     return {key: id_ for key, id_ in exported.items() if id_ in used or not used} | built
 
 
@@ -69,12 +69,14 @@ def servers_of(cluster: RecordedCluster, client: Client) -> Servers:
     return Servers(
         is_elsewhere=False,
         by_node={
-            name: one
-            for name, one in servers.result().items()
+            name: server
+            for name, server in servers.result().items()
             # `view` has the servers of all clusters in the stack. Keep only those of this cluster.
-            if name in cluster.server_ids or one.labels.get(LABEL_CLUSTER) == cluster.name
+            if name in cluster.server_ids or server.labels.get(LABEL_CLUSTER) == cluster.name
         },
-        images={key: one.status if one else "gone" for key, one in zip(ids, images, strict=True)},
+        images={
+            key: image.status if image else "gone" for key, image in zip(ids, images, strict=True)
+        },
         load_balancers=balancers.result(),
         firewalls=firewalls.result(),
         temporary_access=accesses.result(),
@@ -92,6 +94,6 @@ def prices_of(
     with ThreadPoolExecutor() as threads:
         types = threads.submit(client.server_types.get_all)
         billing = look_up_billing(client, cluster.name, subnet, [*servers.by_node.values()])
-    disks = {one.name: one.disk for one in types.result()}
+    disks = {server_type.name: server_type.disk for server_type in types.result()}
     catalogue = catalogue_of(types.result(), servers.by_node.values())
     return replace(catalogue, billing=billing), disks

@@ -83,26 +83,29 @@ class NodeReport:
     @cached_property
     def drift(self) -> dict[str, str]:
         """A description of each known drift, by its kind, such as "Talos" or "config"."""
-        seen, wanted, found = self.observed, self.recorded and self.recorded.wanted, {}
+        seen = self.observed
+        wanted = self.recorded and self.recorded.wanted
+        differences = {}
         if not (self.recorded and wanted):
             return {}
         if needs_type(seen, wanted):
-            found["type"] = f"server type {seen.server_type} instead of {wanted.server_type}"
+            differences["type"] = f"server type {seen.server_type} instead of {wanted.server_type}"
         if seen.talos_version not in (None, wanted.talos_version):
-            found["Talos"] = f"Talos {seen.talos_version} instead of {wanted.talos_version}"
+            differences["Talos"] = f"Talos {seen.talos_version} instead of {wanted.talos_version}"
         elif needs_system(seen, wanted):
-            found["extensions"] = "different Talos extensions"
+            differences["extensions"] = "different Talos extensions"
         if keys := config_changes(seen, wanted):
-            found["config"] = f"a different machine config ({summary(keys)})"
+            differences["config"] = f"a different machine config ({summary(keys)})"
         is_unfinished = self.steps or seen.journal or self.recorded.is_pending
-        if self.steps is not None and is_unfinished and not found:
-            found["unfinished"] = "an unfinished change"
+        if self.steps is not None and is_unfinished and not differences:
+            differences["unfinished"] = "an unfinished change"
         # Compare the Kubernetes version separately, because `steps` does not include Kubernetes
         # upgrades.
-        version, kubelet = self.recorded.kubernetes_version, seen.node and seen.node.kubelet_version
+        version = self.recorded.kubernetes_version
+        kubelet = seen.node and seen.node.kubelet_version
         if version and kubelet and kubelet != f"v{version}":
-            found["Kubernetes"] = f"Kubernetes {kubelet} instead of v{version}"
-        return found
+            differences["Kubernetes"] = f"Kubernetes {kubelet} instead of v{version}"
+        return differences
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -119,14 +122,18 @@ class NodeSurvey:
 
     def ask_talos(self, reports: Sequence[NodeReport], *, is_reachable: bool) -> None:
         """Update the reports in place. If `is_reachable`, one call queries several Ready nodes."""
-        asked = [one for one in reports if one.address and not one.is_stopped]
-        ready = [one for one in asked if one.is_ready and one.recorded and is_reachable]
+        asked = [report for report in reports if report.address and not report.is_stopped]
+        ready = [report for report in asked if report.is_ready and report.recorded and is_reachable]
         undeclared = [report for report in asked if report.is_ready and not report.recorded]
-        others = [one for one in asked if not (one.is_ready and (is_reachable or not one.recorded))]
+        others = [
+            report
+            for report in asked
+            if not (report.is_ready and (is_reachable or not report.recorded))
+        ]
         with ThreadPoolExecutor(_PROCESSES) as threads:
             calls = [threads.submit(self._ask_group, group) for group in _groups(ready)]
             calls += [threads.submit(self._ask_stages, group) for group in _groups(undeclared)]
-            calls += [threads.submit(self._ask_alone, one, self.quick) for one in others]
+            calls += [threads.submit(self._ask_alone, report, self.quick) for report in others]
         for call in calls:
             call.result()
 
@@ -136,7 +143,7 @@ class NodeSurvey:
         except TalosError:
             # Retry the nodes one by one. The call can fail because one node has just died and still
             # looks Ready, or because this machine is slow.
-            _each(lambda one: self._ask_alone(one, self.retry), group)
+            _each(lambda report: self._ask_alone(report, self.retry), group)
 
     def _ask_alone(self, report: NodeReport, first: Talosctl) -> None:
         try:
@@ -162,7 +169,7 @@ class NodeSurvey:
         _each(note, group)
 
     def _read(self, group: Sequence[NodeReport], first: Talosctl) -> None:
-        addresses = [one.address for one in group]
+        addresses = [report.address for report in group]
         versions = TalosNodes(first, addresses, self.control_planes).versions()
         nodes = TalosNodes(self.patient, addresses, self.control_planes)
         with_schematic = {x.address for x in group if x.recorded and x.recorded.has_new_schematic}
@@ -175,20 +182,20 @@ class NodeSurvey:
             volumes = threads.submit(disks.volumes if with_volumes else dict)
             _each(self._ask_services, group)
         self._note_stages(group, stages.result())
-        for one in group:
-            one.volumes = volumes.result().get(one.address, ())
-            one.observed = replace(
-                one.observed,
-                talos_version=versions.get(one.address),
-                schematic=schematics.result().get(one.address)
-                if one.address in with_schematic
+        for report in group:
+            report.volumes = volumes.result().get(report.address, ())
+            report.observed = replace(
+                report.observed,
+                talos_version=versions.get(report.address),
+                schematic=schematics.result().get(report.address)
+                if report.address in with_schematic
                 else None,
-                config=configs.result().get(one.address),
+                config=configs.result().get(report.address),
             )
 
     def _ask_services(self, report: NodeReport) -> None:
         failing = [] if report.is_ready else ["kubelet"]
-        if me := [one for one in self.control_planes if one.name == report.name]:
+        if me := [endpoint for endpoint in self.control_planes if endpoint.name == report.name]:
             report.member = etcd.member_status(self.patient, me[0])
             report.observed = replace(report.observed, member=report.member)
             failing += [] if report.member.is_voting else ["etcd"]

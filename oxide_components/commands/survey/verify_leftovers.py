@@ -23,7 +23,7 @@ _VOLUMES: Final = "/api/v1/persistentvolumes"
 
 def network_id(cluster: RecordedCluster) -> str:
     """Return the ID of the cluster's network, or "" if another stack owns the cluster."""
-    return next((str(one["network_id"]) for one in cluster.inputs("CloudCleanup")), "")
+    return next((str(inputs["network_id"]) for inputs in cluster.inputs("CloudCleanup")), "")
 
 
 def in_kubernetes(api: KubernetesApi) -> list[str]:
@@ -33,7 +33,7 @@ def in_kubernetes(api: KubernetesApi) -> list[str]:
 
 
 def at_hetzner(cluster: RecordedCluster, client: Client) -> list[str]:
-    return [f"{kind} {one.name} (billed)" for kind, one in _billed(cluster, client)]
+    return [f"{kind} {leftover.name} (billed)" for kind, leftover in _billed(cluster, client)]
 
 
 def remove(cluster: RecordedCluster, api: KubernetesApi) -> None:
@@ -55,21 +55,25 @@ def remove(cluster: RecordedCluster, api: KubernetesApi) -> None:
             )
         time.sleep(1)
     # Kubernetes no longer knows these objects, for example after a restore of etcd.
-    for kind, one in _billed(cluster, hetzner_api.cleanup_client(cluster.account, 60)):
-        with hetzner_api.explained(f"{kind} {one.name} is still billed"), hetzner_api.unless_gone():
-            if kind == "volume" and one.server:
-                one.detach().wait_until_finished()
-            one.delete()
+    for kind, leftover in _billed(cluster, hetzner_api.cleanup_client(cluster.account, 60)):
+        with (
+            hetzner_api.explained(f"{kind} {leftover.name} is still billed"),
+            hetzner_api.unless_gone(),
+        ):
+            if kind == "volume" and leftover.server:
+                leftover.detach().wait_until_finished()
+            leftover.delete()
 
 
 def _release_volumes(api: KubernetesApi) -> list[str]:
     """Name the PersistentVolumes of the PVC, and override a StorageClass that retains them."""
     names = []
-    for one in api.items(_VOLUMES):
-        claim, name = one["spec"].get("claimRef") or {}, one["metadata"]["name"]
+    for volume in api.items(_VOLUMES):
+        claim = volume["spec"].get("claimRef") or {}
+        name = volume["metadata"]["name"]
         if claim.get("namespace") == claim.get("name") == NAME:
             names.append(f"PersistentVolume {name}")
-            if one["spec"]["persistentVolumeReclaimPolicy"] != "Delete":
+            if volume["spec"]["persistentVolumeReclaimPolicy"] != "Delete":
                 patch = {"spec": {"persistentVolumeReclaimPolicy": "Delete"}}
                 api.call("PATCH", f"{_VOLUMES}/{name}", patch, MERGE_PATCH)
     return names
@@ -79,9 +83,11 @@ def _billed(cluster: RecordedCluster, client: Client) -> list[HetznerObject]:
     if not (network := network_id(cluster)):
         return []
     project = Project(cluster.name, client)
-    found: list[HetznerObject] = [
-        ("load balancer", one)
-        for one in project.all("load balancer")
-        if is_test_balancer(one, cluster.name, network)
+    balancers: list[HetznerObject] = [
+        ("load balancer", balancer)
+        for balancer in project.all("load balancer")
+        if is_test_balancer(balancer, cluster.name, network)
     ]
-    return found + [("volume", one) for one in project.volumes(int(network)) if is_test_volume(one)]
+    return balancers + [
+        ("volume", volume) for volume in project.volumes(int(network)) if is_test_volume(volume)
+    ]

@@ -64,9 +64,9 @@ def components_of(cluster: RecordedCluster, api: KubernetesApi) -> Iterator[Comp
         objects = release_objects(api, release)
         if objects is None:
             yield Component(kind=RELEASE, name=release)
-        for one in objects or ():
-            if one.kind in WORKLOADS or one.live is None:
-                yield _component(api, one.manifest, one.live, release)
+        for chart_object in objects or ():
+            if chart_object.kind in WORKLOADS or chart_object.live is None:
+                yield _component(api, chart_object.manifest, chart_object.live, release)
     for given in cluster.inputs("kubernetes:apps/v1:Deployment"):
         path = "/apis/apps/v1/namespaces/{namespace}/deployments/{name}"
         live = api.call("GET", path.format_map(given["metadata"]))
@@ -86,7 +86,7 @@ def _component(
         # The workload's status is outdated while no controller manager holds the lease.
         ready = max(ready, _count_ready_pods(api, namespace, live))
     pod = ((live or {}).get("spec", {}).get("template") or {}).get("spec") or {}
-    image = next((one.get("image", "") for one in pod.get("containers", ())), "")
+    image = next((container.get("image", "") for container in pod.get("containers", ())), "")
     return Component(
         kind=wanted["kind"],
         name=wanted["metadata"]["name"],
@@ -129,12 +129,13 @@ def uncertified_nodes(api: KubernetesApi) -> list[str]:
     selector = "fieldSelector=spec.signerName%3Dkubernetes.io%2Fkubelet-serving"
     requests = api.items(f"/apis/certificates.k8s.io/v1/certificatesigningrequests?{selector}")
     waiting: dict[str, str] = {}
-    for one in sorted(requests, key=lambda one: str(one["metadata"]["creationTimestamp"])):
-        node = one["spec"].get("username", "").removeprefix("system:node:")
-        if (one.get("status") or {}).get("certificate"):
+    by_age = sorted(requests, key=lambda request: str(request["metadata"]["creationTimestamp"]))
+    for request in by_age:
+        node = request["spec"].get("username", "").removeprefix("system:node:")
+        if (request.get("status") or {}).get("certificate"):
             waiting.pop(node, None)
         else:
-            waiting.setdefault(node, one["metadata"]["creationTimestamp"])
+            waiting.setdefault(node, request["metadata"]["creationTimestamp"])
     overdue = datetime.now(UTC) - _APPROVAL_TIME
     return sorted(
         node for node, since in waiting.items() if datetime.fromisoformat(since) < overdue

@@ -82,8 +82,8 @@ def _bucket(api: KubernetesApi, job: Mapping[str, Any]) -> Bucket:
     container = job["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"][0]
     name = container["envFrom"][0]["secretRef"]["name"]
     secret = api.call("GET", f"/api/v1/namespaces/{NAMESPACE}/secrets/{name}") or {}
-    keys = {key: base64.b64decode(one).decode() for key, one in secret.get("data", {}).items()}
-    values = {one["name"]: one.get("value", "") for one in container["env"]}
+    keys = {key: base64.b64decode(value).decode() for key, value in secret.get("data", {}).items()}
+    values = {variable["name"]: variable.get("value", "") for variable in container["env"]}
     return Bucket(
         endpoint=values["CUSTOM_S3_ENDPOINT"],
         name=values["BUCKET"],

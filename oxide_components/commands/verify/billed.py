@@ -34,7 +34,9 @@ class Balancer:
     """The constructor orders the load balancer, so that it starts during the volume's check."""
 
     def __init__(self, cluster: RecordedCluster, servers: Servers) -> None:
-        self._cluster, self._servers, self._namespace = cluster, servers, servers.namespace
+        self._cluster = cluster
+        self._servers = servers
+        self._namespace = servers.namespace
         self._name = balancer_name(cluster.name, network_id(cluster))
         self._obstacle = _obstacle(list(servers.nodes.values()))
         if servers.running and not self._obstacle:
@@ -45,8 +47,8 @@ class Balancer:
     def result(self) -> Result:
         if self._obstacle:
             return skipped(Check.LOAD_BALANCER, self._obstacle)
-        found = self._findings() if self._servers.running else self._servers.gaps
-        return judged(Check.LOAD_BALANCER, "it responds, and all its targets are healthy", found)
+        findings = self._findings() if self._servers.running else self._servers.gaps
+        return judged(Check.LOAD_BALANCER, "it responds, and all its targets are healthy", findings)
 
     def _findings(self) -> Iterator[Finding]:
         try:
@@ -58,8 +60,8 @@ class Balancer:
 
     def _address(self) -> str:
         status = self._namespace.get("services", _SERVICE)["status"]["loadBalancer"]
-        addresses = (one.get("ip", "") for one in status.get("ingress", ()))
-        return next((one for one in addresses if "." in one), "")
+        addresses = (ingress.get("ip", "") for ingress in status.get("ingress", ()))
+        return next((address for address in addresses if "." in address), "")
 
     def _problem(self) -> str | None:
         if not (address := self._address()):
@@ -67,7 +69,7 @@ class Balancer:
         client = hetzner_api.client(self._cluster.account)
         with hetzner_api.explained(self._name):
             balancer = client.load_balancers.get_by_name(self._name)
-        names = {one.provider_id: one.name for one in self._servers.nodes.values()}
+        names = {node.provider_id: node.name for node in self._servers.nodes.values()}
         ids = (f"hcloud://{id_}" for id_ in _unhealthy(balancer))
         if unhealthy := [names.get(id_, id_) for id_ in ids]:
             return f"has unhealthy targets: {listed(unhealthy)}"
@@ -79,16 +81,17 @@ class Balancer:
 
 
 def _obstacle(nodes: Sequence[KubeNode]) -> str:
-    if not any(one.provider_id.startswith("hcloud://") for one in nodes):
+    if not any(node.provider_id.startswith("hcloud://") for node in nodes):
         return "addons.cloudController is not enabled"
-    if all(NOT_A_LOAD_BALANCER_TARGET in one.labels for one in nodes):
+    if all(NOT_A_LOAD_BALANCER_TARGET in node.labels for node in nodes):
         return "all nodes are excluded from load balancers"
     return ""
 
 
 def _unhealthy(balancer: BoundLoadBalancer | None) -> Iterator[int]:
     for target in (balancer and balancer.targets) or ():
-        if target.server and {one.status for one in target.health_status or ()} != {"healthy"}:
+        statuses = {health.status for health in target.health_status or ()}
+        if target.server and statuses != {"healthy"}:
             yield target.server.id
 
 
@@ -96,11 +99,11 @@ def volume(servers: Servers) -> Result:
     """Write to a volume of the default StorageClass on one node, and read it on another."""
     classes = servers.namespace.api.items("/apis/storage.k8s.io/v1/storageclasses")
     defaults = [
-        one
-        for one in classes
-        if one["metadata"].get("annotations", {}).get(_DEFAULT_CLASS) == "true"
+        storage_class
+        for storage_class in classes
+        if storage_class["metadata"].get("annotations", {}).get(_DEFAULT_CLASS) == "true"
     ]
-    if not defaults or any(one["provisioner"] != _DRIVER for one in defaults):
+    if not defaults or any(storage_class["provisioner"] != _DRIVER for storage_class in defaults):
         return skipped(Check.VOLUME, "the default StorageClass is not one of addons.csi")
     if not servers.running:
         return judged(Check.VOLUME, "", servers.gaps)
@@ -109,10 +112,14 @@ def volume(servers: Servers) -> Result:
     }
     if lacking := [name for name, place in places.items() if not place]:
         step = "look at its pod hcloud-csi-node: `kubectl -n kube-system get pods -o wide`"
-        found = (Finding(name, "has not registered the CSI driver", step) for name in lacking)
-        return judged(Check.VOLUME, "", found)
+        findings = (Finding(name, "has not registered the CSI driver", step) for name in lacking)
+        return judged(Check.VOLUME, "", findings)
     # Prefer workers, whose names sort last. A volume cannot leave its location.
-    pairs = (one for one in permutations(reversed(places), 2) if places[one[0]] == places[one[1]])
+    pairs = (
+        candidate
+        for candidate in permutations(reversed(places), 2)
+        if places[candidate[0]] == places[candidate[1]]
+    )
     if (pair := next(pairs, None)) is None:
         return skipped(Check.VOLUME, "needs two nodes in one location")
     return judged(

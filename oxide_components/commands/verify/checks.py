@@ -48,11 +48,11 @@ class Result:
 
 def judged(check: Check, proof: str, findings: Iterable[Finding]) -> Result:
     """Return a result that has passed, with `proof` as its summary, only without findings."""
-    found = list(dict.fromkeys(findings))
-    if problems := [one for one in found if one.severity == Severity.PROBLEM]:
+    distinct = list(dict.fromkeys(findings))
+    if problems := [finding for finding in distinct if finding.severity == Severity.PROBLEM]:
         return Result(check, Status.FAILED, "", problems)
-    if found:
-        return Result(check, Status.SKIPPED, "could not be completed", found)
+    if distinct:
+        return Result(check, Status.SKIPPED, "could not be completed", distinct)
     return Result(check, Status.PASSED, proof)
 
 

@@ -113,7 +113,7 @@ def _run(
     report.add(readiness(cluster, nodes))
     log_progress(None, "asking the nodes' Talos API")
     with TimedTalosctl(cluster.outputs["talosconfig"], 30 + len(nodes)) as talosctl:
-        asked = [machines.Machine(talosctl, cluster, one) for one in nodes]
+        asked = [machines.Machine(talosctl, cluster, node) for node in nodes]
         results, report.nodes = machines.examine(asked, wanted)
     report.add(*results)
     if wanted.intersection(backup.CHECKS) and not is_interrupted():

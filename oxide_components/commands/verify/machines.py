@@ -28,9 +28,12 @@ class Machine:
     """One node, as its Talos API describes it. Methods raise TalosError."""
 
     def __init__(self, talosctl: Talosctl, cluster: RecordedCluster, node: KubeNode) -> None:
-        self.name, self._node = node.name, node
+        self.name = node.name
+        self._node = node
         self._talos = TalosNode(talosctl, node.name, node.internal_address, cluster.control_planes)
-        self._wanted = next((one.wanted for one in cluster.nodes if one.name == node.name), None)
+        self._wanted = next(
+            (recorded.wanted for recorded in cluster.nodes if recorded.name == node.name), None
+        )
 
     def time(self) -> _Verdicts:
         for status in self._get("timestatus").values():
@@ -44,8 +47,11 @@ class Machine:
                 yield None if status.get("synced") else Finding(self.name, problem, step)
 
     def mtu(self) -> _Verdicts:
-        address, addresses = self._node.internal_address, self._get("addresses").values()
-        own = (one["linkName"] for one in addresses if one["address"].startswith(f"{address}/"))
+        address = self._node.internal_address
+        addresses = self._get("addresses").values()
+        own = (
+            entry["linkName"] for entry in addresses if entry["address"].startswith(f"{address}/")
+        )
         if (link := next(own, None)) is None:
             raise TalosError(f"no link has the address {address}")
         mtu = self._get("links", link)[link]["mtu"]
@@ -56,18 +62,20 @@ class Machine:
     def encryption(self) -> _Verdicts:
         config = (self._wanted and self._wanted.config) or self._talos.config()
         for name in sorted(encrypted_volumes(config)):
-            encrypted = {one.id for one in self._volumes if one.encryption_provider == "luks2"}
+            encrypted = {
+                volume.id for volume in self._volumes if volume.encryption_provider == "luks2"
+            }
             problem = f"its partition {name} is not encrypted, unlike its settings"
             step = "run `oxide diagnose`: only a reinstallation encrypts a node's disk"
             yield None if name in encrypted else Finding(self.name, problem, step)
 
     def user_volumes(self) -> _Verdicts:
-        for one in self._volumes:
-            if one.is_user_volume:
-                problem = f"its user volume {one.name} is {one.phase}, not ready"
-                status = f"talosctl -n {self._node.internal_address} get volumestatus {one.id}"
+        for volume in self._volumes:
+            if volume.is_user_volume:
+                problem = f"its user volume {volume.name} is {volume.phase}, not ready"
+                status = f"talosctl -n {self._node.internal_address} get volumestatus {volume.id}"
                 step = f"check that its disk is attached, and look at `{status} -o yaml`"
-                yield None if one.is_ready else Finding(self.name, problem, step)
+                yield None if volume.is_ready else Finding(self.name, problem, step)
 
     def hardware(self) -> dict[str, str | None]:
         """Return a hash of the UUID only, because Talos derives the disk's key from the UUID."""
@@ -91,9 +99,9 @@ class Machine:
 
     def _get(self, *resource: str) -> dict[str, Mapping[str, Any]]:
         documents = self._talos.get(*resource, what=f"its {resource[0]}")
-        if not (found := {one["metadata"]["id"]: one["spec"] for one in documents}):
+        if not (specs := {document["metadata"]["id"]: document["spec"] for document in documents}):
             raise TalosError(f"talosctl get {resource[0]}: the response is empty")
-        return found
+        return specs
 
 
 CHECKS: Final[Mapping[Check, tuple[Callable[[Machine], _Verdicts], str, str]]] = {
@@ -121,14 +129,16 @@ def examine(
         return verdicts
 
     with ThreadPoolExecutor(_THREADS) as threads:
-        answers, hardware = threads.map(ask, machines), threads.map(Machine.hardware, machines)
+        answers = threads.map(ask, machines)
+        hardware = threads.map(Machine.hardware, machines)
     by_node = list(answers)
-    return [_result(check, [one[check] for one in by_node]) for check in checks], list(hardware)
+    results = [_result(check, [verdicts[check] for verdicts in by_node]) for check in checks]
+    return results, list(hardware)
 
 
 def _result(check: Check, by_node: Sequence[Sequence[Finding | None]]) -> Result:
     _, proof, not_applicable = CHECKS[check]
     if not (count := sum(map(bool, by_node))):
         return skipped(check, not_applicable)
-    findings = (one for verdicts in by_node for one in verdicts if one)
+    findings = (finding for verdicts in by_node for finding in verdicts if finding)
     return judged(check, f"{proof} on {count} of {len(by_node)} nodes", findings)

@@ -154,7 +154,9 @@ class _Traffic:
         Without a working pod network, silence does not prove that the policy blocks pods.
         """
         findings = [*_unblocked(self.answers), *self.gaps]
-        network = next((one.status for one in others if one.check == Check.POD_NETWORK), None)
+        network = next(
+            (result.status for result in others if result.check == Check.POD_NETWORK), None
+        )
         if network is None and not findings:
             return skipped(Check.METADATA, "needs the check pod-network")
         if network != Status.PASSED:

@@ -65,7 +65,8 @@ class Namespace:
     """The namespace of one run. The constructor creates it."""
 
     def __init__(self, api: KubernetesApi, image: str) -> None:
-        self.api, self.image = api, image
+        self.api = api
+        self.image = image
         labels = {LABEL: "true", "pod-security.kubernetes.io/enforce": "restricted"}
         self._post("/api/v1/namespaces", {"metadata": {"name": NAME, "labels": labels}})
         # Pods are rejected until this exists.
@@ -76,9 +77,9 @@ class Namespace:
         self._post(f"{NAMESPACE_PATH}/{plural}", body)
 
     def get(self, plural: str, name: str) -> dict[str, Any]:
-        if (found := self.api.call("GET", f"{NAMESPACE_PATH}/{plural}/{name}")) is None:
+        if (resource := self.api.call("GET", f"{NAMESPACE_PATH}/{plural}/{name}")) is None:
             raise OxideError(f"{plural}/{name} was deleted; run only one `oxide verify` at a time")
-        return found
+        return resource
 
     def start(
         self, role: str, node: str, script: str, *, pull: bool = False, claim: str = ""
@@ -127,8 +128,8 @@ class Namespace:
         pods = {node: Pod(name, {}) for node, name in names.items()}
 
         def pending() -> str | None:
-            found = self.api.items(f"{NAMESPACE_PATH}/pods")
-            statuses = {one["metadata"]["name"]: one.get("status") or {} for one in found}
+            manifests = self.api.items(f"{NAMESPACE_PATH}/pods")
+            statuses = {pod["metadata"]["name"]: pod.get("status") or {} for pod in manifests}
             pods.update({node: Pod(name, statuses.get(name, {})) for node, name in names.items()})
             late = [node for node, pod in pods.items() if not (pod.has_ended or is_done(pod))]
             return listed(late) or None
@@ -149,7 +150,7 @@ class Namespace:
         """Return the last warning event of an object, or an empty string."""
         selector = f"fieldSelector=type%3DWarning,involvedObject.name%3D{name}"
         events = self.api.items(f"{NAMESPACE_PATH}/events?{selector}")
-        last = max(events, key=lambda one: one["metadata"]["creationTimestamp"], default={})
+        last = max(events, key=lambda event: event["metadata"]["creationTimestamp"], default={})
         return " ".join(last.get("message", "").split())
 
     def _post(self, path: str, body: Mapping[str, Any]) -> None:

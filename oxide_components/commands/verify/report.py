@@ -25,19 +25,21 @@ class Report:
 
     def add(self, *results: Result) -> None:
         """Add results. The first result of a check counts, so a skipped check stays skipped."""
-        for one in results:
-            found = [self._shown(finding) for finding in one.findings]
-            subjects = listed(spans(dict.fromkeys(finding.subject for finding in found)))
-            reason = publishable(self.spell(one.summary))
+        for result in results:
+            findings = [self._shown(finding) for finding in result.findings]
+            subjects = listed(spans(dict.fromkeys(finding.subject for finding in findings)))
+            reason = publishable(self.spell(result.summary))
             summary = without_credentials(": ".join(filter(None, (reason, subjects))))
-            self.results.setdefault(one.check, replace(one, summary=summary, findings=found))
+            shown = replace(result, summary=summary, findings=findings)
+            self.results.setdefault(result.check, shown)
 
     @property
     def verdict(self) -> str:
         """One of "passed", "failed" and "incomplete": a requested check could not be completed."""
-        if any(one.status == Status.FAILED for one in self.results.values()):
+        if any(result.status == Status.FAILED for result in self.results.values()):
             return "failed"
-        return "incomplete" if any(one.findings for one in self.results.values()) else "passed"
+        has_findings = any(result.findings for result in self.results.values())
+        return "incomplete" if has_findings else "passed"
 
     def as_data(self) -> dict[str, object]:
         checks = [asdict(self.results[check]) for check in Check]
@@ -46,16 +48,19 @@ class Report:
 
     def blocks(self) -> Iterator[Block]:
         results = [self.results[check] for check in Check]
-        rows = ((one.check, Styled(one.status, _tone(one)), one.summary) for one in results)
+        rows = (
+            (result.check, Styled(result.status, _tone(result)), result.summary)
+            for result in results
+        )
         yield Table([("CHECK", "RESULT", "DETAILS"), *rows])
         yield Line()
         cells = ([value or "?" for value in node.values()] for node in self.nodes)
         yield Table([("NODE", "TALOS", "KUBERNETES", "FIRMWARE", "UUID HASH"), *cells])
         yield Line()
-        found = dict.fromkeys(finding for one in results for finding in one.findings)
-        yield from findings_with_fixes(list(found))
-        counts = Counter(one.status for one in results)
-        summary = ", ".join(f"{counts[one]} {one}" for one in Status)
+        findings = dict.fromkeys(finding for result in results for finding in result.findings)
+        yield from findings_with_fixes(list(findings))
+        counts = Counter(result.status for result in results)
+        summary = ", ".join(f"{counts[status]} {status}" for status in Status)
         tone = {"passed": Tone.HEALTHY, "incomplete": Tone.WARNING, "failed": Tone.HARM}
         yield Line(Styled(f"Cluster {self.cluster}: {summary}.", tone[self.verdict], bold=True))
 

@@ -116,8 +116,10 @@ def metadata(name: str, address: str) -> Probe:
 def probing(chains: Iterable[Sequence[Probe]]) -> str:
     """Return a script that runs the chains in parallel. Each stops at its first failed probe."""
 
-    def call(one: Probe) -> str:
-        return shlex.join(["probe", one.name, str(one.attempts), str(one.seconds), one.command])
+    def call(probe: Probe) -> str:
+        return shlex.join(
+            ["probe", probe.name, str(probe.attempts), str(probe.seconds), probe.command]
+        )
 
     jobs = "".join(f"{' && '.join(map(call, chain))} &\n" for chain in chains)
     return f"{_RUNNER}{jobs}wait\n"

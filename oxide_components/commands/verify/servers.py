@@ -26,11 +26,12 @@ class Servers:
     """The web servers. The constructor starts them, and waits until they run."""
 
     def __init__(self, namespace: Namespace, nodes: Sequence[KubeNode], *, pull: bool) -> None:
-        self.namespace, self.nodes = namespace, {one.name: one for one in nodes}
+        self.namespace = namespace
+        self.nodes = {node.name: node for node in nodes}
         names = {
-            one.name: namespace.start(ROLE, one.name, scripts.SERVE, pull=pull)
-            for one in nodes
-            if one.is_ready
+            node.name: namespace.start(ROLE, node.name, scripts.SERVE, pull=pull)
+            for node in nodes
+            if node.is_ready
         }
         pods = namespace.wait("a pod on each node", names, START_TIMEOUT, lambda pod: pod.address)
         self.running = {node: pod for node, pod in pods.items() if pod.address}
@@ -46,18 +47,20 @@ class Servers:
         return [unchecked(name, "no test pod runs there", step) for name in absent]
 
     def image(self, cluster: RecordedCluster) -> Result:
-        found = [self._not_started(cluster, *failed) for failed in self._failed.items()]
-        return judged(Check.IMAGE, f"each node pulls {self.namespace.image}", found + self.gaps)
+        findings = [self._not_started(cluster, *failed) for failed in self._failed.items()]
+        return judged(Check.IMAGE, f"each node pulls {self.namespace.image}", findings + self.gaps)
 
     def logs(self) -> Result:
         with ThreadPoolExecutor(16) as threads:
-            found = [one for some in threads.map(self._log, self.running) for one in some]
-        return judged(Check.LOGS, "each kubelet serves a pod's log", found + self.gaps)
+            findings = [
+                finding for of_node in threads.map(self._log, self.running) for finding in of_node
+            ]
+        return judged(Check.LOGS, "each kubelet serves a pod's log", findings + self.gaps)
 
     def _not_started(self, cluster: RecordedCluster, name: str, pod: Pod) -> Finding:
         if blocked_address.is_blocked(pod.pull_error):
             node = self.nodes[name]
-            recorded = [one.public_address for one in cluster.nodes if one.name == name]
+            recorded = [member.public_address for member in cluster.nodes if member.name == name]
             address = next(iter(recorded or node.addresses("ExternalIP")), "")
             return Finding(
                 name,
@@ -74,7 +77,8 @@ class Servers:
         return Finding(name, f"does not run a pod: {self.namespace.reason(pod)}", step)
 
     def _log(self, node: str) -> list[Finding]:
-        path, error = f"{NAMESPACE_PATH}/pods/{self.running[node].name}/log", ""
+        path = f"{NAMESPACE_PATH}/pods/{self.running[node].name}/log"
+        error = ""
 
         def is_served() -> bool:
             nonlocal error
@@ -97,8 +101,8 @@ class Servers:
 
 def readiness(cluster: RecordedCluster, nodes: Sequence[KubeNode]) -> Result:
     def findings() -> Iterator[Finding]:
-        objects = {one.name: one for one in nodes}
-        for name in dict.fromkeys([*(one.name for one in cluster.nodes), *objects]):
+        objects = {node.name: node for node in nodes}
+        for name in dict.fromkeys([*(node.name for node in cluster.nodes), *objects]):
             if reason := not_ready_reason(objects.get(name)):
                 yield Finding(name, reason, "run `oxide diagnose`")
 
