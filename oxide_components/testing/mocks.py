@@ -39,7 +39,8 @@ class Mocks(pulumi.runtime.Mocks):
 
     def new_resource(self, args: MockResourceArgs) -> tuple[str, dict[str, Any]]:
         # The same resource has the same ID in every run, so that runs can be compared.
-        number, inputs = zlib.crc32(f"{args.typ} {args.name}".encode()), plain(args.inputs)
+        number = zlib.crc32(f"{args.typ} {args.name}".encode())
+        inputs = plain(args.inputs)
         outputs = {**_generated_name(args), **args.inputs}
         if args.typ in _OUTPUTS:
             outputs |= _OUTPUTS[args.typ](inputs, number)
@@ -74,7 +75,7 @@ def _server(inputs: _Values, number: int) -> _Values:
         return {**network, "ip": network.get("ip") or str(address)}
 
     return {
-        "networks": [attached(one) for one in inputs.get("networks") or ()],
+        "networks": [attached(network) for network in inputs.get("networks") or ()],
         "ipv4Address": f"192.0.2.{number % 250}",
         "ipv6Address": f"2001:db8:{number % 250}::1",
     }
@@ -102,18 +103,20 @@ def _identity(inputs: _Values, number: int) -> _Values:
 
 
 def _image(inputs: _Values, _number: int) -> _Values:
-    (image,) = (one for one in IMAGES if one["architecture"] == inputs["architecture"])
+    (image,) = (
+        candidate for candidate in IMAGES if candidate["architecture"] == inputs["architecture"]
+    )
     return {"image_id": str(image["id"])}
 
 
 def _machine_config(args: _Values) -> _Values:
     """Fake the main document of a machine config: a secret, with the patches merged in order."""
-    found: _Values = {"machine": {"token": "planted-config"}}
+    config: _Values = {"machine": {"token": "planted-config"}}
     for patch in args.get("configPatches") or ():
         for document in go_yaml.load_all(patch):
             if "kind" not in document:
-                found = merge(found, document)
-    return {"machineConfiguration": go_yaml.dump_all([found])}
+                config = merge(config, document)
+    return {"machineConfiguration": go_yaml.dump_all([config])}
 
 
 _OUTPUTS: Final[Mapping[str, Callable[[_Values, int], _Values]]] = {

@@ -38,12 +38,15 @@ def run(
 
     Raises the program's error. Invalid settings and arguments raise `pulumi.RunError`.
     """
-    folder, main = None, program
+    folder = None
+    main = program
     if not callable(main):
         file = Path(main).resolve(strict=True)
-        folder, main = file.parent, partial(runpy.run_path, str(file), run_name="__main__")
+        folder = file.parent
+        main = partial(runpy.run_path, str(file), run_name="__main__")
     settings = stack_config(folder, stack, config or {})
-    recorder, log = Recorder(mocks or Mocks()), _Log()
+    recorder = Recorder(mocks or Mocks())
+    log = _Log()
 
     async def hosted() -> None:
         # The SDK keeps all of this in context variables, so it ends with the task.

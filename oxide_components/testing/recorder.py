@@ -48,8 +48,10 @@ class Recorder(mocks.MockMonitor):
 
     def __init__(self, providers: mocks.Mocks) -> None:
         super().__init__(providers)
-        self.registrations, self.warnings = [], []
-        self.outputs, self.secret_outputs = {}, set()
+        self.registrations = []
+        self.warnings = []
+        self.outputs = {}
+        self.secret_outputs = set()
 
     def RegisterResource(self, request: Any) -> Any:  # noqa: N802  the wire's name
         response = super().RegisterResource(request)  # type: ignore[no-untyped-call]
@@ -86,18 +88,20 @@ class Recorder(mocks.MockMonitor):
 
     def of_type(self, type_token: str) -> list[Registration]:
         """Registrations of one type, such as `hcloud:index/server:Server`."""
-        return [found for found in self.registrations if found.type == type_token]
+        return [
+            registration for registration in self.registrations if registration.type == type_token
+        ]
 
     def named(self, name: str, type_token: str | None = None) -> Registration:
         """The one registration of that name. Raises LookupError if there is none, or several."""
-        found = [r for r in self.registrations if r.name == name and type_token in (None, r.type)]
-        if len(found) > 1:
-            types = ", ".join(sorted(one.type for one in found))
+        matches = [r for r in self.registrations if r.name == name and type_token in (None, r.type)]
+        if len(matches) > 1:
+            types = ", ".join(sorted(registration.type for registration in matches))
             raise LookupError(f"several resources are named {name}; also pass a type: {types}")
-        if not found:
+        if not matches:
             names = sorted({r.name for r in self.registrations if type_token in (None, r.type)})
             raise LookupError(f"no resource is named {name}; the names are {', '.join(names)}")
-        return found[0]
+        return matches[0]
 
     def children_of(self, parent: str) -> list[tuple[str, str]]:
         """Type and name of every resource whose parent has that name, sorted."""

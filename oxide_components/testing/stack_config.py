@@ -36,17 +36,19 @@ def stack_config(folder: Path | None, stack: str | None, given: Mapping[str, Any
         stored = _read(file).get("config") or {}
 
     def qualified(config: Mapping[str, Any]) -> dict[str, Any]:
-        return {key if ":" in key else f"{name}:{key}": one for key, one in config.items()}
+        return {key if ":" in key else f"{name}:{key}": value for key, value in config.items()}
 
     merged = qualified(stored) | qualified(given)
-    values = {key: _decrypted(one) for key, one in merged.items() if one is not None}
+    values = {key: _decrypted(value) for key, value in merged.items() if value is not None}
     secret_keys = [key for key in values if values[key] != merged[key] or key == "hcloud:token"]
     for key, entry in qualified(project.get("config") or {}).items():
         # A mapping declares a key, and has its value in `value` or `default`.
         default = entry.get("value", entry.get("default")) if isinstance(entry, dict) else entry
         if default is not None:
             _set_default(values, key, default)
-    texts = {key: one if isinstance(one, str) else json.dumps(one) for key, one in values.items()}
+    texts = {
+        key: value if isinstance(value, str) else json.dumps(value) for key, value in values.items()
+    }
     return StackConfig(name, texts, secret_keys)
 
 
@@ -57,13 +59,13 @@ def _read(file: Path) -> dict[str, Any]:
 def _set_default(values: dict[str, Any], key: str, default: Any) -> None:
     """In Pulumi.yaml, unlike in a stack's file, a key with dots is a path."""
     first, _, rest = key.partition(".")
-    found = values.setdefault(first, {} if rest else default)
-    if rest and isinstance(found, dict):
-        _set_default(found, rest, default)
+    value = values.setdefault(first, {} if rest else default)
+    if rest and isinstance(value, dict):
+        _set_default(value, rest, default)
 
 
 def _decrypted(value: Any) -> Any:
     if isinstance(value, Mapping):
         is_secret = [*value] == ["secure"]
-        return _SECRET if is_secret else {key: _decrypted(one) for key, one in value.items()}
-    return [_decrypted(one) for one in value] if isinstance(value, list) else value
+        return _SECRET if is_secret else {key: _decrypted(entry) for key, entry in value.items()}
+    return [_decrypted(entry) for entry in value] if isinstance(value, list) else value
