@@ -191,9 +191,10 @@ if not TYPE_CHECKING:
         imports here, the plugin would have to import the SDKs of the other providers, which only
         Pulumi programs need.
         """
-        for module in _MODULES if name in __all__ else ():
-            if hasattr(imported := import_module(f".{module}", __name__), name):
-                return getattr(imported, name)
+        if name in __all__:
+            for module in _MODULES:
+                if hasattr(imported := import_module(f".{module}", __name__), name):
+                    return getattr(imported, name)
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
     def __dir__() -> list[str]:

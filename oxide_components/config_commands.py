@@ -61,7 +61,8 @@ def _as_words(path: str, *, whole: bool = False) -> list[str]:
     Return the shell-quoted arguments that name a setting in a `pulumi config` command, including
     `--path` if it is needed. `path` may be arbitrary user input.
     """
-    word, end_of_options = shlex.quote(path), ["--"] * path.startswith("-")
+    word = shlex.quote(path)
+    end_of_options = ["--"] * path.startswith("-")
     # Without --path, Pulumi treats dots and brackets as part of the key.
     if whole or not re.search(r"[.\[]", path):
         return [*end_of_options, word]

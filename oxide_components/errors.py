@@ -180,6 +180,6 @@ def refuse(title: str, problems: Iterable[Problem]) -> None:
 
     Warnings are ignored. `title` names the component at the start of each line.
     """
-    lines = [one.as_argument().text(title) for one in problems if not one.is_warning]
+    lines = [problem.as_argument().text(title) for problem in problems if not problem.is_warning]
     if lines:
         raise ConfigError(dict.fromkeys(lines))

@@ -23,11 +23,14 @@ _QUOTED_OR_COMMAND: Final = re.compile(
 def command() -> str:
     """Return the `oxide` command, as typed in the working directory."""
     here = Path.cwd()
-    project = next((one for one in (here, *here.parents) if (one / "Pulumi.yaml").exists()), here)
+    folders = (here, *here.parents)
+    project = next((folder for folder in folders if (folder / "Pulumi.yaml").exists()), here)
     if _needs_poetry(project) and not (project / "bin/oxide").exists():
         return _WITH_POETRY
-    found = (path for root in (project, Path(sys.prefix)) if (path := root / "bin/oxide").exists())
-    return shlex.quote(os.path.relpath(next(found, "oxide")))
+    programs = (
+        path for root in (project, Path(sys.prefix)) if (path := root / "bin/oxide").exists()
+    )
+    return shlex.quote(os.path.relpath(next(programs, "oxide")))
 
 
 def installed_command(directory: Path) -> str:
@@ -49,4 +52,6 @@ def _needs_poetry(project: Path) -> bool:
 
 def spelled(message: str) -> str:
     """Replace `oxide` with its path in the commands that a message suggests."""
-    return _QUOTED_OR_COMMAND.sub(lambda one: one[1] + command() if one[1] else one[0], message)
+    return _QUOTED_OR_COMMAND.sub(
+        lambda match: match[1] + command() if match[1] else match[0], message
+    )

@@ -70,7 +70,7 @@ def redacted(text: str, values: Collection[str]) -> str:
 
     text = _QUOTED.sub(quoted, text)
     lines = {line.strip() for value in values for line in value.splitlines()}
-    for line in sorted((one for one in lines if len(one) > 3), key=len, reverse=True):
+    for line in sorted((line for line in lines if len(line) > 3), key=len, reverse=True):
         if line in text:
             text = re.sub(rf"(?<!\w){re.escape(line)}(?!\w)", SECRET_TEXT, text)
     return _WORD.sub(word, text)
