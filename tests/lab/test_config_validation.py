@@ -293,7 +293,10 @@ def test_many_patches_are_validated_with_the_open_files_that_macos_allows(stack:
         for _ in range(100)
     ]
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (256, limits[1]))
+    # Of macOS' 256 files, 200 are left to the validation. Earlier tests of this process can have
+    # any number open.
+    already_open = len(os.listdir("/dev/fd"))
+    resource.setrlimit(resource.RLIMIT_NOFILE, (already_open + 200, limits[1]))
     try:
         rejection = stack.rejection(patches(*many, ETCD))
     finally:
