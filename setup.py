@@ -53,27 +53,34 @@ def copy_manual(target: Path) -> None:
 
 def description() -> str:
     """Return README.md with absolute links, because PyPI has none of the other files."""
-    base = f"{PROJECT['urls']['Repository']}/blob/v{VERSION}/"
-    return re.sub(r"(?<=\]\()(?![a-z]+:|#)", base, (ROOT / "README.md").read_text("utf-8"))
+    repository = PROJECT["urls"]["Repository"]
+    text = (ROOT / "README.md").read_text("utf-8")
+    # A /blob/ URL is a web page, even for a picture.
+    text = re.sub(r"(?<=\]\()(?=docs/images/)", f"{repository}/raw/v{VERSION}/", text)
+    return re.sub(r"(?<=\]\()(?![a-z]+:|#)", f"{repository}/blob/v{VERSION}/", text)
 
 
-def commit_suffix() -> str:
+def version_suffix() -> str:
     """
-    Return the commit's time and hash as a version suffix, or "" for a release or without Git.
+    Return what follows the version number, such as `.dev0+20270101080000.g4e4f1925`.
 
-    pip does not install another commit if it has the same version.
+    `.dev0` sorts before the release. The commit's time and hash make pip install another commit,
+    which it would skip if the version were the same.
     """
+    is_released = f"\n## {VERSION} " in (ROOT / "CHANGELOG.md").read_text("utf-8")
+    stage = "" if is_released else ".dev0"
     if not (ROOT / ".git").exists():
-        return ""
+        return stage
     command = ["git", "-C", ROOT, "log", "-1", "--no-show-signature", "--format=%ct %H"]
     try:
         seconds, commit = subprocess.check_output(command, text=True).split()
     except (OSError, subprocess.CalledProcessError):
-        return ""
+        return stage
     # A release sets the commit's time. Nix sets another in each shell.
     if os.getenv("SOURCE_DATE_EPOCH") == seconds:
         return ""
-    return f"+{time.strftime('%Y%m%d%H%M%S', time.gmtime(int(seconds)))}.g{commit[:8]}"
+    timestamp = time.strftime("%Y%m%d%H%M%S", time.gmtime(int(seconds)))
+    return f"{stage}+{timestamp}.g{commit[:8]}"
 
 
 setup(
@@ -81,5 +88,5 @@ setup(
     cmdclass={"build_py": BuildWithFiles},
     long_description=description(),
     long_description_content_type="text/markdown",
-    options={"egg_info": {"tag_build": suffix}} if (suffix := commit_suffix()) else {},
+    options={"egg_info": {"tag_build": suffix}} if (suffix := version_suffix()) else {},
 )

@@ -19,24 +19,30 @@ _VERSION: Final = re.compile(r"(\d+)\.(\d+)\.(\d+)(?:\+(\d{14}))?")
 _PACKAGES: Final = Path(__file__).parents[2]
 
 
-def version_with_commit() -> str:
+def version_with_commit(packages: Path = _PACKAGES) -> str:
     """Return the human-readable version. Only a build from Git has a commit."""
-    for metadata in _PACKAGES.glob(f"oxide_components-{VERSION}+*.g*.dist-info"):
-        return f"{VERSION} (commit {metadata.stem.rpartition('.g')[2]})"
-    return VERSION
+    _, _, commit = _build_label(VERSION, packages).partition(".g")
+    return f"{VERSION} (commit {commit})" if commit else VERSION
 
 
 def installed_version(release: str, packages: Path = _PACKAGES) -> str:
     """
-    Return the installed version of Oxide. That is the version number `release`, followed by
-    `+<build timestamp>` if `oxide new` built the package.
+    Return the version to record in the state: `release`, and `+<build timestamp>` if there is one.
+
+    It omits the `.dev0` of an unreleased build, after which older versions would not read the
+    timestamp.
     """
+    timestamp = re.match(r"\d{14}", _build_label(release, packages))
+    return f"{release}+{timestamp[0]}" if timestamp else release
+
+
+def _build_label(release: str, packages: Path) -> str:
+    """Return what follows the `+` in the installed package's version."""
     # Avoid importlib.metadata: it would slow down each run, and can find another installation of
     # the package than the one that is running.
-    for metadata in packages.glob(f"oxide_components-{release}+*.dist-info"):
-        if match := _VERSION.search(metadata.name):
-            return match[0]
-    return release
+    for metadata in packages.glob(f"oxide_components-{release}[.+]*.dist-info"):
+        return metadata.stem.partition("+")[2]
+    return ""
 
 
 def downgrade_problem(recorded: str, installed: str) -> str | None:

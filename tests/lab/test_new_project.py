@@ -466,3 +466,13 @@ def test_the_links_of_the_description_for_pypi_are_absolute(built: Path) -> None
     files = re.findall(r"/blob/v[\d.]+/([^#\s]+)", "\n".join(links))
     assert "docs/ci.md" in files
     assert [one for one in files if not (ROOT / one).exists()] == []
+
+
+def test_the_pictures_of_the_description_for_pypi_are_image_files(built: Path) -> None:
+    with zipfile.ZipFile(built) as wheel:
+        (name,) = (name for name in wheel.namelist() if name.endswith("/METADATA"))
+        pictures = re.findall(r"!\[.*?\]\((.*?)\)", wheel.read(name).decode())
+
+    assert pictures
+    for url in pictures:
+        assert (ROOT / url.partition(f"/raw/v{VERSION}/")[2]).is_file(), url

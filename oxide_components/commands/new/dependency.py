@@ -134,7 +134,8 @@ def requirement(metadata: Path) -> str | None:
     # `--find-links` records no origin either. Until Oxide is published, which replaces the
     # placeholder URLs, its name on PyPI could belong to a stranger.
     urls = package.metadata.get_all("Project-URL") or []
-    is_published = "+" not in package.version and not any(".invalid/" in url for url in urls)
+    is_release = "+" not in package.version and ".dev" not in package.version
+    is_published = is_release and not any(".invalid/" in url for url in urls)
     return f"{_NAME}=={package.version}" if is_published else None
 
 

@@ -4,7 +4,12 @@ from pathlib import Path
 
 import pytest
 
-from oxide_components.engine.oxide_version import downgrade_problem, installed_version
+from oxide_components.engine.oxide_version import (
+    VERSION,
+    downgrade_problem,
+    installed_version,
+    version_with_commit,
+)
 
 EARLIER, LATER = "0.4.0+20261226090000", "0.4.0+20270101080000"
 
@@ -33,3 +38,22 @@ def test_a_package_of_bin_new_has_its_build_time(tmp_path: Path) -> None:
     assert installed_version("0.4.0", tmp_path) == "0.4.0"
     (tmp_path / f"oxide_components-{LATER}.g4e4f192.dist-info").mkdir()
     assert installed_version("0.4.0", tmp_path) == LATER
+
+
+@pytest.mark.parametrize(
+    ("suffix", "recorded", "shown"),
+    [
+        ("", "", ""),
+        (".dev0", "", ""),
+        (".dev0+20270101080000", "+20270101080000", ""),
+        (".dev0+20270101080000.g4e4f1925", "+20270101080000", " (commit 4e4f1925)"),
+        ("+20270101080000.g4e4f1925", "+20270101080000", " (commit 4e4f1925)"),
+    ],
+)
+def test_each_build_records_a_version_that_releases_can_read(
+    tmp_path: Path, suffix: str, recorded: str, shown: str
+) -> None:
+    (tmp_path / f"oxide_components-{VERSION}{suffix}.dist-info").mkdir()
+
+    assert installed_version(VERSION, tmp_path) == VERSION + recorded
+    assert version_with_commit(tmp_path) == VERSION + shown

@@ -278,13 +278,18 @@ def test_a_project_gets_a_fixed_url_without_credentials_or_else_a_copy(
 
 
 @pytest.mark.parametrize(
-    ("host", "line"), [("oxide.invalid", None), ("example.com", "oxide-components==9.0.0")]
+    ("host", "version", "line"),
+    [
+        ("oxide.invalid", "9.0.0", None),
+        ("example.com", "9.0.0.dev0", None),
+        ("example.com", "9.0.0", "oxide-components==9.0.0"),
+    ],
 )
 def test_the_name_on_pypi_is_used_only_by_a_published_oxide(
-    user: User, host: str, line: str | None
+    user: User, host: str, version: str, line: str | None
 ) -> None:
     (user.metadata / "direct_url.json").unlink()
-    metadata = f"Version: 9.0.0\nProject-URL: Repository, https://{host}/oxide\n"
+    metadata = f"Version: {version}\nProject-URL: Repository, https://{host}/oxide\n"
     (user.metadata / "METADATA").write_text(metadata)
 
     assert dependency.requirement(user.metadata) == line
