@@ -47,7 +47,8 @@ jobs:
 
   test-all:
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    # Leaves time to build the tools without a cache.
+    timeout-minutes: 150
     steps:
       - uses: actions/checkout@v5
         with:

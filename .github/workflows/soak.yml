@@ -1,0 +1,28 @@
+# Untried: this workflow passes actionlint, but it has not run on GitHub yet.
+# The job is not root, so it skips the tests with real nodes.
+name: Soak
+
+on:
+  schedule:
+    - cron: "17 2 * * 6"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  soak:
+    runs-on: ubuntu-latest
+    timeout-minutes: 360
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: lab/go.mod
+          cache-dependency-path: lab/**/go.sum
+      - run: make soak
