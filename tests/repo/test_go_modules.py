@@ -7,7 +7,9 @@ import pytest
 from tests.support import ROOT
 
 
-@pytest.mark.parametrize("module", ["real", "real/coredns", "tools/older-pulumi", "plugins/talos"])
+@pytest.mark.parametrize(
+    "module", ["real", "real/coredns", "tools/etcd", "tools/older-pulumi", "plugins/talos"]
+)
 def test_other_modules_reuse_the_compiled_packages_of_the_other_tools(module: str) -> None:
     # A different version of one of these makes Go recompile everything that imports it, a fifth of
     # the installation.
