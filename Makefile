@@ -20,7 +20,8 @@ SOAK_FILES := $(sort $(wildcard tests/lab/soak_*.py lab/tests/soak_*.py))
 SOAK_TESTS := tests/model $(QUICK_TESTS) $(SOAK_FILES) $(sort $(wildcard lab/tests/test_hetzner_*.py)) \
   $(shell grep -l -e tests.support.soak -e small_cluster tests/lab/test_*.py)
 # The flags of the installation, so that checks find its compiled packages.
-GO := GOFLAGS="-mod=readonly -trimpath -buildvcs=false -gcflags=all=-dwarf=false" CGO_ENABLED=0 GOWORK=off go
+GO_FLAGS = $(shell $(PYTHON3) -c 'from lab.tools.build import GO_FLAGS; print(GO_FLAGS)')
+GO = GOFLAGS="$(GO_FLAGS)" CGO_ENABLED=0 GOWORK=off go
 LOWEST ?= .lab/lowest
 UPGRADE ?= --upgrade
 # For every system and every supported Python, and without the address of the package index.
@@ -29,7 +30,7 @@ LOCK := $(PYTHON) -m uv pip compile pyproject.toml --quiet --universal --python-
 
 # Each run of Pulumi starts four Python processes: without compiled modules they take five times as long.
 unexport PYTHONDONTWRITEBYTECODE
-# Go programs, including the compiler, take a quarter less time with less frequent garbage collection.
+# Go programs take a quarter less time with less frequent garbage collection.
 export GOGC ?= 400
 export GOMEMLIMIT ?= 1GiB
 

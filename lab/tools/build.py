@@ -22,8 +22,28 @@ NEEDED_GO = (1, 26)
 PREFIX = "build-"
 """Name prefix of the temporary directories in `.lab`."""
 
+_INLINED_PACKAGES = (
+    "std",
+    "go.yaml.in/...",
+    "golang.org/x/net/...",
+    "google.golang.org/protobuf/...",
+    "k8s.io/apimachinery/...",
+    "k8s.io/kube-openapi/...",
+    "sigs.k8s.io/structured-merge-diff/...",
+)
+"""Inlining slows the build, so it is limited to where the programs spend 90 % of their time."""
+
+GO_FLAGS = " ".join(
+    [
+        "-mod=readonly -trimpath -buildvcs=false",
+        # For each package, the last matching pattern applies. -l disables inlining.
+        "'-gcflags=all=-dwarf=false -l'",
+        *(f"-gcflags={pattern}=-dwarf=false" for pattern in _INLINED_PACKAGES),
+    ]
+)
+
 GO_ENVIRONMENT = {
-    "GOFLAGS": "-mod=readonly -trimpath -buildvcs=false -gcflags=all=-dwarf=false",
+    "GOFLAGS": GO_FLAGS,
     "CGO_ENABLED": "0",
     "GOWORK": "off",
 }
@@ -135,6 +155,9 @@ def _go(arguments: list[str], tool: Tool, log: Path, progress: Progress, archite
     env = {**os.environ, **GO_ENVIRONMENT, **tool.environment}
     # Use all CPUs. The tests set GOMAXPROCS, and some of them trigger a build.
     env.pop("GOMAXPROCS", None)
+    # Most compiler processes end below this limit, and then never collect garbage.
+    env.setdefault("GOMEMLIMIT", "1GiB")
+    env["GOGC"] = "off"
     if architecture:
         env["GOARCH"] = architecture
     with log.open("w") as output:

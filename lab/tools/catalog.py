@@ -137,6 +137,8 @@ def makers_tools() -> list[Tool]:
                 "github.com/pulumi/pulumi/sdk/v3/go/common/version.Version": pulumi,
                 **kubernetes_variables(kubernetes),
             },
+            # Omits 140 packages that only Google Cloud Storage's gRPC client needs.
+            tags="disable_grpc_modules",
         ),
         Tool(
             name="etcd",
