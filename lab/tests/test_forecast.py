@@ -7,10 +7,9 @@ import pytest
 from lab.tools.catalog import catalog
 from lab.tools.forecast import PACKAGES, Forecast
 
-COLD_BUILD = [0, 34, 417, 764, 977, 1214, 1455, 1691, 1848, 2022, 2209, 2402, 2597, 2878, 3132]
-COLD_BUILD += [3342, 3493, 3667, 3842, 4002, 4242, 4498, 4622]
+COLD_BUILD = [392, 866, 1219, 1544, 1789, 2017, 2301, 2613, 2998, 3286, 3531, 3754, 4018, 4406]
 """The compiled packages of `tools`, every 30 s of a real build on two cores."""
-COLD_SECONDS = 817
+COLD_SECONDS = 506
 """The duration of all builds of that installation."""
 
 
@@ -37,12 +36,12 @@ def test_the_share_grows_across_builds_and_stays_below_100(clock):
     forecast = Forecast(PACKAGES)
     first = forecast.update("tools", 0)
     texts = []
-    for tool, packages in {**PACKAGES, "tools": 4600}.items():
+    for tool, packages in {**PACKAGES, "tools": 4480}.items():
         texts += [forecast.update(tool, count) for count in (0, packages // 2, packages + 20)]
         forecast.finish(tool)
 
     shares = [int(text.split()[0]) for text in texts]
-    assert first == "0 % of the build (0 of about 5410 packages), about 14 min left"
+    assert first == "0 % of the build (0 of about 5070 packages), about 9 min left"
     assert shares == sorted(shares)
     assert re.fullmatch("99 % .* less than a minute left", texts[-1])
 

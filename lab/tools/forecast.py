@@ -6,9 +6,9 @@ import time
 from collections.abc import Collection
 
 PACKAGES = {
-    "tools": 3100,
+    "tools": 2980,
     "lab-programs": 60,
-    "etcd": 350,
+    "etcd": 130,
     "kubernetes-plugin": 300,
     "talos-plugin": 100,
 }
@@ -17,11 +17,17 @@ PACKAGES = {
 SHARED_PACKAGES = 1500
 """The libraries of Kubernetes and Talos, which the first build compiles for all others."""
 
-_USUAL_SPEED = 400
+_USUAL_SPEED = 540
 """Packages per minute on two cores, including the downloads of modules and the linking."""
 
-_MEASURED_AFTER = 800
-"""Packages after which this machine's speed counts. Until then, downloads distort it."""
+_WARM_UP = 800
+"""Packages that say little about this machine's speed: they are small, and wait for downloads."""
+
+_SAMPLE = 400
+"""Packages needed after the warm-up to measure the speed."""
+
+_LINKING = 150
+"""Linking the programs, which comes late, takes as long as compiling this many packages."""
 
 
 class Forecast:
@@ -30,7 +36,8 @@ class Forecast:
     def __init__(self, tools: Collection[str]) -> None:
         self._compiled = {name: 0 for name in tools if name in PACKAGES}
         self._finished: set[str] = set()
-        self._started: float | None = None
+        self._warm_up_end = time.monotonic()
+        self._warm_up_packages = 0
 
     def finish(self, tool: str) -> None:
         """Records that a tool is installed, whether it was built or not."""
@@ -42,15 +49,17 @@ class Forecast:
             return f"{compiled} packages compiled"
         self._compiled[tool] = compiled
         now = time.monotonic()
-        if self._started is None:
-            self._started = now
         done = sum(self._compiled.values())
+        if self._warm_up_packages < _WARM_UP:
+            self._warm_up_end = now
+            self._warm_up_packages = done
+        measured = done - self._warm_up_packages
         left = self._packages_left(tool)
         percent = 100 * done // (done + left)
-        if done < _MEASURED_AFTER:
+        if measured < _SAMPLE:
             minutes = round(left / _USUAL_SPEED)
         else:
-            minutes = round(left / done * (now - self._started) / 60)
+            minutes = round((left + _LINKING) / measured * (now - self._warm_up_end) / 60)
         rest = f"about {minutes} min" if minutes else "less than a minute"
         return f"{percent} % of the build ({done} of about {done + left} packages), {rest} left"
 
