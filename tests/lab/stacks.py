@@ -8,6 +8,7 @@ import sys
 import time
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from functools import cached_property
 from pathlib import Path
 from typing import IO, Any
 
@@ -308,9 +309,9 @@ class Stack:
             time.sleep(0.2)
         return left
 
-    @property
+    @cached_property
     def cloud(self) -> Client:
-        """Hetzner's official client on the lab."""
+        """Hetzner's official client on the lab. Each client keeps a connection open."""
         return Client(token=self.lab.token, api_endpoint=self.lab.endpoint)
 
     def cloud_objects(self) -> dict[str, list[str]]:
