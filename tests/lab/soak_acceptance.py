@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 from hcloud import Client
 
-from lab.api import clear_faults, plan_fault
+from lab.api import call, clear_faults, forget_requests, plan_fault
 from lab.instance import Lab, running
 from tests.acceptance.cluster import Cluster
 from tests.acceptance.destroy import destroy
@@ -48,6 +48,8 @@ def own_lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
 @pytest.fixture
 def cloud(own_lab: Lab) -> Client:
     clear_faults(own_lab)
+    # Each run starts with Hetzner's full hourly allowance, as in a new project.
+    forget_requests(own_lab)
     plan_fault(own_lab, {"kind": "listed_unavailable", "server_type": "cx*"})
     return Client(token=own_lab.token, api_endpoint=own_lab.endpoint)
 
@@ -158,6 +160,9 @@ def test_a_whole_run_passes_without_luck(own_lab, cloud, environment) -> None:
     summary = run.output(0).splitlines()[-1]
 
     assert re.fullmatch("passed after .*; nothing is left", summary)
+    statuses = call(own_lab, "GET", "/_lab/requests")["statuses"]
+    print(f"Hetzner's responses by status: {statuses}")
+    assert "429" not in statuses
     report = run.report.read_text()
     top = report.partition("\n## ")[0]
     assert f"oxide replace {WORKER} --new-address" in top
