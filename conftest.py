@@ -58,6 +58,7 @@ socket.getaddrinfo = _on_this_machine
 
 
 LONGEST = """
+    soak_acceptance soak_rollouts
     soak_killed_upgrade soak_killed_engine test_upgrades test_other_hands test_autoscaler test_day_two
     test_nodes_that_go test_addons test_composed test_restore test_living_nodes test_load_balancer
     test_output_arguments test_joining test_languages test_locked_out test_two_projects test_ci_jobs
