@@ -86,9 +86,9 @@ def test_a_fallback_type_finishes_a_first_run_and_brings_back_a_lost_control_pla
 def test_a_server_is_replaced_only_after_a_delivered_order(
     new_cluster: Callable[..., Stack],
 ) -> None:
-    stack = new_cluster("trial", controlPlanes=1, workers=1)
+    stack = new_cluster("ordered", controlPlanes=1, workers=1)
     stack.up()
-    name = "trial-worker-1"
+    name = "ordered-worker-1"
     urn = stack.server_urn(name)
     first = stack.cloud.servers.get_by_name(name).id
 
@@ -105,7 +105,7 @@ def test_a_server_is_replaced_only_after_a_delivered_order(
 
     stack.set("fallbackServerTypes[0]", "cpx32")
     stack.ok("up", "--yes", "--skip-preview", "--replace", urn)
-    assert _servers(stack) == {"trial-cp-1": "cx33 nbg1", name: "cpx32 nbg1"}
+    assert _servers(stack) == {"ordered-cp-1": "cx33 nbg1", name: "cpx32 nbg1"}
 
     api.clear_faults(stack.lab)
     api.plan_fault(stack.lab, {"kind": "listed_unavailable", "server_type": "cx*"})
