@@ -123,7 +123,7 @@ def test_a_build_shows_its_share_of_the_tools_that_are_not_installed_yet(
     nothing = replace(tool, name="tools", executables=[])
     monkeypatch.setattr(install, "makers_tools", lambda: [nothing, replace(tool, name="etcd")])
     monkeypatch.setattr("lab.tools.progress.NEWS_SECONDS", 0)
-    monkeypatch.setattr("lab.tools.build._compiled", lambda _: 925)
+    monkeypatch.setattr("lab.tools.build._compiled", lambda _: 815)
     # This compiler runs until the installer has reported its progress.
     go, reported = lab_dir / "go-bin" / "go", lab_dir / "reported"
     wait = f"until [ -e '{reported}' ]; do sleep 0.1; done"
@@ -133,7 +133,7 @@ def test_a_build_shows_its_share_of_the_tools_that_are_not_installed_yet(
 
     install.install({"tools", "etcd"})
 
-    assert "50 % of the build (925 of about 1850 packages), " in capsys.readouterr().err
+    assert "50 % of the build (815 of about 1630 packages), " in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("only", [None, {"virtualenv"}], ids=["make up", "make env"])
