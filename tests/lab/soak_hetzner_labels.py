@@ -23,7 +23,9 @@ def transformation(args):
 
 def transform(args):
     if args.type_.startswith("hcloud:"):
-        labels = {{**args.props["labels"], "engine": "yes"}}
+        # The engine passes an input that depends on another resource as an Output.
+        given = pulumi.Output.from_input(args.props["labels"])
+        labels = given.apply(lambda old: {{**old, "engine": "yes"}})
         return pulumi.ResourceTransformResult({{**args.props, "labels": labels}}, args.opts)
 
 join = pulumi.StackReference("organization/oxide/tags").require_output("join")
