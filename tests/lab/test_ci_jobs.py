@@ -110,8 +110,15 @@ def test_a_person_with_a_new_address_follows_the_advice(stack: Stack) -> None:
 def test_jobs_add_and_remove_nodes_and_a_refresh_records_no_drift(stack: Stack) -> None:
     stack.set_all({"controlPlanes": 3, "workers": 1})
     _job(stack, "up.yml", [0, 0, 0])
-    refresh = "bin/oxide firewall open; pulumi up --refresh --yes; bin/oxide firewall close"
-    assert on_runner(stack, f"{refresh}; pulumi preview --expect-no-changes").returncode == 0
+    # Each `open` creates a new firewall, so the preview does not see the one that was refreshed.
+    for command in ("pulumi up --refresh --yes", "pulumi preview --expect-no-changes"):
+        script = f"bin/oxide firewall open && {command} && bin/oxide firewall close"
+        assert on_runner(stack, script).returncode == 0
+    # Without access, Oxide must turn off skipUpdateUnreachable, which would hide skipped updates.
+    preview = on_runner(stack, "pulumi preview --json 2>/dev/null")
+    steps = json.loads(preview.stdout)["steps"]
+    changes = {step["newState"]["type"]: step["op"] for step in steps if step["op"] != "same"}
+    assert changes == {"oxide:index:ApiGate": "update", "pulumi:providers:kubernetes": "update"}
     _job(stack, "nightly.yml", [0] * 5)
     stack.set_all({"controlPlanes": 1, "workers": 0})
     _job(stack, "up.yml", [0, 0, 0])
