@@ -16,7 +16,10 @@ import pytest
 import yaml
 
 from lab import paths, settings
-from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION
+from oxide_components.common.facts.versions import (
+    DEFAULT_CILIUM_VERSION,
+    DEFAULT_KUBERNETES_VERSION,
+)
 from tests.lab.node_events import Event, parse
 from tests.support import ROOT
 
@@ -311,7 +314,7 @@ spec:
       tolerations: [{operator: Exists}]
       containers:
         - name: cilium-agent
-          image: quay.io/cilium/cilium:v1.20.5
+          image: quay.io/cilium/cilium:v@VERSION@
           # Emulated nodes only look at the name. Real ones want a network of whatever kind.
           command: [sh, -c, 'echo "$NETWORK" > /to/lab.conflist && sleep infinity']
           env:
@@ -319,7 +322,7 @@ spec:
               value: '{"cniVersion": "1.0.0", "name": "lab", "plugins": [{"type": "loopback"}]}'
           volumeMounts: [{name: to, mountPath: /to}]
       volumes: [{name: to, hostPath: {path: /etc/cni/net.d}}]
-"""
+""".replace("@VERSION@", DEFAULT_CILIUM_VERSION)
 
 
 def refusal(call: Callable[[], object]) -> str:
