@@ -4,6 +4,8 @@ from dataclasses import replace
 
 import pytest
 
+from oxide_components.provider.nodes.actions.removed_node import RemovedNode
+
 from .advice import advice_in
 from .life import Life, Trouble
 from .program import wanted
@@ -80,6 +82,31 @@ def test_a_worker_whose_wipe_fails_does_not_register_again() -> None:
     assert life.up(ONE_WORKER).ok
     assert ("demo-worker-2", "powered off") in life.world.touched
     life.check_agreement()
+
+
+@pytest.mark.parametrize("action", ["cordon", "drain_if_up"])
+def test_a_worker_that_joins_during_its_removal_is_drained_and_wiped(
+    action: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    life = _started(Wish())
+    world = life.world
+    server = world.server_named("demo-worker-2")
+    del world.nodes[server.name]
+    server.dead = True
+    original = getattr(RemovedNode, action)
+
+    def join_afterwards(node: RemovedNode) -> None:
+        original(node)
+        if server.dead:
+            world.boot(server)
+            world.sleep(100)
+
+    monkeypatch.setattr(RemovedNode, action, join_afterwards)
+    world.touched.clear()
+
+    assert life.up(ONE_WORKER).ok
+    done = [what for name, what in world.touched if name == server.name]
+    assert done == ["cordoned", "drained", "reset", "Node object deleted", "server deleted"]
 
 
 def test_a_removed_control_plane_that_was_started_leaves_etcd_again_before_its_deletion() -> None:

@@ -75,6 +75,8 @@ class RemovedNode(ClusterNode):
         if node is None and not (self._etcd and (self._etcd.member() or self._answers())):
             self._has_left = True
             return
+        # It may have joined since an earlier call.
+        self._has_left = False
         self._address = self._address or (node.internal_address if node else "")
         last_report = None
         if self._address:
