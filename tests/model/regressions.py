@@ -902,4 +902,46 @@ REGRESSIONS = (
             Step(what="replace a broken node", value=7),
         ),
     ),
+    Story(
+        seed=20270196,
+        steps=(
+            Step(what="control_planes", value=3),
+            Step(
+                what="kubelet_argument",
+                value=2,
+                also=(Step(what="pool_udev", value=1, pool="a"),),
+                trouble=Trouble(kill_at=94),
+            ),
+            Step(what="revert", trouble=Trouble(listing_refusals=3)),
+        ),
+        skips_recovery=True,
+    ),
+    Story(
+        seed=20270581,
+        steps=(
+            Step(what="control_planes", value=1, also=(Step(what="count", value=1, pool="a"),)),
+            Step(what="lose a node", value=12),
+            Step(what="delete a Node object", value=11),
+            Step(what="udev", value=2, trouble=Trouble(kill_at=224), pause=300.0),
+        ),
+        skips_recovery=True,
+    ),
+    Story(
+        seed=20270390,
+        steps=(
+            Step(
+                what="control_planes",
+                value=3,
+                also=(
+                    Step(
+                        what="type", value=3, pool="worker", flaw=Flaw(setting="type", part="boot")
+                    ),
+                ),
+            ),
+            Step(
+                what="udev", value=3, flaw=Flaw(setting="udev", part="boot", node="demo-worker-2")
+            ),
+            Step(what="replace a worker"),
+        ),
+    ),
 )

@@ -137,6 +137,9 @@ def check_advice(life: "Life") -> None:
         other = copy.deepcopy(life)
         # No command is meant to work with a bad value.
         other.wish = life.good_settings(whole=False)
+        if life.killed:
+            # The run may have begun a reboot after it printed the advice.
+            other.world.finish_boots()
         one.follow(other)
         other.settle()
 
@@ -193,7 +196,10 @@ def _hangs(life: "Life") -> bool:
     world = life.world
     hanging = [one for one in world.servers.values() if world.hangs(one)]
     is_evident = world.api_serves() or not world.founded or life.wish.control_planes == 1
-    return any(one.type != TYPES[BAD] or not is_evident for one in hanging)
+    if hanging and not is_evident:
+        return True
+    # A server with a bad type can have a config that does not boot either.
+    return any(world.hangs(replace(server, type=TYPES[0])) for server in hanging)
 
 
 def missing(life: "Life") -> set[str]:

@@ -95,6 +95,13 @@ class World:
         is_idle = self.now - self._active_at > IDLE_AFTER
         self.sleep(max(seconds, IDLE_PAUSE) if is_idle else seconds)
 
+    def finish_boots(self) -> None:
+        """Let time pass until the servers that are booting have started their services."""
+        for server in self.servers.values():
+            self.sleep(server.up_at - self.now)
+            if server.waits_to_serve is not None:
+                self.sleep(server.waits_to_serve - self.now)
+
     def monotonic(self) -> float:
         """The clock."""
         return self.now
@@ -263,6 +270,9 @@ class World:
 
     def _is_in_service(self, server: Server) -> bool:
         node = self.nodes.get(server.name)
+        if node and server.up_at <= node.made_at and self.now < server.up_at + KUBELET_SECONDS:
+            # It has joined in this boot and has never been Ready, so it cannot have workloads.
+            return False
         works = self.serves(server) if server.is_control_plane else self.api_serves()
         return bool(
             works and self.runs_kubelet(server) and node and (node.pods or not node.cordoned)
