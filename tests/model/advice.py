@@ -30,6 +30,9 @@ _NOT_FOLLOWED = (
     r"pulumi destroy|pulumi state unprotect --all",
 )
 
+_WAITING_DRAIN = re.compile(r"The drain of \S+ will wait")
+_SILENT_NODES = re.compile(r"Check the Hetzner console of (.+?) for the cause")
+
 PLAIN_UP = "pulumi up"
 
 
@@ -48,6 +51,19 @@ class Advice:
     @property
     def changes_settings(self) -> bool:
         return self.command.startswith("pulumi config ")
+
+    def is_outdated(self, life: "Life") -> bool:
+        """Whether this is a warning about a state that ended before its run did."""
+        world = life.world
+        if self.message not in world.warnings:
+            return False
+        if _WAITING_DRAIN.match(self.message):
+            # The preview has read the pods from the API.
+            return not world.api_serves()
+        if silent := _SILENT_NODES.match(self.message):
+            servers = map(world.server_named, silent[1].split(", "))
+            return all(server and world.is_up(server) for server in servers)
+        return False
 
     def follow(self, life: "Life") -> None:
         """Run the command with the life's current settings, and fail unless it is accepted."""

@@ -944,4 +944,30 @@ REGRESSIONS = (
             Step(what="replace a worker"),
         ),
     ),
+    Story(
+        seed=20290290,
+        steps=(
+            Step(what="control_planes", value=1),
+            Step(what="delete a Node object", value=10),
+            Step(what="delete a Node object", value=10),
+            Step(what="extensions", value=3, flaw=Flaw(setting="extensions", part="etcd")),
+        ),
+        skips_recovery=True,
+    ),
+    Story(
+        seed=20290320,
+        steps=(
+            Step(what="change stock", value=5),
+            Step(what="control_planes", value=1),
+            Step(what="delete a server", value=15),
+            Step(
+                what="control_plane_type",
+                value=3,
+                flaw=Flaw(setting="type", part="etcd"),
+                trouble=Trouble(kill_at=44),
+            ),
+            Step(what="revert"),
+        ),
+        skips_recovery=True,
+    ),
 )

@@ -133,6 +133,8 @@ def check_advice(life: "Life") -> None:
             continue
         if _REVERT_FIRST in one.message and _has_bad_value(life):
             continue
+        if one.is_outdated(life):
+            continue
         life.checked_advice.add(one.kind)
         other = copy.deepcopy(life)
         # No command is meant to work with a bad value.
