@@ -12,6 +12,7 @@ from .flaws import BAD, Flaw
 from .life import Life, Trouble, interrupt_at
 from .machine_config_text import kubelet_version
 from .small_clusters import SINGLE, THREE, WITH_POOL, assert_reverts, started, with_pool
+from .steps import Step
 from .stock import Stock
 from .wish import Pool, Wish
 from .world import KilledError
@@ -561,3 +562,25 @@ def test_a_worker_without_a_node_object_does_not_block_the_update_of_its_pool() 
     del life.world.nodes["demo-worker-2"]
 
     assert_reverts(life, good)
+
+
+@pytest.mark.parametrize("powers_off", [False, True])
+def test_a_bad_type_is_reverted_before_any_run_has_reached_the_bootstrap(powers_off: bool) -> None:
+    """The first revert has no evidence that the silent server holds no data, and must stop."""
+    life = Life(20300340)
+    Step(what="change stock", value=15).on(life)
+    flaw = Flaw("type", "boot", "demo-cp-2")
+    Step(what="control_plane_type", value=BAD, flaw=flaw).on(life)
+    life.world.stock = Stock()
+    life.world.sleep(200)
+    life.world.touched.clear()
+    good = life.good_settings(whole=False)
+
+    assert not life.up(good).ok
+    assert "demo-cp-2" not in {name for name, _ in life.world.touched}
+    (advice,) = (advice for advice in advice_in(life.messages) if "poweroff" in advice.command)
+    if powers_off:
+        advice.follow(life)
+
+    assert life.up(good).ok
+    life.check_agreement()
