@@ -24,6 +24,11 @@ Next:
   kubectl get nodes
   make down                    destroy the cluster and stop the lab"""
 
+_DOWNLOADED_PLUGINS = """
+This lab has the official provider plugins, in versions that it was not tested with.
+If one of them has failed, start again with the tested ones:
+  .venv/bin/python -m lab down --force && rm -rf .lab && LAB_TOOLS=build make up"""
+
 
 def up(_args: argparse.Namespace) -> int:
     """Starts the lab, runs `pulumi up`, and shows the nodes and the slowest steps."""
@@ -38,6 +43,8 @@ def up(_args: argparse.Namespace) -> int:
     events = lab.state_dir / "events.json"
     if code := stack.up(lab, events):
         print(f"\n{_fix(code)}. To delete everything, run `make down`.")
+        if any(plugin.is_symlink() for plugin in paths.PLUGINS.iterdir()):
+            print(_DOWNLOADED_PLUGINS)
         return code
     print(f"\n{_finished(lab)}\n\nup in {duration(time.monotonic() - started)}", end="")
     print(f"; longest steps: {longest}" if (longest := steps.slowest(events)) else "")

@@ -57,6 +57,8 @@ def install(only: set[str] | None = None, *, everything: bool = False, real: boo
         )
     if real_nodes.NAME in (only or ()):
         real_nodes.check_machine()
+    if only is None:
+        virtualenv.check_python()
     downloads = Downloads(progress)
     paths.BIN.mkdir(parents=True, exist_ok=True)
 

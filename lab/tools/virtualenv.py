@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+from importlib.util import find_spec
 from pathlib import Path
 
 from lab import paths
@@ -32,10 +33,29 @@ def install(progress: Progress) -> None:
     if is_current():
         return
     with progress.step("installing Python packages into .venv"):
-        if not paths.PYTHON.exists():
-            _run([sys.executable, "-m", "venv", str(paths.VENV)], "creating .venv")
+        create()
         _install_packages()
     stamps.record(_STAMP, _made_from())
+
+
+def check_python() -> None:
+    """Raises InstallError if `.venv` is needed, and this Python cannot create it."""
+    if not _has_pip() and find_spec("ensurepip") is None:
+        raise InstallError(
+            f"{sys.executable} cannot create a virtualenv, because it has no ensurepip. On Debian "
+            f"and Ubuntu, run `sudo apt install python3.{sys.version_info.minor}-venv`"
+        )
+
+
+def create() -> None:
+    """Creates `.venv`, or completes the one that a failed attempt has left."""
+    check_python()
+    if not _has_pip():
+        _run([sys.executable, "-m", "venv", str(paths.VENV)], "creating .venv")
+
+
+def _has_pip() -> bool:
+    return paths.PYTHON.exists() and paths.PYTHON.with_name("pip").exists()
 
 
 def _made_from() -> str:
