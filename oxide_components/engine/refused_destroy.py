@@ -7,6 +7,7 @@ advice is logged from that call.
 """
 
 from oxide_components.common.process.progress import log_warning
+from oxide_components.errors import Form
 
 from .command_line import engine_command
 
@@ -16,11 +17,15 @@ _ADVICE = (
     "cluster. If your program sets deletionProtection in its code, set it to false there instead "
     "and run `pulumi up`"
 )
+_ARGUMENT_ADVICE = (
+    "set deletionProtection to false in your program and run `pulumi up`. Then `pulumi destroy` can "
+    "delete this cluster"
+)
 
 
-def explain_protection() -> None:
+def explain_protection(form: Form) -> None:
     """Log how to disable deletion protection if the engine is destroying the whole stack."""
     command = engine_command()
     is_partial = command.targets or command.excludes or command.excludes_protected
     if command.operation == "destroy" and not is_partial and not command.ignores_protection:
-        log_warning(None, _ADVICE)
+        log_warning(None, _ADVICE if form == "stack" else _ARGUMENT_ADVICE)

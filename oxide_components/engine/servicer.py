@@ -144,10 +144,11 @@ class Servicer(ProviderServicer):
         if problem := downgrade_problem(values.get(RECORDED) or "", self._version):
             await context.abort(grpc.StatusCode.FAILED_PRECONDITION, problem)
         self._run = Run(account=configured_account(values))
-        if values.get(PROTECTED):
-            explain_protection()
-        self._worded = partial(worded, form=values.get(FORM) or "stack")
+        form = values.get(FORM) or "stack"
+        self._worded = partial(worded, form=form)
         word_with(self._worded)
+        if values.get(PROTECTED):
+            explain_protection(form)
         # Load the handlers now. The engine starts other plugins while it waits for this response.
         self._life_cycles()
         return proto.ConfigureResponse(

@@ -4,17 +4,18 @@ import pytest
 
 from oxide_components.engine import refused_destroy
 from oxide_components.engine.refused_destroy import explain_protection
+from oxide_components.engine.wording import worded
 from tests.support.engine_command import set_engine_command
 
 TERMINAL = 120
 
 
-def _advice(monkeypatch, command):
+def _advice(monkeypatch, command, form="stack"):
     warnings = []
     monkeypatch.setattr(refused_destroy, "log_warning", lambda _urn, text: warnings.append(text))
     set_engine_command(monkeypatch, command)
-    explain_protection()
-    return "".join(warnings)
+    explain_protection(form)
+    return worded("".join(warnings), form=form)
 
 
 @pytest.mark.parametrize(
@@ -50,3 +51,14 @@ def test_a_destroy_of_everything_gets_advice_that_starts_with_the_fix(
 )
 def test_no_other_command_explains_how_to_destroy(monkeypatch, command: list[str]) -> None:
     assert not _advice(monkeypatch, command)
+
+
+@pytest.mark.parametrize(
+    ("form", "argument"),
+    [("composed", "ControlPlane.deletion_protection"), ("schema", "deletionProtection")],
+)
+def test_a_program_that_reads_no_settings_is_told_its_argument(monkeypatch, form, argument):
+    advice = _advice(monkeypatch, ["pulumi", "destroy"], form)
+
+    assert advice.startswith(f"set {argument} to false")
+    assert "pulumi config" not in advice
