@@ -39,19 +39,9 @@ pulumi.export("ingressAddress", address.ip_address)
 
 # Helpers for objects in the cluster
 
-provider = kubernetes.Provider(
-    "inside",
-    kubeconfig=cluster.kubeconfig,
-    cluster_identifier=settings.cluster_name,  # a renewed kubeconfig then replaces nothing
-    upsert_existing_objects=True,  # adopts the objects again after a failed destroy
-)
-
 
 def inside(*after):
-    """With `deleted_with`, a destroy does not need the Kubernetes API."""
-    return pulumi.ResourceOptions(
-        provider=provider, depends_on=[cluster, *after], deleted_with=cluster
-    )
+    return cluster.kubernetes_options.merge(pulumi.ResourceOptions(depends_on=list(after)))
 
 
 def namespace(name):

@@ -47,6 +47,11 @@ class Cluster(pulumi.ComponentResource):
     """URL of the Kubernetes API."""
     kubeconfig: pulumi.Output[str]
     """Admin kubeconfig (secret)."""
+    provider_kubeconfig: pulumi.Output[str]
+    """
+    Admin kubeconfig for a Pulumi Kubernetes provider (secret). It points to the IP address of a
+    control plane that is ready, so the provider needs a fixed `cluster_identifier`.
+    """
     talosconfig: pulumi.Output[str]
     """Admin configuration for talosctl (secret)."""
     join: JoinArgs
@@ -96,11 +101,20 @@ class Cluster(pulumi.ComponentResource):
         self.endpoint = self._plane.endpoint
         self.join = self._plane.join
         self.kubeconfig = self._plane.kubeconfig
+        self.provider_kubeconfig = self._plane.provider_kubeconfig
         self.talosconfig = self._plane.talosconfig
         self.versions = self._plane.outputs["versions"]
         self.nodes = cluster.nodes
         self.admin_cidrs = cluster.admin_cidrs
         self.register_outputs({"endpoint": self.endpoint})
+
+    @property
+    def kubernetes_options(self) -> pulumi.ResourceOptions:
+        """
+        Resource options for your own Kubernetes objects and Helm charts. They wait for the cluster,
+        and connect to a control plane that is ready.
+        """
+        return self._plane.kubernetes_options
 
     @property
     def outputs(self) -> dict[str, Any]:

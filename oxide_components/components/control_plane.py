@@ -39,6 +39,7 @@ from oxide_components.provider.nodes.running_kubernetes import (
 )
 
 from .api_access import ApiAccess
+from .applications import Applications
 from .arguments.control_plane_args import ControlPlaneArgs
 from .arguments.spec_types import ControlPlaneSettings
 from .arguments.typed_arguments import ApiDict, TalosDict
@@ -95,6 +96,7 @@ class ControlPlane(Part):
     _type_token = naming.TYPE_CONTROL_PLANE
     order_error: pulumi.RunError | None = None
     _after: Sequence[pulumi.Resource] = ()
+    _applications: Applications | None = None
 
     endpoint: pulumi.Output[str]
     """URL of the Kubernetes API."""
@@ -103,7 +105,7 @@ class ControlPlane(Part):
     provider_kubeconfig: pulumi.Output[str]
     """
     Admin kubeconfig for a Pulumi Kubernetes provider (secret). It points to the IP address of a
-    control plane, so it needs no DNS record.
+    control plane that is ready, so the provider needs a fixed `cluster_identifier`.
     """
     talosconfig: pulumi.Output[str]
     """Admin configuration for talosctl (secret)."""
@@ -176,6 +178,24 @@ class ControlPlane(Part):
             super().__init__(name, opts, args)
         else:
             declare_standalone(self, name, args, opts, self.declare)
+
+    @property
+    def kubernetes_options(self) -> pulumi.ResourceOptions:
+        """
+        Resource options for your own Kubernetes objects and Helm charts. They wait for the cluster,
+        and connect to a control plane that is ready. Available once the cluster's `CiliumRelease`
+        is declared.
+        """
+        if self._applications is None:
+            raise pulumi.RunError(
+                f"{self.title}: `kubernetes_options` is not available yet; read it after you "
+                'declare CiliumRelease("cilium", {"control_plane": <the ControlPlane>})'
+            )
+        return self._applications.options()
+
+    def offer(self, applications: Applications) -> None:
+        """Make `kubernetes_options` available. For Oxide's internal use."""
+        self._applications = applications
 
     @cached_property
     def provider_guard(self) -> ProviderGuard:

@@ -1,4 +1,4 @@
-"""Reads the stack's own state from within the program, to find the old URN of a component."""
+"""Reads the stack's own state from within the program."""
 
 import asyncio
 from collections.abc import Mapping
@@ -16,7 +16,7 @@ async def recorded_state() -> State:
     """
     Return the stack's state. It is read once per run, and is empty if that fails.
 
-    Call this only if a problem is likely: an update then adds the built-in provider to the state.
+    Call this only where needed: an update then adds the built-in provider to the state.
     """
     cache = program_data("recorded_state")
     if not cache:
@@ -37,7 +37,9 @@ async def _read() -> State:
             reason = str(error)
         else:
             return (response or {}).get("outputs") or {}
-    pulumi.log.warn(f"could not check whether a component was renamed: {reason}")
+    pulumi.log.warn(
+        f"could not check whether a component was renamed or a provider was exchanged: {reason}"
+    )
     return {}
 
 

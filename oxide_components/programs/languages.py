@@ -49,6 +49,11 @@ _NUMBERS_TOO: Final = [get_args(kind)[1:] for kind in (ImageReference, PortRange
 _CLUSTER_OUTPUTS: Final[Mapping[str, Any]] = {
     "endpoint": _TEXT,
     "kubeconfig": _SECRET,
+    "providerKubeconfig": {
+        **_SECRET,
+        "description": "Kubeconfig for a Kubernetes provider. It points to a control plane that is "
+        "ready, so the provider needs a fixed clusterIdentifier.",
+    },
     "talosconfig": _SECRET,
     "join": {**_ANY, "secret": True, "description": "Data for adding a WorkerPool to the cluster."},
     "nodes": {"type": "array", "items": {"type": "object", "additionalProperties": _TEXT}},
@@ -88,7 +93,7 @@ def construct(
         name, plain_args, given.secret_keys, account, form="schema", talos_check=talos_problems
     )
     cluster = Cluster(name, config, opts)
-    shown = cluster.outputs
+    shown = {**cluster.outputs, "providerKubeconfig": cluster.provider_kubeconfig}
     return ConstructResult(cluster.urn, {name: shown[name] for name in _CLUSTER_OUTPUTS})
 
 

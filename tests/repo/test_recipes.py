@@ -36,4 +36,4 @@ def test_the_programs_are_one_program_whose_charts_go_with_the_cluster() -> None
         if not chart.name.startswith("prod-")
     ]
 
-    assert {chart.deleted_with for chart in charts} == {"prod"}
+    assert {chart.deleted_with for chart in charts} == {"prod-identity"}

@@ -86,6 +86,24 @@ def credentials(kubeconfig: str) -> Credentials:
         raise OxideError(_UNREADABLE) from None
 
 
+def is_for_cluster(kubeconfig: str, cluster_name: str) -> bool:
+    """Return whether a provider's `kubeconfig`, which can also be a path, is from this cluster."""
+    try:
+        credentials(kubeconfig)
+    except OxideError:
+        return False
+    return bool(go_yaml.load(kubeconfig)["users"][0].get("name") == f"admin@{cluster_name}")
+
+
+def with_server(kubeconfig: str, url: str) -> str:
+    """Point the current context of a kubeconfig from `external_kubeconfig` to `url`, if given."""
+    if not url:
+        return kubeconfig
+    document = go_yaml.load(kubeconfig)
+    document["clusters"][0]["cluster"]["server"] = url
+    return go_yaml.dump(document)
+
+
 def server_url(host: str) -> str:
     """Return the Kubernetes API URL for a DNS name, an IPv4 address or an IPv6 address."""
     literal = f"[{host}]" if ":" in host else host

@@ -21,6 +21,8 @@ TYPE_CONTROL_PLANE: Final = "oxide:index:ControlPlane"
 TYPE_WORKER_POOL: Final = "oxide:index:WorkerPool"
 TYPE_CILIUM_RELEASE: Final = "oxide:index:CiliumRelease"
 
+KUBERNETES_PROVIDER: Final = "pulumi:providers:kubernetes"
+
 KUBERNETES_OBJECTS: Final = "**kubernetes:*/*:**"
 """
 A pattern for Pulumi's `--exclude` flag that matches the URNs of all Helm releases and Kubernetes

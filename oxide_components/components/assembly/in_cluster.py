@@ -1,12 +1,17 @@
 """Declares the Kubernetes provider, and the resources that read or prepare the cluster with it."""
 
+import os
+from collections.abc import Sequence
+
 import pulumi
 import pulumi_kubernetes as kubernetes
 
 from oxide_components.components.addons.rollouts import Rollouts
 from oxide_components.components.addons.wiring import Addons
+from oxide_components.components.applications import Applications
 from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.provider.identity.running_versions import RunningVersions
+from oxide_components.settings.cluster_config import ClusterConfig
 
 from .context import Assembly
 
@@ -26,11 +31,41 @@ def declare_provider(cluster: Assembly) -> pulumi.ResourceOptions:
         # Lets a refresh succeed while the control plane in the provider's kubeconfig is down. See
         # `ApiGateLifeCycle`.
         skip_update_unreachable=without_dependencies(plane.has_checked_address),
+        helm_release_settings=_helm_settings(cluster.config),
         opts=cluster.scope.options(),
     )
     # With `deleted_with`, a destroy does not delete the Kubernetes objects one by one. They
     # disappear with the servers, so the API need not be reachable.
     return cluster.scope.options(provider=provider, deleted_with=cluster.identity)
+
+
+def _helm_settings(config: ClusterConfig) -> dict[str, str] | None:
+    """
+    Hide the user's `helm repo add` repositories, unless a chart may need their names or logins.
+
+    Before a download, Helm reads the cached index of each of them, and fails if one is missing.
+    """
+    charts = [config.cilium, *config.addons.enabled]
+    downloads = [chart for chart in charts if not chart.chart.startswith((".", "/", "oci://"))]
+    if downloads and all(chart.address for chart in downloads):
+        return {"repositoryConfigPath": os.devnull}
+    return None
+
+
+def offer_to_applications(
+    cluster: Assembly, updates: Sequence[pulumi.Resource], last: pulumi.Resource
+) -> None:
+    plane = cluster.control_plane
+    applications = Applications(
+        cluster_name=cluster.config.cluster_name,
+        scope=cluster.scope,
+        kubeconfig=plane.provider_kubeconfig,
+        has_checked_address=plane.has_checked_address,
+        identity=cluster.identity,
+        updates=updates,
+        last=last,
+    )
+    plane.offer(applications)
 
 
 def declare_cloud_controller(cluster: Assembly) -> Addons:

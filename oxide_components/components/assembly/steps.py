@@ -57,5 +57,6 @@ def declare_cluster(
     last = [*updated, *addons, versions, cilium]
     rotation_pass = nodes.declare_rotation_pass(cluster, after=last)
     guard = declare_destroy_guard(cluster, after=[*last, *rotation_pass])
+    in_cluster.offer_to_applications(cluster, updates=[*updated, *rotation_pass], last=guard)
     log_warnings(cluster, last=guard)
     set_outputs(cluster, versions, after=updated)

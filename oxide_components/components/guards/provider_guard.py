@@ -6,6 +6,7 @@ from typing import Any
 import pulumi
 from pulumi.runtime import get_root_resource
 
+from oxide_components.common.facts.naming import KUBERNETES_PROVIDER
 from oxide_components.common.facts.rotation import PAGE
 
 
@@ -43,7 +44,7 @@ class ProviderGuard:
     def _guarded(
         self, args: pulumi.ResourceTransformationArgs
     ) -> pulumi.ResourceTransformationResult | None:
-        if args.type_ != "pulumi:providers:kubernetes":
+        if args.type_ != KUBERNETES_PROVIDER:
             return None
         given: Any = args.props if isinstance(args.props, Mapping) else vars(args.props)
         kubeconfig = given.get("kubeconfig")
