@@ -44,6 +44,10 @@ def is_cancellation(reason: str) -> bool:
     return re.search("context canceled|operation was cancell?ed", reason) is not None
 
 
+def is_unreachable_cluster(reason: str) -> bool:
+    return "configured Kubernetes cluster is unreachable" in reason
+
+
 def _needs_passphrase(reason: str) -> bool:
     return "passphrase must be set" in reason
 

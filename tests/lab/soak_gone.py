@@ -31,21 +31,21 @@ def test_every_run_without_the_first_control_plane_works_or_names_the_command_th
 
     stack.set(_UNUSED, 21)
     assert ("update", "kubernetes:helm.sh/v3:Release") in stack.planned()
-    assert "`pulumi up --refresh`" in stack.up().text
+    assert "oxide recover`" in stack.up().text
     second = ("--kube-context", "admin@headless-cp-2", "-n", "kube-system")
     assert "replicas: 21" in stack.helm(*second, "get", "values", "cilium")
 
     replace = ("--replace", stack.server_urn("headless-cp-1"))
     failed = stack.run("up", "--yes", "--skip-preview", *replace)
     assert failed.code != 0
-    assert "Run `pulumi up --refresh` instead" in failed.text
+    assert "oxide recover` instead" in failed.text
 
     stack.set("talos.patches.all", [{"machine": {"sysctls": {"vm.max_map_count": "262144"}}}])
     failed = stack.run("up", "--yes", "--skip-preview", timeout=60)
     assert failed.code != 0
-    assert "pulumi up --refresh" in failed.text
+    assert "oxide recover" in failed.text
 
-    stack.ok("up", "--refresh", "--yes", "--skip-preview")
+    assert stack.recover().code == 0
     assert len(stack.agreed()) == 3
     assert stack.planned() == {}
     stack.destroy()

@@ -41,7 +41,7 @@ def _follow(stack: Stack, run: Run, start: str) -> None:
     """Run the printed command that starts like this."""
     command = re.search(f"`({re.escape(start)}[^`]*)`", run.text)
     assert command, run.text
-    done = typed(stack.lab, stack.project, command[1])
+    done = typed(stack.lab, stack.project, command[1], answer="yes\n")
     assert done.returncode == 0, done.stdout
 
 
@@ -180,7 +180,7 @@ def test_a_protected_cluster_whose_order_vanished_is_destroyed(
     if way == "setting":
         stack.set("deletionProtection", False)
         # It fails at the server, after it has recorded the setting.
-        _failed(stack, "pulumi up --refresh")
+        _failed(stack, "oxide recover")
     else:
         stack.ok("state", "unprotect", "--all", "--yes")
     stack.ok("destroy", "--yes")
@@ -197,7 +197,7 @@ def test_a_vanished_order_is_repeated_and_the_autoscaler_falls_back(
     switch_on(stack, "cloudController")
     api.plan_fault(stack.lab, {"kind": "order_vanishes"})
     _failed(stack, "resource_unavailable")
-    _follow(stack, stack.run("up", "--yes"), "pulumi up --refresh")
+    _follow(stack, stack.run("up", "--yes"), "bin/oxide recover")
 
     api.plan_fault(stack.lab, {"kind": "unsupported_location", "server_type": "cx33", "count": 0})
     spec = {"nodeSelector": {"kind": "burst"}, "containers": [{"name": "web", "image": "nginx"}]}

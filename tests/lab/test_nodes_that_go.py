@@ -15,6 +15,7 @@ import pytest
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
 from tests.support.soak import only_in_soak
 
+from .applications import application_uids, declare_applications, deployed_texts
 from .availability import SPARE_POOL, disruption_budget, run_application, watched
 from .ended_runs import interrupt
 from .stacks import SERVER, TRACEBACK, Stack
@@ -37,6 +38,7 @@ SETTINGS = {
 def down(new_stack: Callable[..., Stack]) -> Stack:
     """Three control planes, three workers, an idle worker, and an application with a PDB."""
     stack = new_stack("down", controlPlanes="3", workers="3", **SETTINGS)
+    declare_applications(stack)
     stack.up()
     run_application(stack, replicas=REPLICAS, budget=REPLICAS)
     return stack
@@ -79,6 +81,7 @@ def test_beside_a_control_plane_that_is_gone_no_other_is_replaced(down: Stack) -
     """
     `up --refresh` creates it again, and skips no change although the provider had its address.
     """
+    uids = application_uids(down)
     gone = down.cloud.servers.get_by_name("down-cp-1")
     assert gone is not None
     gone.delete().wait_until_finished()
@@ -91,8 +94,10 @@ def test_beside_a_control_plane_that_is_gone_no_other_is_replaced(down: Stack) -
     assert "down-cp-1: " in run.text
     assert TRACEBACK not in run.text
     assert _ids(down) == before
-    down.set("cilium.values.hubble.ui.replicas", 21)
+    down.set_all({"cilium.values.hubble.ui.replicas": 21, "app:text": "second"})
     down.ok("up", "--refresh", "--yes", "--skip-preview")
+    assert deployed_texts(down) == ["second"] * 3
+    assert application_uids(down) == uids
     assert down.agreed() == NODES
     assert "replicas: 21" in down.helm("-n", "kube-system", "get", "values", "cilium")
 

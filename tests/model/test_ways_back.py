@@ -167,7 +167,7 @@ def test_a_server_that_is_deleted_before_the_bootstrap_is_named() -> None:
     del life.world.servers[life.world.server_named("demo-cp-1").id]
 
     assert not life.up(SINGLE).ok
-    assert "pulumi up --refresh" in [one.command for one in advice_in(life.messages)]
+    assert "oxide recover" in [one.command for one in advice_in(life.messages)]
     life.settle()
 
 
@@ -228,7 +228,7 @@ def test_fewer_control_planes_without_the_first_server_name_the_runs_that_work(c
     fewer = replace(SINGLE, control_planes=count - 2)
     said = str(life.up(fewer).failures)
 
-    assert f"Set controlPlanes back to {count} and run `pulumi up --refresh`" in said
+    assert f"Set controlPlanes back to {count} and run `oxide recover`" in said
     assert life.world.touched == []
     life.refresh()
     assert life.up(before).ok
@@ -483,7 +483,7 @@ def test_a_repair_that_needs_the_etcd_member_of_a_deleted_server_names_the_fix()
 
     assert not life.up(THREE).ok
 
-    assert "`pulumi up --refresh`" in str(life.messages)
+    assert "`oxide recover`" in str(life.messages)
     life.settle()
 
 
@@ -538,7 +538,7 @@ def test_a_new_cluster_without_its_first_server_names_the_fix() -> None:
     assert not life.up(replace(THREE, api_argument=BAD)).ok
     del life.world.servers[life.world.server_named("demo-cp-1").id]
 
-    (fix,) = (x for x in advice_in(life.up(THREE).failures.values()) if "--refresh" in x.command)
+    (fix,) = (x for x in advice_in(life.up(THREE).failures.values()) if "recover" in x.command)
     fix.follow(life)
     life.check_agreement()
 

@@ -26,11 +26,11 @@ if TYPE_CHECKING:
 _MOST_RUNS = 10
 _CAN_BE_BAD = (*PATCHES, "control_plane_type", "type", "talos", "extensions")
 _IN_STEPS = re.compile(r"Scale down in steps \(\d+ -> (\d+) -> \d+\)")
-_SERVER_FIRST = re.compile(r"Set controlPlanes back to (\d+) and run `pulumi up --refresh`")
+_SERVER_FIRST = re.compile(r"Set controlPlanes back to (\d+) and run `oxide recover`")
 _SKIP = re.compile(r"To update the other nodes first, add (.+?) to rollout.skipNodes")
 _NO_SERVER = re.compile(f"{NO_STOCK}|{UNSUPPORTED}|{LIMIT}|sold out")
 _LAST_RESORT = re.compile(r"restore an etcd snapshot|pulumi destroy|hcloud server poweroff")
-_REFRESH = "has no server: `pulumi up --refresh`"
+_REFRESH = "has no server: `"
 _REVERT_FIRST = "If a setting is the cause and you have not reverted it yet"
 _OLD_NUMBER = "If the cluster has never started, either restore the previous node count"
 

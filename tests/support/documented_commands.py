@@ -72,6 +72,7 @@ NOT_RUN = {
     r"pulumi refresh --target '\*\*hcloud:index/\*": "soak_gone.py::test_a_released_stack_is_told_which_refresh_lets_it_be_destroyed",
     r"pulumi refresh --target": "test_restore.py::test_control_planes_that_are_gone_come_back_with_the_objects_of_the_snapshot",
     r"talosctl .* reset ": "test_restore.py::test_wiped_control_planes_get_the_objects_of_the_snapshot_and_keep_their_servers",
+    r"helm repo update": "the lab's Helm has no repositories",
     r"helm .* history ": "test_interruptions.py::test_helm_shows_the_history_as_documented",
     r"helm .* rollback ": "test_interruptions.py::test_helm_can_roll_back_to_the_previous_revision",
     r"bin/oxide secrets|age |pulumi config set .*secretsFile": "test_restore.py::test_a_new_stack_continues_with_the_objects_of_a_cluster_whose_state_is_lost",

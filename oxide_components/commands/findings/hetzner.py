@@ -17,6 +17,7 @@ from oxide_components.commands.survey.cluster import Survey, Topic
 from oxide_components.commands.survey.hetzner import image_ids
 from oxide_components.commands.survey.nodes import NodeReport
 from oxide_components.common.facts.naming import LABEL_IMAGE, LABEL_POOL, NODE_GROUP_LABEL
+from oxide_components.common.facts.nodes import recreation_command
 from oxide_components.errors import listed
 from oxide_components.provider.hetzner.manual_changes import added_rules
 from oxide_components.provider.hetzner.server_types import TRIAL
@@ -146,9 +147,10 @@ def _missing(survey: Survey) -> Iterator[Finding]:
     if lost and not Quorum(members=len(members), voting=len(members) - len(lost)).holds:
         yield Finding("etcd", f"has lost its quorum: {', '.join(lost)} have no server", _RESTORE)
         reports = [node for node in reports if node.name not in lost]
+    command = recreation_command(*lost)
     for report in (node for node in reports if node.server is None):
         if report.recorded and report.recorded.has_server:
-            step = "run `pulumi up --refresh`, which creates it again"
+            step = f"run `{command}`, which creates it again"
             yield Finding(report.name, "has no server at Hetzner any more", step)
         else:
             yield Consequence(report.name, "its server has not been created yet", "run `pulumi up`")

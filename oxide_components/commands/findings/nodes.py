@@ -8,6 +8,7 @@ from urllib.parse import urlsplit
 
 from oxide_components.clients.hetzner.api import FIREWALL
 from oxide_components.clients.kubernetes.stale_nodes import is_stale, stale_node_fix
+from oxide_components.commands.state.deployment import renders_charts
 from oxide_components.commands.survey.cluster import Survey
 from oxide_components.commands.survey.nodes import NodeReport
 from oxide_components.common.facts.firewall_rules import FOR_CURRENT, OPEN_FIREWALL, covers_port
@@ -33,9 +34,11 @@ def access_findings(survey: Survey) -> Iterator[Finding]:
         return
     admitted = survey.cluster.admin_cidrs
     open_it = f"`{OPEN_FIREWALL}`"
+    if renders_charts(survey.cluster.deployment):
+        open_it = f"`{OPEN_FIREWALL} --skip-preview`"
     if lost := _lost_admin_cidrs(survey):
         problem = f"was changed outside Pulumi, and no longer allows {listed(lost)} to reach the Talos API"
-        step = f"run `{OPEN_FIREWALL.replace('--target', '--refresh --target')}`"
+        step = f"run {open_it.replace('--target', '--refresh --target')}"
         yield Finding("firewall", problem, step, Severity.UNKNOWN)
     elif address := survey.refused_address:
         wanted = json.dumps([*admitted, f"{address}/32"])

@@ -27,7 +27,7 @@ from oxide_components.clients.hetzner.api import KINDS, PRIMARY_IP, SERVER, noun
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.pulumi_errors import PulumiError
 from oxide_components.commands.state.accounts import Accounts, token_fix, token_source
-from oxide_components.commands.state.deployment import apis_of, resources_of
+from oxide_components.commands.state.deployment import apis_of, renders_charts, resources_of
 from oxide_components.commands.state.lost_objects import View
 from oxide_components.commands.state.pending_creates import (
     SAFE_TO_RECREATE,
@@ -49,6 +49,7 @@ from oxide_components.provider.hetzner.server_types import (
     ServerTypesProps,
 )
 
+from .applications import provider_errors, update_during_outage
 from .leftovers import remove_leftovers
 
 RESTART_TIMEOUT = 600.0
@@ -117,13 +118,7 @@ def recover(pulumi: PulumiCli, *, confirmed: bool) -> int:
         deployment = taken_over(current, begun)
         pulumi.write(json.dumps(deployment), "stack", "import")
     _find_lost(pulumi, accounts, deployment)
-    left_out = [] if wait_for_api(deployment) else ["--exclude", KUBERNETES_OBJECTS]
-    yes = ["--yes"] if confirmed else []
-    no_preview = ["--skip-preview"] if confirmed else []
-    code = pulumi.show("refresh", *yes, *no_preview, "--clear-pending-creates", *left_out)
-    # Never skip the preview of this update. It rejects unsafe changes, such as adding control
-    # planes while etcd has no quorum.
-    code = code or pulumi.show("up", *yes)
+    code = refresh_and_update(pulumi, deployment, confirmed=confirmed)
     # The refresh and the update have left temporary kubeconfig files too.
     remove_leftovers(deployment, quietly=True)
     if code == 0:
@@ -133,6 +128,21 @@ def recover(pulumi: PulumiCli, *, confirmed: bool) -> int:
             for line in unrecorded_warnings(accounts.view(account, deployment)):
                 print(f"warning: {line}", file=sys.stderr)
     return code
+
+
+def refresh_and_update(pulumi: PulumiCli, deployment: Mapping[str, Any], *, confirmed: bool) -> int:
+    """Refresh what can be reached, then update the stack. Return the exit code."""
+    is_reachable = wait_for_api(deployment)
+    left_out = [] if is_reachable else ["--exclude", KUBERNETES_OBJECTS]
+    yes = ["--yes"] if confirmed else []
+    no_preview = ["--skip-preview"] if confirmed else []
+    if code := pulumi.show("refresh", *yes, *no_preview, "--clear-pending-creates", *left_out):
+        return code
+    if not is_reachable and renders_charts(deployment):
+        return update_during_outage(pulumi, confirmed=confirmed)
+    # Never skip the preview of this update. It rejects unsafe changes, such as adding control
+    # planes while etcd has no quorum.
+    return pulumi.show("up", *yes)
 
 
 def _refuse_other_projects(pulumi: PulumiCli) -> None:
@@ -397,6 +407,8 @@ def wait_for_api(deployment: Mapping[str, Any]) -> bool:
     reasons = [
         why for _, kubernetes in apis_of(deployment) for why in _wait_for_one(kubernetes, seconds)
     ]
+    # A provider of the program can also use the load balancer or a DNS name.
+    reasons = reasons or provider_errors(deployment)
     if reasons:
         print(
             "Helm releases and Kubernetes objects are not refreshed, because "

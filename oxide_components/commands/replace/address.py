@@ -6,6 +6,7 @@ from contextlib import contextmanager
 from oxide_components.commands.advice import for_stack
 from oxide_components.commands.recovery.recover import record_addresses
 from oxide_components.commands.state.stack import PulumiCli
+from oxide_components.common.facts.nodes import recreation_command
 from oxide_components.common.process.progress import on_terminal
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes.new_address import NewAddress
@@ -60,5 +61,7 @@ def _changing(target: Target) -> Iterator[NewAddress]:
 def _targets(pulumi: PulumiCli, names: Sequence[str]) -> list[Target]:
     targets = targets_of(pulumi, names, new_address=True)
     if gone := sorted({*names} - {target.wanted.name for target in targets}):
-        raise OxideError(f"{', '.join(gone)} has no server. Run `pulumi up --refresh` first")
+        raise OxideError(
+            f"{', '.join(gone)} has no server. Run `{recreation_command(*gone)}` first"
+        )
     return targets

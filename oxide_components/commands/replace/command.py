@@ -9,7 +9,10 @@ from oxide_components.clients.kubernetes.api import ApiUnavailableError, Kuberne
 from oxide_components.clients.kubernetes.stale_nodes import delete_node_of
 from oxide_components.commands.advice import for_stack
 from oxide_components.commands.output.streams import unfiltered_stdout
-from oxide_components.commands.state.stack import PulumiCli
+from oxide_components.commands.recovery.applications import fails_only_at_charts, provider_errors
+from oxide_components.commands.recovery.recover import refresh_and_update
+from oxide_components.commands.state.deployment import renders_charts
+from oxide_components.commands.state.stack import PulumiCli, exported
 from oxide_components.common.process.progress import on_terminal
 from oxide_components.errors import OxideError, listed
 from oxide_components.provider.hetzner.server_types import NoTrialServerError
@@ -54,8 +57,8 @@ def replace_nodes(pulumi: PulumiCli, request: Request) -> int:
     if request.new_address:
         return _change_addresses(pulumi, request)
     targets = targets_of(pulumi, request.nodes)
-    if request.new_server and targets and pulumi.show("preview"):
-        raise OxideError("The preview has failed, so no server was deleted")
+    if request.new_server and targets:
+        _require_preview(pulumi)
     losses, batches = _checked(targets, request)
     if targets and not _is_agreed(request, targets, losses):
         print("Nothing was changed.", file=sys.stderr)
@@ -72,6 +75,13 @@ def replace_nodes(pulumi: PulumiCli, request: Request) -> int:
         print(f"{names} has no server. Running an update with a refresh to create one.", flush=True)
         _create_servers(pulumi, request.without(request.nodes))
     return 0
+
+
+def _require_preview(pulumi: PulumiCli) -> None:
+    if pulumi.show("preview") == 0:
+        return
+    if not (renders_charts(exported(pulumi)) and fails_only_at_charts(pulumi)):
+        raise OxideError("The preview has failed, so no server was deleted")
 
 
 def _change_addresses(pulumi: PulumiCli, request: Request) -> int:
@@ -156,11 +166,18 @@ def _delete_node(target: Target) -> None:
 
 
 def _create_servers(pulumi: PulumiCli, rest: Request) -> None:
-    if pulumi.show("up", "--refresh", *["--yes"] * rest.confirmed):
+    deployment = exported(pulumi, "--show-secrets")
+    if provider_errors(deployment):
+        code = refresh_and_update(pulumi, deployment, confirmed=rest.confirmed)
+        resume = "`oxide recover`"
+    else:
+        code = pulumi.show("up", "--refresh", *["--yes"] * rest.confirmed)
+        resume = "`pulumi up --refresh`. If the stack is locked, run `oxide recover` instead"
+    if code:
         then = f". Then run `{rest.command()}`" if rest.nodes else ""
         raise OxideError(
-            "The update that creates the new server has not finished. To resume, run `pulumi up "
-            f"--refresh`. If the stack is locked, run `oxide recover` instead{then}"
+            "The update that creates the new server has not finished. To resume, run "
+            f"{resume}{then}"
         )
 
 

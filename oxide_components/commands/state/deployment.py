@@ -82,6 +82,12 @@ def identities_of(deployment: Mapping[str, Any]) -> list[Resource]:
     return of_type(resources_of(deployment), "ClusterIdentity")
 
 
+def renders_charts(deployment: Mapping[str, Any]) -> bool:
+    """Return whether the program has components whose preview needs the Kubernetes API."""
+    modules = ("kubernetes:helm.sh/v4:", "kubernetes:yaml/v2:", "kubernetes:kustomize/v2:")
+    return any(resource["type"].startswith(modules) for resource in resources_of(deployment))
+
+
 def is_secret(value: Any) -> bool:
     return isinstance(value, dict) and value.keys() >= {*SECRET_SIGNATURE, "plaintext"}
 

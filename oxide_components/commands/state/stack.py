@@ -48,7 +48,7 @@ class PulumiCli:
         preview = ["preview"] if verb == "up" else [verb, "--preview-only"]
         if code := self._relay(*preview, *options):
             return code
-        if not _is_confirmed(verb):
+        if not is_confirmed(verb):
             print(f"`pulumi {verb}` was not run.", file=sys.stderr)
             return 1
         return self._relay(*args, "--yes", "--skip-preview")
@@ -131,7 +131,7 @@ def _may_ask() -> bool:
     return sys.stdin.isatty() and threading.current_thread() is threading.main_thread()
 
 
-def _is_confirmed(verb: str) -> bool:
+def is_confirmed(verb: str) -> bool:
     try:
         return input(f"Type yes to run `pulumi {verb}` with these changes: ").strip() == "yes"
     except (EOFError, KeyboardInterrupt):

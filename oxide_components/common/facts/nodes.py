@@ -1,7 +1,10 @@
 """Data classes for a cluster's desired nodes and its control plane endpoints."""
 
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+
+from .naming import CONTROL_PLANE_POOL
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -75,3 +78,13 @@ class WantedNode:
     def accepts(self, server_type: str) -> bool:
         """Return whether a server of this type can keep it."""
         return server_type in (self.server_type, *self.fallback_types)
+
+
+def recreation_command(*names: str) -> str:
+    """
+    Return the command that creates the deleted servers of these nodes again.
+
+    A refresh fails if a Kubernetes provider of the program points to a missing control plane.
+    """
+    has_control_plane = any(re.search(rf"-{CONTROL_PLANE_POOL}-\d+$", name) for name in names)
+    return "oxide recover" if has_control_plane else "pulumi up --refresh"

@@ -14,7 +14,7 @@ import pulumi_hcloud as hcloud
 
 from oxide_components.clients.hetzner.error_causes import is_missing_server
 from oxide_components.common.facts import naming
-from oxide_components.common.facts.nodes import PlannedNode
+from oxide_components.common.facts.nodes import PlannedNode, recreation_command
 from oxide_components.components.base.part import Part
 from oxide_components.components.guards.moved import refuse_if_moved
 from oxide_components.components.guards.replaced_servers import replacement_types
@@ -28,6 +28,7 @@ from oxide_components.engine.component import (
 from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import cast_input
 from oxide_components.engine.wording import worded_for
+from oxide_components.own_command import spelled
 from oxide_components.provider.hetzner.attachment import ServerDrift
 from oxide_components.provider.hetzner.custom_labels import Labels, with_custom
 from oxide_components.provider.hetzner.deletion_resource import SUFFIX, Deletion, DeletionProps
@@ -428,12 +429,16 @@ def _warn_if_gone(server: hcloud.Server, name: pulumi.Input[str], error: Excepti
     Pulumi records a server as soon as Hetzner accepts the request to create it, but the creation
     can still fail afterwards.
     """
-    if is_missing_server(error):
+
+    def warn(node: str) -> None:
         text = (
-            "is in the state, but does not exist at Hetzner: its creation failed, or it was "
-            "deleted. Run `pulumi up --refresh`, which creates it again"
+            f"{node} is in the state, but does not exist at Hetzner: its creation failed, or it was "
+            f"deleted. Run `{recreation_command(node)}`, which creates it again"
         )
-        computed(lambda name: pulumi.log.warn(f"{name} {text}", server), name)
+        pulumi.log.warn(spelled(text), server)
+
+    if is_missing_server(error):
+        computed(warn, name)
 
 
 def _id_by_name(name: str, id_: str) -> dict[str, str]:

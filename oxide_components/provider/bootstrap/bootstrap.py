@@ -288,7 +288,7 @@ def _power_on_server(props: BootstrapProps, name: str, *, is_new: bool) -> None:
     if project.power(name, on=True):
         log_warning(props.urn, f"{name} was powered off; starting it")
     elif not project.with_server({name}):
-        log_warning(props.urn, f"{name} has no server. Run `pulumi up --refresh` to create one")
+        log_warning(props.urn, f"{name} has no server. Run `oxide recover` to create one")
     if is_new and (server := project.by_node().get(name)):
         # Allow the next run to change the type of this server, although no API can report on it.
         entry = journal.entry_of(server) or journal.Entry()

@@ -26,6 +26,7 @@ from oxide_components.clients.hetzner.api import (
 )
 from oxide_components.clients.hetzner.client import by_id
 from oxide_components.common.facts import naming
+from oxide_components.common.facts.nodes import recreation_command
 from oxide_components.common.process.progress import log_info, log_warning
 from oxide_components.engine.command_line import engine_command
 from oxide_components.engine.life_cycle import LifeCycle
@@ -108,8 +109,8 @@ class DeletionLifeCycle(LifeCycle[DeletionProps]):
                     log_warning(
                         news.urn,
                         f"{olds.name} has no server at Hetzner, so `--replace` will fail when it "
-                        "tries to delete the server. Run `pulumi up --refresh` instead, which "
-                        "creates a new server",
+                        f"tries to delete the server. Run `{recreation_command(olds.name)}` "
+                        "instead, which creates a new server",
                     )
         refusal = olds and olds.kind == "server" and _takeover_refusal(olds, news)
         return [refusal] if refusal else []

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import TypeAlias
 
-from oxide_components.common.facts.nodes import WantedNode
+from oxide_components.common.facts.nodes import WantedNode, recreation_command
 from oxide_components.provider.machine_config.config_diff import summary
 
 from . import gate
@@ -85,7 +85,7 @@ def announced_state(node: NodeView) -> WantedNode:
 def gone_reason(name: str, server_id: str) -> str:
     return (
         f"the server {server_id} of {name} does not exist in this Hetzner project. If it was "
-        "deleted, `pulumi up --refresh` creates a new one"
+        f"deleted, `{recreation_command(name)}` creates a new one"
     )
 
 

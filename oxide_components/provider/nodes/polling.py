@@ -8,6 +8,7 @@ from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.talos.node_api import Service, TalosNode
 from oxide_components.clients.talos.talosctl import TalosError
+from oxide_components.common.facts.nodes import recreation_command
 from oxide_components.common.process.failed_requests import failed_request
 from oxide_components.common.process.progress import (
     comes_true,
@@ -74,7 +75,8 @@ def no_server_reason(run: Run, cluster: str, names: Collection[str]) -> str:
     declared = run.shared(Handovers, cluster).known_wanted().keys() & names
     with suppress(OxideError):
         if gone := declared - Project.of(run, cluster, LOOKUP_TIMEOUT).with_server(declared):
-            return f"{', '.join(sorted(gone))} has no server: `pulumi up --refresh` creates one"
+            command = recreation_command(*gone)
+            return f"{', '.join(sorted(gone))} has no server: `{command}` creates one"
     return ""
 
 

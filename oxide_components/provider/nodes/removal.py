@@ -212,7 +212,7 @@ class _ControlPlanes:
                 f"{', '.join(names)} cannot be removed, because {', '.join(missing)} "
                 f"{'has' if len(missing) == 1 else 'have'} no server. All remaining control planes "
                 "must be healthy for a removal. Nothing was changed. Set controlPlanes back to "
-                f"{len(self.recorded)} and run `pulumi up --refresh`, which creates the server. "
+                f"{len(self.recorded)} and run `oxide recover`, which creates the server. "
                 "Then lower controlPlanes again"
             )
 

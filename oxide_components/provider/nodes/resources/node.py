@@ -11,6 +11,7 @@ from oxide_components.clients.hetzner.client import by_id
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl
+from oxide_components.common.facts.nodes import recreation_command
 from oxide_components.common.process.progress import log_info, log_warning
 from oxide_components.engine.command_line import engine_command
 from oxide_components.engine.compression import pack, unpack
@@ -237,7 +238,8 @@ def _warn_if_gone(props: NodeProps) -> None:
     if listing is not None and listing.ids and props.server_id not in listing.ids:
         log_warning(
             props.urn,
-            f"the server of {props.node_name} is gone: `pulumi up --refresh` creates a new one",
+            f"the server of {props.node_name} is gone: `{recreation_command(props.node_name)}` "
+            "creates a new one",
         )
 
 

@@ -1,0 +1,67 @@
+"""
+Updates a stack whose program has a Kubernetes provider that cannot reach the cluster.
+
+Such a provider fails a refresh. If it renders a chart, it also fails every preview and update.
+"""
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT
+from oxide_components.clients.kubernetes.kubeconfig import credentials, is_for_cluster
+from oxide_components.clients.pulumi_errors import is_unreachable_cluster
+from oxide_components.commands.plan.preview import next_run
+from oxide_components.commands.state.deployment import apis_of, of_type, resources_of, unwrapped
+from oxide_components.commands.state.stack import PulumiCli, exported, is_confirmed
+from oxide_components.common.facts.naming import KUBERNETES_PROVIDER
+from oxide_components.common.process.progress import comes_true
+
+_HEALTH_CHECK_TIMEOUT: Final = 30.0
+"""Seconds after a repair until the API load balancer forwards to its targets."""
+
+
+def provider_errors(deployment: Mapping[str, Any]) -> list[str]:
+    """Return an error for each API address that is down, and on which a refresh would fail."""
+    providers = of_type(resources_of(deployment), KUBERNETES_PROVIDER)
+    configs = [unwrapped(provider.get("inputs", {})) for provider in providers]
+    kubeconfigs = [
+        config.get("kubeconfig", "")
+        for config in configs
+        if config.get("skipUpdateUnreachable") != "true"
+    ]
+    errors = []
+    for name, api in apis_of(deployment, QUICK_API_TIMEOUT):
+        own = [credentials(text) for text in kubeconfigs if is_for_cluster(text, name)]
+        for server in sorted({access.servers[0] for access in own}):
+            if reason := api.not_ready_reason(server):
+                errors.append(f"{server}: {reason}")
+    return errors
+
+
+def fails_only_at_charts(pulumi: PulumiCli) -> bool:
+    """Return whether the preview fails, but only because a chart cannot reach the cluster."""
+    errors = next_run(pulumi).refusals
+    return bool(errors) and all(map(is_unreachable_cluster, errors))
+
+
+def update_during_outage(pulumi: PulumiCli, *, confirmed: bool) -> int:
+    """Run `pulumi up` after a preview has checked the cluster, and return the exit code."""
+    yes = ["--yes"] if confirmed else []
+    if not fails_only_at_charts(pulumi):
+        return pulumi.show("up", *yes)
+    pulumi.show("preview")
+    print(
+        "The preview stops at the program's charts, which need the Kubernetes API. If the update "
+        "also stops there after it has repaired the cluster, a second update follows.",
+        flush=True,
+    )
+    if not confirmed and not is_confirmed("up"):
+        return 1
+    code = pulumi.show("up", "--yes", "--skip-preview")
+    if code == 0:
+        return 0
+    # A provider checks its connection only once in a run.
+    deployment = exported(pulumi, "--show-secrets")
+    if comes_true(lambda: not provider_errors(deployment), _HEALTH_CHECK_TIMEOUT, interval=2):
+        return pulumi.show("up", *yes)
+    return code

@@ -1,0 +1,69 @@
+"""Adds a Namespace, a Helm release, a chart and a manifest to a stack's program."""
+
+import json
+
+from tests.support import ROOT
+
+OPTIONS = "inside = cluster.kubernetes_options\n"
+
+OWN_PROVIDER = """
+provider = kubernetes.Provider(
+    "inside", kubeconfig=cluster.kubeconfig, cluster_identifier="prod", upsert_existing_objects=True
+)
+inside = pulumi.ResourceOptions(provider=provider, depends_on=[cluster], deleted_with=cluster)
+"""
+"""The recipe in the manual of 0.9.0. Its identifier is not the cluster's name."""
+
+_OBJECTS = """
+values = {"text": pulumi.Config("app").get("text") or "first"}
+shop = kubernetes.core.v1.Namespace("shop", metadata={"name": "shop"}, opts=inside).metadata.name
+chart = {"chart": "./shop", "namespace": shop, "values": values}
+kubernetes.helm.v3.Release("shop-release", name="release", **chart, opts=inside)
+kubernetes.helm.v4.Chart("shop-chart", name="chart", **chart, opts=inside)
+metadata = {"name": "manifest", "namespace": shop}
+manifest = {"apiVersion": "v1", "kind": "Service", "metadata": metadata}
+manifest["spec"] = {"type": "ExternalName", "externalName": values["text"]}
+kubernetes.yaml.v2.ConfigGroup("shop-manifest", objs=[manifest], opts=inside)
+"""
+
+_CHART = {
+    "Chart.yaml": "{apiVersion: v2, name: shop, version: 1.0.0}",
+    "templates/service.yaml": """
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Release.Name }}
+spec:
+  type: ExternalName
+  externalName: {{ .Values.text }}
+""",
+}
+"""It has a Service, because Pulumi replaces a ConfigMap whose data changes."""
+
+UNREACHABLE = "configured Kubernetes cluster is unreachable"
+
+
+def declare_applications(stack, options=OPTIONS):
+    (stack.project / "shop" / "templates").mkdir(parents=True, exist_ok=True)
+    for name, text in _CHART.items():
+        (stack.project / "shop" / name).write_text(text)
+    cluster = (ROOT / "__main__.py").read_text()
+    imports = "import pulumi\nimport pulumi_kubernetes as kubernetes\n"
+    (stack.project / "__main__.py").write_text(cluster + imports + options + _OBJECTS)
+
+
+def deployed_texts(stack, *options):
+    """Return the value of `app:text` that each of the three Services has in the cluster."""
+    names = "-o=jsonpath={.items[*].spec.externalName}"
+    return stack.kubectl(*options, "-n", "shop", "get", "services", names).split()
+
+
+def application_urns(stack):
+    urns = (resource["urn"] for resource in stack.resources())
+    return {urn for urn in urns if "::shop" in urn}
+
+
+def application_uids(stack, *options):
+    objects = ("namespace/shop", "service/release", "service/chart", "service/manifest")
+    listing = stack.kubectl(*options, "-n", "shop", "get", *objects, "-o", "json")
+    return [item["metadata"]["uid"] for item in json.loads(listing)["items"]]
