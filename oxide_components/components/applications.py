@@ -47,10 +47,11 @@ class Applications:
     def _provider(self) -> Any:
         server: pulumi.Output[str] = pulumi.Output.from_input(self._ready_server())
         kubeconfig = pulumi.Output.all(without_dependencies(self.kubeconfig), server)
+        identifier: pulumi.Output[str] = pulumi.Output.from_input(self._identifier())
         return kubernetes.Provider(
             self.scope.name("applications"),
             kubeconfig=kubeconfig.apply(lambda values: with_server(*values)),
-            cluster_identifier=pulumi.Output.from_input(self._identifier()),
+            cluster_identifier=identifier,
             # Objects exist outside the state after a killed update, a refused destroy or a restore.
             upsert_existing_objects=True,
             # For a later refresh during an outage. See `provider/bootstrap/fail_over`.

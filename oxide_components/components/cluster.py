@@ -110,10 +110,7 @@ class Cluster(pulumi.ComponentResource):
 
     @property
     def kubernetes_options(self) -> pulumi.ResourceOptions:
-        """
-        Resource options for your own Kubernetes objects and Helm charts. They wait for the cluster,
-        and connect to a control plane that is ready.
-        """
+        """Resource options for your own Kubernetes objects and Helm charts."""
         return self._plane.kubernetes_options
 
     @property

@@ -182,9 +182,8 @@ class ControlPlane(Part):
     @property
     def kubernetes_options(self) -> pulumi.ResourceOptions:
         """
-        Resource options for your own Kubernetes objects and Helm charts. They wait for the cluster,
-        and connect to a control plane that is ready. Available once the cluster's `CiliumRelease`
-        is declared.
+        Resource options for your own Kubernetes objects and Helm charts. Available once the
+        cluster's `CiliumRelease` is declared.
         """
         if self._applications is None:
             raise pulumi.RunError(

@@ -25,7 +25,7 @@ from oxide_components.common.process.progress import (
     log_warning,
     word_with,
 )
-from oxide_components.errors import OxideError
+from oxide_components.errors import Form, OxideError
 
 from .history import HistoryProps, record_history
 from .life_cycle import INTERRUPTED, LifeCycle, LifeCycles, P, UnfinishedError
@@ -144,7 +144,7 @@ class Servicer(ProviderServicer):
         if problem := downgrade_problem(values.get(RECORDED) or "", self._version):
             await context.abort(grpc.StatusCode.FAILED_PRECONDITION, problem)
         self._run = Run(account=configured_account(values))
-        form = values.get(FORM) or "stack"
+        form: Form = values.get(FORM) or "stack"
         self._worded = partial(worded, form=form)
         word_with(self._worded)
         if values.get(PROTECTED):

@@ -79,13 +79,14 @@ def test_an_update_without_changes_is_silent(stack):
 
 
 def test_an_update_takes_no_field_from_another_manager(stack):
-    patch = ("-n", "shop", "patch", "service", "manifest", "--patch")
+    # Pulumi's provider always takes over the fields of the managers `kubectl-*`.
+    patch = ("-n", "shop", "patch", "service", "manifest", "--field-manager=operator", "--patch")
     stack.kubectl(*patch, '{"spec": {"externalName": "manual"}}')
     stack.set("app:text", "forced")
     run = stack.run("up", "--yes", "--skip-preview")
 
     assert run.code != 0
-    assert 'conflict with "kubectl-patch"' in run.text
+    assert 'conflict with "operator"' in run.text
     assert "manual" in deployed_texts(stack)
     _run(stack, "PULUMI_K8S_ENABLE_PATCH_FORCE=true pulumi up --skip-preview")
 

@@ -199,9 +199,8 @@ def test_the_refused_destroy_of_a_yaml_program_has_advice_that_works(in_yaml: St
     refused = in_yaml.run("destroy", "--yes")
 
     assert refused.code != 0
-    advice = re.search(r"`pulumi (config set [^&]+) && pulumi up`", refused.text)
-    assert advice, refused.text
-    in_yaml.ok(*advice[1].split())
+    assert "set deletionProtection to false in your program" in refused.text
+    in_yaml.set("deletionProtection", False)
     in_yaml.up()
     in_yaml.ok("destroy", "--preview-only")
 

@@ -39,6 +39,8 @@ PRINTED_BY_OTHERS = {
     "Pulumi's Kubernetes provider": [
         "failed to read resource state due to unreachable cluster",
         "failed to initialize completely",
+        "Exception: configured Kubernetes cluster is unreachable",
+        "no cached repo found",
     ],
     "pip": ["requires a different Python"],
     "Helm": ["pending-upgrade"],

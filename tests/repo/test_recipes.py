@@ -5,10 +5,9 @@ from typing import Any
 import pytest
 import yaml
 
-from oxide_components import Cluster
+from oxide_components import Cluster, testing
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support.recipes import blocks, settings_of
-from tests.support.recording import record
 
 
 @pytest.mark.parametrize("block", blocks("yaml"))
@@ -32,7 +31,7 @@ def test_the_programs_are_one_program_whose_charts_go_with_the_cluster() -> None
 
     charts = [
         chart
-        for chart in record(build).of_type("kubernetes:helm.sh/v3:Release")
+        for chart in testing.run(build).of_type("kubernetes:helm.sh/v3:Release")
         if not chart.name.startswith("prod-")
     ]
 

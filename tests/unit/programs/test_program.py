@@ -228,7 +228,8 @@ def test_credentials_leave_the_stack_as_secrets_only(monkeypatch: pytest.MonkeyP
     component = package_schema("0")["resources"]["oxide:index:Cluster"]
     # Programs in other languages do not get `whatNext`, whose commands are specific to this
     # program.
-    assert exported.keys() - {"whatNext"} == component["properties"].keys()
+    assert exported.keys() - {"whatNext"} == component["properties"].keys() - {"providerKubeconfig"}
+    assert component["properties"]["providerKubeconfig"]["secret"]
     secrets = {"kubeconfig", "talosconfig", "join"}
     for name in secrets:
         assert resolve(pulumi.Output.from_input(exported[name]))[1], name
