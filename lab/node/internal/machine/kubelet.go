@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"net/url"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -37,11 +38,19 @@ func (b *Boot) runKubelet(ctx context.Context) {
 	end := func() {}
 	defer func() { end() }()
 
+	// On a real node, this log is in memory.
+	os.Remove(b.LogFile(ControllerLog)) //nolint:errcheck
+
 	// The addresses stay while the kubelet restarts.
 	defer inBackground(ctx, b.holdVirtualIPs)()
 
 	for {
 		change := b.changed.Wait()
+
+		if !b.awaitKubeletConfig(ctx) {
+			return
+		}
+
 		key, err := b.kubeletKey()
 
 		var retry <-chan time.Time

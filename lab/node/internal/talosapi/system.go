@@ -154,7 +154,7 @@ func (s *machineServer) Logs(in *machineapi.LogsRequest, stream machineapi.Machi
 
 	data, err := os.ReadFile(s.boot.LogFile(filepath.Base(name)))
 	if err != nil {
-		if service, known := s.boot.Services.Get(in.Id); known && service.State != machine.ServicePreparing {
+		if service, known := s.boot.Services.Get(in.Id); known && service.State != machine.ServicePreparing || in.Id == machine.ControllerLog {
 			return nil
 		}
 
