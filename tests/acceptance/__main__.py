@@ -44,7 +44,10 @@ def main() -> int:
     except ERRORS as error:
         sys.exit(f"{endpoint}: {error}; HCLOUD_TOKEN must be a token with read and write access")
     if others := ", ".join(sorted(name for name in before if not name.startswith("image "))):
-        sys.exit(f"the project is not empty: {others}; use the token of an empty project")
+        fix = "use the token of an empty project"
+        for command in destroy.pending_commands():
+            fix += f"\nTo destroy the cluster of an earlier run that has ended:\n\n    {command}"
+        sys.exit(f"the project is not empty: {others}; {fix}")
     _ask(f"API: {endpoint}\n{offer.text()}")
 
     stop = Stop(TIME_LIMIT_HOURS * 3600)
@@ -84,6 +87,8 @@ def _run(cloud: Client, recorder: Recorder, stock: Stock, destroy_command: str) 
         destroy.destroy(workspace.for_cleanup(1800), cloud)
         is_destroyed = True
 
+    if not is_destroyed:
+        recorder.report.notes.append(f"To finish the destroy, run:\n\n    {destroy_command}")
     rest = destroy.remains(workspace, cloud)
     has_passed = is_complete and recorder.report.has_passed and rest == destroy.NOTHING_LEFT
     took = duration(time.monotonic() - begin)

@@ -33,11 +33,11 @@ class Cluster:
         self.run = recorder.workspace.run
 
     def up(self, settings: Mapping[str, str], *, refresh: bool = True) -> None:
-        """Apply settings, and follow Oxide's advice for blocked IP addresses."""
+        """Apply settings, and follow Oxide's advice for refused orders and blocked IP addresses."""
         if settings:
             self.workspace.configure(settings)
         try:
-            self.run("pulumi", "up", f"--refresh={str(refresh).lower()}", *YES)
+            self._update(refresh=refresh)
         except CommandError as error:
             self._change_blocked_addresses(error)
         outputs = json.loads(self.run("pulumi", "stack", "output", "--json", "--show-secrets"))
@@ -89,6 +89,20 @@ class Cluster:
                 routes = f"unknown ({str(error).strip().splitlines()[-1]})"
             say(f"\n  routes of {name}:\n{indent(routes.rstrip(), '    ')}")
 
+    def _update(self, *, refresh: bool) -> None:
+        command = ("pulumi", "up", f"--refresh={str(refresh).lower()}", *YES)
+        try:
+            output = self.run(*command)
+        except CommandError as error:
+            if "resource_unavailable" not in str(error):
+                raise
+            self.recorder.note(
+                "Hetzner refused a server with `resource_unavailable`. As Oxide advises, the run "
+                "repeats the update once."
+            )
+            output = self.run(*command)
+        self.recorder.record_warnings(output)
+
     def _change_blocked_addresses(self, error: CommandError) -> None:
         """Finish the update, or raise the first error that has another cause."""
         for _ in range(_ADDRESS_CHANGES):
@@ -101,7 +115,7 @@ class Cluster:
             )
             try:
                 self.run("bin/oxide", "replace", node, "--new-address", "--yes")
-                self.run("pulumi", "up", "--refresh", *YES)
+                self._update(refresh=True)
             except CommandError as next_error:
                 error = next_error
             else:

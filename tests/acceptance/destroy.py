@@ -5,6 +5,7 @@ import re
 import shlex
 import shutil
 import sys
+import tempfile
 from math import inf
 from pathlib import Path
 
@@ -15,6 +16,7 @@ from oxide_components.clients.hetzner.client import ERRORS
 from oxide_components.errors import OxideError
 
 from .project import connect, leftovers
+from .settings import NAME
 from .stock import delete_trials
 from .stopping import Stop
 from .terminal import say
@@ -27,7 +29,17 @@ NOTHING_LEFT = "nothing is left"
 def prepare(workspace: Workspace, before: set[str]) -> str:
     """Save the project's earlier contents, and return a destroy command that needs no variable."""
     (workspace.directory / _CONTENTS).write_text(json.dumps(sorted(before)))
-    command = [sys.executable, "-m", "tests.acceptance.destroy", str(workspace.directory)]
+    return _command(workspace.directory)
+
+
+def pending_commands() -> list[str]:
+    """Return the destroy command of each run that has left its state on this computer."""
+    files = Path(tempfile.gettempdir()).glob(f"oxide-{NAME}-*/{_CONTENTS}")
+    return [_command(file.parent) for file in sorted(files)]
+
+
+def _command(directory: Path) -> str:
+    command = [sys.executable, "-m", "tests.acceptance.destroy", str(directory)]
     return f"cd {shlex.quote(str(ROOT))} && {shlex.join(command)}"
 
 

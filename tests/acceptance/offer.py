@@ -137,8 +137,8 @@ class Offer:
         return (
             f"Servers: the first of {', '.join(self._node_types())} that Hetzner delivers in "
             f"{' or '.join(self._locations)}.\n"
-            f"Quota: {_NODES} servers, up to {cores} cores, {2 * _NODES} primary IPs and one more to "
-            "change a blocked one, 2 load balancers, 2 snapshots and a volume of 10 GB.\n"
+            f"Quota: {_NODES} servers, up to {cores} cores, {2 * _NODES} primary IPs, "
+            "2 load balancers, 2 snapshots and a volume of 10 GB.\n"
             "Network: this computer must stay awake, keep its IP address, and reach the TCP ports "
             "22, 80, 6443 and 50000.\n"
             f"Time: two to three hours. After {TIME_LIMIT_HOURS} hours, the run stops and destroys "

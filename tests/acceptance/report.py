@@ -40,6 +40,8 @@ class Failure(NamedTuple):
     step: str
     error: str
     diagnosis: str
+    nodes: str = ""
+    """Each node's services and last log lines."""
 
 
 @dataclass
@@ -63,6 +65,7 @@ class Report:
     failures: list[Failure] = field(default_factory=list)
     type_changes: list[TypeChange] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
+    update_warnings: list[str] = field(default_factory=list)
     versions: dict[str, str] = field(default_factory=dict)
 
     @property
@@ -97,6 +100,9 @@ class Report:
             *self.notes,
             *self._failures(),
         ]
+        if self.update_warnings:
+            warnings = indent("\n".join(self.update_warnings), "    ")
+            paragraphs += ["## Warnings of successful updates", warnings]
         for title, lines in sections.items():
             paragraphs += [f"## {title}", "\n".join(lines) or "Open: the run ended before this."]
         return "\n\n".join(paragraphs)
@@ -108,6 +114,9 @@ class Report:
             if failure.diagnosis:
                 yield "`oxide diagnose` after this error:"
                 yield indent(failure.diagnosis, "    ")
+            if failure.nodes:
+                yield "The nodes after this error:"
+                yield indent(failure.nodes, "    ")
 
     def _answers(self) -> Iterator[str]:
         rows = [(change.old_type, change.new_type, change.answer) for change in self.type_changes]

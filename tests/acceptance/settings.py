@@ -52,6 +52,8 @@ class Options:
             **first_settings({}),
             **_FIXED,
             "api.loadBalancer": "private",
+            # With IPv6, five servers use all ten primary IPs of a new account.
+            "network.ipv6": "false",
             "talosVersion": f"{talos}.{int(talos_patch) - 1}",
             # An older minor has had at least as many patches.
             "kubernetesVersion": f"{major}.{int(minor) - 1}.{patch}",

@@ -5,15 +5,19 @@ import platform
 import re
 import time
 import traceback
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from importlib import metadata
 from pathlib import Path
+from typing import Any
 
+from lab.instance import write_private
 from lab.paths import ROOT
 from lab.tools.progress import duration
+from oxide_components.clients.hetzner.api import SERVER
 from oxide_components.clients.hetzner.client import ERRORS
+from oxide_components.commands.state.deployment import of_type, resources_of, unwrapped
 from oxide_components.errors import OxideError
 
 from .privacy import Privacy
@@ -24,6 +28,9 @@ from .workspace import Workspace
 
 _EXCERPT_LENGTH = 8000
 """A GitHub issue has room for 65,536 characters."""
+
+_LOG_LINES = 6
+_LINE_LENGTH = 250
 
 
 @dataclass
@@ -62,16 +69,23 @@ class Recorder:
 
     def record_failure(self, title: str, error: Exception, *, diagnose: bool = True) -> str:
         """Add an error and the output of `oxide diagnose` to the report, and return the error."""
-        with suppress(ValueError):
-            state = json.loads(self._output("pulumi", "stack", "export", "--show-secrets"))
-            self.privacy.hide_secrets_of(state)
+        state = self._read_state()
         is_expected = isinstance(error, (OxideError, *ERRORS))
         text = str(error) if is_expected else "".join(traceback.format_exception(error))
         diagnosis = self._output("bin/oxide", "diagnose") if diagnose else ""
         diagnosis = diagnosis.partition("Before you use this cluster in production")[0]
-        failure = Failure(title, self._excerpt(text), self._excerpt(diagnosis))
+        # The report has room for the nodes only once.
+        has_nodes = any(earlier.nodes for earlier in self.report.failures)
+        nodes = "\n".join(self._node_details(state)) if diagnose and not has_nodes else ""
+        failure = Failure(title, self._excerpt(text), self._excerpt(diagnosis), nodes)
         self.report.failures.append(failure)
         return failure.error
+
+    def record_warnings(self, output: str) -> None:
+        warnings = re.findall(r"(?m)^ +warning: (.*)", output.rpartition("Diagnostics:")[2])
+        if warnings:
+            self._read_state()
+        self.report.update_warnings = list(dict.fromkeys([*self.report.update_warnings, *warnings]))
 
     def record_versions(self) -> None:
         versions = self.report.versions
@@ -91,10 +105,35 @@ class Recorder:
     def text(self, verdict: str) -> str:
         return self.privacy.public(self.report.text(verdict)) + "\n"
 
-    def _output(self, *command: str) -> str:
+    def _read_state(self) -> dict[str, Any]:
+        """Return the stack's state, and hide its secrets from now on."""
+        with suppress(ValueError):
+            state = json.loads(self._output("pulumi", "stack", "export", "--show-secrets"))
+            self.privacy.hide_secrets_of(state)
+            return dict(state)
+        return {}
+
+    def _node_details(self, state: Mapping[str, Any]) -> Iterator[str]:
+        """Use the resources, because a failed first update leaves no stack outputs."""
+        resources = unwrapped(resources_of(state))
+        talosconfigs = [resource.get("inputs", {}).get("talosconfig") for resource in resources]
+        talosconfig = next((text for text in talosconfigs if "contexts:" in str(text)), None)
+        if talosconfig is None:
+            return
+        write_private(self.workspace.directory / "talosconfig", talosconfig)
+        for server in of_type(resources, SERVER):
+            for network in server.get("outputs", {}).get("networks") or ():
+                for command in ("service", "dmesg", "logs kubelet"):
+                    talosctl = ("talosctl", "--nodes", network["ip"], *command.split())
+                    lines = self.privacy.public(self._output(*talosctl, seconds=30)).splitlines()
+                    yield f"{server['inputs']['name']}: talosctl {command}"
+                    shown = lines if command == "service" else lines[-_LOG_LINES:]
+                    yield from (f"  {line[:_LINE_LENGTH]}" for line in shown)
+
+    def _output(self, *command: str, seconds: float = 300) -> str:
         """Return a command's output, also if it fails or the run was interrupted."""
         try:
-            return self.workspace.for_cleanup(300).run(*command)
+            return self.workspace.for_cleanup(seconds).run(*command)
         except (OxideError, OSError) as error:
             return str(error)
 

@@ -11,7 +11,8 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Self
+from textwrap import shorten
+from typing import IO, Self
 
 from lab.instance import write_private
 from lab.program import copy_program
@@ -19,8 +20,11 @@ from oxide_components.errors import OxideError
 
 from .settings import NAME
 from .stopping import Stop, StoppedError
+from .terminal import say
 
 YES = ("--yes", "--skip-preview", "--suppress-outputs", "--color=never")
+
+_PROGRESS_SECONDS = 60
 
 _GRACE_SECONDS = 900
 """The time for an interrupted Pulumi to record its pending resources, which the destroy needs."""
@@ -83,7 +87,7 @@ class Workspace:
             )
             with suppress(subprocess.TimeoutExpired):
                 child.communicate(stdin.encode(), timeout=1)
-            self._wait(child)
+            self._wait(child, None if "--show-secrets" in command else stdout)
             stdout.seek(0)
             stderr.seek(0)
             output = stdout.read()
@@ -96,8 +100,12 @@ class Workspace:
             raise StoppedError(f"{self.stop.reason}\n{message}")
         raise CommandError(message, output)
 
-    def _wait(self, child: subprocess.Popen[bytes]) -> None:
+    def _wait(self, child: subprocess.Popen[bytes], output: IO[str] | None) -> None:
+        progress_time = time.monotonic() + _PROGRESS_SECONDS
         while child.poll() is None:
+            if output and time.monotonic() >= progress_time:
+                progress_time += _PROGRESS_SECONDS
+                say(f"\n  {_last_line(output)}", end=" ... ")
             if self.stop.reason:
                 _end(child)
             time.sleep(0.1)
@@ -113,6 +121,13 @@ class Workspace:
             "TALOSCONFIG": str(self.directory / "talosconfig"),
             "NO_COLOR": "1",
         }
+
+
+def _last_line(output: IO[str]) -> str:
+    # A seek would also move the position at which the command writes.
+    text = os.pread(output.fileno(), os.fstat(output.fileno()).st_size, 0).decode(errors="replace")
+    lines = [line for line in text.splitlines() if line.strip(" .") and not line.startswith("@ ")]
+    return shorten(lines[-1], 200) if lines else "still running"
 
 
 def _end(child: subprocess.Popen[bytes]) -> None:

@@ -151,7 +151,7 @@ def test_a_refused_type_of_the_user_ends_the_run_early(own_lab, environment) -> 
 
 def test_a_whole_run_passes_without_luck(own_lab, cloud, environment) -> None:
     plan_fault(own_lab, {"kind": "sold_out", "server_type": "cx*"})
-    plan_fault(own_lab, {"kind": "limit", "servers": 5, "cores": 20, "primary_ips": 11})
+    plan_fault(own_lab, {"kind": "limit", "servers": 5, "cores": 20, "primary_ips": 10})
     run = Run(environment)
     _block_address(own_lab, cloud, run, WORKER)
     run.wait_for_text("find a type of another family")
@@ -166,6 +166,8 @@ def test_a_whole_run_passes_without_luck(own_lab, cloud, environment) -> None:
     report = run.report.read_text()
     top = report.partition("\n## ")[0]
     assert f"oxide replace {WORKER} --new-address" in top
+    assert re.search(r"^  .*oxide:index:Node .*waiting for", run.log.read_text(), re.MULTILINE)
+    assert "## Warnings of successful updates" in report
     assert re.search("DID NOT BOOT after the change cpx32 -> ccx13.* worked: ", top)
     assert "| cpx22 | cpx32 | yes |" in report
     assert re.search(rf"\| {WORKER} \| cpx22 -> cpx32 \| kept: \w{{12}} \| ", report)
@@ -192,11 +194,16 @@ def test_a_failed_installation_and_then_a_failed_destroy(own_lab, cloud, environ
     (state,) = run.report.parent.glob(f"oxide-{NAME}-*")
     assert subprocess.run(["sh", "-c", command], env=shell, check=False).returncode == 1
     assert state.stat().st_mode & 0o077 == 0
+    assert Run(environment).output(1).splitlines()[-1] == command
     clear_faults(own_lab)
     subprocess.run(["sh", "-c", command], env=shell, check=True)
     report = run.report.read_text()
     assert re.search(f"{NAME}-cp-1 keeps Talos .*no space left on device", report)
     assert "`oxide diagnose` after this error" in report
+    assert re.search(
+        rf"{WORKER}: talosctl service\n(.*\n)+? +10\.0\.1\.\d+ +kubelet +Running", report
+    )
+    assert "-m tests.acceptance.destroy" in report
     assert re.search(r"\| talosctl \| .*v1\.", report)
     assert "invalid_input" in report.partition("## Error: destroy")[2]
     assert own_lab.token not in report
@@ -249,3 +256,12 @@ def test_a_refused_change_and_a_disk_that_stays_locked(own_lab, cloud, cluster) 
     assert f"oxide replace {WORKER}" in locked.way_back
     assert cluster.recorder.report.has_passed
     cloud.servers.get_by_name(WORKER).delete().wait_until_finished()
+
+
+def test_a_refused_order_is_repeated_and_reported(own_lab, cluster) -> None:
+    plan_fault(own_lab, {"kind": "no_stock", "count": 1})
+
+    cluster.up({"controlPlanes": "1", "workers": "0", "talos.image": "os=talos"})
+
+    cluster.check(1)
+    assert "repeats the update once" in cluster.recorder.text("passed")
