@@ -23,6 +23,8 @@ from .helm_values import own_cilium_values
 if TYPE_CHECKING:
     from oxide_components.settings.schema.settings import Role, Settings
 
+ANY_ADDRESS = "0.0.0.0/0"
+
 
 @dataclass(frozen=True, kw_only=True)
 class Patch:
@@ -59,8 +61,8 @@ class NodeProfile:
     worker_subnet: str
     admin_cidrs: Sequence[str] = ()
     """
-    The CIDRs of the `adminCidrs` setting. Empty if Oxide detects the user's IP address instead, or
-    if the nodes have no public IP addresses.
+    The CIDRs of the `adminCidrs` setting, with `ANY_ADDRESS` for an address that Oxide detects.
+    Empty if the nodes have no public IP addresses.
     """
     rules: Sequence[Rule] = ()
     """
@@ -135,5 +137,5 @@ def node_profiles(settings: "Settings") -> list[NodeProfile]:
 
 
 def _admin_cidrs(settings: "Settings") -> tuple[str, ...]:
-    # The entry `current` can resolve to any IPv4 address.
-    return settings.fixed_admin_cidrs + (("0.0.0.0/0",) if settings.allows_current else ())
+    is_detected = settings.allows_current or settings.given("admin_cidrs") is None
+    return settings.fixed_admin_cidrs + ((ANY_ADDRESS,) if is_detected else ())

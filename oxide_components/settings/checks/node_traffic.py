@@ -15,7 +15,7 @@ from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem
 from oxide_components.settings.policy import only_warns
 
 from .combined_patches import Document
-from .node_profiles import NodeProfile
+from .node_profiles import ANY_ADDRESS, NodeProfile
 
 _NTS_SINCE: Final = Minor(1, 14)
 """The first Talos version whose default time server requires Network Time Security (NTS)."""
@@ -24,6 +24,10 @@ _NTS: Final = ("tcp", 4460)
 _NTP: Final = ("udp", 123)
 _DEFAULT_ACTION: Final = "NetworkDefaultActionConfig"
 _RULE: Final = "NetworkRuleConfig"
+_TAILNET: Final = "100.64.0.0/10"
+_NOT_PUBLIC: Final = tuple(
+    map(IPv4Network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", _TAILNET))
+)
 
 
 def hetzner_firewall_problems(
@@ -139,6 +143,12 @@ class _IngressFirewall:
         samples = {next(iter(hosts.hosts())), *map(IPv4Address, edges)}
         return all(self.allows(protocol, port, [str(sample)]) for sample in samples)
 
+    def public_samples(self) -> list[str]:
+        """Return a public IPv4 address from each range that the rules can tell apart."""
+        starts = {*self._edges(), *(int(cidr[-1]) + 1 for cidr in _NOT_PUBLIC)}
+        addresses = [IPv4Address(start) for start in starts if start < 2**32]
+        return [str(ip) for ip in addresses if not any(ip in cidr for cidr in _NOT_PUBLIC)]
+
     def _edges(self) -> Iterator[int]:
         entries = (entry for rule in self.rules for entry in list_at(rule, "ingress"))
         for entry, key in product(entries, ("subnet", "except")):
@@ -173,25 +183,45 @@ def ingress_firewall_problems(
     def problem(reason: str, fix: str, level: Level) -> Problem:
         return last.problem(str(last.kind), "ingress", reason, fix, level)
 
-    # Control planes proxy Talos API calls to workers and to each other.
-    sources = {profile.control_subnet: [profile.control_subnet]}
-    if profile.admin_cidrs and not profile.is_worker:
-        sources["adminCidrs"] = list(profile.admin_cidrs)
-    is_locked = False
-    for name, cidrs in sources.items():
-        if not firewall.allows("tcp", TALOS_API_PORT, cidrs):
-            is_locked = True
-            reason = (
-                f"blocks the Talos API (tcp {TALOS_API_PORT}) from {name}, so the config could "
-                "never be changed again"
-            )
-            yield problem(reason, f"allow the port from {name} in a NetworkRuleConfig", ONLY_NEW)
-    if not is_locked and (closed := _closed_ports(profile, firewall)):
+    lockouts = [problem(*lockout) for lockout in _lockouts(profile, firewall)]
+    yield from lockouts
+    if not lockouts and (closed := _closed_ports(profile, firewall)):
         reason = f"blocks traffic between nodes: {', '.join(closed)}"
         subnets = f"{profile.control_subnet} and {profile.worker_subnet}"
         yield problem(reason, f"allow these ports from {subnets}", WARNING)
     for subnet, reason in _partly_closed_ports(profile, firewall, config):
         yield problem(reason, f"allow these ports from all of {subnet}", WARNING)
+
+
+def _lockouts(profile: NodeProfile, firewall: _IngressFirewall) -> Iterator[tuple[str, str, Level]]:
+    """Yield the reason, the fix and the level if Oxide could not reach an API."""
+    talos = f"blocks the Talos API (tcp {TALOS_API_PORT})"
+    final = "so the config could never be changed again"
+    # Control planes proxy Talos API calls to workers and to each other.
+    subnet = profile.control_subnet
+    if not firewall.allows("tcp", TALOS_API_PORT, [subnet]):
+        fix = f"allow the port from {subnet} in a NetworkRuleConfig"
+        yield f"{talos} from {subnet}, {final}", fix, ONLY_NEW
+        return
+    if profile.is_worker or not profile.admin_cidrs:
+        return
+    admins = [cidr for cidr in profile.admin_cidrs if cidr != ANY_ADDRESS]
+    is_unknown = ANY_ADDRESS in profile.admin_cidrs
+    if is_unknown:
+        admins += firewall.public_samples()
+    name = "your public IP address" if is_unknown else "adminCidrs"
+    fix = f"allow the port from {name} in a NetworkRuleConfig"
+    kubernetes = f"blocks the Kubernetes API (tcp {KUBERNETES_API_PORT})"
+    for port, api in ((TALOS_API_PORT, talos), (KUBERNETES_API_PORT, kubernetes)):
+        if firewall.allows("tcp", port, admins):
+            continue
+        may_have_tunnel = is_unknown and firewall.allows("tcp", port, [_TAILNET])
+        if port == TALOS_API_PORT and not may_have_tunnel:
+            yield f"{api} from {name}, {final}", fix, ONLY_NEW
+        else:
+            reason = f"{api} from {name}, but Oxide connects to the nodes' public IP addresses"
+            yield reason, fix, WARNING if may_have_tunnel else ONLY_NEW
+        return
 
 
 @only_warns
