@@ -140,6 +140,7 @@ class _Translator:
         self._has_host_dns = True
         self._has_exclusion_label = not is_worker
         self._has_custom_taint = False
+        self._rewrites_node = "KubeNodeConfig" in self._deletions_ahead and not is_worker
 
     def pieces(self, patch: str) -> list[Piece]:
         texts = [patch]
@@ -193,7 +194,16 @@ class _Translator:
         elif is_deletion(fields):
             yield from self._deletion(text, kind)
         elif kind not in self._deletions_ahead:
-            yield from self._fields(text, kind, fields)
+            yield from self._fields(text, kind, self._without_deleted_defaults(kind, fields))
+
+    def _without_deleted_defaults(self, kind: str, fields: dict[str, Any]) -> dict[str, Any]:
+        """A KubeNodeConfig that is deleted and written again has lost Talos' taint and label."""
+        if kind == "KubeNodeConfig" and self._rewrites_node:
+            self._rewrites_node = False
+            for key, default in (("taints", CONTROL_PLANE), ("labels", NOT_A_LOAD_BALANCER_TARGET)):
+                if isinstance(given := fields.get(key) or {}, dict):
+                    fields[key] = {default: _DELETE, **given}
+        return fields
 
     def _plugin(self, text: str, kind: str, fields: dict[str, Any]) -> Iterator[Piece]:
         name = fields.get("name")

@@ -312,3 +312,15 @@ def test_a_deletion_undoes_only_the_earlier_documents_of_its_kind() -> None:
     assert translated(earlier, other, document("KubeletConfig", **DELETE), later) == translated(
         other, later
     )
+
+
+def test_a_node_document_that_is_written_again_has_only_its_own_taints_and_labels() -> None:
+    deletion = document("KubeNodeConfig", **DELETE)
+    bare = document("KubeNodeConfig", labels={CONTROL_PLANE: ""})
+    tainted = document("KubeNodeConfig", taints={CONTROL_PLANE: "NoSchedule"})
+    schedulable = {"cluster": {"allowSchedulingOnControlPlanes": True}}
+    without_label = {"machine": {"nodeLabels": {NOT_A_LOAD_BALANCER_TARGET: DELETE}}}
+
+    assert translated(deletion, bare) == [without_label, schedulable]
+    assert schedulable not in translated(deletion, tainted, bare)
+    assert translated(bare, deletion) == []
