@@ -2,7 +2,7 @@
 
 import os
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from math import isnan, nan
 from typing import Any, NamedTuple
@@ -75,9 +75,10 @@ def monthly_cost(settings: Settings, catalogue: Catalogue) -> MonthlyCost | None
     balancers = billing.service_balancers
     if api.load_balancer != "none":
         balancers += billing.balancer_prices.get((api.load_balancer_type, settings.location), nan)
+    sizes = _largest_sizes(settings, lambda group: max(_prices(group, catalogue)))
     parts = {
-        "servers": _sum(span for group in groups(settings) for span in _servers(group, catalogue)),
-        "IPv4 addresses": _sum(_addresses(group, billing) for group in groups(settings)),
+        "servers": _sum(span for group, most in sizes for span in _servers(group, most, catalogue)),
+        "IPv4 addresses": _sum(_addresses(group, most, billing) for group, most in sizes),
         "load balancers": Span(balancers, balancers),
         "volumes": Span(billing.volumes, billing.volumes),
     }
@@ -145,16 +146,35 @@ def _needs(settings: Settings, catalogue: Catalogue) -> str:
     Return the Hetzner quota that the cluster needs at its maximum size, as a phrase such as "6
     servers, 24 cores and 12 primary IPs".
     """
+
+    def most_cores(group: Group) -> int:
+        return max(catalogue.cores.get(name, 0) for name in _types(group, catalogue))
+
     servers = cores = addresses = 0
-    for group in groups(settings):
-        most = group.pool.most
+    for group, most in _largest_sizes(settings, most_cores):
         servers += most
-        largest = max(catalogue.cores.get(name, 0) for name in _types(group, catalogue))
-        cores += most * largest
+        cores += most * most_cores(group)
         addresses += most * group.is_public * (1 + settings.network.ipv6)
     balancer = ", and a load balancer" if settings.api.load_balancer != "none" else ""
     compute = f"{counted(servers, 'server')}, {counted(cores, 'core')}"
     return f"{compute} and {counted(addresses, 'primary IP')}{balancer}"
+
+
+def _largest_sizes(settings: Settings, weight: Callable[[Group], float]) -> list[tuple[Group, int]]:
+    """Grow the autoscaled pools, heaviest first, as far as the autoscaler's node limit allows."""
+    ordered = sorted(groups(settings), key=weight, reverse=True)
+    room = max(0, settings.node_limit - sum(group.pool.least for group in ordered))
+    sizes = []
+    for group in ordered:
+        growth = min(room, group.pool.most - group.pool.least)
+        room -= growth
+        sizes.append((group, group.pool.least + growth))
+    return sizes
+
+
+def _prices(group: Group, catalogue: Catalogue) -> list[float]:
+    location = group.pool.location
+    return [catalogue.prices.get((name, location), nan) for name in _types(group, catalogue)]
 
 
 def _types(group: Group, catalogue: Catalogue) -> list[str]:
@@ -164,30 +184,27 @@ def _types(group: Group, catalogue: Catalogue) -> list[str]:
     return catalogue.orderable(own, pool.fallback_types, pool.location) or [own]
 
 
-def _servers(group: Group, catalogue: Catalogue) -> Iterator[Span]:
+def _servers(group: Group, most: int, catalogue: Catalogue) -> Iterator[Span]:
     pool = group.pool
-
-    def price(server_type: str) -> float:
-        return catalogue.prices.get((server_type, pool.location), nan)
-
-    possible = [price(server_type) for server_type in _types(group, catalogue)]
+    possible = _prices(group, catalogue)
     cheapest, dearest = min(possible), max(possible)
     if pool.autoscale:
-        yield Span(pool.autoscale.min * cheapest, pool.most * dearest)
+        yield Span(pool.autoscale.min * cheapest, most * dearest)
     for name in group.names:
         if (current := catalogue.types_in_use.get(name)) is None:
             yield Span(cheapest, dearest)
         else:
-            kept = price(current if current in pool.fallback_types else pool.server_type)
+            server_type = current if current in pool.fallback_types else pool.server_type
+            kept = catalogue.prices.get((server_type, pool.location), nan)
             yield Span(kept, kept)
 
 
-def _addresses(group: Group, billing: Billing) -> Span:
+def _addresses(group: Group, most: int, billing: Billing) -> Span:
     pool = group.pool
-    if not (group.is_public and pool.most):
+    if not (group.is_public and most):
         return Span(0, 0)
     price = billing.address_prices.get(pool.location, nan)
-    return Span((pool.autoscale.min if pool.autoscale else pool.size) * price, pool.most * price)
+    return Span(pool.least * price, most * price)
 
 
 def _sum(spans: Iterable[Span]) -> Span:

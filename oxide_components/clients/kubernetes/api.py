@@ -5,7 +5,8 @@ import re
 import ssl
 import time
 from collections.abc import Mapping, Sequence
-from datetime import datetime
+from datetime import UTC, datetime, timedelta
+from email.utils import parsedate_to_datetime
 from functools import partial
 from http import HTTPStatus
 from typing import Any
@@ -74,6 +75,8 @@ class KubernetesApi:
     ApiUnavailableError if no server responds, and also if a server rejects the request.
     """
 
+    _clock_offset = timedelta()
+
     def __init__(self, kubeconfig: str, timeout: float = 10) -> None:
         access = credentials(kubeconfig)
         self.servers: Sequence[str] = access.servers
@@ -139,7 +142,13 @@ class KubernetesApi:
         except ProtocolError:
             # Retry once: the server may have closed an idle connection.
             answer = ask()
+        if date := answer.headers.get("Date"):
+            self._clock_offset = parsedate_to_datetime(date) - datetime.now(UTC)
         return answer.status, answer.data
+
+    def now(self) -> datetime:
+        """Return the cluster's time, according to the last response."""
+        return datetime.now(UTC) + self._clock_offset
 
     def reports_failure(self, server: str) -> bool:
         """Return whether the server responds to `/readyz`, and does so with a server error."""

@@ -3,6 +3,7 @@
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from math import inf
 from typing import Any
 
 from oxide_components.common.process.progress import (
@@ -91,9 +92,10 @@ def drain(
     had_late_pods: set[str] = set()
     due: dict[str, float] = {}
     volumes: set[str] = set()
+    pods: list[dict[str, Any]] = []
 
     def remaining() -> str | None:
-        nonlocal moving, volumes
+        nonlocal moving, volumes, pods
         pods = pods_to_move(api, node, comes_back=comes_back, stays=stays)
         pods = _remaining(api, node, pods, due)
         if moving is None:
@@ -117,9 +119,27 @@ def drain(
     try:
         wait_until("the drain", urn, timeout, remaining, interval=1, silence=(ApiUnavailableError,))
     except WaitTimeoutError as error:
-        raise DrainTimeoutError(f"{error}. {_FIX}") from None
+        now = time.monotonic()
+        stuck = [pod for pod in pods if due.get(_uid(pod), inf) - KUBELET_TIMEOUT < now]
+        raise DrainTimeoutError(f"{error}. {_stuck_fix(stuck[0]) if stuck else _FIX}") from None
     if volumes:
         comes_true(are_free, VOLUME_TIMEOUT)
+
+
+def _stuck_fix(pod: Mapping[str, Any]) -> str:
+    metadata = pod["metadata"]
+    kubectl = f"kubectl -n {metadata['namespace']}"
+    problem = f"Pod {qualified_name(pod)} is past its grace period"
+    if finalizers := metadata.get("finalizers"):
+        patch = """'{"metadata":{"finalizers":null}}'"""
+        return (
+            f"{problem}, and waits for the finalizer {listed(finalizers)}. If that controller "
+            f"cannot finish, run `{kubectl} patch pod {metadata['name']} --type=merge -p {patch}`"
+        )
+    return (
+        f"{problem}. If it no longer writes data, run "
+        f"`{kubectl} delete pod {metadata['name']} --force`"
+    )
 
 
 def _remaining(

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Mapping
-from datetime import UTC, datetime
+from datetime import datetime
 from textwrap import shorten
 from typing import Any, Final
 
@@ -28,8 +28,9 @@ _PREAMBLE: Final = re.compile(r"^.*?(nodes are available|is forbidden|denied (th
 class PodStatus:
     """A snapshot of one pod."""
 
-    def __init__(self, raw: Mapping[str, Any]) -> None:
+    def __init__(self, raw: Mapping[str, Any], now: datetime) -> None:
         self.raw = raw
+        self._now = now
         self.metadata: Mapping[str, Any] = raw["metadata"]
         self.name: str = self.metadata["name"]
         self.is_terminating = "deletionTimestamp" in self.metadata
@@ -63,7 +64,7 @@ class PodStatus:
 
     @property
     def age(self) -> float:
-        return _seconds_since(self.changed_at)
+        return (self._now - self.changed_at).total_seconds()
 
     @property
     def is_ready(self) -> bool:
@@ -78,8 +79,7 @@ class PodStatus:
     def is_working(self) -> bool:
         if not self.is_ready:
             return False
-        # With `abs`, a local clock that is far behind does not prolong the wait.
-        ready_for = abs(_seconds_since(self.ready_at))
+        ready_for = (self._now - self.ready_at).total_seconds()
         if any(map(_has_crashed, self._suspects)):
             return ready_for >= RECOVERY_TIME
         has_probe = any("readinessProbe" in entry for entry in self.raw["spec"]["containers"])
@@ -160,7 +160,3 @@ def _last_end(container: Mapping[str, Any]) -> Mapping[str, Any]:
 
 def _has_log(container: Mapping[str, Any]) -> bool:
     return "running" in container["state"] or bool(_last_end(container))
-
-
-def _seconds_since(moment: datetime) -> float:
-    return (datetime.now(UTC) - moment).total_seconds()

@@ -100,6 +100,11 @@ class Workload:
         return str(self._strategy["type"])
 
     @property
+    def stops_pods_first(self) -> bool:
+        limits = self._strategy.get("rollingUpdate") or {}
+        return self.strategy == "Recreate" or limits.get("maxSurge") == 0
+
+    @property
     def pods_at_once(self) -> int:
         """The number of stuck pods that can stop its rollout."""
         if self.kind != "DaemonSet":
@@ -153,7 +158,8 @@ class Workload:
     def pods(self, api: KubernetesApi, template: Template, nodes: Collection[str]) -> Pods:
         """Omit pods on other nodes than `nodes`. They outlive a deleted Node by up to a minute."""
         pods = Pods(current=[], outdated=[], template=template)
-        owned = map(PodStatus, self._owned(api, self._path("pods", "/api/v1"), template.owners))
+        items = self._owned(api, self._path("pods", "/api/v1"), template.owners)
+        owned = [PodStatus(item, api.now()) for item in items]
         for pod in sorted(owned, key=lambda pod: pod.has_ended):
             if pod.node and pod.node not in nodes:
                 continue

@@ -18,7 +18,6 @@ import yaml
 
 from oxide_components.clients.kubernetes.objects import NETWORK_NOT_READY
 from oxide_components.common.facts import naming
-from oxide_components.common.facts.hetzner_limits import MAX_SERVERS_PER_NETWORK
 from oxide_components.common.facts.security_contexts import CONFINED, UNPRIVILEGED
 from oxide_components.common.facts.versions import CLUSTER_AUTOSCALER_IMAGE
 from oxide_components.engine.component import apply_all
@@ -203,8 +202,12 @@ def autoscaler(
         spec={
             "replicas": 1,
             "selector": {"matchLabels": _LABELS},
-            # Never run two pods at once: they would create servers from different configs.
-            "strategy": {"type": "Recreate"},
+            # `Recreate` would wait forever for the pod of a dead node. While the old pod ends,
+            # leader election keeps the new one from creating servers.
+            "strategy": {
+                "type": "RollingUpdate",
+                "rollingUpdate": {"maxSurge": 0, "maxUnavailable": 1},
+            },
             "template": {
                 "metadata": {"labels": _LABELS, "annotations": annotations},
                 "spec": _pod(config, groups, environment, credentials),
@@ -212,7 +215,7 @@ def autoscaler(
         },
         opts=objects.options_after(opts, needs),
     )
-    return rollouts.wait("autoscaler", [deployment], addon=NAME)
+    return rollouts.wait("autoscaler", [deployment], addons=[NAME])
 
 
 def _cluster_file(groups: Sequence[NodeGroup], subnet: str) -> pulumi.Output[str]:
@@ -278,9 +281,7 @@ def _priorities(
 
 def _limit_flags(config: ClusterConfig, groups: Sequence[NodeGroup]) -> list[str]:
     """Limit the number of nodes, if full node groups would not fit the network or its CIDRs."""
-    plan = config.address_plan
-    addresses = config.control_planes + plan.worker_capacity
-    limit = min(MAX_SERVERS_PER_NETWORK, plan.pod_node_capacity, addresses)
+    limit = config.node_limit
     fixed_nodes = config.control_planes + config.worker_count
     autoscaled_nodes = sum(group.pool.most * len(group.types) for group in groups)
     return [f"{NODE_LIMIT}{limit}"] if fixed_nodes + autoscaled_nodes > limit else []

@@ -59,19 +59,24 @@ class Rollouts:
         return deployment
 
     def wait(
-        self, name: str, after: Sequence[pulumi.Input[pulumi.Resource]], *, addon: str | None
+        self,
+        name: str,
+        after: Sequence[pulumi.Input[pulumi.Resource]],
+        *,
+        addons: Sequence[str] | None,
     ) -> Rollout:
-        """Wait for one add-on that the next step needs. The last wait has None, and is for all."""
+        """Wait for the add-ons that the next step needs. The last wait has None, for all."""
+        awaited = [addon for addon in self._revisions if addons is None or addon in addons]
         props = RolloutProps(
             cluster_name=self._config.cluster_name,
             control_planes=self._access.control_planes,
             kubeconfig=self._access.kubeconfig,
             talosconfig=self._access.talosconfig,
-            revisions={addon: self._revisions[addon]} if addon else self._revisions,
+            revisions={addon: self._revisions[addon] for addon in awaited},
             nodes=[cast_input(node["name"]) for node in self._nodes],
             skipped_nodes=list(self._config.rollout.skip_nodes),
             cilium_timeout=self._config.cilium.timeout,
-            is_last=addon is None,
+            is_last=addons is None,
             baseline=cast_input(self.baseline.versions),
         )
         opts = self._scope.options(depends_on=list(after))

@@ -36,6 +36,7 @@ from oxide_components.settings.outputs import input_of
 from oxide_components.settings.schema.charts import (
     SETTING_OF_RELEASE,
     Chart,
+    CloudController,
     CsiAddon,
 )
 
@@ -99,9 +100,10 @@ class Addons:
             self.before_cilium = [self._release("cloud-controller", controller, values, opts)]
 
     def await_cilium(self, release: kubernetes.helm.v3.Release) -> pulumi.Resource:
-        """Wait for Cilium's pods. Not for the cloud controller, which can need a node's update."""
+        """Wait for Cilium, and for the cloud controller, which tells load balancers of drains."""
         self.rollouts.add_release("cilium", release)
-        return self.rollouts.wait("cilium", [self._release_drift(release)], addon="cilium")
+        needed = ["cilium", CloudController.chart]
+        return self.rollouts.wait("cilium", [self._release_drift(release)], addons=needed)
 
     def _release_drift(self, cilium: pulumi.Resource) -> pulumi.Resource:
         enabled = [self._config.cilium, *self._config.addons.enabled]
@@ -131,7 +133,7 @@ class Addons:
         opts = options_after(self._in_cluster, [cilium])
         name = "certificate-approver"
         objects = certificate_approver(self._scope.name(name), self.rollouts, opts)
-        return [self.rollouts.wait(name, objects, addon=CERTIFICATE_APPROVER)]
+        return [self.rollouts.wait(name, objects, addons=[CERTIFICATE_APPROVER])]
 
     def declare_late(
         self, nodes: Sequence[NodeInfo], access: ClusterAccess, after: Sequence[pulumi.Resource]
@@ -153,7 +155,7 @@ class Addons:
             values = metrics_server_values(schedulable_workers=config.untainted_workers)
             resources.append(self._release("metrics-server", metrics, values, opts))
         applied = [self.rollouts.baseline, *waits_for([*after, *resources])]
-        resources.append(self.rollouts.wait("addons", applied, addon=None))
+        resources.append(self.rollouts.wait("addons", applied, addons=None))
         return [*resources, *etcd_backup(scope.name("etcd-backup"), config, self._kubeconfig, opts)]
 
     def _cloud_nodes(self, nodes: Sequence[NodeInfo], access: ClusterAccess) -> CloudNodesProps:

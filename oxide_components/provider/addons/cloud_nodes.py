@@ -134,7 +134,8 @@ def _initialize(api: KubernetesApi, node: KubeNode, urn: str | None) -> None:
         nonlocal pod
         if (text := _reason(api, node.name)) is None:
             return None
-        pod = next((pod for pod in map(PodStatus, api.items(_PODS)) if _is_failing(pod)), None)
+        pods = (PodStatus(raw, api.now()) for raw in api.items(_PODS))
+        pod = next(filter(_is_failing, pods), None)
         return f"{text}; pod {pod.name}: {pod.failure}" if pod else text
 
     def hint() -> str:

@@ -50,13 +50,16 @@ class Nodes:
         start = pods.template.applied_at or pod.changed_at
         if node.awaits_cni and node.is_newer_than(start):
             return False
-        return start <= failed_at <= pod.changed_at + _SUSPICION_PERIOD
+        # A pod that was evicted or created after the outage cannot have caused it.
+        is_later = (pod.changed_at - failed_at).total_seconds() > GRACE_PERIOD
+        last_change = start if is_later else pod.changed_at
+        return start <= failed_at <= last_change + _SUSPICION_PERIOD
 
 
 def exemption(workload: Workload, pod: PodStatus, pods: Pods, nodes: Nodes) -> str | None:
     """Return why the pod is not waited for, or None."""
     if not pod.node:
-        has_stopped_all = workload.strategy == "Recreate" and not pods.working
+        has_stopped_all = workload.stops_pods_first and not pods.working
         return _lack_of_nodes(pod, pods, nodes) if pod.failure and not has_stopped_all else None
     if nodes.is_down(pod.node):
         return None if nodes.is_lost(pod.node, pod, pods) else "the node is down"

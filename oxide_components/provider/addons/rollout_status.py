@@ -72,8 +72,7 @@ def _obstacle(workload: Workload, pod: PodStatus, pods: Pods, nodes: Nodes) -> O
 
 
 def _holds_rollout(workload: Workload, pod: PodStatus) -> bool:
-    ignores_terminating = (workload.kind, workload.strategy) == ("Deployment", "RollingUpdate")
-    return not (pod.is_terminating and ignores_terminating)
+    return not (pod.is_terminating and workload.kind == "Deployment")
 
 
 def _remaining_pods(workload: Workload, pods: Pods, *, is_stuck: bool) -> Iterator[Obstacle]:

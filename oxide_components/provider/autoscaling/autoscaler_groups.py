@@ -46,7 +46,10 @@ def dismiss(
     def reason() -> str | None:
         running = [pod for pod in api.items(_PODS) if not is_finished(pod)]
         old = [pod for pod in running if _serves(_command(pod), *groups)]
-        return "its pod is still there" if old else None
+        # The pod of a node that is down stays Terminating.
+        down = {node.name for node in api.list_nodes() if not node.is_ready} if old else set()
+        is_there = any(pod["spec"].get("nodeName") not in down for pod in old)
+        return "its pod is still there" if is_there else None
 
     wait_for("the cluster autoscaler to stop", urn, _STOP_TIMEOUT, reason)
 

@@ -179,7 +179,8 @@ def _are_open(settings: Settings, *, default: bool) -> bool:
 def scheduling_problems(settings: Settings) -> Iterator[Problem]:
     """Yield a warning if no node accepts pods without tolerations."""
     pools = [pool for pool in settings.pools if pool.size]
-    if any(pool.takes_any_pod for pool in pools) or _are_open(settings, default=not pools):
+    has_room = any(pool.takes_any_pod for pool in settings.pools if pool.least)
+    if has_room or _are_open(settings, default=not pools):
         return
     if pools:
         names = ",".join(pool.name for pool in pools)

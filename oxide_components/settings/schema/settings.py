@@ -14,6 +14,7 @@ from typing import Annotated, Final, Literal
 from oxide_components.common.facts.addressing import AddressPlan
 from oxide_components.common.facts.firewall_rules import CURRENT, DEFAULT_WORKER_INGRESS_PORTS
 from oxide_components.common.facts.hetzner_limits import (
+    MAX_SERVERS_PER_NETWORK,
     Architecture,
     alternatives,
     server_type_architecture,
@@ -570,6 +571,13 @@ class Settings(SettingsGroup):
         """
         own = self.talos.patches
         return own.control_planes if pool is None else (*own.workers, *pool.config_patches)
+
+    @property
+    def node_limit(self) -> int:
+        """The number of nodes for which the network and its CIDRs have room."""
+        plan = self.address_plan
+        addresses = self.control_planes + plan.worker_capacity
+        return min(MAX_SERVERS_PER_NETWORK, plan.pod_node_capacity, addresses)
 
     @property
     def address_plan(self) -> AddressPlan:

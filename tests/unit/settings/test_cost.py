@@ -127,3 +127,12 @@ def test_a_plan_counts_the_volumes_and_load_balancers_of_this_cluster(
     assert config.monthly_cost is not None
     assert config.monthly_cost.summary["amounts"] == [round(8.99 + 5.39 + 4.4, 2)] * 3
     assert config.cost == ""
+
+
+def test_cost_and_quota_end_at_the_autoscalers_node_limit(parse: Parse) -> None:
+    pools = [{"name": name, "autoscale": {"max": 25}} for name in ("a", "b")]
+
+    cost = parse({"workerPools": pools, "addons.cloudController": True}).cost
+
+    assert "44.95 to 287.68 EUR" in cost
+    assert cost.endswith("32 servers, 128 cores and 64 primary IPs")

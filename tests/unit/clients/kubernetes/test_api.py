@@ -102,3 +102,17 @@ def test_parallel_requests_keep_their_connections_and_accept_compression():
             assert list(threads.map(api.items, ["/parallel"] * 4)) == [[1]] * 4
 
     assert list(connections.values()) == ["gzip"] * 4
+
+
+def test_the_clusters_time_is_that_of_the_last_response() -> None:
+    class Dated(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.send_response_only(204)
+            self.send_header("Date", "Mon, 01 Jun 2020 12:00:00 GMT")
+            self.end_headers()
+
+    api = KubernetesApi(kubeconfig(300))
+    with serving(ThreadingHTTPServer(("127.0.0.1", 0), Dated)) as server:
+        api.request_to(f"http://127.0.0.1:{server.server_port}", "GET", "/api")
+
+    assert f"{api.now():%F %H}" == "2020-06-01 12"

@@ -282,3 +282,14 @@ def test_pods_that_are_to_stay_are_not_evicted() -> None:
     drain(api, "demo-worker-1", 60, None, stays=lambda pod: pod["metadata"]["name"] == "two")
 
     assert [name.rpartition("/")[2] for name in api.evicted] == ["one"]
+
+
+@pytest.mark.parametrize(
+    ("grace_period", "advice"),
+    [(30, "`kubectl -n default delete pod db-0 --force`"), (600, "increase rollout.drainTimeout")],
+)
+def test_only_a_pod_past_its_grace_period_is_to_be_deleted_by_force(grace_period, advice) -> None:
+    pod = _pod("db-0", deletionTimestamp="2026-01-01", deletionGracePeriodSeconds=grace_period)
+
+    with pytest.raises(OxideError, match=advice):
+        _drain(FakeApi(pod), 300)

@@ -65,13 +65,12 @@ def test_the_controller_reads_the_token_from_the_secret() -> None:
     assert environment["HCLOUD_LOAD_BALANCERS_LOCATION"] == {"value": "fsn1"}
 
 
-def test_the_controller_is_waited_for_only_after_the_nodes() -> None:
+def test_the_controller_is_waited_for_before_and_after_the_nodes() -> None:
     recorder = _made(cloud_controller=True)
 
-    assert list(recorder.named("x-cilium-rollout").inputs["revisions"]) == ["cilium"]
-    assert (
-        "hcloud-cloud-controller-manager" in recorder.named("x-addons-rollout").inputs["revisions"]
-    )
+    for wait in ("x-cilium-rollout", "x-addons-rollout"):
+        revisions = recorder.named(wait).inputs["revisions"]
+        assert sorted(revisions) == ["cilium", "hcloud-cloud-controller-manager"]
 
 
 def test_the_driver_is_waited_for_and_has_no_passphrase_unless_it_encrypts() -> None:

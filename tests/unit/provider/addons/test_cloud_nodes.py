@@ -1,6 +1,7 @@
 """New and existing nodes are registered with the cloud controller."""
 
 from contextlib import nullcontext
+from datetime import UTC, datetime
 from types import SimpleNamespace
 from typing import Any
 
@@ -25,6 +26,9 @@ class Cluster:
         self.deleted: list[str] = []
         self.controller_runs = True
         self.controller_pods: list[dict[str, Any]] = []
+
+    def now(self) -> datetime:
+        return datetime.now(UTC)
 
     def add(self, name: str, provider_id: str = "", *taints: dict[str, str]) -> None:
         self.nodes[name] = {

@@ -1,6 +1,7 @@
 """What the wait for changed pods accepts. tests/lab/soak_rollouts.py has the real controllers."""
 
 from contextlib import nullcontext
+from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 
 import pytest
@@ -411,3 +412,29 @@ def test_the_progress_begins_with_the_cause_from_an_event(cluster, monkeypatch):
     error_of()
 
     assert shown[0].startswith("no PriorityClass with name x")
+
+
+def test_an_outage_long_after_a_rollout_is_not_blamed_on_it(cluster):
+    cluster.node("b", "dead", since=1000, heartbeat=1050)
+    cluster.workload("Deployment", "addon", 1, generation=2, age=7200)
+    cluster.pod("b", "Terminating", age=670)
+    cluster.pod("a", age=700)
+
+    assert Engine(Rollout).up(wanted())
+
+
+def test_a_recreated_deployment_fails_if_a_dead_nodes_pod_keeps_it_from_starting(cluster):
+    cluster.node("b", "dead")
+    cluster.workload("Deployment", "addon", 1, strategy="Recreate")
+    cluster.pod("b", "Terminating", template="old")
+
+    assert "Deployment addon has 0 of 1 pods" in error_of()
+
+
+def test_a_pod_must_settle_by_the_clusters_clock(cluster, monkeypatch):
+    cluster.workload("Deployment", "addon", 1)
+    cluster.pod("a", age=25, containers=[{}])
+    cluster_time = datetime.now(UTC) - timedelta(seconds=25)
+    monkeypatch.setattr(rollout.KubernetesApi, "now", lambda _: cluster_time)
+
+    assert "pod addon-a on a: has just started" in error_of()
