@@ -60,7 +60,7 @@ class Advice:
         if _WAITING_DRAIN.match(self.message):
             # The preview has read the pods from the API.
             return not world.api_serves()
-        if silent := _SILENT_NODES.match(self.message):
+        if silent := _SILENT_NODES.search(self.message):
             servers = map(world.server_named, silent[1].split(", "))
             return all(server and world.is_up(server) for server in servers)
         return False

@@ -363,7 +363,7 @@ def _uid(props: DeletionProps) -> str | None:
 def _delete(props: DeletionProps, thing: Any) -> None:
     with explained(f"{props.kind} {props.name} cannot be deleted"), unless_gone():
         if props.kind == "server":
-            warn_of_losses(props, [thing], props.urn)
+            warn_of_losses(props, [thing], props.urn, is_final=True)
             wait_for_deletion(thing.delete())
         else:
             thing.delete()

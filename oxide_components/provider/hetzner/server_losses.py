@@ -11,15 +11,23 @@ from oxide_components.provider.run_data.caches import Reported
 from oxide_components.provider.run_data.cluster_data import ClusterProps
 from oxide_components.settings.policy import only_warns
 
+_KEEP_BACKUP = ". To keep one, first convert it to a snapshot in the Hetzner Console"
 
-def warn_of_losses(cluster: ClusterProps, servers: Iterable[BoundServer], urn: str | None) -> None:
-    """Warn once in a run for each of these servers, which are about to be deleted."""
+
+def warn_of_losses(
+    cluster: ClusterProps,
+    servers: Iterable[BoundServer],
+    urn: str | None,
+    *,
+    is_final: bool = False,
+) -> None:
+    """Warn once in a run for each of these servers. With `is_final`, they are deleted now."""
     reported = Reported.of(cluster).deleted_servers
     for server in servers:
         if server.id not in reported:
             reported.add(server.id)
             for loss in losses_of(server):
-                log_warning(urn, loss)
+                log_warning(urn, loss.removesuffix(_KEEP_BACKUP) if is_final else loss)
 
 
 def losses_of(server: BoundServer) -> list[str]:
@@ -53,10 +61,7 @@ def _address_effects(server: BoundServer) -> Iterator[str]:
 @only_warns
 def _storage_effects(server: BoundServer) -> Iterator[str]:
     if server.backup_window:
-        yield (
-            "deletes its Hetzner backups. To keep one, first convert it to a snapshot in the "
-            "Hetzner Console"
-        )
+        yield f"deletes its Hetzner backups{_KEEP_BACKUP}"
     for volume in server.volumes or ():
         # The CSI driver attaches the volume of a PVC to the pod's next node.
         if not str(volume.name).startswith("pvc-"):

@@ -96,7 +96,8 @@ class NewAddress:
             raise OxideError(
                 f"registry.k8s.io also blocks the new IP address {public_address(server)} of "
                 f"{self.name}. Its old address stays reserved and billed until a new one works, so "
-                "that Hetzner does not hand it out again"
+                "that Hetzner does not hand it out again. The IPv6 address stays the same, and may be "
+                "blocked too: in that case, use a mirror (docs/talos.md, 'Using a registry mirror')"
             )
         if self._target.is_bootstrapped:
             readiness.recover(node)

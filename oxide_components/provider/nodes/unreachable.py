@@ -10,6 +10,7 @@ from hcloud.servers import BoundServer
 from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.talos.etcd import Quorum
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL, ROLE_CONTROL_PLANE
@@ -24,7 +25,7 @@ from .connection import DESTROY, RESTORE, answering
 from .health import Health
 from .inputs import ChangeInputs, private_address
 from .polling import no_server_reason
-from .view import NodeView
+from .view import RESTARTS, NodeView
 
 _REVERT: Final = (
     "If a setting is the cause and you have not reverted it yet, revert it and run `pulumi up`"
@@ -151,6 +152,11 @@ class _Survey:
         elif failed and failed not in control_planes:
             yield _NO_ENDPOINT
         alive += [name for name in silent if name in (self.ready or ()) and name not in alive]
+        if booting := ", ".join(filter(self._may_be_booting, silent)):
+            yield (
+                f"An earlier update has restarted {booting}. If that was in the last ten minutes, "
+                "let the boot finish first"
+            )
         if alive:
             yield self._for_alive(alive)
         if down := [name for name in silent if name not in alive]:
@@ -202,7 +208,7 @@ class _Survey:
         if has_quorum:
             last = (
                 f"erase and reinstall {'it' if len(names) == 1 else 'them'} with "
-                f"`{self._replace_command(names)}`, or add {', '.join(names)} to rollout.skipNodes"
+                f"`{self._replace_command(names)}`{self._skip_advice(names)}"
             )
         elif any(self._awaits_bootstrap(name) for name in names):
             last = DESTROY
@@ -216,6 +222,20 @@ class _Survey:
             f"{check}. Otherwise, if the console shows that Talos hangs, run "
             f"{self._each('reset', names)}. If that does not help, {last}"
         )
+
+    def _skip_advice(self, names: Sequence[str]) -> str:
+        skip = f"add {', '.join(names)} to rollout.skipNodes"
+        members = len(self.cluster.control_planes)
+        down = sum(endpoint.name in names for endpoint in self.cluster.control_planes)
+        if down and not Quorum(members=members, voting=members - down - 1).holds:
+            return f". Only for a change that restarts no control plane, you can {skip} instead"
+        return f", or {skip}"
+
+    def _may_be_booting(self, name: str) -> bool:
+        """Return whether an earlier run has restarted the node, and this one has not waited."""
+        entry = journal.entry_of(self.running[name])
+        tried = Activity.of(self.cluster).attempts(name).tried
+        return entry is not None and entry.action in RESTARTS and entry.action not in tried
 
     def _awaits_bootstrap(self, name: str) -> bool:
         entry = journal.entry_of(self.running[name])
