@@ -65,6 +65,9 @@ class FakeTalosctl:
                 self.run(*args, node=one, endpoint=endpoint, timeout=timeout)
                 for one in node.split(",")
             )
+        if args[:2] == ("logs", "controller-runtime"):
+            # Counting this read would move the kill points of the recorded lives.
+            return self.controller_log(node)
         world = self._world
         world.call()
         words = [arg for arg in args if not arg.startswith("-") or arg == "-"]
@@ -92,6 +95,9 @@ class FakeTalosctl:
         output: str = handler(server, words[1:], flags)
         world.call()
         return output
+
+    def controller_log(self, _address: str) -> str:
+        return ""
 
     def _version(self, server: Server, _words: Sequence[str], _flags: dict[str, str]) -> str:
         return (

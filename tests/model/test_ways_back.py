@@ -576,7 +576,7 @@ def test_a_bad_type_is_reverted_before_any_run_has_reached_the_bootstrap(powers_
     life.world.touched.clear()
     good = life.good_settings(whole=False)
 
-    assert not life.up(good).ok
+    assert "demo-cp-2 still has its old server type" in str(life.up(good).failures)
     assert "demo-cp-2" not in {name for name, _ in life.world.touched}
     (advice,) = (advice for advice in advice_in(life.messages) if "poweroff" in advice.command)
     if powers_off:

@@ -31,6 +31,7 @@ _SKIP = re.compile(r"To update the other nodes first, add (.+?) to rollout.skipN
 _NO_SERVER = re.compile(f"{NO_STOCK}|{UNSUPPORTED}|{LIMIT}|sold out")
 _LAST_RESORT = re.compile(r"restore an etcd snapshot|pulumi destroy|hcloud server poweroff")
 _REFRESH = "has no server: `"
+_SECOND_RUN = "still has its old server type. Run `pulumi up` again"
 _REVERT_FIRST = "If a setting is the cause and you have not reverted it yet"
 _OLD_NUMBER = "If the cluster has never started, either restore the previous node count"
 
@@ -97,6 +98,9 @@ def come_back(life: "Life", wish: Wish) -> bool:
             life.refresh()
         elif unrecorded(life) and "oxide recover" in str(life.messages):
             life.recover()
+        elif _SECOND_RUN in str(run.failures) and _SECOND_RUN not in followed:
+            # A known limit. The next run has to succeed.
+            followed.add(_SECOND_RUN)
         elif not run.ok and must_succeed:
             raise AssertionError(f"up with the good settings does not converge: {run.failures}")
         elif fresh:

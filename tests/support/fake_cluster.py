@@ -113,6 +113,8 @@ class FakeCluster(KubernetesApi):
         via = address_of(int(endpoint.rsplit(".", 1)[1]))
         if via not in self.alive or node not in self.alive:
             raise TalosError(f"talosctl {words[0]} on {node}: no route to host")
+        if words == ["logs", "controller-runtime"]:
+            return ""
         name = self.alive[node]
         self.calls.append(f"{' '.join(words)} {name}")
         if happening := self.during.get(words[0]):
@@ -193,7 +195,7 @@ class FakeCluster(KubernetesApi):
                 self.nodes[name]["status"]["conditions"] = [{"type": "Ready", "status": "True"}]
                 return ""
             case ["containers"]:
-                return "NODE   NAMESPACE   ID   IMAGE   PID   STATUS\n"
+                return f"kube-system/kube-apiserver-{name}:kube-apiserver:1  0  CONTAINER_CREATED\n"
             case ["logs", "etcd"]:
                 return self.etcd.log(name)
             case ["etcd", "leave"]:

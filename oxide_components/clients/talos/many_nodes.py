@@ -10,6 +10,7 @@ from typing import Any
 
 from oxide_components.common.facts.nodes import Endpoint
 
+from .controllers import LOG, Failure, failures_in
 from .node_api import schematic_in
 from .talosctl import Talosctl, TalosError
 from .volume_status import VolumeStatus, volume_of
@@ -62,6 +63,14 @@ class TalosNodes:
         for resource in self._get("volumestatus"):
             volumes.setdefault(resource["node"], []).append(volume_of(resource))
         return volumes
+
+    def config_failures(self) -> dict[str, list[Failure]]:
+        nodes = ",".join(self._addresses)
+        log = self._talosctl.run("logs", LOG, "--tail=300", node=nodes, endpoint=self._endpoints)
+        lines: dict[str, list[str]] = {}
+        for line in log.splitlines():
+            lines.setdefault(line.partition(": ")[0], []).append(line)
+        return {address: failures_in("\n".join(own)) for address, own in lines.items()}
 
     def _get(self, *resource: str) -> list[dict[str, Any]]:
         nodes = ",".join(self._addresses)

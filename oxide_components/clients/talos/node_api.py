@@ -134,7 +134,7 @@ class TalosNode:
             if _BUSY in str(error) + error.output:
                 raise InstallerBusyError(_BUSY) from None
             if cause := installer_errors(error.output):
-                shown = self._without_config(cause)[-_LONGEST_CAUSE:]
+                shown = self.without_config(cause)[-_LONGEST_CAUSE:]
                 raise InstallerFailedError(f"{error}: {shown}") from None
             raise
 
@@ -172,9 +172,10 @@ class TalosNode:
         }
 
     def _redacted(self, service: Service) -> Service:
-        return replace(service, event=self._without_config(service.event))
+        return replace(service, event=self.without_config(service.event))
 
-    def _without_config(self, text: str) -> str:
+    def without_config(self, text: str) -> str:
+        """Remove the values of the node's machine config from a message."""
         try:
             values = go_yaml.values(self.config(_PROBE_TIMEOUT))
         except TalosError:

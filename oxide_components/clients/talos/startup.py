@@ -7,6 +7,7 @@ from typing import Final
 from oxide_components.common.formats import go_yaml
 from oxide_components.redaction import without_values
 
+from .controllers import FIX, failures_of
 from .node_api import TalosNode
 from .talosctl import TalosError
 
@@ -22,16 +23,20 @@ def startup_obstacle(node: TalosNode, *, is_control_plane: bool) -> str:
     Return a message that explains why a node has not started, or an empty string if no cause is
     found.
 
-    The message names a Talos service (etcd or the kubelet) that is not running, or a Kubernetes
-    control plane component that keeps crashing.
+    The message names a config that Talos cannot apply, a Talos service (etcd or the kubelet) that
+    is not running, or a Kubernetes control plane component that is missing or keeps crashing.
     """
     services = ("etcd", "kubelet") if is_control_plane else ("kubelet",)
+    with suppress(TalosError):
+        for failure in failures_of(node):
+            if failure.is_repeated and failure.section.is_needed_at_boot:
+                return f"{node.name}: {failure.problem(node)}; {FIX}"
     with suppress(TalosError):
         for name in services:
             if not (service := node.service(name)).is_running:
                 return f"{name} is not running on {node.name} ({service})"
         if is_control_plane:
-            return _exited_component(node)
+            return stopped_component(node)
     return ""
 
 
@@ -49,7 +54,8 @@ def _containers(node: TalosNode) -> list[tuple[str, str, str]]:
     return _CONTAINER.findall(node.ask("containers", "--kubernetes"))
 
 
-def _exited_component(node: TalosNode) -> str:
+def stopped_component(node: TalosNode) -> str:
+    """Return why a control plane component is not running, or an empty string."""
     containers = _containers(node)
     for component in _COMPONENTS:
         states = {state: id_ for id_, name, state in containers if name == component}
@@ -59,6 +65,11 @@ def _exited_component(node: TalosNode) -> str:
             # patch.
             error = without_values(_last_error(log), go_yaml.values(node.config()))
             return f"{component} exits on {node.name}: {error[:_LONGEST] or 'its log is empty'}"
+        if not states and component == "kube-apiserver":
+            return (
+                f"{component} has no container on {node.name}; `talosctl -n {node.address} logs "
+                "kubelet` shows whether its image can be pulled"
+            )
     return ""
 
 

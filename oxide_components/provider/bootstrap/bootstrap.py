@@ -14,6 +14,7 @@ the first. Two rules prevent that:
 
 import time
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
@@ -27,6 +28,7 @@ from oxide_components.clients.talos.bootstrap import (
     bootstrap_etcd,
     has_rejected_snapshot,
 )
+from oxide_components.clients.talos.controllers import FailureWatch
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.common.facts.nodes import Endpoint
@@ -214,12 +216,22 @@ def _find_data_holder(talosctl: Talosctl, props: BootstrapProps, *, is_new: bool
 
     def hint() -> str:
         advice = _MAYBE_LOCKED_OUT if props.control_planes[0].is_public and not answers else ""
-        return advice + _MAYBE_NOT_BOOTED if is_new else advice
+        return advice + _boot_advice(props, checked_servers - answers.keys()) if is_new else advice
 
     wait_until(
         "the control planes", props.urn, BOOT_TIMEOUT, unreachable_reason, interval=1, hint=hint
     )
     return next((name for name in answers if answers[name]), None)
+
+
+def _boot_advice(props: BootstrapProps, silent: set[str]) -> str:
+    with suppress(HetznerError):
+        servers = Project.of(props.run, props.cluster_name).by_node()
+        for name in sorted(silent & servers.keys()):
+            wanted = Handovers.of(props).wanted(name)
+            if wanted and not wanted.accepts(servers[name].server_type.name):
+                return f". {name} still has its old server type. Run `pulumi up` again to change it"
+    return _MAYBE_NOT_BOOTED
 
 
 def _wait_for_startup(talosctl: Talosctl, props: BootstrapProps, data_holder: str | None) -> None:
@@ -238,14 +250,7 @@ def _wait_for_startup(talosctl: Talosctl, props: BootstrapProps, data_holder: st
         revive=lambda: None if data_holder else _retry_failed_bootstrap(talosctl, machine, props),
         cause=lambda: _stop_if_blocked(machine, first),
     )
-    # Wait for the kubelet, which starts the API server that the rest of the run needs.
-    wait_for(
-        first.name,
-        props.urn,
-        BOOT_TIMEOUT,
-        reason=lambda: _no_kubelet_reason(machine),
-        revive=lambda: revive_kubelet(machine, props.urn),
-    )
+    _wait_for_kubelet(machine, props.urn)
     if props.restore_from and data_holder is None:
         # Wait for all members here: if a restore reuses the existing servers, no other resource
         # waits for them.
@@ -255,6 +260,20 @@ def _wait_for_startup(talosctl: Talosctl, props: BootstrapProps, data_holder: st
             ETCD_TIMEOUT,
             lambda: "; ".join(etcd.unhealthy_reasons(talosctl, nodes)) or None,
         )
+
+
+def _wait_for_kubelet(machine: TalosNode, urn: str | None) -> None:
+    """Wait for the kubelet, which starts the API server that the rest of the run needs."""
+    config = FailureWatch(machine)
+
+    def cause() -> str:
+        with suppress(TalosError):
+            config.poll()
+        config.refuse_lasting(config.failures)
+        return ""
+
+    revive = partial(revive_kubelet, machine, urn)
+    wait_for(machine.name, urn, BOOT_TIMEOUT, partial(_no_kubelet_reason, machine), revive, cause)
 
 
 def _retry_failed_bootstrap(talosctl: Talosctl, machine: TalosNode, props: BootstrapProps) -> None:

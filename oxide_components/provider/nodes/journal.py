@@ -83,6 +83,8 @@ class Entry:
     """The `boot_tag` of the boot during which Talos was installed. No API reports that."""
     replaces_talos: str = ""
     """The Talos version from before the installation."""
+    old_failures: str = ""
+    """The `Failure.tag` of what Talos could not apply before the change, separated by dots."""
 
 
 def digest(wanted: WantedNode) -> str:
@@ -98,13 +100,15 @@ def boot_tag(boot_id: str) -> str:
 def entry_of(server: BoundServer | None) -> Entry | None:
     if server is None or LABEL not in server.labels:
         return None
-    action, goal, configured, installed, talos, *_ = f"{server.labels[LABEL]}____".split("_")
+    fields = f"{server.labels[LABEL]}_____".split("_")
+    action, goal, configured, installed, talos, failures, *_ = fields
     return Entry(
         action=Do(action) if action in list(Do) else Do.AWAIT,
         goal=goal,
         configured_in=configured,
         installed_in=installed,
         replaces_talos=talos,
+        old_failures=failures,
     )
 
 

@@ -19,10 +19,11 @@ from oxide_components.provider.nodes.journal import Do
 from oxide_components.provider.nodes.observer import Turn
 from oxide_components.provider.nodes.rescheduling import Change, placement
 from oxide_components.provider.nodes.staying import staying_nodes
-from oxide_components.provider.nodes.steps import steps
+from oxide_components.provider.nodes.steps import restarts, steps
 from oxide_components.provider.nodes.view import RESTARTS, RETURNS, Goal, NodeView, Power
 
 from . import (
+    config_effect,
     etcd_membership,
     machine_config,
     public_address,
@@ -99,6 +100,8 @@ def _prepare(node: ManagedNode) -> None:
             server_type.prepare(node)
         if node.view.config:
             machine_config.checked(node)
+            if restarts(todo) and not node.view.looks_down:
+                config_effect.refuse_fatal_restart(node)
         if Do.INSTALL in todo:
             talos_upgrade.prepare(node)
     readiness.for_conditions(node)

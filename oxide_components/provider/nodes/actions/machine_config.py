@@ -1,9 +1,11 @@
 """The actions that give a node its machine config and its taints."""
 
 import time
+from contextlib import suppress
 from functools import partial
 
 from oxide_components.clients.kubernetes.drain import drain
+from oxide_components.clients.talos.controllers import failures_of
 from oxide_components.clients.talos.node_api import is_lost
 from oxide_components.clients.talos.talosctl import TalosError
 from oxide_components.provider.machine_config.config_diff import summary
@@ -37,7 +39,8 @@ def apply(node: ManagedNode) -> None:
     config = checked(node)
     keys = config_changes(node.view, node.wanted)
     node.report(f"applying {summary(keys) or 'its config'}")
-    node.record(Do.APPLY, is_configured=True)
+    node.record(Do.APPLY, is_configured=True, old_failures=_old_failures(node))
+    node.applied_keys += keys
     set_taints(node)
     if config_keys.restarts_api_server(keys):
         node.leave_load_balancer()
@@ -49,6 +52,17 @@ def apply(node: ManagedNode) -> None:
         node.sign_of_life = node.health.sign_of_life(
             node.name, before.reported_at if before else None
         )
+
+
+def _old_failures(node: ManagedNode) -> str:
+    """Return what failed before the change. A retry must not count its own first attempt."""
+    entry = node.view.journal
+    if entry and entry.configured_in:
+        return entry.old_failures
+    # The log must not keep a broken node from getting the config that repairs it.
+    with suppress(TalosError):
+        return ".".join(failure.tag for failure in failures_of(node.machine))
+    return ""
 
 
 def _send(node: ManagedNode, config: str) -> bool:

@@ -43,6 +43,7 @@ class ManagedNode(ClusterNode):
         self.boot_id = ""
         self.went_down = False
         """Whether a shutdown or reboot has begun, after which a failure leaves it cordoned."""
+        self.applied_keys: list[str] = []
         self.has_taints = False
         self.has_installed = False
         """Whether this turn may have installed a Talos that is not booted yet."""

@@ -19,6 +19,7 @@ from oxide_components.provider.nodes.polling import wait_for
 from oxide_components.provider.nodes.user_conditions import wait_for_conditions
 from oxide_components.provider.nodes.view import NodeView, Power
 
+from .config_effect import ConfigEffect
 from .managed_node import ManagedNode
 from .removed_node import RESET_TIMEOUT
 from .revival import Revival
@@ -127,7 +128,7 @@ def revive(node: ManagedNode) -> None:
 def recover(node: ManagedNode) -> None:
     """Wait until a repaired node is no longer down. It need not be Ready: Cilium may come later."""
     revival = _revival(node)
-    _wait(node, revival, partial(_down_reason, node, revival))
+    _wait(node, revival, ConfigEffect(node), partial(_down_reason, node, revival))
     node.put_back()
     node.record(Do.RECOVER)
 
@@ -137,6 +138,9 @@ def finish(node: ManagedNode) -> None:
     revival = _revival(node, is_new=node.view.is_new)
     kube_node = None
     awaits_boot = node.view.may_be_booted_by_oxide
+    effect = ConfigEffect(node)
+    if node.view.was_configured_in_this_boot:
+        effect.wait()
 
     def reason() -> str | None:
         nonlocal kube_node
@@ -148,12 +152,13 @@ def finish(node: ManagedNode) -> None:
         if why := node.health.unhealthy_reason_of(node.name, kube_node, node.boot_id):
             return why
         boot = unfinished_boot(node.machine) if awaits_boot else None
-        return str(boot) if boot else None
+        return str(boot) if boot else effect.pending_reason()
 
-    _wait(node, revival, reason)
+    _wait(node, revival, effect, reason)
     if not awaits_boot:
         _warn_of_unfinished_boot(node)
     node.put_back()
+    effect.report()
     older_releases.remove_annotation(node.api, kube_node)
     if node.view.journal:
         node.record(Do.FINISH, configured_in="")
@@ -175,13 +180,18 @@ def _down_reason(node: ManagedNode, revival: Revival) -> str | None:
     return node.health.added_to(view).down_reason
 
 
-def _wait(node: ManagedNode, revival: Revival, reason: Callable[[], str | None]) -> None:
+def _wait(
+    node: ManagedNode, revival: Revival, effect: ConfigEffect, reason: Callable[[], str | None]
+) -> None:
     def start_services() -> None:
         if revival.start_services(partial(_may_reboot, node)):
             # The node is rebooting, and its new boot ID is not known yet.
             node.boot_id = ""
 
     def cause() -> str:
+        with suppress(TalosError):
+            effect.poll()
+        effect.refuse_caused()
         has_public_ip = node.props.public_address != node.props.private_address
         blocked = blocked_reason(node.machine, node.props.public_address if has_public_ip else "")
         # A node that was restarted may still come back with the images that it has.

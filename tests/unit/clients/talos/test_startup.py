@@ -14,6 +14,7 @@ from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.errors import OxideError
 from oxide_components.provider.bootstrap import api_gate
 from oxide_components.provider.bootstrap.api_gate_props import ApiGateProps
+from tests.support.controller_log import KUBELET, attempt
 from tests.support.fake_cluster import service_text
 from tests.support.recording import KUBECONFIG
 
@@ -151,3 +152,11 @@ def test_the_wait_for_a_new_api_ends_with_the_cause(
 
     with pytest.raises(OxideError, match="connection refused; kube-apiserver exits on demo-cp-1"):
         api_gate.ApiGateLifeCycle().create(props)
+
+
+def test_a_config_that_talos_cannot_apply_is_named_without_its_values(talos: Answers) -> None:
+    log = "\n".join(attempt(KUBELET, 'time: invalid duration "hunter-2"') * 3)
+    talosctl = talos({**CRASHING, "logs controller-runtime": log})
+    node = TalosNode(talosctl, NODE.name, NODE.private_address, [NODE])
+
+    assert "invalid duration [secret]; correct" in startup_obstacle(node, is_control_plane=True)

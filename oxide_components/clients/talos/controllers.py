@@ -1,0 +1,131 @@
+"""
+Finds the parts of a machine config that a node has accepted, but cannot put into effect.
+
+Talos decodes some fields, such as the kubelet's `extraConfig`, only in the controller that uses
+them. If that fails, the old settings stay until the next boot, and only a log shows the error. The
+controller then ignores new configs until it restarts, after a back-off of up to 90 seconds.
+"""
+
+import hashlib
+import json
+import re
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import Final
+
+from oxide_components.errors import OxideError
+
+from .node_api import TalosNode
+
+LOG: Final = "controller-runtime"
+
+FIX: Final = "correct or revert the config patch, and run `pulumi up`"
+
+_EVENT: Final = re.compile(r"(\S+) (?:ERROR|DEBUG) controller (?:failed|starting) (\{.*\})")
+_REPETITIONS: Final = 3
+_LONGEST: Final = 400
+
+
+@dataclass(frozen=True)
+class Section:
+    title: str
+    controllers: str
+    """A regular expression."""
+    keys: tuple[str, ...]
+    """The prefixes of its machine config keys."""
+    is_needed_at_boot: bool = False
+
+
+_SECTIONS: Final = (
+    Section(
+        "the kubelet's config", "k8s.KubeletSpec", ("machine.kubelet",), is_needed_at_boot=True
+    ),
+    Section(
+        "the control plane's config",
+        "k8s.(RenderConfigsStaticPod|ControlPlane)",
+        ("cluster", "Kube"),
+        is_needed_at_boot=True,
+    ),
+    Section("a kernel parameter", "runtime.KernelParamSpec", ("machine.sys", "Sys")),
+    Section("a kernel module", "runtime.KernelModuleSpec", ("machine.kernel", "KernelModule")),
+)
+"""Other controllers also fail on healthy nodes, because they need the network or Kubernetes."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Failure:
+    """A controller whose last attempt has failed."""
+
+    section: Section
+    error: str = field(repr=False)
+    """Talos' message, which may quote secrets."""
+    time: str
+    is_repeated: bool
+
+    @property
+    def tag(self) -> str:
+        """Tells a node's few failures apart, and is too short to reveal a quoted value."""
+        return hashlib.sha256(self.error.encode()).hexdigest()[:4]
+
+    def concerns(self, keys: Iterable[str]) -> bool:
+        return any(key.startswith(self.section.keys) for key in keys)
+
+    def problem(self, node: TalosNode) -> str:
+        reason = node.without_config(self.error)[:_LONGEST]
+        risk = ", which the node needs at every boot" if self.section.is_needed_at_boot else ""
+        return f"Talos cannot apply {self.section.title}{risk}: {reason}"
+
+
+def failures_in(log: str) -> list[Failure]:
+    last: dict[str, Failure | None] = {}
+    counts = Counter[str]()
+    for time, text in _EVENT.findall(log):
+        try:
+            fields = json.loads(text)
+        except ValueError:
+            continue
+        controller = fields.get("controller", "")
+        last[controller] = None
+        section = next((part for part in _SECTIONS if re.match(part.controllers, controller)), None)
+        if section and (error := fields.get("error")):
+            counts[error] += 1
+            is_repeated = counts[error] >= _REPETITIONS
+            last[controller] = Failure(
+                section=section, error=error, time=time, is_repeated=is_repeated
+            )
+    return list(filter(None, last.values()))
+
+
+def failures_of(node: TalosNode) -> list[Failure]:
+    command = ("logs", LOG, "--tail=1000")
+    log = node.ask(*command, timeout=30)
+    if "controller starting" in log.rstrip().rpartition("\n")[2]:
+        # That controller may be about to fail again.
+        log = node.ask(*command, timeout=30)
+    return failures_in(log)
+
+
+class FailureWatch:
+    """Tells the failures of a node's current config from passing ones and those of an older one."""
+
+    def __init__(self, node: TalosNode) -> None:
+        self._node = node
+        self._first_times: dict[str, str] = {}
+        self.failures: list[Failure] = []
+
+    def poll(self) -> None:
+        self.failures = failures_of(self._node)
+        for failure in self.failures:
+            self._first_times.setdefault(failure.error, failure.time)
+
+    def is_lasting(self, failure: Failure) -> bool:
+        return failure.is_repeated and failure.time != self._first_times[failure.error]
+
+    def message(self, failure: Failure) -> str:
+        return f"{self._node.name}: {failure.problem(self._node)}; {FIX}"
+
+    def refuse_lasting(self, failures: Iterable[Failure]) -> None:
+        for failure in failures:
+            if failure.section.is_needed_at_boot and self.is_lasting(failure):
+                raise OxideError(self.message(failure))

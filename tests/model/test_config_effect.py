@@ -1,0 +1,91 @@
+"""Configs that a node accepts, but that one of Talos' controllers fails on."""
+
+from dataclasses import replace
+
+import pytest
+
+from tests.support.controller_log import KUBELET, TYPO, attempt
+
+from .fake_talosctl import FakeTalosctl
+from .small_clusters import started
+from .wish import Wish
+
+GOOD = Wish()
+CHANGED = replace(GOOD, api_argument=1)
+AUDIT = "k8s.RenderConfigsStaticPodController"
+BACK_OFF = 60
+
+
+@pytest.fixture
+def life():
+    return started(GOOD)
+
+
+@pytest.fixture
+def errors(life, monkeypatch):
+    """Maps a controller of the first node to a function that returns its error, if any."""
+    errors = {}
+    server = life.world.server_named("demo-cp-1")
+    good_config = server.config
+    attempts = {}
+
+    def log(_, address):
+        if address != server.private:
+            return ""
+        time = life.world.now // BACK_OFF
+        lines = []
+        for controller, error in errors.items():
+            # A controller that has failed reads no new config during its back-off.
+            if not attempts.get((controller, time)):
+                attempts[controller, time] = error(server.config != good_config)
+            lines += attempt(controller, attempts[controller, time], time=time) * 3
+        return "\n".join(lines)
+
+    monkeypatch.setattr(FakeTalosctl, "controller_log", log)
+    return errors
+
+
+def test_a_new_failure_stops_the_update_and_its_retry_until_the_revert(life, errors):
+    errors[AUDIT] = lambda is_changed: TYPO if is_changed else None
+
+    for _ in range(2):
+        assert TYPO in life.up(CHANGED).failures["cluster-cp-1"]
+
+    assert life.up(GOOD).ok
+    assert TYPO not in str(life.messages)
+
+
+def test_an_older_failure_blocks_no_revert(life, errors):
+    errors[KUBELET] = lambda _: "older"
+    errors[AUDIT] = lambda is_changed: TYPO if is_changed else None
+    assert TYPO in life.up(CHANGED).failures["cluster-cp-1"]
+
+    assert life.up(GOOD).ok
+    assert "cannot apply the kubelet" in str(life.messages)
+
+
+def test_a_node_is_not_restarted_with_a_config_that_it_cannot_boot(life, errors):
+    errors[KUBELET] = lambda _: TYPO
+    life.world.touched.clear()
+
+    assert TYPO in life.up(replace(GOOD, talos=1)).failures["cluster-cp-1"]
+    assert not life.world.touched
+
+
+@pytest.mark.parametrize(
+    ("controller", "warns"),
+    [("runtime.KernelParamSpecController", True), ("k8s.KubeletStaticPodController", False)],
+)
+def test_other_controllers_do_not_stop_an_update(life, errors, controller, warns):
+    errors[controller] = lambda is_changed: "no such file" if is_changed else None
+
+    assert life.up(CHANGED).ok
+    assert ("no such file" in str(life.messages)) == warns
+
+
+def test_a_failure_that_ends_with_the_next_attempt_is_not_reported(life, errors):
+    failures = iter([TYPO])
+    errors[AUDIT] = lambda is_changed: next(failures, None) if is_changed else None
+
+    assert life.up(CHANGED).ok
+    assert TYPO not in str(life.messages)

@@ -1,0 +1,16 @@
+"""Lines of `talosctl logs controller-runtime`."""
+
+import json
+
+KUBELET = "k8s.KubeletSpecController"
+TYPO = 'strict decoding error: unknown field "maxPod"'
+
+
+def attempt(controller, error=None, *, time=0, address="10.0.0.11"):
+    """Return the lines of one start of a controller, which fails if there is an `error`."""
+    fields = {"component": "controller-runtime", "controller": controller}
+    lines = [f"DEBUG controller starting {json.dumps(fields)}"]
+    if error:
+        lines.append(f"ERROR controller failed {json.dumps({**fields, 'error': error})}")
+        lines.append(f"DEBUG restarting controller in 1s {json.dumps(fields)}")
+    return [f"{address}: {time} {line}" for line in lines]
