@@ -4,6 +4,7 @@ The API's load balancer on a new cluster, on a running one, and while control pl
 The tests build on each other.
 """
 
+import re
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -19,6 +20,7 @@ from tests.support.soak import SOAK, only_in_soak
 from . import node_events
 from .api_addresses import api_contexts, balancer_targets
 from .stacks import HEALTHY, Stack
+from .talos_support import eventually
 
 NEEDS_REBOOT = 'machine: {udev: {rules: ["SUBSYSTEM==\\"block\\""]}}'
 STRANGERS = 'cluster: {apiServer: {extraArgs: {anonymous-auth: "true"}}}'
@@ -143,6 +145,26 @@ def test_control_planes_that_allow_anonymous_requests_are_healthy(edge: Stack) -
 
     assert len(_api(edge, "admin@edge-api").items("/api/v1/nodes")) == 4
     assert HEALTHY in edge.assert_healthy()
+
+
+@only_in_soak
+@pytest.mark.parametrize("problem", ["has no service", "does not target", "no longer exists"])
+def test_a_load_balancer_that_was_changed_at_hetzner_is_repaired_as_advised(edge, problem) -> None:
+    balancer = edge.cloud.load_balancers.get_by_name("edge-api")
+    if problem == "has no service":
+        balancer.delete_service(balancer.services[0]).wait_until_finished()
+    elif problem == "does not target":
+        balancer.remove_target(balancer.targets[0]).wait_until_finished()
+    else:
+        balancer.delete()
+
+    diagnosis = edge.diagnose().stdout
+    advice = re.search(f"edge-api: {problem}[^`]*`pulumi ([^`]*)`", diagnosis)
+    assert advice, diagnosis
+    edge.ok(*advice[1].split(), "--yes")
+
+    (edge.project / "kubeconfig.secret").unlink(missing_ok=True)
+    eventually("a healthy cluster", lambda: edge.diagnose().returncode == 0)
 
 
 def test_a_running_cluster_can_lose_and_regain_its_load_balancer(edge: Stack) -> None:

@@ -45,6 +45,8 @@ case "$*" in
 esac
 """
 
+_API_SERVER = "kube-system/kube-apiserver-demo:kube-apiserver:51c7 image 7 CONTAINER_RUNNING"
+
 
 class SurveyedCluster:
     """Tests change its parts, then run a command."""
@@ -210,6 +212,8 @@ class SurveyedCluster:
             "etcd": failure("no such file") if "etcd" in failed else _etcd_status(address, machine),
             **{f"service {name}": _service("Failed", machine[name]) for name in failed},
             "service": output(*services) if services else _service("Running", "ok"),
+            "logs controller-runtime": output(*machine.get("controller_log", ())),
+            "containers": output(*machine.get("containers", [_API_SERVER])),
             "get machinestatus": resources({"spec": {"stage": machine.get("stage", "running")}}),
             "get volumestatus": resources(*machine.get("volumes", ())),
             "get version": resources({"spec": {"version": machine["version"]}}),

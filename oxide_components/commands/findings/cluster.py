@@ -28,8 +28,9 @@ from oxide_components.errors import listed
 
 from .etcd import etcd_findings
 from .finding import Consequence, Finding, Severity
-from .hetzner import firewall_findings, server_findings, stock_findings
+from .hetzner import firewall_findings, removed_pool_findings, server_findings, stock_findings
 from .last_update import with_last_update
+from .load_balancer import load_balancer_findings
 from .nodes import (
     access_findings,
     address_findings,
@@ -59,6 +60,7 @@ def findings(survey: Survey, selected: str | None = None) -> list[Finding]:
     cluster = survey.cluster
     configs = credentials_of(survey.cluster)
     all_findings = [*_expiry(configs), *_rotation(cluster), *server_findings(survey)]
+    all_findings += [*load_balancer_findings(survey), *removed_pool_findings(survey)]
     # Skip these checks if credentials have expired. They would only report that nothing responds,
     # and the expired credentials are already reported as the cause.
     if not any(map(has_expired, configs.values())):
@@ -68,7 +70,9 @@ def findings(survey: Survey, selected: str | None = None) -> list[Finding]:
         for check in (*checks, secret_findings, health_findings, silent_findings, address_findings):
             # Skip a node or object that an earlier check has already reported, because further
             # findings about it are usually consequences of the first.
-            named = {finding.subject for finding in all_findings}
+            named = {
+                finding.subject for finding in all_findings if finding.severity != Severity.WARNING
+            }
             all_findings += [
                 finding.as_consequence(when=finding.subject in changing)
                 for finding in check(survey)

@@ -310,3 +310,14 @@ def _priced(catalogue: Catalogue, server_type: str, other: str, location: str) -
     return (
         f"{server_type} ({price:.2f} {catalogue.billing.currency} a month instead of {usual:.2f})"
     )
+
+
+def removed_pool_findings(survey: Survey) -> Iterator[Finding]:
+    """Yield a finding for each autoscaled pool whose removal has not finished."""
+    rosters = [roster for roster in survey.cluster.inputs("Roster") if "autoscaled_pools" in roster]
+    wanted = {name for roster in rosters for name in roster["autoscaled_pools"]}
+    for pool in survey.cluster.inputs("AutoscaledPool"):
+        if rosters and pool["pool"] not in wanted:
+            problem = "was removed from the settings, but its removal has not finished"
+            step = "run `pulumi up`, which resumes it or reports the cause"
+            yield Consequence(f"pool {pool['pool']}", problem, step)

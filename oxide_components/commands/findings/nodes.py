@@ -8,6 +8,7 @@ from urllib.parse import urlsplit
 
 from oxide_components.clients.hetzner.api import FIREWALL
 from oxide_components.clients.kubernetes.stale_nodes import is_stale, stale_node_fix
+from oxide_components.clients.talos.controllers import FIX
 from oxide_components.commands.state.deployment import renders_charts
 from oxide_components.commands.survey.cluster import Survey
 from oxide_components.commands.survey.nodes import NodeReport
@@ -22,6 +23,7 @@ from oxide_components.provider.nodes.unreachable import boot_menu_advice
 
 from .finding import Finding, Severity
 from .hetzner import NEEDS_OTHERS, fits_disk, is_replaceable, kind_of
+from .load_balancer import repair_step
 from .versions import kubernetes_fix, talos_fix
 
 
@@ -116,7 +118,20 @@ def health_findings(survey: Survey) -> Iterator[Finding]:
         # Ignore autoscaled servers that have not joined: the autoscaler deletes them itself.
         is_other = kind in ("autoscaled", "external") and report.observed.node
         if is_other or (kind == "declared" and not report.is_stopped):
-            yield from _health(survey, report)
+            causes = list(_causes(report))
+            yield from causes
+            if all(cause.severity == Severity.WARNING for cause in causes):
+                yield from _health(survey, report)
+
+
+def _causes(report: NodeReport) -> Iterator[Finding]:
+    """Yield the causes that Talos names. They take the place of the symptoms."""
+    for section, problem in report.config_problems.items():
+        severity = Severity.PROBLEM if section.is_needed_at_boot else Severity.WARNING
+        yield Finding(report.name, problem, FIX, severity)
+    if report.stopped_component and report.observed.is_registered is None and not report.given_up:
+        step = "unless the node is still starting, correct the cause, and then run `pulumi up`"
+        yield Finding(report.name, report.stopped_component, step)
 
 
 def _health(survey: Survey, report: NodeReport) -> Iterator[Finding]:
@@ -295,7 +310,7 @@ def _owners(survey: Survey) -> Iterator[tuple[str, tuple[str, str]]]:
     if not survey.servers:
         return
     for balancer in survey.servers.load_balancers:
-        step = f"run `pulumi up`; `hcloud load-balancer describe {balancer.id}` shows its targets' health"
+        step = f"{repair_step(survey)}; `hcloud load-balancer describe {balancer.id}` shows its targets' health"
         net = balancer.public_net
         addresses = [net.ipv4.ip, net.ipv6.ip] if net.enabled else []
         # If the load balancer has no public interface, check its private IPs only if the control

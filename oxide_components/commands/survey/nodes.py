@@ -11,8 +11,10 @@ from hcloud.servers import BoundServer
 
 from oxide_components.clients.talos import etcd
 from oxide_components.clients.talos.boot import RUNNING, UnfinishedBoot, explain_stage
+from oxide_components.clients.talos.controllers import Failure, Section
 from oxide_components.clients.talos.many_nodes import TalosNodes
 from oxide_components.clients.talos.node_api import TalosNode
+from oxide_components.clients.talos.startup import stopped_component
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.clients.talos.volume_status import VolumeStatus
 from oxide_components.commands.state.recorded_cluster import RecordedNode
@@ -41,6 +43,10 @@ class NodeReport:
     """The reason that the node fails the health check. None if it passes or was not checked."""
     is_healthy: bool | None = None
     unfinished_boot: UnfinishedBoot | None = None
+    config_problems: dict[Section, str] = field(default_factory=dict)
+    """The parts of its machine config that Talos cannot apply."""
+    stopped_component: str = ""
+    """Read only from a control plane that is not Ready, but whose etcd works."""
     member: etcd.MemberStatus | None = None
     given_up: dict[str, str] = field(default_factory=dict)
     """The last event of each failed service that Talos no longer restarts, by service name."""
@@ -168,6 +174,11 @@ class NodeSurvey:
 
         _each(note, group)
 
+    def _note_failures(self, report: NodeReport, failures: Sequence[Failure]) -> None:
+        machine = TalosNode(self.patient, report.name, report.address, self.control_planes)
+        repeated = [failure for failure in failures if failure.is_repeated]
+        report.config_problems = {failure.section: failure.problem(machine) for failure in repeated}
+
     def _read(self, group: Sequence[NodeReport], first: Talosctl) -> None:
         addresses = [report.address for report in group]
         versions = TalosNodes(first, addresses, self.control_planes).versions()
@@ -178,11 +189,13 @@ class NodeSurvey:
         with ThreadPoolExecutor() as threads:
             configs = threads.submit(nodes.configs)
             stages = threads.submit(nodes.stages)
+            failures = threads.submit(nodes.config_failures)
             schematics = threads.submit(nodes.schematics if with_schematic else dict)
             volumes = threads.submit(disks.volumes if with_volumes else dict)
             _each(self._ask_services, group)
         self._note_stages(group, stages.result())
         for report in group:
+            self._note_failures(report, failures.result().get(report.address, ()))
             report.volumes = volumes.result().get(report.address, ())
             report.observed = replace(
                 report.observed,
@@ -204,6 +217,9 @@ class NodeSurvey:
             with suppress(TalosError):
                 if (service := machine.service(name)).is_given_up:
                     report.given_up[name] = service.event
+        if report.observed.is_voting and not report.is_ready:
+            with suppress(TalosError):
+                report.stopped_component = stopped_component(machine)
 
 
 def check_health(reports: Sequence[NodeReport], health: Health, skipped: Collection[str]) -> None:

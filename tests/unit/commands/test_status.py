@@ -10,7 +10,7 @@ import pytest
 import yaml
 from hcloud.firewalls import FirewallRule
 
-from oxide_components.clients.hetzner.api import FIREWALL
+from oxide_components.clients.hetzner.api import FIREWALL, LOAD_BALANCER
 from oxide_components.commands.survey.workloads import backups_of
 from oxide_components.common.facts.firewall_rules import FOR_CURRENT
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL
@@ -24,6 +24,7 @@ from oxide_components.components.assembly import resource_args
 from oxide_components.provider.hetzner.server_types import ServerTypesProps
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support.certificates import day, kubeconfig, talosconfig
+from tests.support.controller_log import KUBELET, TYPO, attempt
 from tests.support.hetzner_steps import new_server
 from tests.support.stack_values import raw
 from tests.support.stored_objects import APPS
@@ -486,7 +487,7 @@ def test_control_planes_are_created_again_only_while_etcd_has_its_quorum(
     found = demo.findings()
 
     assert list(found) == subjects
-    assert ("--refresh" in found[subjects[0]]) == (len(lost) == 1)
+    assert ("`oxide recover`" in found[subjects[0]]) == (len(lost) == 1)
 
 
 def test_what_differs_at_hetzner(demo: SurveyedCluster) -> None:
@@ -652,3 +653,36 @@ def test_a_firewall_rule_from_the_console_is_a_warning(demo: SurveyedCluster) ->
         "the rule for tcp 8883 from 0.0.0.0/0 was added at Hetzner"
     )
     assert 'sourceCidrs: ["0.0.0.0/0"], role: worker} to firewall.rules' in finding["next_step"]
+
+
+def test_a_config_that_talos_cannot_apply_is_reported_for_its_node(demo: SurveyedCluster) -> None:
+    sysctl = attempt("runtime.KernelParamSpecController", "no such file", address="10.0.0.12")
+    demo.machine(CP_1)["controller_log"] = attempt(KUBELET, TYPO) * 3
+    demo.machine(CP_2)["controller_log"] = sysctl * 3
+    demo.machine(CP_3)["controller_log"] = attempt(KUBELET, "passing", address="10.0.0.13")
+
+    findings = demo.findings()
+
+    assert findings.keys() == {CP_1, CP_2}
+    assert re.match(f"problem: Talos cannot apply the kubelet's config.*{TYPO}", findings[CP_1])
+    assert findings[CP_2].startswith("warning: Talos cannot apply a kernel parameter")
+
+
+def test_an_api_server_without_a_container_is_named(demo: SurveyedCluster) -> None:
+    demo.kubernetes.silent |= {f"https://{host}:6443" for host in demo.hosts}
+    demo.machine(CP_1)["containers"] = []
+
+    assert "kube-apiserver has no container" in demo.findings()[CP_1]
+
+
+def test_a_deleted_api_load_balancer_and_a_half_removed_pool_are_problems(demo) -> None:
+    demo.record(LOAD_BALANCER, "api")["name"] = "demo-api"
+    demo.resources[-1]["id"] = "404"
+    demo.roster["autoscaled_pools"] = ["kept"]
+    for pool in ("kept", "burst"):
+        demo.record("AutoscaledPool", pool, pool=pool, config="1")
+
+    findings = demo.findings()
+
+    assert findings.keys() == {"load balancer demo-api", "pool burst"}
+    assert "exists at Hetzner -> run `pulumi up --refresh`" in findings["load balancer demo-api"]
