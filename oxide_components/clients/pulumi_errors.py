@@ -48,6 +48,11 @@ def is_unreachable_cluster(reason: str) -> bool:
     return "configured Kubernetes cluster is unreachable" in reason
 
 
+def is_aborted_program(reason: str) -> bool:
+    """Return whether the program failed only because the engine had stopped at another error."""
+    return re.search("(?i)resource monitor (shut down|has terminated)", reason) is not None
+
+
 def _needs_passphrase(reason: str) -> bool:
     return "passphrase must be set" in reason
 

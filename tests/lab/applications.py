@@ -20,7 +20,7 @@ shop = kubernetes.core.v1.Namespace("shop", metadata={"name": "shop"}, opts=insi
 chart = {"chart": "./shop", "namespace": shop, "values": values}
 kubernetes.helm.v3.Release("shop-release", name="release", **chart, opts=inside)
 kubernetes.helm.v4.Chart("shop-chart", name="chart", **chart, opts=inside)
-metadata = {"name": "manifest", "namespace": shop}
+metadata = {"name": "manifest", "namespace": shop, "annotations": {"pulumi.com/skipAwait": "true"}}
 manifest = {"apiVersion": "v1", "kind": "Service", "metadata": metadata}
 manifest["spec"] = {"type": "ExternalName", "externalName": values["text"]}
 kubernetes.yaml.v2.ConfigGroup("shop-manifest", objs=[manifest], opts=inside)
@@ -33,12 +33,16 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ .Release.Name }}
+  annotations: {pulumi.com/skipAwait: "true"}
 spec:
   type: ExternalName
   externalName: {{ .Values.text }}
 """,
 }
-"""It has a Service, because Pulumi replaces a ConfigMap whose data changes."""
+"""
+It has a Service, because Pulumi replaces a ConfigMap whose data changes. Pulumi's wait for a
+Service can record the previous object from its cache, and then misses a revert.
+"""
 
 UNREACHABLE = "configured Kubernetes cluster is unreachable"
 

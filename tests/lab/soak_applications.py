@@ -105,7 +105,9 @@ def test_only_the_options_deploy_while_the_first_control_plane_is_off(stack):
             run = stack.run("up", "--yes")
             assert run.code != 0
             assert UNREACHABLE in run.text
-        _run(stack, "bin/oxide recover")
+        assert f"`hcloud server poweron {stack.name}-cp-1`" in stack.diagnose().stdout
+        _server(stack, 1).power_on().wait_until_finished()
+        eventually("all nodes are Ready", lambda: len(stack.ready_nodes()) == 3)
 
 
 def test_a_deleted_control_plane_is_created_again(stack):

@@ -39,7 +39,7 @@ PRINTED_BY_OTHERS = {
     "Pulumi's Kubernetes provider": [
         "failed to read resource state due to unreachable cluster",
         "failed to initialize completely",
-        "Exception: configured Kubernetes cluster is unreachable",
+        "has a problem: configured Kubernetes cluster is unreachable",
         "no cached repo found",
     ],
     "pip": ["requires a different Python"],

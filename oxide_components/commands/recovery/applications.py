@@ -9,12 +9,13 @@ from typing import Any, Final
 
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT
 from oxide_components.clients.kubernetes.kubeconfig import credentials, is_for_cluster
-from oxide_components.clients.pulumi_errors import is_unreachable_cluster
+from oxide_components.clients.pulumi_errors import is_aborted_program, is_unreachable_cluster
 from oxide_components.commands.plan.preview import next_run
 from oxide_components.commands.state.deployment import apis_of, of_type, resources_of, unwrapped
 from oxide_components.commands.state.stack import PulumiCli, exported, is_confirmed
 from oxide_components.common.facts.naming import KUBERNETES_PROVIDER
 from oxide_components.common.process.progress import comes_true
+from oxide_components.errors import OxideError
 
 _HEALTH_CHECK_TIMEOUT: Final = 30.0
 """Seconds after a repair until the API load balancer forwards to its targets."""
@@ -40,7 +41,7 @@ def provider_errors(deployment: Mapping[str, Any]) -> list[str]:
 
 def fails_only_at_charts(pulumi: PulumiCli) -> bool:
     """Return whether the preview fails, but only because a chart cannot reach the cluster."""
-    errors = next_run(pulumi).refusals
+    errors = [error for error in next_run(pulumi).refusals if not is_aborted_program(error)]
     return bool(errors) and all(map(is_unreachable_cluster, errors))
 
 
@@ -57,11 +58,10 @@ def update_during_outage(pulumi: PulumiCli, *, confirmed: bool) -> int:
     )
     if not confirmed and not is_confirmed("up"):
         return 1
-    code = pulumi.show("up", "--yes", "--skip-preview")
-    if code == 0:
+    if pulumi.show("up", "--yes", "--skip-preview") == 0:
         return 0
     # A provider checks its connection only once in a run.
     deployment = exported(pulumi, "--show-secrets")
     if comes_true(lambda: not provider_errors(deployment), _HEALTH_CHECK_TIMEOUT, interval=2):
         return pulumi.show("up", *yes)
-    return code
+    raise OxideError("The charts still cannot reach the Kubernetes API. Run `oxide diagnose`")
