@@ -38,7 +38,7 @@ def errors(life, monkeypatch):
             # A controller that has failed reads no new config during its back-off.
             if not attempts.get((controller, time)):
                 attempts[controller, time] = error(server.config != good_config)
-            lines += attempt(controller, attempts[controller, time], time=time) * 3
+            lines += attempt(controller, attempts[controller, time], time=time)
         return "\n".join(lines)
 
     monkeypatch.setattr(FakeTalosctl, "controller_log", log)

@@ -9,9 +9,8 @@ controller then ignores new configs until it restarts, after a back-off of up to
 import hashlib
 import json
 import re
-from collections import Counter
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from oxide_components.errors import OxideError
@@ -22,8 +21,9 @@ LOG: Final = "controller-runtime"
 
 FIX: Final = "correct or revert the config patch, and run `pulumi up`"
 
-_EVENT: Final = re.compile(r"(\S+) (?:ERROR|DEBUG) controller (?:failed|starting) (\{.*\})")
-_REPETITIONS: Final = 3
+_EVENT: Final = re.compile(
+    r"(\S+) (?:ERROR|DEBUG) (?:controller (?:failed|starting)|restarting controller in (\S+)) (\{.*\})"
+)
 _LONGEST: Final = 400
 
 
@@ -61,7 +61,7 @@ class Failure:
     error: str = field(repr=False)
     """Talos' message, which may quote secrets."""
     time: str
-    is_repeated: bool
+    is_repeated: bool = False
 
     @property
     def tag(self) -> str:
@@ -78,27 +78,25 @@ class Failure:
 
 
 def failures_in(log: str) -> list[Failure]:
-    last: dict[str, Failure | None] = {}
-    counts = Counter[str]()
-    for time, text in _EVENT.findall(log):
+    failures: dict[str, Failure] = {}
+    for time, back_off, text in _EVENT.findall(log):
         try:
             fields = json.loads(text)
         except ValueError:
             continue
         controller = fields.get("controller", "")
-        last[controller] = None
+        last = failures.pop(controller, None)
         section = next((part for part in _SECTIONS if re.match(part.controllers, controller)), None)
         if section and (error := fields.get("error")):
-            counts[error] += 1
-            is_repeated = counts[error] >= _REPETITIONS
-            last[controller] = Failure(
-                section=section, error=error, time=time, is_repeated=is_repeated
-            )
-    return list(filter(None, last.values()))
+            failures[controller] = Failure(section=section, error=error, time=time)
+        elif last and back_off:
+            # The back-off starts at half a second, and grows with each failure in a row.
+            failures[controller] = replace(last, is_repeated=not back_off.endswith("ms"))
+    return list(failures.values())
 
 
 def failures_of(node: TalosNode) -> list[Failure]:
-    command = ("logs", LOG, "--tail=1000")
+    command = ("logs", LOG, "--tail=2000")
     log = node.ask(*command, timeout=30)
     if "controller starting" in log.rstrip().rpartition("\n")[2]:
         # That controller may be about to fail again.

@@ -66,7 +66,7 @@ class TalosNodes:
 
     def config_failures(self) -> dict[str, list[Failure]]:
         nodes = ",".join(self._addresses)
-        log = self._talosctl.run("logs", LOG, "--tail=300", node=nodes, endpoint=self._endpoints)
+        log = self._talosctl.run("logs", LOG, "--tail=500", node=nodes, endpoint=self._endpoints)
         lines: dict[str, list[str]] = {}
         for line in log.splitlines():
             lines.setdefault(line.partition(": ")[0], []).append(line)

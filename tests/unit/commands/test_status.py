@@ -657,9 +657,11 @@ def test_a_firewall_rule_from_the_console_is_a_warning(demo: SurveyedCluster) ->
 
 def test_a_config_that_talos_cannot_apply_is_reported_for_its_node(demo: SurveyedCluster) -> None:
     sysctl = attempt("runtime.KernelParamSpecController", "no such file", address="10.0.0.12")
-    demo.machine(CP_1)["controller_log"] = attempt(KUBELET, TYPO) * 3
-    demo.machine(CP_2)["controller_log"] = sysctl * 3
-    demo.machine(CP_3)["controller_log"] = attempt(KUBELET, "passing", address="10.0.0.13")
+    demo.machine(CP_1)["controller_log"] = attempt(KUBELET, TYPO)
+    demo.machine(CP_2)["controller_log"] = sysctl
+    demo.machine(CP_3)["controller_log"] = attempt(
+        KUBELET, "passing", back_off="480ms", address="10.0.0.13"
+    )
 
     findings = demo.findings()
 

@@ -155,7 +155,7 @@ def test_the_wait_for_a_new_api_ends_with_the_cause(
 
 
 def test_a_config_that_talos_cannot_apply_is_named_without_its_values(talos: Answers) -> None:
-    log = "\n".join(attempt(KUBELET, 'time: invalid duration "hunter-2"') * 3)
+    log = "\n".join(attempt(KUBELET, 'time: invalid duration "hunter-2"'))
     talosctl = talos({**CRASHING, "logs controller-runtime": log})
     node = TalosNode(talosctl, NODE.name, NODE.private_address, [NODE])
 
