@@ -107,9 +107,10 @@ def failures_of(node: TalosNode) -> list[Failure]:
 class FailureWatch:
     """Tells the failures of a node's current config from passing ones and those of an older one."""
 
-    def __init__(self, node: TalosNode) -> None:
+    def __init__(self, node: TalosNode, first_times: dict[str, str] | None = None) -> None:
+        """Pass the same `first_times` to continue a watch with a new connection."""
         self._node = node
-        self._first_times: dict[str, str] = {}
+        self._first_times = {} if first_times is None else first_times
         self.failures: list[Failure] = []
 
     def poll(self) -> None:

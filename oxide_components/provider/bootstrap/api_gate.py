@@ -10,9 +10,10 @@ import pulumi
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.helm_history import KnowsReleases, incomplete_releases
 from oxide_components.clients.talos.blocked_address import blocked_reason
+from oxide_components.clients.talos.controllers import FailureWatch
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.startup import startup_obstacle
-from oxide_components.clients.talos.talosctl import Talosctl
+from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.common.facts.certificates import expiry_notice, has_expired, renewal_advice
 from oxide_components.common.process.progress import log_warning
 from oxide_components.engine.life_cycle import LifeCycle
@@ -100,7 +101,7 @@ def _wait_for_any(api: KubernetesApi, servers: Sequence[str], props: ApiGateProp
         return None if why is None or first_ready(api, servers[1:]) else why
 
     what = f"the Kubernetes API at {servers[0]}"
-    wait_for(what, props.urn, API_TIMEOUT, reason, cause=partial(_obstacle, props))
+    wait_for(what, props.urn, API_TIMEOUT, reason, cause=partial(_obstacle, props, first_times={}))
 
 
 def _announce_renewal(olds: ApiGateProps, news: ApiGateProps) -> None:
@@ -111,13 +112,18 @@ def _announce_renewal(olds: ApiGateProps, news: ApiGateProps) -> None:
         log_warning(news.urn, f"the stack's {notice}; this update renews them. {fix}")
 
 
-def _obstacle(props: ApiGateProps) -> str:
+def _obstacle(props: ApiGateProps, first_times: dict[str, str]) -> str:
+    """Return why the API may not have started. Raise if the machine config prevents it."""
     if (node := props.control_plane) is None:
         return ""
     if gone := no_server_reason(props.run, props.cluster_name, [node.name]):
         return gone
     with Talosctl(props.talosconfig) as talosctl:
         machine = TalosNode(talosctl, node.name, node.private_address, [node])
+        watch = FailureWatch(machine, first_times)
+        with suppress(TalosError):
+            watch.poll()
+        watch.refuse_lasting(watch.failures)
         blocked = blocked_reason(machine, node.public_address if node.is_public else "")
         return blocked or startup_obstacle(machine, is_control_plane=True)
 

@@ -28,7 +28,6 @@ from oxide_components.clients.talos.bootstrap import (
     bootstrap_etcd,
     has_rejected_snapshot,
 )
-from oxide_components.clients.talos.controllers import FailureWatch
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.common.facts.nodes import Endpoint
@@ -250,7 +249,14 @@ def _wait_for_startup(talosctl: Talosctl, props: BootstrapProps, data_holder: st
         revive=lambda: None if data_holder else _retry_failed_bootstrap(talosctl, machine, props),
         cause=lambda: _stop_if_blocked(machine, first),
     )
-    _wait_for_kubelet(machine, props.urn)
+    # Wait for the kubelet, which starts the API server that the rest of the run needs.
+    wait_for(
+        first.name,
+        props.urn,
+        BOOT_TIMEOUT,
+        reason=lambda: _no_kubelet_reason(machine),
+        revive=lambda: revive_kubelet(machine, props.urn),
+    )
     if props.restore_from and data_holder is None:
         # Wait for all members here: if a restore reuses the existing servers, no other resource
         # waits for them.
@@ -260,20 +266,6 @@ def _wait_for_startup(talosctl: Talosctl, props: BootstrapProps, data_holder: st
             ETCD_TIMEOUT,
             lambda: "; ".join(etcd.unhealthy_reasons(talosctl, nodes)) or None,
         )
-
-
-def _wait_for_kubelet(machine: TalosNode, urn: str | None) -> None:
-    """Wait for the kubelet, which starts the API server that the rest of the run needs."""
-    config = FailureWatch(machine)
-
-    def cause() -> str:
-        with suppress(TalosError):
-            config.poll()
-        config.refuse_lasting(config.failures)
-        return ""
-
-    revive = partial(revive_kubelet, machine, urn)
-    wait_for(machine.name, urn, BOOT_TIMEOUT, partial(_no_kubelet_reason, machine), revive, cause)
 
 
 def _retry_failed_bootstrap(talosctl: Talosctl, machine: TalosNode, props: BootstrapProps) -> None:

@@ -94,6 +94,7 @@ func (b *Boot) runPlane(ctx context.Context) {
 	for applied := ""; ; {
 		change := b.changed.Wait()
 		etcd, _ := b.Services.Get("etcd")
+		_, hasKubelet := b.Services.Get("kubelet")
 		fingerprint := b.planeFingerprint()
 
 		switch {
@@ -101,7 +102,7 @@ func (b *Boot) runPlane(ctx context.Context) {
 			runner.Stop()
 
 			applied = ""
-		case (applied != "" || etcd.Healthy) && applied != fingerprint:
+		case hasKubelet && (applied != "" || etcd.Healthy) && applied != fingerprint:
 			if err := b.applyPlane(runner); err != nil {
 				b.waitsFor("static pods", err.Error())
 			} else {
