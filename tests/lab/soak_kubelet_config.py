@@ -55,7 +55,7 @@ def test_a_failure_from_an_earlier_release_blocks_only_a_reboot(stack, new_stack
     assert REASON in diagnosis.stdout
     old.set("talos.patches.all[0].machine.nodeLabels.rack", "top")
     assert REASON in old.up().text
-    with temporary_settings(old, {"talosVersion": "v1.14.9"}):
+    with temporary_settings(old, {"talosVersion": "v1.14.10"}):
         assert REASON in failed_up(old)
         assert node_events.of_stack(old, "upgrade-begin", "reboot-begin", after=start) == []
         old.unset("talos.patches")
