@@ -41,11 +41,12 @@ def test_the_advised_command_ends_a_pod_that_a_finalizer_keeps_terminating(stack
     template["metadata"]["finalizers"] = ["example.com/hold"]
     template["spec"] = {
         "containers": template["spec"]["containers"],
-        "nodeSelector": {"kubernetes.io/hostname": "outages-cp-1"},
         "terminationGracePeriodSeconds": 1,
     }
+    stack.kubectl("cordon", "outages-cp-2", "outages-cp-3")
     stack.apply(workload)
     stack.kubectl("rollout", "status", "deployment", "--timeout=2m")
+    stack.kubectl("uncordon", "outages-cp-2", "outages-cp-3")
     with temporary_settings(stack, {"controlPlaneServerType": "cx43", "rollout.drainTimeout": 10}):
         text = failed_up(stack)
 

@@ -230,7 +230,9 @@ class Life:
         warnings = self.world.warnings
         has_given_up = any(re.match(r"\S+-cp-\d+ was not repaired", one) for one in warnings)
         run = self.engine.up(self._goals(self.wish))
-        if run.ok and has_given_up and {kind for _, kind, _ in run.ops} == {ROSTER}:
+        # That update also empties the list of old workers, which is an input of `ReplacedWorkers`.
+        kinds = {kind for _, kind, _ in run.ops} - {"oxide:index:ReplacedWorkers"}
+        if run.ok and has_given_up and kinds == {ROSTER}:
             run = self.engine.up(self._goals(self.wish))
         assert run.ok, run.failures
         assert run.ops == [], f"the second up is not empty: {run.ops}"

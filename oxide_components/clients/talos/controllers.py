@@ -19,7 +19,7 @@ from .node_api import TalosNode
 
 LOG: Final = "controller-runtime"
 
-FIX: Final = "correct or revert the config patch, and run `pulumi up`"
+FIX: Final = "correct or revert the config patch"
 
 _EVENT: Final = re.compile(
     r"(\S+) (?:ERROR|DEBUG) (?:controller (?:failed|starting)|restarting controller in (\S+)) (\{.*\})"

@@ -128,7 +128,7 @@ def _causes(report: NodeReport) -> Iterator[Finding]:
     """Yield the causes that Talos names. They take the place of the symptoms."""
     for section, problem in report.config_problems.items():
         severity = Severity.PROBLEM if section.is_needed_at_boot else Severity.WARNING
-        yield Finding(report.name, problem, FIX, severity)
+        yield Finding(report.name, problem, f"{FIX}, and run `pulumi up`", severity)
     if report.stopped_component and report.observed.is_registered is None and not report.given_up:
         step = "unless the node is still starting, correct the cause, and then run `pulumi up`"
         yield Finding(report.name, report.stopped_component, step)
