@@ -221,7 +221,8 @@ def test_agents_that_cut_off_their_nodes_fail_the_change_and_the_advice_repairs_
 
 
 def test_the_workers_can_be_removed_together_with_a_change_of_all_releases(stack):
-    stack.set_all({"workers": 0, "cilium.hubble": "relay"})
+    # The agents of deleted Nodes can use up `maxUnavailable` for a minute.
+    stack.set_all({"workers": 0, "cilium.hubble": "relay", "cilium.timeout": TIMEOUT + 60})
 
     assert re.findall("not all pods.*", restart_all(stack, "alone")) == []
     stack.assert_healthy()
