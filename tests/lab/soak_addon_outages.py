@@ -1,15 +1,15 @@
 """Changes and drains while an add-on, a pod or a control plane is broken. One cluster."""
 
 import re
-import shlex
 
 import pytest
 
 from lab import api
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.kubernetes.drain import DrainTimeoutError, drain
 
 from . import node_events
 from .addons import switch_on
-from .availability import deployment
 from .rollouts import failed_up, temporary_settings, waiting
 from .talos_support import eventually
 
@@ -35,27 +35,6 @@ def test_no_node_reboots_while_the_changed_cloud_controller_crashes(stack):
     stack.up()
 
 
-def test_the_advised_command_ends_a_pod_that_a_finalizer_keeps_terminating(stack):
-    workload = deployment(1)
-    template = workload["spec"]["template"]
-    template["metadata"]["finalizers"] = ["example.com/hold"]
-    template["spec"] = {
-        "containers": template["spec"]["containers"],
-        "terminationGracePeriodSeconds": 1,
-    }
-    stack.kubectl("cordon", "outages-cp-2", "outages-cp-3")
-    stack.apply(workload)
-    stack.kubectl("rollout", "status", "deployment", "--timeout=2m")
-    stack.kubectl("uncordon", "outages-cp-2", "outages-cp-3")
-    with temporary_settings(stack, {"controlPlaneServerType": "cx43", "rollout.drainTimeout": 10}):
-        text = failed_up(stack)
-
-    assert "waits for the finalizer example.com/hold" in text
-    stack.kubectl(*shlex.split(re.search("cannot finish, run `kubectl ([^`]+)`", text)[1]))
-    eventually("the pod's end", lambda: "Terminating" not in stack.kubectl("get", "pods"))
-    stack.up()
-
-
 def test_the_autoscaler_is_changed_and_removed_beside_its_pod_on_a_dead_node(stack):
     node = stack.kubectl("get", "pods", *AUTOSCALER, "-o=jsonpath={.items[0].spec.nodeName}")
     other = next(name for name in stack.nodes() if name != node)
@@ -71,3 +50,15 @@ def test_the_autoscaler_is_changed_and_removed_beside_its_pod_on_a_dead_node(sta
     assert " Running " in stack.kubectl("get", "pods", *AUTOSCALER)
     stack.unset("workerPools")
     stack.up()
+
+
+def test_the_advised_command_ends_a_pod_that_stays_terminating(stack):
+    (dead,) = stack.nodes().keys() - stack.ready_nodes()
+    kubernetes = KubernetesApi(stack.outputs()["kubeconfig"])
+    with pytest.raises(DrainTimeoutError) as raised:
+        drain(kubernetes, dead, 35, None)
+    advice = re.search(r"`kubectl (.* delete pod (\S+) --force)`", str(raised.value))
+
+    stack.kubectl(*advice[1].split())
+
+    assert advice[2] not in stack.kubectl("get", "pods", "--all-namespaces")
