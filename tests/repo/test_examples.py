@@ -99,13 +99,10 @@ def test_the_gateway_and_the_dns_record_of_the_web_example_have_one_lasting_addr
 def test_the_python_blocks_of_the_manual_run() -> None:
     page = (ROOT / "docs" / "components.md").read_text()
     composed, with_outputs, joining = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
-    # The changes that the manual names for a composed cluster.
-    helpers = (
-        blocks("python")[0].values[0].replace("cluster.kubeconfig", "plane.provider_kubeconfig")
-    )
-    helpers = helpers.replace("[cluster], deleted_with=cluster", "[cilium], deleted_with=plane")
-    with_cilium = composed.replace("oxide.CiliumRelease", "cilium = oxide.CiliumRelease")
-    with_workloads = f'{with_cilium}\n{helpers}\nnamespace("shop")'
+    # The change that the manual names for a composed cluster.
+    recipe = blocks("python")[0].values[0]
+    helpers = recipe.replace("cluster.kubernetes_options", "plane.kubernetes_options")
+    with_workloads = f'{composed}\n{helpers}\nnamespace("shop")'
 
     def servers(text: str) -> int:
         config = {"app:proxy": "http://proxy.example.com"}

@@ -127,6 +127,8 @@ def test_every_recorded_input_is_still_given_and_as_secret_as_it_was(
     found = _recorded(today, kind, monkeypatch)
     inputs = merged(shape(inputs) for _, inputs, _ in found)
     gone = {f"{kind}.{name}" for name in missing(then["inputs"], inputs)}
+    # These keys are data: the UIDs of the workloads in the release's cluster.
+    gone = {name for name in gone if not name.startswith("oxide:index:Rollout.baseline.")}
 
     assert gone <= NO_LONGER | NEVER_GIVEN
     for one, _, _ in found:
