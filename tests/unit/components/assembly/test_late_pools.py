@@ -5,6 +5,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable
+from types import SimpleNamespace
 from typing import Any
 
 import pulumi
@@ -17,6 +18,7 @@ import oxide_components as oxide
 from oxide_components import testing
 from oxide_components.components.assembly import composition
 from oxide_components.components.base import part
+from oxide_components.engine import program_end
 from oxide_components.engine.properties import load
 from oxide_components.provider.identity import cluster_identity as identity
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
@@ -44,10 +46,19 @@ def test_a_program_that_fails_before_its_last_pool_creates_nothing() -> None:
     assert program_failure(program) == (["the user's own error"], [])
 
 
-def test_a_slow_program_is_awaited() -> None:
+@pytest.fixture
+def tick(monkeypatch: pytest.MonkeyPatch) -> Callable[[], None]:
+    """Time passes only between a program's calls: on a busy machine, one call can take a second."""
+    times = [time.monotonic()]
+    monkeypatch.setattr(program_end, "time", SimpleNamespace(monotonic=lambda: times[-1]))
+    return lambda: times.append(time.monotonic())
+
+
+def test_a_slow_program_is_awaited(tick: Callable[[], None]) -> None:
     def program() -> None:
         plane, end = compose(), time.monotonic() + 2
         while time.monotonic() < end:
+            tick()
             hcloud.get_images(with_selector="os=talos")
         oxide.WorkerPool("late", {"control_plane": plane, "count": 1})
 
@@ -57,10 +68,11 @@ def test_a_slow_program_is_awaited() -> None:
     assert created == []
 
 
-def test_an_asynchronous_program_is_awaited() -> None:
+def test_an_asynchronous_program_is_awaited(tick: Callable[[], None]) -> None:
     async def program() -> None:
         plane = compose()
         for _ in range(20):
+            tick()
             await asyncio.sleep(0.1)
         oxide.WorkerPool("late", {"control_plane": plane, "count": 1})
 
