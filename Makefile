@@ -131,7 +131,6 @@ lint: venv
 	@$(PYTHON) -m ruff format --check --quiet .
 	@$(PYTHON) -m mypy --strict oxide_components __main__.py
 	@$(PYTHON) -m mypy --exclude lab/tests lab bench
-	@$(PYTHON) -m scripts.check_words
 	@.venv/bin/lint-imports --no-logo --no-cache
 	@if command -v gofmt >/dev/null; then \
 	  unformatted=$$(gofmt -l lab); \

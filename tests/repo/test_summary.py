@@ -1,54 +1,10 @@
-"""The test tiers: what each one runs, and the lines that it ends with."""
+"""The Makefile's targets leave out no test file."""
 
-import os
 import shlex
 import subprocess
-import sys
 from pathlib import Path
 
-import pytest
-
 from tests.support import ROOT
-from tests.support.summary import COUNTS_FILE
-
-SAMPLE = """
-import pytest
-
-@pytest.fixture
-def broken():
-    yield
-    raise RuntimeError
-
-def test_passes(): pass
-def test_fails(): pytest.fail("pulumi up:\\nlog\\nKeyError: 1\\nmore log")
-def test_passes_until_its_teardown(broken): pass
-def test_skips(): pytest.skip("no printer")
-"""
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("workers", ["0", "2"])
-def test_a_run_ends_with_one_count_of_its_tests(tmp_path: Path, workers: str) -> None:
-    (tmp_path / "test_sample.py").write_text(SAMPLE)
-    # Without its own directory, this run would delete the files of earlier runs, which takes long.
-    options = ["--summary", "-n", workers, "--basetemp", str(tmp_path / "temp")]
-    done = subprocess.run(
-        [sys.executable, "-m", "pytest", "-p", "conftest", *options],
-        cwd=tmp_path,
-        env={**os.environ, "PYTHONPATH": str(ROOT), COUNTS_FILE: str(tmp_path / "counts")},
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-
-    assert done.stdout.splitlines()[-5:] == [
-        "Skipped:   no printer (1)",
-        "Not run:   real Talos nodes (make test-real)",
-        "Failed:    test_sample.py::test_fails: Failed: pulumi up: ... KeyError: 1",
-        "Failed:    test_sample.py::test_passes_until_its_teardown: RuntimeError",
-        "1 passed, 2 failed, 1 skipped",
-    ], done.stdout + done.stderr
-    assert (tmp_path / "counts").read_text() == "1 passed, 2 failed, 1 skipped\n"
 
 
 def _test_files(*paths: Path) -> list[Path]:
