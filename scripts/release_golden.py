@@ -1,5 +1,5 @@
 """
-Writes the three golden files of a release from its wheel alone. The last one needs a lab.
+Writes the golden files of a release from its wheel alone. The last one needs a lab.
 
     .venv/bin/python -m scripts.release_golden <version>
 """

@@ -8,7 +8,7 @@ import pytest
 
 from oxide_components.common.formats import go_yaml
 from oxide_components.errors import ConfigError
-from tests.support.released import VERSIONS, golden
+from tests.support.released import VERSIONS, settings_files
 from tests.support.released_settings import meaning
 
 REFUSED = object()
@@ -69,7 +69,7 @@ def _distinct_rows() -> list[tuple[Any, ...]]:
     """Most rows are the same in all releases. Return each once, with the first release."""
     rows: dict[str, tuple[Any, ...]] = {}
     for version in VERSIONS:
-        for row in json.loads(golden(version, "settings").read_text()):
+        for row in json.loads(settings_files(version)[-1].read_text()):
             path, given, *clean = row
             rows.setdefault(json.dumps(row), (version, path, given, *(clean or [given])))
     return list(rows.values())

@@ -1,8 +1,9 @@
 """
 The releases whose programs and stacks must keep working.
 
-`tests/releases` has each release's wheel. `tests/golden` has three files for each: its public
-surface, its parsed settings and its state. `scripts/release_golden.py` writes them.
+`tests/releases` has each release's wheel. `tests/golden` has its public surface, its state, and
+its parsed settings if they differ from those of the previous release. `scripts/release_golden.py`
+writes them.
 """
 
 from pathlib import Path
@@ -28,6 +29,13 @@ LAST: Final = VERSIONS[-1]
 def golden(version: str, part: str) -> Path:
     """Path of a release's golden file: `surface`, `settings` or `state`."""
     return GOLDEN / f"released-{version}-{part}.json"
+
+
+def settings_files(version: str) -> list[Path]:
+    """The golden settings up to a release. The last file is how that release parses them."""
+    releases = VERSIONS[: VERSIONS.index(version) + 1]
+    files = [golden(release, "settings") for release in releases]
+    return [file for file in files if file.exists()]
 
 
 MOVED_TO_NODE = (

@@ -19,7 +19,7 @@ from oxide_components.settings.catalogue import Catalogue, Hetzner
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.schema.declaration import settings_of
 from oxide_components.settings.schema.settings import ExtraRule, Settings
-from tests.support.released import VERSIONS, golden
+from tests.support.released import golden, settings_files
 
 _OTHERS = {
     "addons": {"cloudController": True},
@@ -90,12 +90,14 @@ if __name__ == "__main__":
     version = sys.argv[1]
     # The same fake home directory as in the tests.
     os.environ["HOME"] = "/home/me"
-    files = [golden(one, "settings") for one in VERSIONS[: VERSIONS.index(version) + 1]]
-    asked = [row[:2] for file in files if file.exists() for row in json.loads(file.read_text())]
+    files = settings_files(version)
+    asked = [row[:2] for file in files for row in json.loads(file.read_text())]
     rows = {}
     for path, given in asked:
         with suppress(ConfigError):
             clean = meaning(path, given)
             row = [path, given] if clean == given else [path, given, clean]
             rows[json.dumps([path, given])] = json.dumps(row)
-    files[-1].write_text("[\n" + ",\n".join(rows.values()) + "\n]\n")
+    text = "[\n" + ",\n".join(rows.values()) + "\n]\n"
+    if text != files[-1].read_text():
+        golden(version, "settings").write_text(text)
