@@ -2,12 +2,12 @@ PYTHON3 ?= python3
 PYTHON := .venv/bin/python
 QUICK_TESTS := tests/unit tests/repo
 # The main job from the first `up` to the last `destroy`, and what goes wrong on the way.
-MAIN_JOB := tests/lab/test_life.py tests/lab/test_errors.py
+MAIN_JOB := tests/lab/lifecycle/test_create_and_scale.py tests/lab/lifecycle/test_errors.py
 # The lives that notice a missing drain or journal entry, or a fact that is taken for granted.
 CORE_MODEL := tests/model/test_core_lives.py tests/model/test_skipped_writers.py
 # What `make test` runs. Its lab files use only the tools that `make up` installs.
-DEFAULT_TESTS := $(MAIN_JOB) tests/lab/test_day_two.py $(CORE_MODEL) $(QUICK_TESTS)
-OTHER_TESTS := $(filter-out $(DEFAULT_TESTS),$(sort $(wildcard tests/lab/test_*.py tests/model/test_*.py))) lab/tests
+DEFAULT_TESTS := $(MAIN_JOB) tests/lab/lifecycle/test_day_two.py $(CORE_MODEL) $(QUICK_TESTS)
+OTHER_TESTS := $(filter-out $(DEFAULT_TESTS),$(sort $(wildcard tests/lab/*/test_*.py tests/model/test_*.py))) lab/tests
 # More processes than cores, because lab tests mostly wait.
 # On a busy machine, Go programs take an eighth less time with GOMAXPROCS=1.
 PYTEST := GOMAXPROCS=1 $(PYTHON) -m pytest -n 4 --durations=15 --summary
@@ -15,10 +15,10 @@ PYTEST := GOMAXPROCS=1 $(PYTHON) -m pytest -n 4 --durations=15 --summary
 REAL := -n 0 -m real_nodes
 EMULATED := -m "not real_nodes"
 NOT_SLOW := -m "not slow"
-SOAK_FILES := $(sort $(wildcard tests/lab/soak_*.py lab/tests/soak_*.py))
+SOAK_FILES := $(sort $(wildcard tests/lab/soak/soak_*.py lab/tests/soak_*.py))
 # The soak files, and the tests that cover more cases in a soak than in `make test-all`.
 SOAK_TESTS := tests/model $(QUICK_TESTS) $(SOAK_FILES) $(sort $(wildcard lab/tests/test_hetzner_*.py)) \
-  $(shell grep -l -e tests.support.soak -e small_cluster tests/lab/test_*.py)
+  $(shell grep -l -e tests.support.soak -e small_cluster tests/lab/*/test_*.py)
 # The flags of the installation, so that checks find its compiled packages.
 GO_FLAGS = $(shell $(PYTHON3) -c 'from lab.tools.build import GO_FLAGS; print(GO_FLAGS)')
 GO = GOFLAGS="$(GO_FLAGS)" CGO_ENABLED=0 GOWORK=off go
@@ -78,8 +78,8 @@ test-rest: install-emulated collect-soak ## Run the part of test-all that test o
 	@$(PYTEST) $(EMULATED) $(OTHER_TESTS)
 
 test-releases: install-emulated ## Create a cluster with each released wheel, and update it with the current code
-	@OXIDE_SOAK=1 $(PYTEST) --dist load tests/lab/test_released_clusters.py
-	@$(PYTEST) -n 0 tests/lab/soak_parts.py
+	@OXIDE_SOAK=1 $(PYTEST) --dist load tests/lab/lifecycle/test_released_clusters.py
+	@$(PYTEST) -n 0 tests/lab/soak/soak_standalone_components.py
 
 test-real: ## Run the tests with real Talos nodes (needs root and Linux 6.15 or newer)
 	@$(PYTHON3) -m lab install real-nodes
@@ -121,7 +121,7 @@ install-emulated:
 
 # Fails if a file that pytest does not find by itself no longer imports, or needs a fixture that is gone.
 collect-soak: venv
-	@plan=$$($(PYTHON) -m pytest --setup-plan -q $(SOAK_FILES) tests/lab/official_charts.py) || { echo "$$plan"; exit 1; }
+	@plan=$$($(PYTHON) -m pytest --setup-plan -q $(SOAK_FILES) tests/lab/soak/official_charts.py) || { echo "$$plan"; exit 1; }
 
 venv:
 	@$(PYTHON3) -m lab install virtualenv

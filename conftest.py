@@ -58,11 +58,12 @@ socket.getaddrinfo = _on_this_machine
 
 
 LONGEST = """
-    soak_acceptance soak_rollouts
-    soak_killed_upgrade soak_killed_engine test_upgrades test_other_hands test_autoscaler test_day_two
-    test_nodes_that_go test_addons test_composed test_restore test_living_nodes test_load_balancer
-    test_output_arguments test_joining test_languages test_locked_out test_two_projects test_ci_jobs
-    test_first_hour test_lives test_released_clusters test_new_project test_images test_killed_engine test_go
+    soak_acceptance soak_rollouts soak_killed_talos_upgrade soak_killed_engine test_upgrades
+    test_manual_changes test_autoscaler test_day_two test_node_removal test_addons
+    test_composed_cluster test_restore test_rolling_updates test_load_balancer test_output_arguments
+    test_joined_pools test_languages test_unreachable_cluster test_two_hetzner_projects test_ci_jobs
+    test_quick_start test_lives test_released_clusters test_new_project test_images
+    test_killed_engine test_go
 """
 """Files that take minutes, the longest first."""
 

@@ -12,9 +12,9 @@ from pathlib import Path
 from lab import api
 from lab.instance import Lab
 from oxide_components.common.facts import versions
-from tests.lab import node_events
-from tests.lab.released_state import remove_declared_defaults, use_release
-from tests.lab.stacks import Stack, make_stack
+from tests.lab.helpers import node_events
+from tests.lab.helpers.released_state import remove_declared_defaults, use_release
+from tests.lab.helpers.stacks import Stack, make_stack
 
 CLUSTER = "bench"
 """The name of every cluster, so that name lengths do not affect the comparison."""

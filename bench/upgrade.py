@@ -6,9 +6,9 @@ from pathlib import Path
 from statistics import median
 
 from lab.instance import Lab
-from tests.lab import node_events
-from tests.lab.released_state import use_release
-from tests.lab.stacks import Stack, make_stack
+from tests.lab.helpers import node_events
+from tests.lab.helpers.released_state import use_release
+from tests.lab.helpers.stacks import Stack, make_stack
 from tests.support.released import LAST
 
 from .slow_lab import slow_lab, times

@@ -18,7 +18,7 @@ def main(version: str) -> None:
     for module, first in (
         ("support.public_surface", [str(WHEELS[version])]),
         ("support.released_settings", [str(WHEELS[version])]),
-        ("lab.released_state", []),
+        ("lab.helpers.released_state", []),
     ):
         environment = {**os.environ, "PYTHONPATH": os.pathsep.join([*first, checkout])}
         # Without -P, the working directory would come before the wheel.

@@ -12,8 +12,7 @@ import socket
 
 import pytest
 
-from tests.lab.small_cluster import CP, IDS, WORKER, bootstrap, complains, lab, put, ready
-from tests.lab.talos_support import (
+from tests.lab.helpers.node_lab import (
     KUBERNETES_VERSION,
     NETWORK_PLUGIN,
     Cluster,
@@ -21,6 +20,7 @@ from tests.lab.talos_support import (
     eventually,
     refusal,
 )
+from tests.lab.helpers.small_cluster import CP, IDS, WORKER, bootstrap, complains, lab, put, ready
 
 __all__ = ["lab"]
 

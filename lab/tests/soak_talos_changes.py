@@ -11,13 +11,22 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.lab.small_cluster import CP, IDS, NAMES, WORKER, complains, lab, make_cluster, ready
-from tests.lab.talos_support import (
+from tests.lab.helpers.node_lab import (
     ENDPOINT,
     Cluster,
     NodeLab,
     eventually,
     refusal,
+)
+from tests.lab.helpers.small_cluster import (
+    CP,
+    IDS,
+    NAMES,
+    WORKER,
+    complains,
+    lab,
+    make_cluster,
+    ready,
 )
 
 __all__ = ["lab"]

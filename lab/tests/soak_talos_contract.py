@@ -15,9 +15,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab.real_nodes import cgroups, needs_real_nodes
-from tests.lab.small_cluster import CP, IDS, NAMES, WORKER, bootstrap, put, running
-from tests.lab.talos_support import Cluster, NodeLab, eventually
+from tests.lab.helpers.node_lab import Cluster, NodeLab, eventually
+from tests.lab.helpers.real_nodes import cgroups, needs_real_nodes
+from tests.lab.helpers.small_cluster import CP, IDS, NAMES, WORKER, bootstrap, put, running
 
 pytestmark = needs_real_nodes
 

@@ -15,13 +15,13 @@ from collections.abc import Iterator
 import pytest
 import yaml
 
-from tests.lab.small_cluster import make_cluster, ready, running
-from tests.lab.talos_support import (
+from tests.lab.helpers.node_lab import (
     Cluster,
     NodeLab,
     eventually,
     refusal,
 )
+from tests.lab.helpers.small_cluster import make_cluster, ready, running
 
 
 @pytest.fixture(scope="module")

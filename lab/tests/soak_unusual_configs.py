@@ -15,7 +15,7 @@ from hcloud.servers import BoundServer, ServerCreatePublicNetwork
 
 from lab.instance import Lab
 from tests.lab.conftest import lab, shared_lab
-from tests.lab.talos_support import Cluster, eventually
+from tests.lab.helpers.node_lab import Cluster, eventually
 from tests.support.hetzner_steps import finish, new_network, talos
 
 __all__ = ["lab", "shared_lab"]

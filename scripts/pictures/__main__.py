@@ -15,8 +15,8 @@ from lab.instance import Lab, running
 from lab.paths import ROOT
 from oxide_components.commands.new.first_settings import first_settings
 from oxide_components.common.facts import versions
-from tests.lab.stacks import Stack
-from tests.lab.talos_support import eventually
+from tests.lab.helpers.node_lab import eventually
+from tests.lab.helpers.stacks import Stack
 from tests.support.vault import vault
 
 from .svg import svg

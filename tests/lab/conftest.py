@@ -12,13 +12,12 @@ from hcloud import Client
 
 from lab import api
 from lab.instance import Lab, running
+from tests.lab.helpers.hetzner_project import emptied
+from tests.lab.helpers.node_lab import eventually
+from tests.lab.helpers.packages import copied_package, git_repository, git_server
+from tests.lab.helpers.stacks import Stack, make_stack
 from tests.support import ROOT
 from tests.support.vault import vault
-
-from .hetzner_project import emptied
-from .packages import copied_package, git_repository, git_server
-from .stacks import Stack, make_stack
-from .talos_support import eventually
 
 
 @pytest.fixture(scope="session")

@@ -7,8 +7,8 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from .flaws import BAD, talos_version
-from .promises import is_ill
-from .things import Server
+from .node_invariants import is_ill
+from .objects import Server
 
 if TYPE_CHECKING:
     from .life import Life
@@ -24,9 +24,9 @@ _NOT_FOLLOWED = (
     r"oxide (status|diagnose)",
     # It follows a choice in the boot menu, which the model lacks.
     r"talosctl -n \S+ rollback",
-    # The model has no firewall, so tests/lab/test_ci_jobs.py covers it instead.
+    # The model has no firewall, so tests/lab/programs/test_ci_jobs.py covers it instead.
     r"oxide firewall open",
-    # It deletes the cluster, so tests/lab/test_destroy.py covers it instead.
+    # It deletes the cluster, so tests/lab/lifecycle/test_destroy.py covers it instead.
     r"pulumi destroy|pulumi state unprotect --all",
 )
 

@@ -11,10 +11,10 @@ from hcloud import APIException
 
 from oxide_components.common.facts.hetzner_limits import server_type_architecture
 
+from .objects import Server
 from .primary_ips import PrimaryIps
 from .program import PRIMARY_IP, SERVER
 from .stock import LIMIT, LOCATIONS, NO_STOCK, SIZES, UNSUPPORTED, exceeds
-from .things import Server
 from .world import World, labels_match
 
 SUBNET = "hcloud:index/networkSubnet:NetworkSubnet"

@@ -21,11 +21,12 @@ from pulumi.output import UNKNOWN
 from oxide_components.common.process.progress import is_interrupted
 from oxide_components.engine.life_cycle import UnfinishedError
 from oxide_components.errors import OxideError
-from tests.support.by_text import LIFE_CYCLES, new_run
+from tests.support.dict_life_cycle import LIFE_CYCLES, new_run
 
 from .cloud import REPLACED_FOR, Cloud, CloudError, VanishedError
+from .desired_settings import CLUSTER, node_of
+from .disruption_invariants import unannounced
 from .fakes import in_place
-from .harm import unannounced
 from .program import (
     IDENTITY,
     IMAGE,
@@ -40,7 +41,6 @@ from .program import (
     with_unknowns,
 )
 from .state import Resource, Run, State, deletion_of, resource_of
-from .wish import CLUSTER, node_of
 from .world import KilledError, World
 
 _OUTPUTS = {

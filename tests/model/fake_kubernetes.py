@@ -11,7 +11,7 @@ from tests.support.fake_cluster import _local_volume
 
 from . import workloads
 from .machine_config_text import kubelet_version
-from .things import Node, moment
+from .objects import Node, moment
 from .world import MARK, STATIC_PODS, World
 
 _DRAIN_SECONDS = 15

@@ -12,7 +12,7 @@ from tests.support.fake_cluster import _table, service_text
 from tests.support.recording import KUBECONFIG
 
 from .machine_config_text import kubelet_version, needs_1_14, needs_reboot, with_kubernetes
-from .things import FIRST_TALOS, Server
+from .objects import FIRST_TALOS, Server
 from .world import MARK, STATIC_PODS, World
 
 FORBIDDEN = (

@@ -5,7 +5,7 @@ from typing import Final, Literal
 
 from oxide_components.common.facts.image_factory import schematic_id, schematic_of
 
-from .things import FIRST_TALOS, Server
+from .objects import FIRST_TALOS, Server
 
 BAD: Final = 3
 """The number that stands for a setting's bad value in a `Wish`. Lower ones never break a node."""

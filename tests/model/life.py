@@ -11,18 +11,18 @@ import pytest
 from oxide_components.common.process import progress
 from oxide_components.errors import ConfigError
 
-from . import promises, way_back
+from . import node_invariants, recovery_invariants
+from .desired_settings import Wish, node_of, pool_of
+from .disruption_invariants import Consent
 from .engine import Engine
 from .flaws import TYPES, schematic
-from .harm import Consent
 from .machine_config_text import kubelet_version, main_document, with_kubernetes
+from .objects import Server
 from .order import CHANGES, unordered
 from .program import OWN, ROSTER, SERVER, Goal, filled, wanted
-from .replacing import Result, oxide_replace
+from .replace_command import Result, oxide_replace
 from .state import Run, recovered
 from .stock import Stock
-from .things import Server
-from .wish import Wish, node_of, pool_of
 from .world import Api, World
 
 _NODE_KINDS = (SERVER, f"{OWN}Node", f"{OWN}NodeConfig")
@@ -83,7 +83,7 @@ class Life:
         started = len(self.world.touched)
         held = self._protected() - set(wish.nodes())
         has_no_place = self._has_no_place(wish) or self._loses_volume(wish)
-        start, is_calm = promises.Before.of(self.world), trouble == NONE and self._is_whole()
+        start, is_calm = node_invariants.Before.of(self.world), trouble == NONE and self._is_whole()
         self._was_downgraded |= wish.kubernetes < before.kubernetes
         self._bring_on(trouble)
         self.world.warnings.clear()
@@ -121,7 +121,7 @@ class Life:
 
     def _is_whole(self) -> bool:
         """Whether no node is broken, and nothing that the state records is missing."""
-        return not (self.broken() or way_back.missing(self))
+        return not (self.broken() or recovery_invariants.missing(self))
 
     def _has_no_place(self, wish: Wish) -> bool:
         """Whether no untainted node that stays accepts pods, so that a removal may be refused."""
@@ -184,7 +184,7 @@ class Life:
         return result
 
     def _note_success(self) -> None:
-        if way_back.corrected(self.wish, Wish()) == self.wish:
+        if recovery_invariants.corrected(self.wish, Wish()) == self.wish:
             self.good = self.wish
         skipped, before = self.wish.skip, self._settled
         self._settled = {
@@ -213,14 +213,14 @@ class Life:
     def good_settings(self, *, whole: bool) -> Wish:
         """The settings without their bad values, or the `whole` last ones that were good."""
         if not (whole and self.good):
-            return way_back.corrected(self.wish, self.good or Wish())
+            return recovery_invariants.corrected(self.wish, self.good or Wish())
         # Kubernetes cannot be downgraded to an older minor version.
         return dataclasses.replace(self.good, kubernetes_minor=self.wish.kubernetes_minor)
 
     def settle(self, *, whole: bool = False) -> None:
         """With good settings, `up` converges, everything agrees, and a second `up` is empty."""
         wish = dataclasses.replace(self.good_settings(whole=whole), skip=frozenset())
-        if way_back.come_back(self, wish):
+        if recovery_invariants.come_back(self, wish):
             self.check_agreement()
             self.check_repeated()
 
@@ -277,7 +277,7 @@ class Life:
             server
             for server in world.servers.values()
             if server.dead
-            or promises.is_ill(world, server)
+            or node_invariants.is_ill(world, server)
             # A removed node is off and wiped. The next `up` readmits or deletes it.
             or (not server.on and server.config is not None)
             or (server.etcd_left and server.is_control_plane)
@@ -290,12 +290,12 @@ class Life:
         """
         if self.killed or not (self.world.founded or self.runs == 0):
             return False
-        if way_back.missing(self) or self.world.stock != Stock():
+        if recovery_invariants.missing(self) or self.world.stock != Stock():
             return False
-        if self.world.flaws and way_back.corrected(wish, Wish()) != wish:
+        if self.world.flaws and recovery_invariants.corrected(wish, Wish()) != wish:
             return False
         nodes = wish.nodes()
-        if way_back.unrecorded(self) & nodes.keys():
+        if recovery_invariants.unrecorded(self) & nodes.keys():
             return False
         if self._protected() - (nodes.keys() - set(replace)):
             return False
@@ -355,7 +355,7 @@ class Life:
         there = {s.name for s in world.servers.values()} | set(world.nodes)
         there |= {m.name for m in world.members.values()}
         changed = {name for name, spec in nodes.items() if self._settled.get(name) != spec}
-        self._owed |= changed | (there - set(nodes)) | way_back.missing(self)
+        self._owed |= changed | (there - set(nodes)) | recovery_invariants.missing(self)
         self._owed |= nodes.keys() - ({one.name for one in world.servers.values()} & {*world.nodes})
         # A node that was down during an upgrade is upgraded when it returns.
         version = f"v{wish.settings()['kubernetesVersion']}"
@@ -372,7 +372,7 @@ class Life:
     ) -> None:
         assert not self.world.violations, "; ".join(self.world.violations)
         self._check_harm(wish, started, confirmed)
-        promises.check_skew(self.world, patch_counts=not self._was_downgraded)
+        node_invariants.check_skew(self.world, patch_counts=not self._was_downgraded)
         done = self.world.touched[started:]
         assert {name for name, _ in done} <= concerned, f"touched without need: {done}"
         left_alone = wish.skip & set(wish.nodes())

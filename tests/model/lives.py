@@ -10,11 +10,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from typing import Final
 
+from .desired_settings import CLUSTER
 from .flaws import BAD, Flaw, Part
 from .life import NONE, Life, Trouble
+from .recovery_invariants import is_beyond_reach
 from .steps import Step
-from .way_back import is_beyond_reach
-from .wish import CLUSTER
 
 FATES: Final = 10
 

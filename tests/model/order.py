@@ -6,8 +6,8 @@ parallel.
 import itertools
 from collections.abc import Collection, Sequence
 
+from .desired_settings import CLUSTER
 from .program import OWN, Goal
-from .wish import CLUSTER
 
 CHANGES = {
     "config applied": "Node",

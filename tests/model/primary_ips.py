@@ -5,9 +5,9 @@ from typing import Any
 
 from hcloud import APIException
 
+from .objects import Server
 from .program import PRIMARY_IP
 from .stock import LIMIT, exceeds
-from .things import Server
 from .world import World, labels_match
 
 

@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
+from .desired_settings import Pool, Wish
 from .flaws import Flaw
 from .life import Life, Trouble, kill_at
-from .wish import Pool, Wish
 
 SINGLE = Wish(control_planes=1, pools={"worker": Pool(count=1)})
 WITH_POOL = replace(SINGLE, pools={"worker": Pool(count=1), "a": Pool(count=2)})

@@ -4,14 +4,14 @@ import dataclasses
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from . import way_back
+from . import recovery_invariants
+from .desired_settings import Pool, Wish
 from .flaws import Flaw
 from .life import NONE, Life, Trouble
+from .node_invariants import is_ill
+from .objects import Server
 from .program import OWN
-from .promises import is_ill
 from .stock import SIZES, UNSUPPORTED, Stock
-from .things import Server
-from .wish import Pool, Wish
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -44,7 +44,7 @@ class Step:
             self._change(life)
         else:
             _EVENTS[self.what](life, self)
-        way_back.check_advice(life)
+        recovery_invariants.check_advice(life)
 
     def _change(self, life: Life) -> None:
         wish = life.wish

@@ -6,9 +6,9 @@ import pytest
 
 from tests.support.controller_log import KUBELET, TYPO, attempt
 
+from .desired_settings import Wish
 from .fake_talosctl import FakeTalosctl
 from .small_clusters import started
-from .wish import Wish
 
 GOOD = Wish()
 CHANGED = replace(GOOD, api_argument=1)

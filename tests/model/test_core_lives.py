@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
+from .desired_settings import Pool
 from .life import Trouble
 from .lives import story
 from .small_clusters import SINGLE, THREE, assert_reverts, revert_after_a_kill, started
-from .wish import Pool
 
 WORKER = "demo-worker-1"
 

@@ -9,8 +9,8 @@ import pytest
 
 from oxide_components.common.process import progress
 
+from .desired_settings import Pool, Wish
 from .life import Life
-from .wish import Pool, Wish
 
 START = Wish(control_planes=3, pools={"worker": Pool(count=2)})
 SMALL = replace(START, control_planes=1)

@@ -11,12 +11,12 @@ from oxide_components.clients.talos.talosctl import TalosError
 
 from . import cloud
 from .advice import advice_in
+from .desired_settings import Pool, Wish
 from .fake_talosctl import FakeTalosctl
 from .life import Life
 from .machine_config_text import with_kubernetes
 from .program import wanted
 from .state import Run
-from .wish import Pool, Wish
 from .world import KilledError
 
 OLD, NEW = "1.35.4", "1.36.1"

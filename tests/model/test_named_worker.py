@@ -2,9 +2,9 @@
 
 from typing import Any
 
+from .desired_settings import Pool, Wish
 from .life import Life
 from .program import wanted
-from .wish import Pool, Wish
 
 
 def test_named_workers_are_removed_and_no_other_node_is_touched() -> None:

@@ -14,12 +14,12 @@ from oxide_components.common.process import progress
 from tests.support.soak import SOAK
 
 from .advice import advice_in
-from .harm import ERASES
+from .desired_settings import Pool, Wish
+from .disruption_invariants import ERASES
 from .life import Life
 from .primary_ips import PrimaryIp, PrimaryIps
 from .program import PRIMARY_IP, wanted
-from .replacing import Result, oxide_replace
-from .wish import Pool, Wish
+from .replace_command import Result, oxide_replace
 
 WORKER, CONTROL_PLANE = "demo-worker-1", "demo-cp-1"
 THREE = Wish(control_planes=3, pools={"worker": Pool(count=2)})

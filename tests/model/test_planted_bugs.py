@@ -30,10 +30,10 @@ from oxide_components.provider.nodes.servers import Servers
 
 from . import program, world
 from .cloud import Cloud
+from .desired_settings import Pool
 from .life import Life, Trouble
 from .small_clusters import SINGLE, revert_after_a_kill
 from .steps import Step
-from .wish import Pool
 
 Plant = Callable[[pytest.MonkeyPatch], Any]
 

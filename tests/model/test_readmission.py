@@ -6,10 +6,10 @@ import pytest
 
 from oxide_components.common.process import progress
 
+from .desired_settings import Pool, Wish
 from .life import Life, interrupt_at
 from .program import wanted
 from .state import Run
-from .wish import Pool, Wish
 
 
 def _up(life: Life, wish: Wish) -> Run:

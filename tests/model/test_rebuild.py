@@ -9,10 +9,10 @@ from oxide_components.clients.kubernetes import drain
 from oxide_components.provider.nodes.actions import rebuild
 
 from . import cloud
+from .desired_settings import Pool, Wish
 from .life import Life
 from .program import wanted
-from .replacing import oxide_replace
-from .wish import Pool, Wish
+from .replace_command import oxide_replace
 
 
 def _started(wish: Wish) -> Life:

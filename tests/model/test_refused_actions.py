@@ -8,10 +8,10 @@ from hcloud import APIException
 from oxide_components.clients.kubernetes import drain
 
 from . import cloud
+from .desired_settings import Pool, Wish
 from .life import Life
 from .program import wanted
-from .replacing import oxide_replace
-from .wish import Pool, Wish
+from .replace_command import oxide_replace
 
 WISH = Wish(control_planes=3, pools={"worker": Pool(count=2)})
 

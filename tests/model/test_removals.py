@@ -7,10 +7,10 @@ import pytest
 from oxide_components.provider.nodes.actions.removed_node import RemovedNode
 
 from .advice import advice_in
+from .desired_settings import Pool, Wish
 from .life import Life, Trouble
 from .program import wanted
 from .state import Run
-from .wish import Pool, Wish
 
 ONE_WORKER = Wish(pools={"worker": Pool(count=1)})
 

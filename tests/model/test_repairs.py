@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
+from .desired_settings import Pool, Wish
 from .flaws import BAD, Flaw
 from .life import Life, Trouble
-from .wish import Pool, Wish
 
 SINGLE = Wish(control_planes=1, pools={"worker": Pool(count=1)})
 THREE = replace(SINGLE, control_planes=3)

@@ -11,14 +11,14 @@ from oxide_components.common.process import progress
 from tests.support.soak import SOAK
 
 from . import cloud
+from .desired_settings import Wish
 from .fake_kubernetes import FakeKubernetesApi
 from .flaws import talos_version
 from .life import Life
 from .program import wanted
-from .replacing import Result, oxide_replace
+from .replace_command import Result, oxide_replace
 from .state import State
 from .stock import SIZES, Stock
-from .wish import Wish
 
 WORKER, CONTROL_PLANE = "demo-worker-1", "demo-cp-1"
 

@@ -6,8 +6,8 @@ from dataclasses import replace
 from tests.support.soak import SOAK
 
 from . import cloud
+from .desired_settings import Pool, Wish
 from .life import Life
-from .wish import Pool, Wish
 
 NODES = 100 if SOAK else 6
 PAGE = 50

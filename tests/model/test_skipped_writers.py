@@ -5,12 +5,12 @@ from dataclasses import replace
 import pytest
 
 from oxide_components.provider.run_data.handovers import Handovers
-from tests.support.by_text import this_run
+from tests.support.dict_life_cycle import this_run
 
+from .desired_settings import CLUSTER, Pool, node_of
 from .life import Trouble
 from .program import OWN, wanted
 from .small_clusters import SINGLE, assert_reverts, started
-from .wish import CLUSTER, Pool, node_of
 
 FIRST = "demo-worker-1"
 SECOND = "demo-worker-2"

@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
+from .desired_settings import Pool, Wish
 from .life import Life
 from .program import wanted
 from .state import Run, recovered
 from .stock import UNSUPPORTED, Stock
-from .wish import Pool, Wish
 
 FIRST = Wish(pools={"worker": Pool(count=2), "db": Pool(count=1)})
 FALLING_BACK = replace(FIRST, fallback_types=("cpx32",))

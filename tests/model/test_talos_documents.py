@@ -6,10 +6,10 @@ from typing import Any
 from oxide_components.provider.backups import etcd_snapshot
 
 from .advice import advice_in
+from .desired_settings import Pool, Wish
 from .life import Life
 from .machine_config_text import is_encrypted, needs_1_14
 from .program import wanted
-from .wish import Pool, Wish
 
 CONTROL_PLANE, WORKER = "demo-cp-1", "demo-worker-1"
 SYSCTLS = "apiVersion: v1alpha1\nkind: SysctlConfig\nparams: {vm.swappiness: '10'}\n"

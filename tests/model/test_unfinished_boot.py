@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
+from .desired_settings import Pool, Wish
 from .flaws import BAD, Flaw
 from .life import Life, kill_at
 from .small_clusters import assert_reverts, started
-from .wish import Pool, Wish
 
 WAITS = Flaw("extensions", "service")
 PLAIN = Wish(extensions=0)

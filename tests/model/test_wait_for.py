@@ -9,11 +9,11 @@ import pytest
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes.actions.removed_node import RemovedNode
 
+from .desired_settings import Pool, Wish
 from .fake_kubernetes import FakeKubernetesApi
 from .life import Life
 from .program import wanted
 from .state import Run
-from .wish import Pool, Wish
 
 LAG, REBUILD = 20, 2000
 """Seconds until the status shows that a node has returned or left, and until it recovers."""

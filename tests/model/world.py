@@ -11,8 +11,8 @@ from typing import Any, Literal
 
 from .flaws import Flaw, Part
 from .machine_config_text import is_encrypted, kubelet_version, main_document
+from .objects import FIRST_SCHEMATIC, FIRST_TALOS, Member, Node, Server
 from .stock import Stock
-from .things import FIRST_SCHEMATIC, FIRST_TALOS, Member, Node, Server
 
 KUBELET_SECONDS = 3.0
 API_SECONDS = 15.0

@@ -21,4 +21,5 @@ def test_what_is_not_run_of_the_documents_has_a_reason_that_holds() -> None:
     assert [one for one in NOT_RUN if not any(re.match(one, line) for line in commands)] == []
     for reason in NOT_RUN.values():
         for file, test in re.findall(r"(\w+\.py)::(\w+)", reason):
-            assert f"def {test}(" in (ROOT / "tests" / "lab" / file).read_text(), reason
+            (path,) = ROOT.glob(f"tests/lab/*/{file}")
+            assert f"def {test}(" in path.read_text(), reason

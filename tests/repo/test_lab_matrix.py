@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from oxide_components.settings.cluster_config import ClusterConfig
-from tests.lab import matrix
+from tests.lab.helpers import matrix
 from tests.support.stack_values import raw
 
 

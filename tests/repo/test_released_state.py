@@ -1,7 +1,7 @@
 """
 Compatibility of the current code with the state that releases have written.
 
-The property names and types come from real states. `tests/lab/test_released_clusters.py` uses the
+The property names and types come from real states. `lifecycle/test_released_clusters.py` uses the
 releases themselves to check the effect on nodes.
 """
 
@@ -20,12 +20,12 @@ from oxide_components.provider.nodes.resources.roster_props import RosterProps
 from oxide_components.provider.resource_types import RESOURCES
 from oxide_components.settings.etcd_snapshots import Bucket
 from tests.support import recording
-from tests.support.by_text import ByText
+from tests.support.dict_life_cycle import ByText
 from tests.support.engine import Engine
-from tests.support.leaving_cluster import leaving_cluster, roster_props, start_run
-from tests.support.recorded import cluster, merged, missing, shape
 from tests.support.recording import JOIN, Recorder, Registration, record, resolve
 from tests.support.released import MOVED_TO_NODE, VERSIONS, golden
+from tests.support.removal_cluster import leaving_cluster, roster_props, start_run
+from tests.support.state_shape import cluster, merged, missing, shape
 
 THEN: Mapping[str, dict[str, Any]] = {
     version: json.loads(golden(version, "state").read_text()) for version in VERSIONS

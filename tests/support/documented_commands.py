@@ -1,4 +1,4 @@
-"""Classifies the manual's commands as run by test_life.py, or skipped and why."""
+"""Classifies the manual's commands as run by test_create_and_scale.py, or skipped and why."""
 
 import re
 from collections.abc import Iterator
@@ -29,16 +29,16 @@ NOT_RUN = {
     r"kubectl .* snapshots\.k8up\.io": "the cluster does not have K8up",
     r"git (clone|pull|-C oxide pull)": "the repository's address is not in it",
     r"cd prod ": "test_new_project.py::test_an_update_replaces_oxide_alone",
-    r"uvx |bin/oxide new |pulumi new$": "test_first_hour.py::test_oxide_new_asks_its_questions_and_prints_the_next_steps",
+    r"uvx |bin/oxide new |pulumi new$": "test_quick_start.py::test_oxide_new_asks_its_questions_and_prints_the_next_steps",
     r'(eval "\$\()?bin/oxide (completion|docs|schema)': "test_new_project.py::test_the_documented_commands_that_need_no_stack",
-    r"pulumi config set-all ": "test_first_hour.py types it, with the path of this clone",
+    r"pulumi config set-all ": "test_quick_start.py types it, with the path of this clone",
     r"devcontainer ": "it needs Docker",
     r"talosctl rollback": "it follows a choice in the boot menu, which no node of the lab has",
     r"git rm": "it is for checkouts by Git for Windows",
-    r"pulumi stack rm": "soak_leaving.py::test_a_cluster_outlives_its_stack",
+    r"pulumi stack rm": "soak_leaving_oxide.py::test_a_cluster_outlives_its_stack",
     r"pulumi cancel": "it would end the run of a test",
-    r"uv (add|run oxide init)": "test_own_program.py::test_an_existing_program_gets_the_composed_cluster_of_the_readme",
-    r'pulumi install|eval "\$\(\.venv/bin/oxide ': "test_own_program.py::test_a_fresh_clone_creates_a_cluster_as_documented",
+    r"uv (add|run oxide init)": "test_existing_program.py::test_an_existing_program_gets_the_composed_cluster_of_the_readme",
+    r'pulumi install|eval "\$\(\.venv/bin/oxide ': "test_existing_program.py::test_a_fresh_clone_creates_a_cluster_as_documented",
     r'(LAB_NODES=real )?make |eval "\$\(make ': "it makes and ends the lab that tests run in",
     r"\.venv/bin/python -m lab rehearse": "test_rehearsal.py::test_the_rehearsal_names_the_pod_at_which_the_upgrade_ends",
     r"pulumi stack change-secrets-provider": "the fixture `life` runs it with another provider",
@@ -50,7 +50,7 @@ NOT_RUN = {
     r"talosctl (bootstrap|etcd snapshot$|rotate-ca|upgrade|validate$)|kubectl top|pulumi (config set( --secret)?|up --plan)$": "only the name of a command",
     r"helm upgrade --install cert-manager|kubectl (apply|delete) -f app\.yaml|kubectl (get gateway|describe challenges)|pulumi config set --path cilium\.gatewayApi true": "test_addons.py::test_the_first_app_is_made_as_printed",
     r"kubectl .* debug |talosctl .* dashboard": "it waits for somebody who types",
-    r"talosctl -n NODE logs -k ID": "test_life.py::test_a_log_is_read_through_talos_as_documented",
+    r"talosctl -n NODE logs -k ID": "test_create_and_scale.py::test_a_log_is_read_through_talos_as_documented",
     r"kubectl (.* )?logs\b": "kwok's pods have no logs",
     r"kubectl .* hcloud-csi-encryption ": "the cluster has no add-ons",
     r"kubectl delete node": "the node registers again with its next boot only",
@@ -59,17 +59,17 @@ NOT_RUN = {
     r"pulumi config set --path addons\.": "test_addons.py::test_add_ons_work, with charts that can be had",
     r"pulumi config set --path 'workerPools\[0\]": "test_autoscaler.py::test_pods_that_wait_bring_nodes_from_zero",
     r"pulumi up .*cloud-cleanup": "test_addons.py::test_a_dead_cluster_keeps_its_add_ons_and_loses_its_volumes_where_the_stack_says_so",
-    r"pulumi up .*Firewall": "test_targeted.py::test_an_update_changes_only_its_target_and_keeps_the_outputs",
-    r"pulumi up .*Kubeconfig": "test_life.py::test_a_kubeconfig_is_recreated_without_anything_else",
+    r"pulumi up .*Firewall": "test_targeted_updates.py::test_an_update_changes_only_its_target_and_keeps_the_outputs",
+    r"pulumi up .*Kubeconfig": "test_create_and_scale.py::test_a_kubeconfig_is_recreated_without_anything_else",
     r"bin/oxide replace \S+ --new-address": "soak_blocked_address.py::test_a_blocked_worker_of_a_running_cluster",
     r"bin/oxide firewall": "test_ci_jobs.py::test_a_person_with_a_new_address_follows_the_advice",
     r"bin/oxide verify": "test_real_nodes.py::test_verify_passes",
     r"bin/oxide replace": "soak_replace.py::test_a_worker_is_rebuilt_within_its_budget",
-    r"pulumi up --replace$": "test_nodes_that_go.py::test_a_broken_control_plane_is_replaced_and_joins_the_same_cluster",
-    r"pulumi state delete": "test_other_hands.py::test_servers_that_a_user_took_out_of_the_state_are_adopted",
-    r"pulumi destroy": "test_life.py::test_destroy_without_any_flag_leaves_nothing_at_hetzner",
-    r"pulumi refresh$": "test_life.py::test_a_refresh_finds_no_drift_and_a_second_up_changes_nothing",
-    r"pulumi refresh --target '\*\*hcloud:index/\*": "soak_gone.py::test_a_released_stack_is_told_which_refresh_lets_it_be_destroyed",
+    r"pulumi up --replace$": "test_node_removal.py::test_a_broken_control_plane_is_replaced_and_joins_the_same_cluster",
+    r"pulumi state delete": "test_manual_changes.py::test_servers_that_a_user_took_out_of_the_state_are_adopted",
+    r"pulumi destroy": "test_create_and_scale.py::test_destroy_without_any_flag_leaves_nothing_at_hetzner",
+    r"pulumi refresh$": "test_create_and_scale.py::test_a_refresh_finds_no_drift_and_a_second_up_changes_nothing",
+    r"pulumi refresh --target '\*\*hcloud:index/\*": "soak_lost_servers.py::test_a_released_stack_is_told_which_refresh_lets_it_be_destroyed",
     r"pulumi refresh --target": "test_restore.py::test_control_planes_that_are_gone_come_back_with_the_objects_of_the_snapshot",
     r"talosctl .* reset ": "test_restore.py::test_wiped_control_planes_get_the_objects_of_the_snapshot_and_keep_their_servers",
     r"helm repo update": "the lab's Helm has no repositories",
@@ -97,7 +97,7 @@ def documented() -> dict[str, str]:
 
 
 def runnable() -> dict[str, str]:
-    """The commands that test_life.py runs as printed, and their locations."""
+    """The commands that test_create_and_scale.py runs as printed, and their locations."""
     return {
         command: place
         for command, place in documented().items()

@@ -3,7 +3,7 @@
 from typing import Any
 
 from oxide_components.provider.identity.cluster_identity import ClusterIdentityLifeCycle
-from tests.support.by_text import ByText
+from tests.support.dict_life_cycle import ByText
 
 BORN: dict[str, Any] = {
     "cluster_name": "demo",

@@ -13,8 +13,8 @@ import pytest
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
 from oxide_components import ClusterArgs, JoinArgs
-from tests.support.living import Living
 from tests.support.recording import CLIENT_CONFIGURATION, FACTS, JOIN, skip_hetzner_checks, snake
+from tests.support.running_cluster import Living
 from tests.support.surveyed_cluster import SurveyedCluster, set_date
 
 

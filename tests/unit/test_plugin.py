@@ -19,8 +19,8 @@ import oxide_components
 from oxide_components.engine.properties import SECRET, load
 from oxide_components.engine.resource import Resource
 from oxide_components.provider.resource_types import LIFE_CYCLES, RESOURCES
-from tests.support.by_text import whole
 from tests.support.certificates import kubeconfig
+from tests.support.dict_life_cycle import whole
 from tests.support.recording import record
 
 _TOY = """

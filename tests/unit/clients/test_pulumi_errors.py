@@ -1,4 +1,4 @@
-"""Why Pulumi cannot open a stack. tests/lab/test_stack_access.py has the real CLI."""
+"""Why Pulumi cannot open a stack. tests/lab/programs/test_stack_access.py has the real CLI."""
 
 import json
 import sys

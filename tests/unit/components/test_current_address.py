@@ -25,7 +25,7 @@ from oxide_components.provider.identity import cluster_identity as identity
 from oxide_components.provider.identity.props import IdentityProps
 from oxide_components.provider.identity.temporary_address import detection_refusal
 from oxide_components.settings.cluster_config import ClusterConfig
-from tests.support.by_text import ByText, this_run
+from tests.support.dict_life_cycle import ByText, this_run
 from tests.support.hetzner_steps import client
 from tests.support.recording import Recorder, record
 from tests.support.stack_values import raw

@@ -19,10 +19,10 @@ from oxide_components.provider.nodes import journal
 from oxide_components.provider.run_data.activity import Activity
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support import recording
-from tests.support.by_text import this_run
+from tests.support.dict_life_cycle import this_run
 from tests.support.fake_hetzner import refused
-from tests.support.living import Living, Owner
 from tests.support.recording import JOIN, Recorder
+from tests.support.running_cluster import Living, Owner
 
 NODE, WORKER = "oxide:index:Node", "demo-worker-1"
 SHOP = {"cost-center": "shop", "team": "web"}

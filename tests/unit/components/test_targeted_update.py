@@ -13,8 +13,8 @@ import pytest
 
 from oxide_components import Cluster
 from tests.support.failed_program import program_failure
-from tests.support.recorded import cluster as with_every_type
 from tests.support.recording import Recorder, record, resolve
+from tests.support.state_shape import cluster as with_every_type
 
 SMALL = {"control_planes": 1, "workers": 1, "admin_cidrs": ["192.0.2.0/24"]}
 _FULL = with_every_type(Path(__file__))

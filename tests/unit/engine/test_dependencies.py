@@ -18,7 +18,7 @@ import pytest
 from oxide_components import Cluster, WorkerPool
 from oxide_components.engine.dependencies import without_dependencies
 from tests.support import recording
-from tests.support.recorded import cluster
+from tests.support.state_shape import cluster
 
 _BUCKET = {
     "endpoint": "https://fsn1.your-objectstorage.com",

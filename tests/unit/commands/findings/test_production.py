@@ -106,7 +106,7 @@ def test_the_manual_has_the_checklist_of_the_code() -> None:
 
 
 def test_the_example_meets_the_checklist() -> None:
-    """tests/lab/soak_examples.py asks `oxide status` about the example's running cluster."""
+    """tests/lab/soak/soak_examples.py asks `oxide status` about the example's running cluster."""
     config = ClusterConfig.parse(production_example.settings(), secret_keys=["backup"])
     versions = config.talos_version, config.kubernetes_version, config.cilium.version
     is_met = {

@@ -1,4 +1,4 @@
-"""`oxide new` with a fake `pulumi`. tests/lab/test_new_project.py runs it with the real one."""
+"""`oxide new` with a fake `pulumi`. programs/test_new_project.py runs it with the real one."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""What commands print after a failure. tests/lab/test_secret_patches.py has a real API server."""
+"""What commands print after a failure. validation/test_secret_patches.py has a real API server."""
 
 import io
 import json

@@ -1,4 +1,4 @@
-"""No message shows the text of a secret patch. tests/lab/test_errors.py uses the real Talos."""
+"""No message shows the text of a secret patch. lifecycle/test_errors.py uses the real Talos."""
 
 from typing import Any
 

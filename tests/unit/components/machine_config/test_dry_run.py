@@ -1,4 +1,4 @@
-"""A program sends its configs to `oxide config`. test_first_config.py has the real engine."""
+"""A program sends its configs to `oxide config`. test_config_command.py has the real engine."""
 
 from collections.abc import Callable
 
@@ -7,8 +7,8 @@ import pytest
 
 from oxide_components import Cluster, WorkerPool
 from oxide_components.components.machine_config import dry_run
-from tests.support.planted_patches import STORED_AS_SECRET
 from tests.support.recording import record, resolve
+from tests.support.secret_patches import STORED_AS_SECRET
 
 SETTINGS = {"control_planes": 1, "workers": 1, "admin_cidrs": ["203.0.113.0/24"]}
 

@@ -9,7 +9,7 @@ from oxide_components.clients.kubernetes.api import ApiUnavailableError
 from oxide_components.provider.addons import addon_guard
 from oxide_components.provider.addons.addon_guard import switch_off_refusals
 from oxide_components.provider.bootstrap.api_gate import ApiGateLifeCycle
-from tests.support.by_text import ByText
+from tests.support.dict_life_cycle import ByText
 
 VOLUME = {
     "metadata": {"name": "pv-1"},

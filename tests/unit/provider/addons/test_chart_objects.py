@@ -9,8 +9,8 @@ from oxide_components.clients.kubernetes.helm_history import owned_by
 from oxide_components.provider.addons import release_drift
 from oxide_components.provider.addons.definitions import DEFINITIONS
 from oxide_components.provider.addons.release_drift import ReleaseDrift, ReleaseDriftLifeCycle
-from tests.support.by_text import ByText
 from tests.support.certificates import kubeconfig
+from tests.support.dict_life_cycle import ByText
 from tests.support.recording import record
 from tests.support.stored_objects import APPS, StoredObjects
 

@@ -11,7 +11,7 @@ from oxide_components.clients.kubernetes.objects import KubeNode
 from oxide_components.errors import OxideError
 from oxide_components.provider.addons import cloud_nodes
 from oxide_components.provider.addons.cloud_nodes import UNINITIALISED, CloudNodesLifeCycle
-from tests.support.by_text import ByText
+from tests.support.dict_life_cycle import ByText
 
 MARK = {"key": UNINITIALISED, "value": "true", "effect": "NoSchedule"}
 DEDICATED = {"key": "dedicated", "value": "db", "effect": "NoSchedule"}

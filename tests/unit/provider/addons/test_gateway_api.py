@@ -16,8 +16,8 @@ from oxide_components.provider.addons import gateway_api
 from oxide_components.provider.addons.gateway_api import GatewayApiLifeCycle, definitions
 from oxide_components.provider.addons.random_secrets import IpsecKeyLifeCycle, key_text
 from oxide_components.settings.cluster_config import ClusterConfig
-from tests.support.by_text import ByText
 from tests.support.certificates import kubeconfig
+from tests.support.dict_life_cycle import ByText
 from tests.support.serving import serving_files
 
 DEFINITION = "kind: CustomResourceDefinition\nmetadata: {name: gateways.example.com}\n"

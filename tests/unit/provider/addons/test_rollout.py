@@ -1,4 +1,4 @@
-"""What the wait for changed pods accepts. tests/lab/soak_rollouts.py has the real controllers."""
+"""What the wait for changed pods accepts. soak/soak_rollouts.py has the real controllers."""
 
 from contextlib import nullcontext
 from datetime import UTC, datetime, timedelta

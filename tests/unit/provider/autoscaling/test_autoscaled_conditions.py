@@ -7,9 +7,9 @@ import pytest
 from oxide_components.errors import OxideError
 from oxide_components.provider.autoscaling.autoscaled_pool import AutoscaledPoolLifeCycle
 from oxide_components.provider.nodes.condition_status import ConditionCheck
-from tests.support.by_text import ByText
+from tests.support.dict_life_cycle import ByText
 from tests.support.fake_autoscaled_pool import GROUP, Pool
-from tests.support.living import Living, set_not_ready
+from tests.support.running_cluster import Living, set_not_ready
 
 CONDITION = {"resource": "volumes", "json_path": "{.status.health}", "value": "ok", "timeout": 60}
 

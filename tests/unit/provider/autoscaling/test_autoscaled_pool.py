@@ -15,9 +15,9 @@ from oxide_components.engine.properties import dump
 from oxide_components.errors import OxideError
 from oxide_components.provider.autoscaling import autoscaled_pool, autoscaler_groups, pending_pods
 from oxide_components.provider.autoscaling.autoscaled_pool import AutoscaledPoolLifeCycle
-from tests.support.by_text import ByText
+from tests.support.dict_life_cycle import ByText
 from tests.support.fake_autoscaled_pool import GROUP, Pool, autoscaler, server
-from tests.support.living import Living, set_not_ready
+from tests.support.running_cluster import Living, set_not_ready
 
 
 @pytest.fixture

@@ -7,8 +7,8 @@ import pytest
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.provider.bootstrap import api_gate, api_gate_props, fail_over
 from oxide_components.provider.bootstrap.api_gate import ApiGateLifeCycle
-from tests.support.by_text import ByText, this_run
 from tests.support.clock import Clock
+from tests.support.dict_life_cycle import ByText, this_run
 
 INVENTORY = "talos-bootstrap-manifests-inventory"
 FIRST, SECOND = "https://192.0.2.1:6443", "https://192.0.2.2:6443"

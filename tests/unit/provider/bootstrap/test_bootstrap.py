@@ -22,7 +22,7 @@ from oxide_components.provider.bootstrap.bootstrap_props import BootstrapProps
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.nodes import polling
 from oxide_components.provider.run_data.activity import Activity
-from tests.support.by_text import ByText, this_run
+from tests.support.dict_life_cycle import ByText, this_run
 from tests.support.fake_cluster import service_text
 
 # Importing site, json or pathlib would multiply the time of each call.

@@ -18,7 +18,7 @@ from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.errors import OxideError
 from oxide_components.provider.bootstrap import old_cluster
 from oxide_components.provider.bootstrap.bootstrap import BootstrapLifeCycle
-from tests.support.by_text import ByText
+from tests.support.dict_life_cycle import ByText
 from tests.support.serving import serving
 
 OLD = "127.0.0.1"

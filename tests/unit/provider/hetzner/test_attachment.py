@@ -24,7 +24,7 @@ from oxide_components.provider.hetzner import attachment, ownership
 from oxide_components.provider.hetzner.project import Project, public_address
 from oxide_components.provider.nodes import server_type_checks
 from oxide_components.provider.nodes.inputs import NodeInputs
-from tests.support.by_text import ByText, this_run
+from tests.support.dict_life_cycle import ByText, this_run
 from tests.support.hetzner_steps import client, finish, new_network, new_server
 
 LABELS = {"cluster": "demo", "role": "worker"}

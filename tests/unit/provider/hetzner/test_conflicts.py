@@ -11,9 +11,9 @@ from oxide_components.common.facts import naming
 from oxide_components.provider.identity import cluster_identity as identity
 from oxide_components.provider.identity.cluster_identity import ClusterIdentityLifeCycle
 from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
-from tests.support.by_text import ByText
+from tests.support.dict_life_cycle import ByText
 from tests.support.identities import BORN
-from tests.support.leaving_cluster import roster_props
+from tests.support.removal_cluster import roster_props
 
 NODES = {"demo-cp-1": "10.0.0.2"}
 GROWN = {**NODES, "demo-cp-2": "10.0.0.3", "demo-cp-3": "10.0.0.4", "demo-api": "10.0.0.9"}

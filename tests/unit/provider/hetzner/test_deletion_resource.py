@@ -20,7 +20,7 @@ from oxide_components.provider.hetzner import deletion_resource as deletion
 from oxide_components.provider.hetzner.deletion_resource import DeletionLifeCycle
 from oxide_components.provider.nodes.resources import node
 from oxide_components.provider.run_data import deletion_blocks
-from tests.support.by_text import ByText, new_run, this_run
+from tests.support.dict_life_cycle import ByText, new_run, this_run
 from tests.support.engine_command import set_engine_command
 from tests.support.hetzner_steps import client, finish, new_network, new_server
 from tests.support.recording import record

@@ -28,7 +28,7 @@ from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner import image_builder, temporary_servers
 from oxide_components.provider.hetzner.image_builder import TalosSource
 from oxide_components.provider.hetzner.image_resource import TalosImage
-from tests.support.by_text import this_run
+from tests.support.dict_life_cycle import this_run
 from tests.support.engine import Engine, FailedError
 
 SOURCE: dict[str, Any] = {

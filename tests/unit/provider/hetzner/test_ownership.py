@@ -21,7 +21,7 @@ from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.identity import cluster_identity as identity
 from oxide_components.provider.identity.cluster_identity import ClusterIdentityLifeCycle
 from tests.support import recording
-from tests.support.by_text import ByText, this_run
+from tests.support.dict_life_cycle import ByText, this_run
 from tests.support.hetzner_steps import client, finish, new_server
 from tests.support.identities import BORN
 

@@ -15,7 +15,7 @@ from oxide_components.clients.hetzner.api import SERVER
 from oxide_components.provider.hetzner.ssh_key import SshKeyLifeCycle, _is_on_curve, public_key
 from oxide_components.provider.identity.cluster_identity import ClusterIdentityLifeCycle
 from tests.support import recording
-from tests.support.by_text import ByText, this_run
+from tests.support.dict_life_cycle import ByText, this_run
 from tests.support.hetzner_steps import client
 from tests.support.identities import BORN
 

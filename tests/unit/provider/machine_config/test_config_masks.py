@@ -7,7 +7,7 @@ import pytest
 
 from oxide_components.common.formats import go_yaml
 from oxide_components.provider.machine_config.config_masks import Masks, plain_diff
-from tests.support.planted_patches import (
+from tests.support.secret_patches import (
     OF_CONTROL_PLANES,
     PLANTED,
     STORED_AS_SECRET,

@@ -10,8 +10,8 @@ from oxide_components.provider.nodes.resources import replaced_workers
 from oxide_components.provider.nodes.resources.node import NodeLifeCycle
 from oxide_components.provider.nodes.resources.replaced_workers import ReplacedWorkersLifeCycle
 from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
-from tests.support.by_text import ByText, this_run
-from tests.support.leaving_cluster import (
+from tests.support.dict_life_cycle import ByText, this_run
+from tests.support.removal_cluster import (
     LeavingCluster,
     leaving_cluster,
     roster_props,

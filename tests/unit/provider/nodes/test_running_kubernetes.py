@@ -11,7 +11,7 @@ from oxide_components.provider.nodes.running_kubernetes import (
     RunningKubernetesLifeCycle,
 )
 from tests.support import recording
-from tests.support.by_text import ByText
+from tests.support.dict_life_cycle import ByText
 
 OLD, NEW = "1.35.4", "1.36.1"
 

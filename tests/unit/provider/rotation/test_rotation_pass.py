@@ -20,8 +20,8 @@ from oxide_components.provider.rotation import authorities, progress, rotation_p
 from oxide_components.provider.rotation.authorities import Authorities
 from oxide_components.provider.rotation.keyring import AUTHORITIES, Keyring
 from oxide_components.provider.rotation.rotation_pass import RotationPass
-from tests.support.by_text import this_run
 from tests.support.certificates import kubeconfig
+from tests.support.dict_life_cycle import this_run
 from tests.support.engine import Engine, FailedError
 from tests.support.hetzner_steps import client, new_server
 

@@ -13,7 +13,7 @@ from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.errors import OxideError
 from oxide_components.provider.teardown import destroy_guard, stack_objects
 from oxide_components.provider.teardown.destroy_guard import DestroyGuardLifeCycle
-from tests.support.by_text import ByText
+from tests.support.dict_life_cycle import ByText
 from tests.support.engine_command import set_engine_command
 
 PROPS: dict[str, Any] = {

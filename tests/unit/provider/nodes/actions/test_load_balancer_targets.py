@@ -7,10 +7,10 @@ import pytest
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner.project import Project
-from tests.support.by_text import this_run
+from tests.support.dict_life_cycle import this_run
 from tests.support.fake_balancer import FakeBalancer, refused
-from tests.support.leaving_cluster import leaving_cluster, roster_props, update_roster
-from tests.support.living import NEEDS_REBOOT, Living, Owner, config, config_of
+from tests.support.removal_cluster import leaving_cluster, roster_props, update_roster
+from tests.support.running_cluster import NEEDS_REBOOT, Living, Owner, config, config_of
 
 CP = "demo-cp-1"
 BEHIND: dict[str, Any] = {"load_balancer": "demo-api"}

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from oxide_components.errors import OxideError
-from tests.support.living import LABELS, Living, Owner, config, taints, update
+from tests.support.running_cluster import LABELS, Living, Owner, config, taints, update
 
 WORKER = "demo-worker-1"
 

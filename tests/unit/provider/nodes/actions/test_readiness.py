@@ -23,9 +23,17 @@ from oxide_components.provider.nodes.resources.node_config import NodeConfigLife
 from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
 from oxide_components.provider.nodes.servers import Servers
 from oxide_components.provider.nodes.view import NodeView
-from tests.support.by_text import ByText
-from tests.support.leaving_cluster import roster_props
-from tests.support.living import LABELS, NEEDS_REBOOT, Living, Owner, config, set_not_ready, update
+from tests.support.dict_life_cycle import ByText
+from tests.support.removal_cluster import roster_props
+from tests.support.running_cluster import (
+    LABELS,
+    NEEDS_REBOOT,
+    Living,
+    Owner,
+    config,
+    set_not_ready,
+    update,
+)
 
 
 def _await_gate(living, name, do, timeout=GATE_TIMEOUT, **changes):

@@ -13,7 +13,7 @@ from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes.actions import server_type
 from tests.support.fake_hetzner import FakeServer, failed, refused
-from tests.support.living import LABELS, Living, Owner, config
+from tests.support.running_cluster import LABELS, Living, Owner, config
 
 NAME = "demo-worker-1"
 

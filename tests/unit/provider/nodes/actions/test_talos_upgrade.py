@@ -12,7 +12,7 @@ from oxide_components.provider.nodes import loop
 from oxide_components.provider.nodes.actions import talos_upgrade
 from oxide_components.provider.nodes.polling import is_api_down
 from tests.support.fake_hetzner import FakeServer
-from tests.support.living import LABELS, Living, Owner, config
+from tests.support.running_cluster import LABELS, Living, Owner, config
 
 NEW = {"talos_version": "v1.13.8"}
 

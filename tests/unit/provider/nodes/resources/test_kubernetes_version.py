@@ -9,9 +9,9 @@ from oxide_components.errors import OxideError
 from oxide_components.provider import cluster_access
 from oxide_components.provider.nodes.resources import kubernetes_version
 from oxide_components.provider.nodes.resources.kubernetes_version import KubernetesVersionLifeCycle
-from tests.support.by_text import ByText, this_run
-from tests.support.living import Living
-from tests.support.unlike_nodes import unlike
+from tests.support.dict_life_cycle import ByText, this_run
+from tests.support.mixed_cluster import unlike
+from tests.support.running_cluster import Living
 
 
 def test_a_version_that_waits_can_be_reverted_and_no_other_minor_is_reached(

@@ -11,7 +11,7 @@ from oxide_components.errors import OxideError
 from tests.support.engine_command import set_engine_command
 from tests.support.fake_cluster import address_of
 from tests.support.fake_hetzner import FakeServer
-from tests.support.living import LABELS, SECRETS, Living, Owner, config
+from tests.support.running_cluster import LABELS, SECRETS, Living, Owner, config
 
 
 @pytest.fixture

@@ -9,8 +9,8 @@ from oxide_components.clients.kubernetes.objects import CORDONED
 from oxide_components.common.formats import go_yaml
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes.resources.node_config import NodeConfigLifeCycle
-from tests.support.by_text import ByText
-from tests.support.living import (
+from tests.support.dict_life_cycle import ByText
+from tests.support.running_cluster import (
     LABELS,
     NEEDS_REBOOT,
     SECRETS,

@@ -22,16 +22,16 @@ from tests.support.engine import Engine, FailedError
 from tests.support.fake_autoscaled_pool import Pool
 from tests.support.fake_cluster import FakeCluster
 from tests.support.fake_hetzner import FakeServer, refused
-from tests.support.leaving_cluster import (
+from tests.support.mixed_cluster import UnlikeNodes, unlike
+from tests.support.object_storage import ACCESS_KEY, REGION, SECRET_KEY, object_storage
+from tests.support.removal_cluster import (
     fake_rebuilds,
     leaving_cluster,
     roster_props,
     start_run,
     update_roster,
 )
-from tests.support.living import LABELS, Living, config, config_of, taints
-from tests.support.object_storage import ACCESS_KEY, REGION, SECRET_KEY, object_storage
-from tests.support.unlike_nodes import UnlikeNodes, unlike
+from tests.support.running_cluster import LABELS, Living, config, config_of, taints
 
 WORKER = "demo-worker-1"
 OLD, NEW = "v1.13.9", "v1.13.8"

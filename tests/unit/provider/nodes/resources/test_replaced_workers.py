@@ -10,9 +10,9 @@ from oxide_components.errors import OxideError
 from oxide_components.provider.nodes.preview import removals as foresight
 from oxide_components.provider.nodes.resources.replaced_workers import ReplacedWorkersLifeCycle
 from oxide_components.provider.run_data import deletion_blocks
-from tests.support.by_text import ByText, this_run
+from tests.support.dict_life_cycle import ByText, this_run
 from tests.support.fake_cluster import FakeCluster, address_of
-from tests.support.leaving_cluster import LeavingCluster, leaving_cluster
+from tests.support.removal_cluster import LeavingCluster, leaving_cluster
 
 
 @pytest.fixture

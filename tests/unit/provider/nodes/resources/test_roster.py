@@ -22,10 +22,10 @@ from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
 from oxide_components.provider.nodes.resources.roster_props import RosterProps
 from oxide_components.provider.nodes.resources.roster_quota import make_room
 from oxide_components.provider.run_data.handovers import Handovers
-from tests.support.by_text import ByText, this_run
+from tests.support.dict_life_cycle import ByText, this_run
 from tests.support.engine_command import set_engine_command
 from tests.support.fake_cluster import FakeCluster, address_of
-from tests.support.leaving_cluster import (
+from tests.support.removal_cluster import (
     LeavingCluster,
     leaving_cluster,
     roster_props,

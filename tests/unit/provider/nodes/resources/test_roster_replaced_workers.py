@@ -16,9 +16,9 @@ from oxide_components.provider.nodes.preview import removals as foresight
 from oxide_components.provider.nodes.rescheduling import LeftBehindError
 from oxide_components.provider.nodes.resources import roster
 from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
-from tests.support.by_text import ByText
+from tests.support.dict_life_cycle import ByText
 from tests.support.fake_cluster import FakeCluster
-from tests.support.leaving_cluster import (
+from tests.support.removal_cluster import (
     LeavingCluster,
     fake_rebuilds,
     labels_of,

@@ -1,0 +1,139 @@
+"""
+Oxide builds one Talos snapshot per architecture and deletes it with the cluster, despite faults.
+
+The tests build on each other.
+"""
+
+from collections.abc import Callable
+
+import pytest
+
+from tests.lab.helpers.interrupted_runs import UP, killed
+from tests.lab.helpers.stacks import TRACEBACK, Stack
+from tests.support.soak import only_in_soak
+
+SCHEMATIC = "ce4c980550dd2ab1b17bbf2b08801c7eb59418eafe8f279833297925d67c7515"
+"""Id of the schematic with siderolabs/qemu-guest-agent."""
+
+
+@pytest.fixture(scope="module")
+def stack(new_stack: Callable[..., Stack]) -> Stack:
+    stack = new_stack("image", controlPlanes="1", workers="0", talosVersion="v1.14.7")
+    stack.unset("talos.image")
+    return stack
+
+
+def _snapshots(stack: Stack) -> dict[int, str]:
+    """Talos version by id of the cluster's snapshots."""
+    found = stack.cloud.images.get_all(label_selector=f"cluster={stack.name}")
+    return {image.id: image.labels["talos-version"] for image in found}
+
+
+def _servers(stack: Stack) -> set[int]:
+    """Ids of the cluster's servers."""
+    return {one.id for one in stack.cloud.servers.get_all(label_selector=f"cluster={stack.name}")}
+
+
+def _helpers(stack: Stack) -> list[str]:
+    """Temporary servers and SSH keys that exist only to build a snapshot."""
+    cloud, selector = stack.cloud, "talos-image"
+    found = [
+        *cloud.servers.get_all(label_selector=selector),
+        *cloud.ssh_keys.get_all(label_selector=selector),
+    ]
+    return [one.name for one in found]
+
+
+def test_an_image_that_is_unavailable_is_one_error_and_leaves_no_server(stack: Stack) -> None:
+    stack.set("talosVersion", "v1.14.99")
+    run = stack.run("up", "--yes", "--skip-preview")
+    stack.set("talosVersion", "v1.14.7")
+
+    assert run.code != 0
+    assert "v1.14.99/hcloud-amd64.raw.xz and writing it to a disk failed (curl: (22)" in run.text
+    assert TRACEBACK not in run.text
+    assert (_helpers(stack), _snapshots(stack)) == ([], {})
+
+
+@only_in_soak
+def test_destroy_removes_what_a_killed_run_has_left(stack: Stack) -> None:
+    killed(stack, UP, lambda stack: bool(_helpers(stack)))
+    stack.helpers_left(10)
+    assert _helpers(stack)
+
+    stack.ok("cancel", "--yes")
+    stack.destroy()
+
+    assert (_helpers(stack), _snapshots(stack)) == ([], {})
+
+
+def test_a_killed_run_is_finished_by_the_next_one(stack: Stack) -> None:
+    killed(stack, UP, lambda stack: bool(_helpers(stack)))
+
+    run = stack.recover()
+    assert run.code == 0, run.text
+
+    assert _helpers(stack) == []
+    ((image_id, version),) = _snapshots(stack).items()
+    assert version == "v1.14.7"
+    server = stack.cloud.servers.get_by_name("image-cp-1")
+    assert server is not None
+    assert server.image is not None
+    assert server.image.id == image_id
+    assert stack.ready_nodes() == ["image-cp-1"]
+
+
+def test_an_image_that_a_user_removed_is_recreated(stack: Stack) -> None:
+    (before,) = _snapshots(stack)
+    stack.cloud.images.get_by_id(before).delete()
+
+    stack.up()
+
+    assert len(_snapshots(stack).keys() - {before}) == 1
+
+
+def test_a_second_stack_with_the_name_of_a_running_cluster_is_rejected_and_takes_nothing(
+    stack: Stack, new_stack: Callable[..., Stack]
+) -> None:
+    images, objects = _snapshots(stack), stack.cloud_objects()
+    twin = new_stack("image-twin", clusterName="image", controlPlanes="1", workers="0")
+    twin.unset("talos.image")
+    preview, run = twin.run("preview"), twin.run("up", "--yes", "--skip-preview")
+    twin.destroy()
+
+    for refused in (preview, run):
+        assert refused.code != 0
+        assert "oxide:clusterName: image is the name of a cluster that has servers" in refused.text
+        assert "network image" in refused.text
+        assert TRACEBACK not in refused.text
+    assert (_snapshots(stack), stack.cloud_objects()) == (images, objects)
+
+
+def test_another_version_an_extension_and_another_architecture_get_their_own_images(
+    stack: Stack,
+) -> None:
+    images, servers = _snapshots(stack), _servers(stack)
+    stack.set("talosVersion", "v1.14.8")
+    stack.set("talos.extensions[0]", "siderolabs/qemu-guest-agent")
+    stack.set("workers", "1")
+    stack.set("workerServerType", "cax11")
+    stack.up()
+
+    assert sorted(_snapshots(stack).values()) == ["v1.14.8", "v1.14.8"]
+    assert _snapshots(stack).keys().isdisjoint(images)
+    # The existing node is upgraded in place.
+    assert len(servers & _servers(stack)) == 1
+    running = {node["status"]["nodeInfo"]["osImage"] for node in stack.nodes().values()}
+    assert running == {"Talos (v1.14.8)"}
+    for node in stack.outputs()["nodes"]:
+        assert SCHEMATIC in stack.talosctl(
+            "-n", node["privateAddress"], "get", "extensions", "-o", "yaml"
+        )
+    assert stack.ready_nodes() == ["image-cp-1", "image-worker-1"]
+    assert stack.up().changes == {}
+
+
+def test_the_images_go_with_the_cluster(stack: Stack) -> None:
+    stack.destroy()
+
+    assert (_helpers(stack), _snapshots(stack)) == ([], {})

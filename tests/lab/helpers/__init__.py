@@ -1,0 +1,1 @@
+"""Drivers and checks that the lab tests and the benchmarks share."""

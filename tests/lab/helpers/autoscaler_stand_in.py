@@ -1,0 +1,408 @@
+"""
+A STAND-IN for the official cluster autoscaler, whose Go module is not available everywhere.
+
+It uses the command, environment, mounted Secret and service account of the pod that Oxide created.
+It makes the same Hetzner calls as cluster-autoscaler/cloudprovider/hetzner of release 1.36:
+`_create` is createServer, and `_delete` is DeleteNodes. `autoscaler_template` decides which pods
+fit a pool, as the official program does.
+
+The scaling policy is simplified: add a node while matching pods are pending, and remove one that
+has run only system pods for a moment. The tests therefore cover Oxide's integration, but not the
+autoscaler's own delays, options or startup.
+
+If OXIDE_AUTOSCALER names the official program, it runs instead of the stand-in.
+"""
+
+import base64
+import json
+import os
+import re
+import secrets
+import subprocess
+import threading
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import Any
+
+import requests
+import yaml
+from hcloud import APIException, Client
+from hcloud.actions import ActionException
+from hcloud.firewalls import Firewall
+from hcloud.images import Image
+from hcloud.locations import Location
+from hcloud.networks import Network
+from hcloud.server_types import ServerType
+from hcloud.servers import BoundServer, ServerCreatePublicNetwork
+
+from oxide_components.clients.hetzner.error_causes import is_out_of_stock
+from tests.lab.helpers.autoscaler_template import (
+    GROUP,
+    LEAVES,
+    Template,
+    is_example,
+    of_config,
+    of_node,
+)
+from tests.lab.helpers.stacks import Stack
+
+IDLE = 3.0
+"""Seconds that a node must be idle before it is deleted. The official default is ten minutes."""
+
+BACKOFF = 300.0
+"""Seconds for which a group is skipped after Hetzner had no stock, as in the official one."""
+
+
+@dataclass
+class Program:
+    """One autoscaler process, with the configuration that its pod had at startup."""
+
+    pod: str
+    host: str
+    """The server that runs the pod. The program stops when it is deleted."""
+    groups: dict[str, tuple[int, int, str, str]]
+    """Minimum, maximum, server type and location of each node group."""
+    environment: Mapping[str, str]
+    config: Mapping[str, Any]
+    server: str
+    """URL of the Kubernetes API."""
+    api: requests.Session
+    """A session with the permissions of the pod's service account."""
+    startup_taints: Sequence[str]
+    examples: dict[str, Template] = field(default_factory=dict)
+    """The cached node template of each group."""
+    empty_since: dict[str, float] = field(default_factory=dict)
+    has_priorities: bool = False
+    """Whether it runs with the priority expander."""
+    failed_at: dict[str, float] = field(default_factory=dict)
+    """When an order for each group last failed."""
+
+    @property
+    def hetzner(self) -> Client:
+        """A Hetzner client with the pod's token and endpoint."""
+        return Client(
+            self.environment["HCLOUD_TOKEN"], api_endpoint=self.environment["HCLOUD_ENDPOINT"]
+        )
+
+
+@contextmanager
+def autoscaler(stack: Stack) -> Iterator[list[str]]:
+    """Emulate a stack's autoscaler while its pod runs, and yield a list of unexpected failures."""
+    ended, failures = threading.Event(), list[str]()
+    run = _run_official if os.environ.get("OXIDE_AUTOSCALER") else _run
+    thread = threading.Thread(target=run, args=(stack, ended, failures), daemon=True)
+    thread.start()
+    try:
+        yield failures
+    finally:
+        ended.set()
+        thread.join(30)
+
+
+def _run_official(stack: Stack, ended: threading.Event, _: list[str]) -> None:
+    """Run the official program with its pod's configuration, but with shorter delays."""
+    process, of = None, ""
+    while not ended.wait(0.5):
+        try:
+            pod = _running_pod(stack)
+        except AssertionError:
+            pod = None
+        uid = pod["metadata"]["uid"] if pod else ""
+        if uid == of:
+            continue
+        if process:
+            process.kill()
+            process.wait()
+        process, of = _official(stack, pod) if pod else None, uid
+    if process:
+        process.kill()
+        process.wait()
+
+
+def _official(stack: Stack, pod: Mapping[str, Any]) -> subprocess.Popen[bytes]:
+    program = _started(stack, pod)
+    (container,) = pod["spec"]["containers"]
+    config = stack.project / "autoscaler.json"
+    config.write_text(json.dumps(program.config))
+    access = yaml.safe_load(stack.outputs()["kubeconfig"])
+    token = program.api.headers["Authorization"].removeprefix("Bearer ")
+    for user in access["users"]:
+        user["user"] = {"token": token}
+    kubeconfig = stack.project / "autoscaler.yaml"
+    kubeconfig.write_text(yaml.safe_dump(access))
+    command = [
+        os.environ["OXIDE_AUTOSCALER"],
+        *container["command"][1:],
+        f"--kubeconfig={kubeconfig}",
+        "--address=127.0.0.1:0",
+        "--scan-interval=1s",
+        f"--scale-down-unneeded-time={IDLE}s",
+        f"--scale-down-delay-after-add={IDLE}s",
+        "--unremovable-node-recheck-timeout=1s",
+    ]
+    env = {**program.environment, "HCLOUD_CLUSTER_CONFIG_FILE": str(config)}
+    with (stack.project / "autoscaler.log").open("ab") as log:
+        return subprocess.Popen(command, env=env, stderr=log)
+
+
+def _run(stack: Stack, ended: threading.Event, failures: list[str]) -> None:
+    program: Program | None = None
+    while not ended.wait(1):
+        try:
+            pod = _running_pod(stack)
+            if pod is None:
+                program = None
+                continue
+            if program is None or program.pod != pod["metadata"]["uid"]:
+                program = _started(stack, pod)
+            _scale(program, stack)
+        except (requests.ConnectionError, AssertionError):
+            # The cluster does not exist yet or was deleted, so there is no pod.
+            program = None
+        except (APIException, ActionException, PermissionError, LookupError) as error:
+            # The real one logs it and tries again.
+            failures.append(str(error))
+
+
+def _running_pod(stack: Stack) -> dict[str, Any] | None:
+    selector = ("-n", "kube-system", "get", "pods", "-l", "app=cluster-autoscaler", "-o", "json")
+    for pod in json.loads(stack.kubectl(*selector))["items"]:
+        ready = [c["type"] for c in pod["status"].get("conditions", []) if c["status"] == "True"]
+        if "Ready" in ready and not pod["metadata"].get("deletionTimestamp"):
+            return dict(pod)
+    return None
+
+
+def _started(stack: Stack, pod: Mapping[str, Any]) -> Program:
+    (container,) = pod["spec"]["containers"]
+    (volume,) = (one for one in pod["spec"]["volumes"] if one["name"] == "config")
+    environment = {
+        one["name"]: one.get("value")
+        or _secret(stack, one["valueFrom"]["secretKeyRef"]["name"])[
+            one["valueFrom"]["secretKeyRef"]["key"]
+        ]
+        for one in container["env"]
+    }
+    assert "--cloud-provider=hetzner" in container["command"]
+    specs = [
+        arg.removeprefix("--nodes=").split(":")
+        for arg in container["command"]
+        if arg.startswith("--nodes=")
+    ]
+    folder, _, file = environment["HCLOUD_CLUSTER_CONFIG_FILE"].rpartition("/")
+    assert container["volumeMounts"][0]["mountPath"] == folder
+    kubeconfig = yaml.safe_load(stack.outputs()["kubeconfig"])
+    cluster = kubeconfig["clusters"][0]["cluster"]
+    return Program(
+        pod=pod["metadata"]["uid"],
+        host=pod["spec"]["nodeName"],
+        groups={name: (int(least), int(most), *rest) for least, most, *rest, name in specs},
+        environment=environment,
+        config=json.loads(_secret(stack, volume["secret"]["secretName"])[file]),
+        server=cluster["server"],
+        api=_session(
+            stack, pod["spec"]["serviceAccountName"], cluster["certificate-authority-data"]
+        ),
+        has_priorities=any(arg.startswith("--expander=priority") for arg in container["command"]),
+        startup_taints=[
+            arg.removeprefix("--startup-taint=")
+            for arg in container["command"]
+            if arg.startswith("--startup-taint=")
+        ],
+    )
+
+
+def _secret(stack: Stack, name: str) -> dict[str, str]:
+    found = json.loads(stack.kubectl("-n", "kube-system", "get", "secret", name, "-o", "json"))
+    return {key: base64.b64decode(value).decode() for key, value in found["data"].items()}
+
+
+def _session(stack: Stack, account: str, authority: str) -> requests.Session:
+    token = stack.kubectl("-n", "kube-system", "create", "token", account).strip()
+    file = stack.project / "authority.pem"
+    file.write_bytes(base64.b64decode(authority))
+    session = requests.Session()
+    session.trust_env = False
+    session.verify = str(file)
+    session.headers["Authorization"] = f"Bearer {token}"
+    return session
+
+
+def _items(program: Program, path: str) -> list[dict[str, Any]]:
+    return list(_asked(program, "GET", path).json().get("items", ()))
+
+
+def _asked(program: Program, method: str, path: str, body: Any = None) -> requests.Response:
+    """Send a Kubernetes API request. Only a 403 raises an error; other responses are returned."""
+    answer = program.api.request(method, f"{program.server}{path}", json=body, timeout=10)
+    if answer.status_code == requests.codes.forbidden:
+        raise PermissionError(answer.text)
+    return answer
+
+
+def _scale(program: Program, stack: Stack) -> None:
+    nodes = {node["metadata"]["name"]: node for node in _items(program, "/api/v1/nodes")}
+    pods = _items(program, "/api/v1/pods")
+    used = {
+        pod["spec"].get("nodeName") for pod in pods if pod["metadata"]["namespace"] != "kube-system"
+    }
+    servers = program.hetzner.servers.get_all(label_selector=GROUP)
+    served: list[Mapping[str, Any]] = []
+    for group in _in_order(program):
+        least, most, _, _ = program.groups[group]
+        own = [server for server in servers if server.labels[GROUP] == group]
+        open_ = [s for s in own if not nodes.get(s.name, {"spec": {}})["spec"].get("unschedulable")]
+        coming = [server for server in open_ if not _is_ready(nodes.get(server.name))]
+        template = _template(program, group, [nodes[s.name] for s in own if s.name in nodes])
+        wanted = [pod for pod in pods if _waits(pod) and template.takes(pod)]
+        # The scheduler may not have looked at a new node yet.
+        free = [
+            template if server in coming else of_node(nodes[server.name], program.startup_taints)
+            for server in open_
+            if server in coming or server.name not in used
+        ]
+        homeless = [pod for pod in wanted if not any(place.takes(pod) for place in free)]
+        homeless = [pod for pod in homeless if pod not in served]
+        may_grow = (
+            len(own) < most and time.monotonic() > program.failed_at.get(group, -BACKOFF) + BACKOFF
+        )
+        if program.has_priorities:
+            served += [pod for pod in wanted if may_grow or pod not in homeless]
+        if may_grow and (homeless or len(own) < least):
+            try:
+                _create(program, stack, group)
+            except APIException as error:
+                if not is_out_of_stock(error):
+                    raise
+                program.failed_at[group] = time.monotonic()
+            continue
+        for server in open_:
+            held = [pod for pod in pods if _on(server, pod)]
+            # The scheduler may let ten seconds pass before it tries a pod again.
+            if server in coming or server.name in used or wanted:
+                program.empty_since.pop(server.name, None)
+                continue
+            since = program.empty_since.setdefault(server.name, time.monotonic())
+            if time.monotonic() - since < IDLE or len(own) <= least:
+                continue
+            if held:
+                _clear(program, nodes[server.name], held)
+            else:
+                server.delete()
+            break
+
+
+def _in_order(program: Program) -> list[str]:
+    """The groups by their priority. The priority expander ignores those without one."""
+    if not program.has_priorities:
+        return list(program.groups)
+    path = "/api/v1/namespaces/kube-system/configmaps"
+    maps = {one["metadata"]["name"]: one for one in _items(program, path)}
+    priorities = yaml.safe_load(maps["cluster-autoscaler-priority-expander"]["data"]["priorities"])
+    return [
+        group
+        for priority in sorted(priorities, reverse=True)
+        for group in program.groups
+        if any(re.search(pattern, group) for pattern in priorities[priority])
+    ]
+
+
+def _template(program: Program, group: str, nodes: Sequence[Mapping[str, Any]]) -> Template:
+    """The expected labels and taints of a group's next node."""
+    if example := next(filter(is_example, nodes), None):
+        program.examples[group] = of_node(example, program.startup_taints)
+    if group not in program.examples:
+        _, _, server_type, location = program.groups[group]
+        architecture = "arm64" if server_type.startswith("cax") else "amd64"
+        config = program.config["nodeConfigs"][group]
+        return of_config(config, group, server_type, location, architecture)
+    return program.examples[group]
+
+
+def _clear(program: Program, node: dict[str, Any], pods: Sequence[Mapping[str, Any]]) -> None:
+    """Move system pods away, as --skip-nodes-with-system-pods=false allows."""
+    taints = node["spec"].setdefault("taints", [])
+    if not taints:
+        taints.append({"key": LEAVES, "value": "now", "effect": "NoSchedule"})
+        _asked(program, "PUT", f"/api/v1/nodes/{node['metadata']['name']}", node)
+    for pod in pods:
+        metadata = {key: pod["metadata"][key] for key in ("name", "namespace")}
+        path = f"/api/v1/namespaces/{metadata['namespace']}/pods/{metadata['name']}/eviction"
+        eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata}
+        _asked(program, "POST", path, eviction)
+
+
+def _is_ready(node: Mapping[str, Any] | None) -> bool:
+    if node is None or any(one["key"] != LEAVES for one in node["spec"].get("taints", [])):
+        return False
+    return any(c["type"] == "Ready" and c["status"] == "True" for c in node["status"]["conditions"])
+
+
+def _on(server: BoundServer, pod: Mapping[str, Any]) -> bool:
+    """Whether a pod prevents this server's removal. DaemonSet pods and static pods do not."""
+    owners = [one["kind"] for one in pod["metadata"].get("ownerReferences", [])]
+    return pod["spec"].get("nodeName") == server.name and not {"DaemonSet", "Node"} & set(owners)
+
+
+def _waits(pod: Mapping[str, Any]) -> bool:
+    """Whether a pod is unschedulable."""
+    return any(c.get("reason") == "Unschedulable" for c in pod["status"].get("conditions", []))
+
+
+def _create(program: Program, stack: Stack, group: str) -> None:
+    """createServer in hetzner_node_group.go with a subnet: create powered off, attach, power on."""
+    _, _, server_type, location = program.groups[group]
+    config, environment, hetzner = (
+        program.config["nodeConfigs"][group],
+        program.environment,
+        program.hetzner,
+    )
+    kind = hetzner.server_types.get_by_name(server_type)
+    assert kind is not None
+    architecture = {"arm": "arm64", "x86": "amd64"}[str(kind.architecture)]
+    firewall, key = environment.get("HCLOUD_FIREWALL"), environment.get("HCLOUD_SSH_KEY")
+    if hetzner.servers.get_by_name(program.host) is None:
+        return
+    made = hetzner.servers.create(
+        name=f"{group}-{secrets.randbits(63):x}",
+        server_type=ServerType(name=server_type),
+        image=_image(hetzner, config["imagesForArch"][architecture], str(kind.architecture)),
+        user_data=config["cloudInit"],
+        location=Location(name=location),
+        start_after_create=False,
+        labels={**config["serverLabels"], GROUP: group},
+        public_net=ServerCreatePublicNetwork(
+            enable_ipv4=environment["HCLOUD_PUBLIC_IPV4"] == "true",
+            enable_ipv6=environment["HCLOUD_PUBLIC_IPV6"] == "true",
+        ),
+        firewalls=[Firewall(id=int(firewall))] if firewall else [],
+        ssh_keys=[hetzner.ssh_keys.get_by_id(int(key))] if key else [],
+    )
+    for action in (made.action, *made.next_actions):
+        action.wait_until_finished()
+    network = Network(id=int(environment["HCLOUD_NETWORK"]))
+    subnet = program.config["defaultSubnetIPRange"]
+    made.server.attach_to_network(network, ip_range=subnet).wait_until_finished()
+    made.server.power_on().wait_until_finished()
+
+
+def _image(hetzner: Client, wanted: str, architecture: str) -> Image:
+    """
+    findImage in the same file: an ID, or the newest snapshot that matches a label selector.
+
+    Image names are not needed here.
+    """
+    if wanted.isdigit():
+        return Image(id=int(wanted))
+    found = hetzner.images.get_all(
+        type=["snapshot"],
+        sort=["created:desc"],
+        architecture=[architecture],
+        label_selector=wanted,
+    )
+    for image in found:
+        if image.status == "available":
+            return image
+    raise LookupError(f"unable to find image {wanted} with architecture {architecture}")

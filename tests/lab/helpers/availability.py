@@ -1,0 +1,117 @@
+"""Runs an application with a PDB, and monitors its availability while the cluster changes."""
+
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+
+from lab.repeating import repeated
+from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
+from tests.lab.helpers.stacks import Stack
+
+NAME = "web"
+SPARE_POOL = {
+    "workerPools[0].name": "spare",
+    "workerPools[0].count": 1,
+    "workerPools[0].taints[0].key": "spare",
+    "workerPools[0].taints[0].effect": "NoSchedule",
+}
+"""Settings of a pool of one worker that never runs the application."""
+
+PAUSE = 0.5
+"""Seconds between polls, so that polling does not overload the machine."""
+
+SILENCE = 30.0
+"""
+Seconds without a response that count as an outage. An etcd election on a busy machine is shorter.
+"""
+
+
+@dataclass
+class Availability:
+    """The application's availability as a client observed it."""
+
+    answers: int = 0
+    """Number of successful polls."""
+    shortages: list[str] = field(default_factory=list)
+    """The time and details of each API outage and each drop below the PDB's minimum."""
+
+
+@contextmanager
+def watched(stack: Stack, budget: int, *, silence: float = SILENCE) -> Iterator[Availability]:
+    """
+    Poll the application's available replicas through any control plane that responds.
+
+    If none responds for more than `silence` seconds, that counts as an outage.
+    """
+    api = KubernetesApi(stack.outputs()["kubeconfig"], timeout=5)
+    seen = Availability()
+    answered = time.monotonic()
+
+    def shortage(what: str) -> None:
+        seen.shortages.append(f"{time.strftime('%H:%M:%S')} {what}")
+
+    def look() -> None:
+        nonlocal answered
+        try:
+            available = _available(api)
+        except ApiUnavailableError as error:
+            silent = time.monotonic() - answered
+            if silent > silence:
+                shortage(f"no answer for {silent:.1f} s: {error}")
+        else:
+            seen.answers += 1
+            answered = time.monotonic()
+            if available < budget:
+                shortage(f"{available} available")
+
+    with repeated(look, PAUSE):
+        yield seen
+
+
+def _available(api: KubernetesApi) -> int:
+    (found,) = api.items(f"/apis/apps/v1/deployments?fieldSelector=metadata.name%3D{NAME}")
+    return int(found["status"].get("availableReplicas", 0))
+
+
+def run_application(stack: Stack, *, replicas: int, budget: int) -> None:
+    """Start the application and wait until all of it is available."""
+    stack.apply(deployment(replicas), disruption_budget(budget))
+    stack.kubectl("rollout", "status", f"deployment/{NAME}", "--timeout=180s")
+
+
+def deployment(replicas: int) -> Mapping[str, object]:
+    """The application, spread over the nodes as long as there are several."""
+    labels = {"app": NAME}
+    spread = {
+        "maxSkew": 1,
+        "topologyKey": "kubernetes.io/hostname",
+        "whenUnsatisfiable": "ScheduleAnyway",
+        "labelSelector": {"matchLabels": labels},
+    }
+    return {
+        "apiVersion": "apps/v1",
+        "kind": "Deployment",
+        "metadata": {"name": NAME, "namespace": "default"},
+        "spec": {
+            "replicas": replicas,
+            "selector": {"matchLabels": labels},
+            "template": {
+                "metadata": {"labels": labels},
+                "spec": {
+                    "topologySpreadConstraints": [spread],
+                    "containers": [{"name": NAME, "image": "registry.k8s.io/pause:3.10"}],
+                },
+            },
+        },
+    }
+
+
+def disruption_budget(available: int) -> Mapping[str, object]:
+    """A PDB that keeps this many replicas available."""
+    return {
+        "apiVersion": "policy/v1",
+        "kind": "PodDisruptionBudget",
+        "metadata": {"name": NAME, "namespace": "default"},
+        "spec": {"minAvailable": available, "selector": {"matchLabels": {"app": NAME}}},
+    }

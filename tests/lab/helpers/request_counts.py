@@ -1,0 +1,14 @@
+"""Counts the requests that Hetzner gets, by method and path."""
+
+from collections import Counter
+
+from lab import api
+from tests.lab.helpers.stacks import Stack
+
+
+def requests_without_changes(stack: Stack) -> Counter[str]:
+    api.forget_requests(stack.lab)
+    assert stack.up().changes == {}
+    requests = api.call(stack.lab, "GET", "/_lab/requests")["requests"]
+    print(requests)
+    return Counter(requests)

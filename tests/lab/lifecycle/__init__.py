@@ -1,0 +1,1 @@
+"""Creating, changing, upgrading and destroying clusters."""

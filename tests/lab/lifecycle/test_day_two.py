@@ -1,0 +1,98 @@
+"""
+Day two of one cluster: a Talos upgrade under a PDB, a killed run, and a scale-down.
+
+`make test` runs this file, so it uses only the tools of `make up`. The tests build on each other.
+"""
+
+from collections.abc import Callable
+
+import pytest
+
+from lab.api import plan_fault
+from tests.lab.helpers import node_events
+from tests.lab.helpers.availability import NAME, disruption_budget, run_application, watched
+from tests.lab.helpers.interrupted_runs import UP, killed
+from tests.lab.helpers.killed_engines import assert_whole, server_ids
+from tests.lab.helpers.stacks import TRACEBACK, Stack
+from tests.lab.helpers.upgrade_results import (
+    assert_one_at_a_time,
+    cordoned,
+    rebooted,
+    recorded,
+    running,
+)
+
+OLD, NEW = "v1.14.7", "v1.14.8"
+CONTROL_PLANES = ["day-cp-1", "day-cp-2", "day-cp-3"]
+WORKERS = ["day-worker-1", "day-worker-2"]
+NODES = [*CONTROL_PLANES, *WORKERS]
+REPLICAS = 2
+
+
+@pytest.fixture(scope="module")
+def day(new_stack: Callable[..., Stack]) -> Stack:
+    """A cluster on the old version, with one pod per worker and a PDB that allows no eviction."""
+    stack = new_stack("day", controlPlanes="3", workers="2", talosVersion=OLD)
+    # New servers run the Talos version of their image.
+    stack.unset("talos.image")
+    stack.up()
+    run_application(stack, replicas=REPLICAS, budget=REPLICAS)
+    return stack
+
+
+def test_a_pdb_that_allows_no_eviction_stops_the_upgrade(day: Stack) -> None:
+    day.set_all({"talosVersion": NEW, "rollout.canary[0]": "worker", "rollout.drainTimeout": 10})
+    start = node_events.last_order(day.lab)
+    run = day.run("up", "--yes", "--skip-preview")
+
+    assert run.code != 0
+    assert f"default/{NAME}-" in run.text
+    assert TRACEBACK not in run.text
+    assert rebooted(day, start) == []
+    assert running(day) == dict.fromkeys(NODES, OLD)
+
+
+def test_workers_are_upgraded_one_at_a_time_within_the_pdb(day: Stack) -> None:
+    day.apply(disruption_budget(REPLICAS - 1))
+    day.unset("rollout.drainTimeout")
+    start = node_events.last_order(day.lab)
+    with watched(day, REPLICAS - 1) as seen:
+        day.up()
+
+    assert seen.answers > 0
+    assert seen.shortages == []
+    assert_one_at_a_time(day, WORKERS, start)
+    assert running(day) == dict.fromkeys(CONTROL_PLANES, OLD) | dict.fromkeys(WORKERS, NEW)
+    assert cordoned(day) == []
+
+
+def test_recover_finishes_an_upgrade_that_was_killed_during_a_reboot(day: Stack) -> None:
+    day.unset("rollout.canary")
+    second = CONTROL_PLANES[1]
+    # The node is still down when `recover` starts.
+    plan_fault(day.lab, {"kind": "slow_boot", "server": second, "seconds": 10, "count": 1})
+    start = node_events.last_order(day.lab)
+
+    def is_down(stack: Stack) -> bool:
+        return any(e.node == second for e in node_events.of_stack(stack, "power-off", after=start))
+
+    killed(day, UP, is_down)
+    run = day.recover()
+
+    assert run.code == 0, run.text
+    day.assert_healthy()
+    assert TRACEBACK not in run.text
+    assert rebooted(day, start) == CONTROL_PLANES
+    assert recorded(day) == running(day) == dict.fromkeys(NODES, NEW)
+    assert day.agreed() == NODES
+
+
+def test_three_control_planes_scale_down_to_one_and_keep_the_data(day: Stack) -> None:
+    before = server_ids(day)
+    day.set("controlPlanes", "1")
+    day.up()
+
+    day.assert_healthy()
+    after = assert_whole(day, control_planes=1, workers=len(WORKERS))
+    assert after.items() <= before.items()
+    day.kubectl("rollout", "status", f"deployment/{NAME}", "--timeout=60s")

@@ -1,0 +1,303 @@
+"""
+Migrating other clusters, and those of pre-release Oxide, with the commands of `oxide move-in`.
+"""
+
+import io
+import json
+import subprocess
+import sys
+import tarfile
+from collections.abc import Callable, Iterator, Mapping
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+from hcloud import Client
+from hcloud.images import Image
+from hcloud.locations import Location
+from hcloud.server_types import ServerType
+from hcloud.servers import ServerCreatePublicNetwork
+
+from lab.instance import Lab
+from tests.lab.helpers.addons import switch_on
+from tests.lab.helpers.availability import NAME as APPLICATION
+from tests.lab.helpers.availability import deployment
+from tests.lab.helpers.inline_manifests import NAMESPACE_KEY, NAMESPACE_PATCH, inventory
+from tests.lab.helpers.node_lab import KUBERNETES_VERSION, eventually
+from tests.lab.helpers.stacks import TRACEBACK, Stack, typed
+from tests.support import ROOT
+from tests.support.soak import SOAK
+
+BEFORE_RELEASES = "a1f6fb3"
+"""A commit whose stacks later code cannot read, because it had no `oxide` provider yet."""
+
+ADD_ONS = ("cloudController", "csi")
+
+KEPT = "namespaces,deployments,configmaps,secrets,services,serviceaccounts"
+
+
+_STORE = (
+    {
+        "apiVersion": "v1",
+        "kind": "Service",
+        "metadata": {"name": "store", "namespace": "default"},
+        "spec": {"type": "LoadBalancer", "selector": {"app": "store"}, "ports": [{"port": 80}]},
+    },
+    {
+        "apiVersion": "v1",
+        "kind": "PersistentVolumeClaim",
+        "metadata": {"name": "data", "namespace": "default"},
+        "spec": {
+            "storageClassName": "hcloud-volumes",
+            "accessModes": ["ReadWriteOnce"],
+            "resources": {"requests": {"storage": "10Gi"}},
+        },
+    },
+    {
+        "apiVersion": "apps/v1",
+        "kind": "Deployment",
+        "metadata": {"name": "store", "namespace": "default"},
+        "spec": {
+            "selector": {"matchLabels": {"app": "store"}},
+            "template": {
+                "metadata": {"labels": {"app": "store"}},
+                "spec": {
+                    "containers": [
+                        {
+                            "name": "store",
+                            "image": "nginx",
+                            "volumeMounts": [{"name": "data", "mountPath": "/data"}],
+                        }
+                    ],
+                    "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}],
+                },
+            },
+        },
+    },
+)
+"""An application with a load balancer and a volume at Hetzner."""
+
+
+class OldCluster:
+    """A running cluster, accessed only through its owner's credentials."""
+
+    def __init__(self, lab: Lab, directory: Path, prefix: str) -> None:
+        self.lab, self.directory, self.prefix = lab, directory, prefix
+        self.add_ons: tuple[str, ...] = ()
+        self.talosconfig, self.kubeconfig = directory / "talosconfig", directory / "kubeconfig"
+
+    def run(self, *command: str, stdin: str | None = None) -> str:
+        """A command with these credentials, which must succeed."""
+        files = {"TALOSCONFIG": str(self.talosconfig), "KUBECONFIG": str(self.kubeconfig)}
+        done = subprocess.run(
+            command,
+            cwd=self.directory,
+            env={**self.lab.env(), **files},
+            input=stdin,
+            capture_output=True,
+            text=True,
+            check=False,
+            timeout=300,
+        )
+        assert done.returncode == 0, f"{' '.join(command[:3])}: {done.stderr}"
+        return done.stdout
+
+    def fill(self, *more: Mapping[str, object]) -> None:
+        """Give it an application and objects of its own."""
+        objects = [
+            {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}},
+            {
+                "apiVersion": "v1",
+                "kind": "Secret",
+                "metadata": {"name": "orders", "namespace": "shop"},
+                "stringData": {"password": "before"},
+            },
+            deployment(2),
+            *more,
+        ]
+        text = json.dumps({"apiVersion": "v1", "kind": "List", "items": objects})
+        self.run("kubectl", "apply", "-f", "-", stdin=text)
+        self.run("kubectl", "rollout", "status", f"deployment/{APPLICATION}", "--timeout=180s")
+
+    def switch_off(self) -> None:
+        """Power off the servers, like `hcloud server poweroff`."""
+        cloud = Client(token=self.lab.token, api_endpoint=self.lab.endpoint)
+        for server in cloud.servers.get_all():
+            if server.name.startswith(self.prefix):
+                server.power_off().wait_until_finished()
+
+
+def by_talosctl(lab: Lab, directory: Path) -> OldCluster:
+    """
+    A control plane and a worker with Talos' defaults: Flannel, kube-proxy, no private network.
+    """
+    cluster = OldCluster(lab, directory, "other-")
+    cloud = Client(token=lab.token, api_endpoint=lab.endpoint)
+    place = Location("nbg1")
+    made = cloud.primary_ips.create(type="ipv4", name="other-api", location=place)
+    address = made.primary_ip.ip
+    cluster.run(
+        *("talosctl", "gen", "config", "other", f"https://{address}:6443", "--with-docs=false"),
+        *("--with-examples=false", f"--kubernetes-version={KUBERNETES_VERSION}"),
+        f"--config-patch-control-plane={NAMESPACE_PATCH}",
+    )
+    cluster.run("talosctl", "config", "endpoint", address)
+    (image, *_) = cloud.images.get_all(label_selector="os=talos", architecture="x86")
+    for role in ("controlplane", "worker"):
+        cloud.servers.create(
+            name=f"other-{role}",
+            server_type=ServerType("cx33"),
+            image=Image(image.id),
+            location=place,
+            user_data=(directory / f"{role}.yaml").read_text(),
+            public_net=ServerCreatePublicNetwork(
+                made.primary_ip if role == "controlplane" else None
+            ),
+        )
+    eventually("the bootstrap", lambda: cluster.run("talosctl", "-n", address, "bootstrap") or True)
+    eventually(
+        "credentials",
+        lambda: cluster.run("talosctl", "-n", address, "kubeconfig", "-f", "kubeconfig") or True,
+    )
+    eventually("all nodes", lambda: len(_objects(cluster.run, "nodes")) == 2)
+    eventually("the inventory", lambda: NAMESPACE_KEY in inventory(partial(cluster.run, "kubectl")))
+    cluster.fill()
+    return cluster
+
+
+class _FormerStack(Stack):
+    """
+    A stack of that commit. Its provider runs in a Pulumi SDK plugin that the lab's Pulumi lacks.
+    """
+
+    @property
+    def env(self) -> dict[str, str]:
+        env = super().env
+        path = f"{self.project / 'bin'}:{env['PATH']}"
+        return {**env, "PATH": path, "PYTHONPATH": str(self.project)}
+
+
+def by_former_oxide(lab: Lab, directory: Path) -> OldCluster:
+    """A cluster created by the program of that commit."""
+    command = ["git", "archive", BEFORE_RELEASES, "Pulumi.yaml", "__main__.py", "oxide_components"]
+    archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=False)
+    assert archive.returncode == 0, f"in a shallow clone, run `git fetch --unshallow`: {archive}"
+    project = directory / "project"
+    with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as files:
+        files.extractall(project, filter="data")
+    for folder in ("lab", ".venv"):
+        (project / folder).symlink_to(ROOT / folder)
+    plugin = project / "bin" / "pulumi-resource-pulumi-python"
+    plugin.parent.mkdir()
+    plugin.write_text(f'#!/bin/sh\nexec {ROOT}/.venv/bin/python -u -m pulumi.dynamic "$@"\n')
+    plugin.chmod(0o755)
+    stack = _FormerStack(lab, project, "former")
+    settings = {
+        "adminCidrs[0]": "127.0.0.0/8",
+        "deletionProtection": "false",
+        "ciliumChart": "./lab/charts/cilium",
+        "controlPlanes": "1",
+        "workers": "1",
+    }
+    stack.create(settings)
+    switch_on(stack, *ADD_ONS)
+    stack.up()
+    cluster = OldCluster(lab, directory, "former-")
+    for file in (cluster.talosconfig, cluster.kubeconfig):
+        file.write_text(stack.outputs()[file.name])
+    cluster.add_ons = ADD_ONS
+    cluster.fill(*_STORE)
+    eventually(
+        "a load balancer and a volume",
+        lambda: [*_at_hetzner(stack).values()] == ["former-worker-1"] * 2,
+    )
+    return cluster
+
+
+@pytest.fixture(params=[by_talosctl, by_former_oxide] if SOAK else [by_talosctl])
+def old(request: pytest.FixtureRequest, lab: Lab, tmp_path: Path) -> Iterator[OldCluster]:
+    """An old cluster, and the Talos image of its time."""
+    cloud = Client(token=lab.token, api_endpoint=lab.endpoint)
+    (image,) = cloud.images.get_all(label_selector="os=talos", architecture="x86")
+    labels = dict(image.labels or {})
+    if request.param is by_former_oxide:
+        # With a newer image, its nodes would be downgraded, which breaks their etcd.
+        image.update(labels={**labels, "version": "v1.13.9"})
+    yield request.param(lab, tmp_path)
+    image.update(labels=labels)
+
+
+def test_a_cluster_moves_in_with_all_its_objects(
+    lab: Lab, new_stack: Callable[..., Stack], old: OldCluster
+) -> None:
+    kept = _objects(old.run, KEPT)
+    stack = new_stack(f"{old.prefix}new", controlPlanes="1", workers="1")
+    cloud = _at_hetzner(stack)
+
+    command = [sys.executable, "-m", "oxide_components.commands", "move-in", str(old.talosconfig)]
+    done = subprocess.run(
+        command, cwd=stack.project, env=stack.env, capture_output=True, text=True, check=False
+    )
+    assert done.returncode == 0, done.stderr
+    saved = [stack.project / "secrets.yaml", *stack.project.glob("*.db")]
+    assert [file.stat().st_mode & 0o777 for file in saved] == [0o600, 0o600]
+    assert typed(lab, stack.project, done.stdout).returncode == 0
+    if old.add_ons:
+        # Their official charts are not available everywhere.
+        stack.unset("addons")
+        switch_on(stack, *old.add_ons)
+
+    refused = stack.run("preview")
+    assert refused.code != 0
+    assert f"taken from a cluster that is still running: {old.prefix}" in refused.text
+    assert TRACEBACK not in refused.text
+    old.switch_off()
+    stack.up()
+
+    assert len(stack.agreed()) == 2
+    found = _objects(lambda *words: stack.kubectl(*words[1:]), KEPT)
+    assert {key: found.get(key) for key in kept} == kept
+    # A manual upgrade prunes what the inventory lists and the new machine configs lack.
+    assert NAMESPACE_KEY not in inventory(stack.kubectl)
+    # Restart the pods, because restored Pod objects would look the same in a cluster that runs
+    # nothing.
+    stack.kubectl("rollout", "restart", f"deployment/{APPLICATION}")
+    stack.kubectl("rollout", "status", f"deployment/{APPLICATION}", "--timeout=180s")
+
+    def serves() -> bool:
+        assert _at_hetzner(stack) == dict.fromkeys(cloud, f"{stack.name}-worker-1")
+        return True
+
+    eventually("what Hetzner has of it serves the new worker", serves)
+    for key in ("secretsFile", "restoreFrom", "movedFrom"):
+        stack.unset(f"backup.{key}")
+    assert stack.up().changes == {}
+    stack.discard()
+
+
+def _at_hetzner(stack: Stack) -> Mapping[str, str]:
+    """Load balancers and volumes of pods by id, with the name of the server that each serves."""
+    cloud = stack.cloud
+    names = {server.id: server.name for server in cloud.servers.get_all()}
+    balancers = {
+        f"load balancer {one.id}": " ".join(names[target.server.id] for target in one.targets)
+        for one in cloud.load_balancers.get_all()
+    }
+    volumes = {
+        f"volume {one.id}": names[one.server.id] if one.server else ""
+        for one in cloud.volumes.get_all()
+    }
+    return balancers | volumes
+
+
+def _objects(run: Callable[..., str], kinds: str) -> Mapping[tuple[str, str, str], Any]:
+    """IDs of the objects outside of kube-system, whose workloads Oxide now manages."""
+    items = json.loads(run("kubectl", "get", kinds, "-A", "-o", "json"))["items"]
+    return {
+        (one["kind"], one["metadata"].get("namespace", ""), one["metadata"]["name"]): one[
+            "metadata"
+        ]["uid"]
+        for one in items
+        if one["metadata"].get("namespace") != "kube-system"
+    }

@@ -1,0 +1,100 @@
+"""
+Clusters that releases created, with a resource of every type, keep working with the current code.
+"""
+
+import json
+import os
+import re
+import signal
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from lab.instance import Lab
+from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
+from tests.lab.helpers.node_events import last_order, of_stack
+from tests.lab.helpers.node_lab import eventually
+from tests.lab.helpers.released_state import (
+    WITH_OLD_FLAG,
+    released_stack,
+    untouched_nodes,
+    use_checkout,
+    use_release,
+)
+from tests.lab.helpers.request_counts import requests_without_changes
+from tests.lab.helpers.stacks import Stack
+from tests.lab.helpers.upgrade_results import running
+from tests.support.released import LAST, VERSIONS
+from tests.support.soak import SOAK, only_in_soak
+
+
+@pytest.mark.parametrize("version", VERSIONS if SOAK else [VERSIONS[0], LAST])
+def test_a_newer_oxide_touches_no_node_and_destroys_the_cluster(
+    version: str, lab: Lab, tmp_path: Path
+) -> None:
+    stack = released_stack(lab, tmp_path, version, f"of-{version.replace('.', '-')}")
+    use_checkout(stack.project)
+    with untouched_nodes(stack, version, is_encrypted=True):
+        planned = stack.planned()
+        stack.up()
+
+    # Kubernetes' provider replaces each Secret that changes: the autoscaler's settings.
+    replaced = {kind for operation, kind in planned if operation not in ("create", "update")}
+    assert replaced <= {"kubernetes:core/v1:Secret", "oxide:index:Repairs"}
+    assert stack.up().changes == {}
+    stack.destroy()
+    assert stack.cloud_objects() == {}
+
+
+@only_in_soak
+def test_an_update_without_changes_sends_no_more_requests_than_with_the_last_release(
+    new_stack: Callable[..., Stack],
+) -> None:
+    """The cluster has no add-ons, because the cloud controller sends requests too."""
+    stack = new_stack("counted", controlPlanes=1, workers=2)
+    use_release(stack.project)
+    stack.up()
+    before = requests_without_changes(stack)
+
+    use_checkout(stack.project)
+    stack.up()
+
+    assert requests_without_changes(stack) <= before
+    stack.destroy()
+
+
+@only_in_soak
+def test_a_pause_repairs_the_controller_manager_that_an_upgrade_has_stopped(
+    lab: Lab, tmp_path: Path
+) -> None:
+    """
+    On Talos 1.14, the controller manager rejects the flag that these releases set. Without the
+    controller manager, drained pods are not recreated.
+    """
+    stack = released_stack(lab, tmp_path, WITH_OLD_FLAG[-1], "half-way")
+    file = stack.project / "cluster.json"
+    newer = {"talos_version": DEFAULT_TALOS_VERSION}
+    arguments = {**json.loads(file.read_text()), **newer}
+    file.write_text(json.dumps(arguments))
+    before = last_order(lab)
+    process = stack.start("up", "--yes", "--skip-preview")
+    eventually("the upgrade", lambda: of_stack(stack, "upgrade-end", after=before))
+    time.sleep(30)
+    os.killpg(process.pid, signal.SIGINT)
+    text, _ = process.communicate(timeout=60)
+    assert "kube-controller-manager is not ready" in text
+    pod = ("-n", "kube-system", "get", "pod", "kube-controller-manager-half-way-cp-1")
+    restarts = "-o=jsonpath={.status.containerStatuses[0].restartCount}"
+    eventually("a crash", lambda: stack.kubectl(*pod, restarts).strip() not in ("", "0"))
+
+    use_checkout(stack.project)
+    file.write_text(json.dumps({**arguments, "rollout": {"pause": True}}))
+    before = last_order(lab)
+    assert re.search(r"node-cidr-mask-size-ipv4.* \(possibly rebooted\)", stack.up().text)
+    assert of_stack(stack, "upgrade-begin", "reboot-begin", after=before) == []
+
+    file.write_text(json.dumps(arguments))
+    stack.up()
+    assert set(running(stack).values()) == {DEFAULT_TALOS_VERSION}

@@ -1,0 +1,1 @@
+"""Oxide in users' projects, programs and CI jobs."""

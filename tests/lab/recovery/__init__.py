@@ -1,0 +1,1 @@
+"""Repairs after interruptions, outages and manual changes."""

@@ -1,0 +1,1 @@
+"""Lab tests that are too slow for CI. pytest collects them only if they are named."""

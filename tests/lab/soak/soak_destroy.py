@@ -1,0 +1,92 @@
+"""Updates and partial destroys after manual deletions. test_destroy.py has the whole destroy."""
+
+from collections.abc import Callable
+
+from tests.lab.helpers.addons import ALL
+from tests.lab.helpers.manual_deletions import delete_firewall, refresh_as_advised, refused
+from tests.lab.helpers.stacks import Stack
+from tests.support.hetzner_steps import finish, new_network
+
+_BASTION = """
+import pulumi_hcloud as hcloud
+
+hcloud.Server("bastion", name="bastion", server_type="cx23", image="debian-13", location="nbg1")
+"""
+
+_CLUSTER = "destroy --target **oxide:index:Cluster::cluster --target-dependents"
+
+
+def test_an_update_names_the_refresh_that_creates_the_objects_again(
+    new_stack: Callable[..., Stack],
+) -> None:
+    stack = new_stack("mended", controlPlanes=1, workers=0)
+    stack.up()
+    delete_firewall(stack, "worker")
+    network = stack.cloud.networks.get_by_name("mended")
+    finish(network.delete_subnet(network.subnets[-1]))
+
+    stack.set("workers", 1)
+    assert "which new servers need. Run `pulumi up --refresh`" in stack.run("preview").text
+    delete_firewall(stack, "control-plane")
+    stack.set("adminCidrs[1]", "127.0.0.7")
+    assert "`pulumi up --refresh`, which creates it again" in stack.run("preview").text
+    stack.ok("up", "--refresh", "--yes")
+
+    for name in ("mended-cp-1", "mended-worker-1"):
+        assert stack.cloud.servers.get_by_name(name).public_net.firewalls
+    assert len(stack.agreed()) == 2
+
+    delete_firewall(stack, "worker")
+    stack.ok("destroy", "--refresh", "--yes", "--skip-preview")
+    assert stack.cloud_objects() == {}
+
+
+def test_a_run_that_deletes_only_the_cluster_stops_in_time(new_stack: Callable[..., Stack]) -> None:
+    stack = new_stack(
+        "tenant",
+        controlPlanes=1,
+        workers=1,
+        workerPools=[{"name": "burst", "autoscale": {"max": 2}}],
+        addons={"cloudController": ALL["cloudController"]},
+    )
+    network = new_network(stack.cloud)
+    stack.set("network.id", network.id)
+    program = stack.project / "__main__.py"
+    program.write_text(program.read_text() + _BASTION)
+    stack.up()
+    bastion = stack.cloud.servers.get_by_name("bastion")
+    finish(bastion.attach_to_network(network))
+    program.write_text(_BASTION)
+
+    server = ("--target", stack.server_urn("tenant-cp-1"), "--target-dependents")
+    assert "is the only control plane" in refused(stack, "destroy", *server)
+    for command in (_CLUSTER, "up"):
+        assert "`hcloud server detach-from-network bastion" in refused(stack, *command.split())
+    finish(bastion.detach_from_network(network))
+    finish(stack.cloud.servers.get_by_name("tenant-worker-1").delete())
+    network.reload()
+    finish(network.delete_subnet(network.subnets[-1]))
+    refresh_as_advised(stack, "the subnet 10.0.1.0/24", command=_CLUSTER)
+    stack.ok(*_CLUSTER.split(), "--yes", "--skip-preview")
+
+    network.reload()
+    assert (stack.cloud_objects(), network.subnets) == ({}, [])
+    assert stack.cloud.servers.get_by_name("bastion")
+
+
+def test_a_cluster_is_destroyed_part_by_part(new_stack: Callable[..., Stack]) -> None:
+    stack = new_stack("sliced", controlPlanes=1, workers=1, api__loadBalancer="private")
+    stack.up()
+    finish(stack.cloud.servers.get_by_name("sliced-worker-1").delete())
+    delete_firewall(stack, "control-plane")
+
+    server = ("--target", stack.server_urn("sliced-worker-1"), "--target-dependents")
+    assert "no longer has the server sliced-worker-1." in refused(stack, "destroy", *server)
+    stack.ok("destroy", "--target", "**:WorkerPool::*", "--target-dependents", "--yes")
+    refresh_as_advised(stack, "the firewall sliced-control-plane")
+
+    balancer = stack.cloud.load_balancers.get_by_name("sliced-api")
+    finish(balancer.remove_target(balancer.targets[0]))
+    finish(balancer.delete_service(balancer.services[0]))
+    stack.destroy()
+    assert (stack.cloud_objects(), stack.resources()) == ({}, [])

@@ -1,0 +1,81 @@
+"""A rotation of the CAs on real nodes. With OXIDE_CONTROL_PLANES=3, there is no worker."""
+
+import os
+import time
+from contextlib import suppress
+
+import pytest
+
+from lab.instance import Lab
+from tests.lab.helpers.real_nodes import (
+    APPLICATION,
+    make_real_stack,
+    needs_real_nodes,
+    real_lab,
+    serves,
+)
+from tests.lab.helpers.rotation import (
+    SETTING,
+    access,
+    assert_rejected,
+    rejections,
+    saved_credentials,
+    stages,
+)
+from tests.lab.helpers.stacks import Stack
+
+__all__ = ["real_lab"]
+
+pytestmark = needs_real_nodes
+
+
+def test_only_the_new_credentials_work_and_a_new_pod_answers(
+    real_lab: Lab, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    count = os.environ.get("OXIDE_CONTROL_PLANES", "1")
+    settings = {"controlPlanes": count, "workers": "1" if count == "1" else "0"}
+    real = make_real_stack(real_lab, tmp_path_factory.mktemp("project-real"), **settings)
+    try:
+        _rotate(real)
+    except BaseException:
+        _describe(real)
+        raise
+
+
+def _rotate(real: Stack) -> None:
+    nodes, original = real.agreed(), saved_credentials(real, "original")
+    real.set_all({SETTING: 2, "rollout.nodeTimeout": 300})
+    for stage in ("2-accept", "2-issue", "2"):
+        start = time.monotonic()
+        run = real.up()
+        print(f"{run.text}\n{stage}: {time.monotonic() - start:.0f} s", flush=True)
+        access(real)
+        saved_credentials(real, stage)
+        assert stages(real) == dict.fromkeys(nodes, stage)
+
+    assert len(rejections(real, original)) == 2
+    # These trust the new CAs, so it is the cluster that rejects them.
+    assert_rejected(real, real.project / "2-accept")
+    assert rejections(real, real.project / "2") == []
+    assert real.agreed() == nodes
+    # Cilium and CoreDNS learn of these objects only if they reach the API.
+    real.apply(*APPLICATION)
+    assert serves(real)
+    real.assert_healthy()
+    assert real.up().changes == {}
+
+
+def _describe(real: Stack) -> None:
+    with suppress(AssertionError):
+        access(real)
+    for command in (
+        "get nodes,csr,pods -A -o wide",
+        "-n kube-system logs --tail=20 --prefix -l k8s-app=cilium",
+        "-n kube-system logs --tail=10 --prefix -l k8s-app=kube-dns",
+    ):
+        with suppress(AssertionError):
+            print(real.kubectl(*command.split()))
+    for address in ("10.0.0.11", "10.0.1.1"):
+        for log in ("controller-runtime", "kubelet"):
+            with suppress(AssertionError):
+                print(real.talosctl("-n", address, "logs", log, "--tail=25"))

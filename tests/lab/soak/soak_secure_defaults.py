@@ -1,0 +1,160 @@
+"""Real nodes with the settings of a new project, and with documents of Talos 1.14."""
+
+import base64
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import yaml
+from cryptography import x509
+
+from lab import paths
+from lab.instance import Lab
+from oxide_components.commands.new.first_settings import SECURE_SETTINGS
+from tests.lab.helpers.addons import ALL, objects
+from tests.lab.helpers.node_lab import eventually
+from tests.lab.helpers.real_nodes import (
+    APPLICATION,
+    MOCK_PORT,
+    ROUTER,
+    at_routers,
+    deployment,
+    make_real_stack,
+    needs_real_nodes,
+    real_lab,
+    serves,
+)
+from tests.lab.helpers.stacks import Stack, typed
+from tests.support.patch_settings import document
+
+__all__ = ["real_lab"]
+
+pytestmark = needs_real_nodes
+
+CONTROL_PLANE = ("-n", "10.0.0.11")
+PRIVATE = "registry.invalid"
+
+REGISTRY = """
+import http.server, sys
+
+class Registry(http.server.BaseHTTPRequestHandler):
+    def do_HEAD(self):
+        given = self.headers["Authorization"]
+        with open(sys.argv[2], "a") as log:
+            print(given, file=log)
+        self.send_response(404 if given else 401)
+        self.send_header("WWW-Authenticate", 'Basic realm="mock"')
+        self.end_headers()
+    do_GET = do_HEAD
+
+http.server.HTTPServer(("", int(sys.argv[1])), Registry).serve_forever()
+"""
+"""A registry without images, which asks for credentials and logs them."""
+
+
+def _has_wireguard() -> bool:
+    command = ["unshare", "--net", "ip", "link", "add", "probe", "type", "wireguard"]
+    return subprocess.run(command, capture_output=True, check=False).returncode == 0
+
+
+@pytest.fixture(scope="module")
+def real(real_lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
+    """A control plane and a worker. The nodes use this machine's kernel for WireGuard."""
+    settings = dict(SECURE_SETTINGS)
+    settings["talos.signedKubeletCertificates"] = "true"
+    if not _has_wireguard():
+        del settings["cilium.encryption"]
+    template = yaml.safe_load((paths.ROOT / "template" / "Pulumi.yaml").read_text())
+    for addon in template["config"]:
+        settings[f"{addon}.chart"] = ALL[addon.removeprefix("addons.")]["chart"]
+    stack = make_real_stack(real_lab, tmp_path_factory.mktemp("project-real"), **settings)
+    stack.apply(*APPLICATION)
+    return stack
+
+
+def _boots(stack: Stack) -> list[str]:
+    return [node["status"]["nodeInfo"]["bootID"] for node in stack.nodes().values()]
+
+
+def test_the_nodes_run_with_the_documents_of_the_settings(real: Stack) -> None:
+    config = real.talosctl(*CONTROL_PLANE, "get", "machineconfig", "v1alpha1", "-o", "yaml")
+
+    assert real.agreed() == ["real-cp-1", "real-worker-1"]
+    for text in ("luks2", "allowDiscards: true", "workloadIsolation: true", "interval: 168h"):
+        assert text in config
+
+
+def test_kubelets_serve_with_certificates_of_the_clusters_ca(real: Stack) -> None:
+    (root,) = (
+        one["data"]["ca.crt"]
+        for one in objects(real, "configmaps")
+        if (one["metadata"]["namespace"], one["metadata"]["name"])
+        == ("default", "kube-root-ca.crt")
+    )
+    for node in real.nodes().values():
+        (address,) = (
+            a["address"] for a in node["status"]["addresses"] if a["type"] == "InternalIP"
+        )
+        file = ("-n", address, "read", "/var/lib/kubelet/pki/kubelet-server-current.pem")
+        served = eventually("a certificate", lambda file=file: real.talosctl(*file))
+
+        certificate = x509.load_pem_x509_certificate(served.encode())
+        certificate.verify_directly_issued_by(x509.load_pem_x509_certificate(root.encode()))
+
+
+def test_the_default_storage_class_is_the_encrypted_one(real: Stack) -> None:
+    default = "storageclass.kubernetes.io/is-default-class"
+    classes = [one["metadata"] for one in objects(real, "storageclasses")]
+
+    assert [
+        one["name"] for one in classes if one.get("annotations", {}).get(default) == "true"
+    ] == ["hcloud-volumes-encrypted"]
+
+
+def test_a_pod_reaches_another_by_a_service(real: Stack) -> None:
+    assert serves(real)
+
+
+def test_changed_documents_restart_no_node(real: Stack, tmp_path: Path) -> None:
+    boots, host = _boots(real), f"{ROUTER}:{MOCK_PORT}"
+    login = document("RegistryAuthConfig", name=host, username="robot", password="planted")
+    (tmp_path / "registry.yaml").write_text(json.dumps(login))
+    spec = {"containers": [{"name": "static", "image": "lab/box:1"}]}
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "static"}, "spec": spec}
+    patches = [
+        document("EtcFileConfig", name="motd", mode=0o644, contents="hello"),
+        document("KubeStaticPodConfig", name="static", pod=pod),
+        document("RegistryMirrorConfig", name=PRIVATE, endpoints=[{"url": f"http://{host}"}]),
+    ]
+    real.set_all({f"talos.patches.all[{n}]": json.dumps(one) for n, one in enumerate(patches)})
+    command = f"pulumi config set --secret --path 'talos.patches.all[3]' < {tmp_path}/registry.yaml"
+    assert typed(real.lab, real.project, command).returncode == 0
+    real.up()
+
+    assert _boots(real) == boots
+    assert serves(real)
+    pods = [one for one in objects(real, "pods") if one["metadata"]["namespace"] == "default"]
+    statuses = [status for one in pods for status in one["status"].get("containerStatuses", ())]
+    assert {status["restartCount"] for status in statuses} == {0}
+
+
+def test_documents_of_1_14_take_effect(real: Stack) -> None:
+    assert real.talosctl(*CONTROL_PLANE, "read", "/etc/motd").strip() == "hello"
+    eventually("the static pod", lambda: real.kubectl("get", "pod", "static-real-worker-1"), 60)
+
+
+def test_a_pull_has_the_credentials_of_the_registry(real: Stack, tmp_path: Path) -> None:
+    private = json.dumps(deployment("private")).replace("lab/box:1", f"{PRIVATE}/app:1")
+    expected, log = f"Basic {base64.b64encode(b'robot:planted').decode()}", tmp_path / "log"
+    with at_routers(real.lab, sys.executable, "-c", REGISTRY, str(MOCK_PORT), str(log)):
+        real.apply(json.loads(private))
+
+        eventually("a pull with the credentials", lambda: expected in log.read_text(), 60)
+
+
+def test_a_refresh_finds_no_drift(real: Stack) -> None:
+    real.ok("refresh", "--yes")
+
+    assert real.planned() == {}

@@ -1,0 +1,1 @@
+"""Checks of settings and machine configs, with the real talosctl and Pulumi."""

@@ -1,0 +1,210 @@
+"""A kill, an outage or a second run meets an update: nothing is left out or done unannounced."""
+
+from dataclasses import replace
+
+import pytest
+
+from oxide_components.provider.nodes.actions import talos_upgrade
+
+from . import fake_talosctl
+from .advice import advice_in
+from .desired_settings import Pool, Wish
+from .flaws import talos_version
+from .life import Life, Trouble, kill_at
+
+SINGLE = Wish(control_planes=1, pools={"worker": Pool(count=2)})
+FEWER = replace(SINGLE, pools={"worker": Pool(count=0)})
+FIRST, SECOND = "demo-worker-1", "demo-worker-2"
+
+
+def _started(wish):
+    life = Life(1)
+    life.skips_recovery = True
+    assert life.up(wish).ok
+    life.world.sleep(100)
+    life.world.touched.clear()
+    return life
+
+
+def _done(life, name):
+    return [what for node, what in life.world.touched if node == name]
+
+
+def _is_not_ready_while(life, monkeypatch, name, condition):
+    is_ready = life.world.node_is_ready
+
+    def patched(node):
+        return is_ready(node) and not (node.name == name and condition())
+
+    monkeypatch.setattr(life.world, "node_is_ready", patched)
+
+
+@pytest.mark.parametrize("step", ["cordoned", "drained"])
+def test_the_revert_of_a_killed_scale_down_uncordons_the_nodes(monkeypatch, step):
+    life = _started(SINGLE)
+    kill_at(life, monkeypatch, SECOND, step)
+    assert life.up(FEWER).killed
+
+    assert life.up(SINGLE).ok
+
+    life.check_agreement()
+    life.check_repeated()
+
+
+def test_a_node_that_a_removal_has_only_cordoned_keeps_its_disk_when_it_is_off(monkeypatch):
+    life = _started(SINGLE)
+    kill_at(life, monkeypatch, SECOND, "drained")
+    assert life.up(FEWER).killed
+    life.world.server_named(FIRST).on = False
+
+    assert life.up(SINGLE).ok
+
+    assert _done(life, FIRST) == ["cordoned", "powered on", "uncordoned"]
+
+
+def test_a_run_that_cannot_list_the_servers_fails_and_the_next_one_finishes(monkeypatch):
+    life = _started(SINGLE)
+    kill_at(life, monkeypatch, "demo-cp-1", "config staged")
+    assert life.up(replace(SINGLE, talos=1)).killed
+
+    run = life.up(SINGLE, Trouble(listing_refusals=99))
+
+    assert "rate_limit_exceeded" in run.failures["cluster-cp-roster"]
+    assert life.up(SINGLE).ok
+
+
+def test_a_preview_that_cannot_list_the_servers_names_a_possible_rebuild(monkeypatch):
+    life = _started(SINGLE)
+    kill_at(life, monkeypatch, SECOND, "reset")
+    assert life.up(FEWER).killed
+    preview = life.engine._preview
+
+    def rate_limited(*given):
+        life.world.listing_refusals = 99
+        preview(*given)
+        life.world.listing_refusals = 0
+
+    monkeypatch.setattr(life.engine, "_preview", rate_limited)
+
+    assert life.up(SINGLE).ok
+    assert "rebuilt" in _done(life, SECOND)
+
+
+def test_a_full_etcd_stops_an_unrelated_change_at_once(monkeypatch):
+    life, table = _started(SINGLE), fake_talosctl._table
+
+    def with_alarm(rows):
+        if rows[0][-1] == "ERRORS":
+            rows[1][-1] = "memberID:1 alarm:NOSPACE"
+        return table(rows)
+
+    monkeypatch.setattr(fake_talosctl, "_table", with_alarm)
+    begin = life.world.now
+
+    run = life.up(replace(SINGLE, sysctl=1))
+
+    assert "etcd has the alarm NOSPACE" in run.failures["cluster-cp-1"]
+    assert life.world.touched == []
+    assert life.world.now - begin < 60
+
+
+@pytest.mark.parametrize("has_drift", [False, True], ids=["in sync", "a revert needs a reboot"])
+def test_a_worker_that_fails_during_the_update_is_not_rebooted(monkeypatch, has_drift):
+    life = _started(SINGLE)
+    server = life.world.server_named(SECOND)
+    if has_drift:
+        server.config = server.config.replace("machine:\n", "machine:\n  udev: {rules: [a]}\n", 1)
+    _is_not_ready_while(life, monkeypatch, SECOND, lambda: life.world.touched)
+
+    assert not life.up(replace(SINGLE, sysctl=1)).ok
+
+    assert server.boot == 1
+
+
+def test_a_worker_that_fails_between_preview_and_update_is_not_rebooted(monkeypatch):
+    life = _started(SINGLE)
+    preview, ends = life.engine._preview, [0.0]
+
+    def before_outage(*given):
+        preview(*given)
+        ends[0] = life.world.now + 240
+
+    monkeypatch.setattr(life.engine, "_preview", before_outage)
+    _is_not_ready_while(life, monkeypatch, SECOND, lambda: life.world.now < ends[0])
+
+    assert life.up(replace(SINGLE, sysctl=1)).ok
+
+    assert _done(life, SECOND) == ["config applied"]
+
+
+def test_a_worker_that_recovers_before_its_reboot_is_drained(monkeypatch):
+    life = _started(SINGLE)
+    server = life.world.server_named(FIRST)
+
+    def awaits_installation():
+        return life.world.touched and server.installed != talos_version(1)
+
+    _is_not_ready_while(life, monkeypatch, FIRST, awaits_installation)
+
+    assert life.up(replace(SINGLE, talos=1)).ok
+
+    done = _done(life, FIRST)
+    assert done.index("drained") < done.index("upgrade")
+
+
+def test_a_node_that_recovers_after_its_preparation_is_prepared_again(monkeypatch):
+    life, prepared = _started(SINGLE), []
+    prepare = talos_upgrade.prepare
+
+    def recording(node):
+        prepare(node)
+        prepared.append((node.name, node.view.is_down))
+
+    monkeypatch.setattr(talos_upgrade, "prepare", recording)
+    _is_not_ready_while(life, monkeypatch, FIRST, lambda: len(prepared) == 1)
+
+    assert life.up(replace(SINGLE, talos=1)).ok
+
+    assert [is_down for name, is_down in prepared if name == FIRST] == [True, False]
+
+
+@pytest.mark.parametrize("flag", ["--erase-local-volumes", "--new-address"])
+def test_without_the_api_a_running_worker_is_rejected_at_once(monkeypatch, flag):
+    life = _started(replace(SINGLE, control_planes=3))
+    server = life.world.server_named(SECOND)
+    server.dead = True
+    monkeypatch.setattr(life.world, "serves", lambda _server: False)
+    begin = life.world.now
+
+    result = life.replace_node(SECOND, flag)
+
+    assert result.code == 1
+    assert life.world.now - begin < 120
+    assert life.world.touched == []
+    (advice,) = advice_in([result.text])
+    assert advice.command == f"hcloud server poweroff {server.id}"
+    if flag == "--erase-local-volumes":
+        advice.follow(life)
+        assert life.replace_node(SECOND, flag).code == 0
+
+
+def test_replace_waits_for_a_control_plane_that_an_update_has_cordoned(monkeypatch):
+    life = _started(replace(SINGLE, control_planes=3))
+    kill_at(life, monkeypatch, "demo-cp-1", "cordoned")
+    assert life.up(replace(life.wish, udev=1)).killed
+
+    result = life.replace_node("demo-cp-3")
+
+    assert result.code == 1
+    assert _done(life, "demo-cp-3") == []
+    advice_in([result.text])[0].follow(life)
+    assert life.replace_node("demo-cp-3").code == 0
+
+
+def test_control_planes_that_are_still_starting_are_not_reported_as_down(monkeypatch):
+    life = _started(SINGLE)
+    ready_at = life.world.now + 300
+    _is_not_ready_while(life, monkeypatch, "demo-cp-3", lambda: life.world.now < ready_at)
+
+    assert life.up(replace(SINGLE, control_planes=3)).ok
+    assert "is down" not in str(life.world.warnings)

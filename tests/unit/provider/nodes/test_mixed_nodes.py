@@ -1,0 +1,137 @@
+"""Nodes that differ: unreachable, with their own view of etcd or image, or partly started."""
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.clients.talos.talosctl import TalosError
+from oxide_components.errors import OxideError
+from oxide_components.provider.nodes.resources.node import NodeLifeCycle
+from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
+from tests.support.dict_life_cycle import ByText
+from tests.support.fake_hetzner import FakeServer
+from tests.support.mixed_cluster import UnlikeNodes, unlike
+from tests.support.removal_cluster import leaving_cluster, roster_props
+from tests.support.running_cluster import LABELS, NEEDS_REBOOT, Living, config, update
+
+NEW = "v1.13.8"
+
+
+@pytest.fixture
+def nodes(living: Living, monkeypatch: pytest.MonkeyPatch) -> UnlikeNodes:
+    """A running cluster whose nodes differ."""
+    cluster = unlike(living)
+    monkeypatch.setattr(
+        hetzner_api, "client", lambda *_, **__: FakeServer(cluster, "demo-worker-1")
+    )
+    return cluster
+
+
+def _upgrade(living: Living, name: str, **changes: Any) -> None:
+    before = living.props(name, schematic_id=f"made-for-{name}", **changes)
+    ByText(NodeLifeCycle()).update(name, before, {**before, "talos_version": NEW})
+
+
+@pytest.mark.parametrize("name", ["demo-cp-2", "demo-worker-1"])
+def test_a_node_that_falls_silent_before_its_reboot_takes_pods_again(
+    living: Living, nodes: UnlikeNodes, name: str
+) -> None:
+    def silent() -> None:
+        if nodes.cordoned():
+            raise TalosError(f"talosctl read on {name}: Unavailable")
+
+    nodes.during["read"] = silent
+
+    with pytest.raises(OxideError, match="Unavailable"):
+        update(living, name, **config(name, **NEEDS_REBOOT))
+
+    assert f"cordon {name}" in nodes.done
+    assert f"reboot {name}" not in nodes.done
+    assert nodes.cordoned() == []
+
+
+def test_an_installation_that_is_reverted_brings_the_nodes_own_extensions_back(
+    living: Living, nodes: UnlikeNodes
+) -> None:
+    """The setting may already list other extensions, which only the upgrade installs."""
+    name = "demo-cp-2"
+    nodes.during["upgrade"] = lambda: nodes.alive.pop("10.0.0.13", None)
+    before = living.props(name, schematic_id="made-for-demo-cp-2")
+
+    with pytest.raises(OxideError, match="demo-cp-3"):
+        ByText(NodeLifeCycle()).update(
+            name, before, {**before, "talos_version": NEW, "schematic_id": "with-more-extensions"}
+        )
+
+    assert nodes.installed[name] == "v1.13.9"
+    assert nodes.boots_next(name) == "made-for-demo-cp-2"
+
+
+def test_no_control_plane_goes_down_while_the_others_follow_two_leaders(
+    living: Living, nodes: UnlikeNodes
+) -> None:
+    nodes.leaders["demo-cp-3"] = "id-demo-cp-3"
+
+    with pytest.raises(OxideError, match="leader"):
+        _upgrade(living, "demo-cp-2")
+
+    assert not [entry for entry in nodes.done if entry.startswith("cordon")]
+
+
+def test_an_etcd_snapshot_waits_until_the_other_members_are_healthy(
+    living: Living, nodes: UnlikeNodes, tmp_path: Path
+) -> None:
+    nodes.sick = {"demo-cp-3"}
+
+    def heals() -> None:
+        nodes.sick = set()
+        nodes.done.append("demo-cp-3 is healthy")
+
+    nodes.clock.after(100, heals)
+    _upgrade(living, "demo-cp-2", etcd_snapshot_directory=str(tmp_path / "kept"))
+
+    done = [entry for entry in nodes.done if entry != "look up"]
+    assert done[:3] == ["demo-cp-3 is healthy", "snapshot of etcd 3.6", "cordon demo-cp-2"]
+
+
+def test_the_snapshot_before_a_way_back_is_one_that_the_older_etcd_can_restore(
+    living: Living, nodes: UnlikeNodes, tmp_path: Path
+) -> None:
+    nodes.versions.update(dict.fromkeys(nodes.versions, "v1.14.8"))
+    nodes.etcd.follow()
+    before = living.props("demo-cp-1", talos_version="v1.14.8")
+    after = {**before, "talos_version": "v1.13.9", "etcd_snapshot_directory": str(tmp_path)}
+    ByText(NodeLifeCycle()).update("demo-cp-1", before, after)
+
+    assert [entry for entry in nodes.done if "snapshot" in entry] == ["snapshot of etcd 3.6"]
+
+
+def test_a_rolling_update_stops_at_a_control_plane_whose_scheduler_is_not_ready(
+    living: Living, nodes: UnlikeNodes
+) -> None:
+    name = "demo-cp-1"
+    nodes.unready_pods = {f"kube-scheduler-{name}"}
+
+    with pytest.raises(OxideError, match="kube-scheduler is not ready"):
+        update(living, name, node_timeout=20.0, **config(name, **LABELS))
+
+
+def test_a_control_plane_that_joins_etcd_again_while_it_leaves_is_no_member_afterwards(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """
+    Its etcd may have been about to start. A deleted server's member would count against the quorum
+    forever.
+    """
+    cluster = leaving_cluster(monkeypatch, tmp_path, control_planes=3, workers=0)
+
+    def joins() -> None:
+        cluster.members["demo-cp-3"] = "10.0.0.13"
+
+    cluster.during["reset"] = joins
+    ByText(RosterLifeCycle()).update("demo", roster_props(3, 0), roster_props(2, 0))
+
+    assert "reset demo-cp-3 hard" in cluster.done
+    assert sorted(cluster.members) == ["demo-cp-1", "demo-cp-2"]
