@@ -10,7 +10,8 @@ import pytest
 from oxide_components.common.facts.versions import DEFAULT_CILIUM_VERSION
 from oxide_components.errors import ConfigError
 from oxide_components.settings.cluster_config import ClusterConfig
-from tests.support.bad_settings import BAD, NOISE, Bad, bucket, patch, rules
+from tests.support.bad_settings import BAD
+from tests.support.bad_settings.builders import NOISE, Bad, bucket, patch, rules
 from tests.support.stack_values import raw
 
 

@@ -1,0 +1,130 @@
+"""Mistakes in rollouts and generations."""
+
+from tests.support.bad_settings.builders import Bad, pools
+from tests.support.stack_values import pool
+
+ROWS = [
+    Bad({"rollout.maxUnavailable": 0}, "rollout.maxUnavailable", "0", "less than 1", "1 to 10"),
+    Bad({"rollout.maxUnavailable": 11}, "rollout.maxUnavailable", "11", "more than 10", "1 to 10"),
+    Bad(
+        {"rollout.maxUnavailable": "30%"},
+        "rollout.maxUnavailable",
+        "30%",
+        "whole number",
+        "1 to 10",
+    ),
+    Bad(
+        {"rollout.skipNodes": "a"},
+        "rollout.skipNodes[0]",
+        "a",
+        "is not a node of this cluster",
+        "remove it",
+    ),
+    Bad(
+        {"rollout.skipNodes": [7]},
+        "rollout.skipNodes[0]",
+        "7",
+        "is not a node of this cluster",
+        "remove it",
+    ),
+    Bad(
+        {"rollout.skipNodes": ["oxide-worker-1", "oxide-worker-3"]},
+        "rollout.skipNodes[1]",
+        "oxide-worker-3",
+        "not a node of this cluster",
+        "oxide-worker-",
+    ),
+    Bad(
+        {"rollout.skipNodes": ["oxide-pc-1"]},
+        "rollout.skipNodes[0]",
+        "oxide-pc-1",
+        "not a node",
+        "did you mean oxide-cp-1? If not, remove it",
+    ),
+    Bad(
+        {"rollout.skipNodes": ["unknown"]},
+        "rollout.skipNodes[0]",
+        "unknown",
+        "not a node",
+        "remove it",
+    ),
+    Bad(
+        {"rollout.skipNodes": ["oxide-worker-1"], "rollout.workersGeneration": 2},
+        "rollout.skipNodes[0]",
+        "oxide-worker-1",
+        "not a node",
+        "oxide-worker-g2-1?",
+    ),
+    Bad(
+        {"rollout.canary": [7]},
+        "rollout.canary[0]",
+        "7",
+        "is not a node or pool of this cluster",
+        "remove it",
+    ),
+    Bad(
+        {"rollout.canary": ["cp", "workers"]},
+        "rollout.canary[1]",
+        "workers",
+        "not a node or pool of this cluster",
+        "did you mean worker?",
+    ),
+    Bad(
+        {"rollout.canary": ["oxide-worker-1"], "rollout.workersGeneration": 2},
+        "rollout.canary[0]",
+        "oxide-worker-1",
+        "not a node or pool",
+        "oxide-worker-g2-1?",
+    ),
+    Bad({"rollout.canary": ["db"]}, "rollout.canary[0]", "db", "not a node or pool", "remove it"),
+    # If the count is invalid, the node names that depend on it cause no second error.
+    Bad(
+        {"workers": "9x", "rollout.skipNodes": ["oxide-worker-9"]},
+        "workers",
+        "9x",
+        "whole",
+        "0 to 100",
+    ),
+    Bad({"workers": "9x", "rollout.canary": ["oxide-worker-9"]}, "workers", "9x", "whole", "0 to"),
+    # generations
+    Bad(
+        {"rollout.workersGeneration": 0},
+        "rollout.workersGeneration",
+        "0",
+        "less than 1",
+        "1 to 999",
+    ),
+    Bad(
+        {"rollout.workersGeneration": "g2"},
+        "rollout.workersGeneration",
+        "g2",
+        "whole number",
+        "1 to 999",
+    ),
+    Bad(pools(generation=0), "workerPools[0].generation", "0", "less than 1", "1 to 999"),
+    Bad(pools(generation=1000), "workerPools[0].generation", "1000", "more than 999", "1 to 999"),
+    Bad(pools(generation=1.5), "workerPools[0].generation", "1.5", "whole number", "1 to 999"),
+    Bad(
+        {"workerPools": [pool(name="a", generation=2), pool(name="a-g2")]},
+        "workerPools[0].generation",
+        "2",
+        "the same names as the servers of pool a-g2",
+        "another generation",
+    ),
+    Bad(
+        {"rollout.workersGeneration": 3, **pools(name="worker-g3", count=0)},
+        "rollout.workersGeneration",
+        "3",
+        "the same names as the servers of pool worker-g3",
+        "rename that pool",
+    ),
+    Bad(
+        {"clusterName": "c" * 30, **pools(name="p" * 29, generation=20)},
+        "workerPools[0].name",
+        "ppp",
+        "longer than 63",
+        "shorter",
+    ),
+    Bad({"rollout.drainTimeout": 0}, "rollout.drainTimeout", "0", "", ""),
+    Bad({"rollout.nodeTimeout": 0}, "rollout.nodeTimeout", "0", "", ""),
+]
