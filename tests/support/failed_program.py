@@ -19,7 +19,7 @@ def program_failure(program: Callable[[], object]) -> tuple[list[str], list[str]
     """Return the lines of the program's error, and the resources that it has created."""
     recorder = recording.prepare()
     with pytest.raises(pulumi.RunError) as failure:
-        pulumi.runtime.test(lambda: program() and None)()
+        recording.run_program(program)
     # Open requests must end here: they could still create resources, or fail the next test.
     loop = recording.shared_loop()
     while tasks := asyncio.all_tasks(loop):

@@ -72,7 +72,7 @@ def everything(wrap: Wrap) -> dict[str, Any]:
 
 
 def cluster(args: Callable[[], dict[str, Any]]) -> Recorder:
-    return record(lambda: oxide.Cluster("c", args()) and None)
+    return record(lambda: oxide.Cluster("c", args()))
 
 
 def inputs(recorder: Recorder) -> dict[str, Any]:

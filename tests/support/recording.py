@@ -90,22 +90,27 @@ def prepare() -> Recorder:
     return recorder
 
 
-def record(build: Callable[[], None]) -> Recorder:
+def record(build: Callable[[], object]) -> Recorder:
     """Run `build` as a Pulumi program under mocks and return what it registered."""
     # The SDK would spend a third of the time on the call stack of each resource.
     with limited_stack_traces():
         return record_with_stack_traces(build)
 
 
-def record_with_stack_traces(build: Callable[[], None]) -> Recorder:
+def record_with_stack_traces(build: Callable[[], object]) -> Recorder:
     recorder = prepare()
+    run_program(build)
+    return recorder
+
+
+def run_program(build: Callable[[], object]) -> None:
+    """Run `build` and discard its result, which Pulumi would try to resolve."""
 
     @test
     def run() -> None:
         build()
 
     run()
-    return recorder
 
 
 def resolve(output: pulumi.Output[Any]) -> tuple[Any, bool]:

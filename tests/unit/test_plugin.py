@@ -332,6 +332,6 @@ def test_a_secret_that_only_the_life_cycle_knows_is_recorded_as_one(
     resource: type[Resource],
 ) -> None:
     kind = resource.life_cycle.kind
-    made = record(lambda: resource("x", load(kind, whole(kind, {}))) and None).named("x")
+    made = record(lambda: resource("x", load(kind, whole(kind, {})))).named("x")
 
     assert made.secret_outputs >= set(_secrets(resource))

@@ -61,7 +61,7 @@ def test_a_firewall_opens_nothing_by_mistake(more: dict[str, Any], problem: str)
 def test_the_internet_is_allowed_where_that_is_said() -> None:
     args: Any = {**FIREWALL, "extra_rules": [EVERYBODY], "allow_public_api": True}
 
-    assert len(record(lambda: Firewall("one", args) and None).children_of("one")) == 2
+    assert len(record(lambda: Firewall("one", args)).children_of("one")) == 2
 
 
 def test_ranges_are_checked_once_they_are_known() -> None:
@@ -133,7 +133,7 @@ def test_public_workers_without_a_firewall_are_rejected(join: JoinArgs) -> None:
 def test_private_workers_need_no_firewall(join: JoinArgs) -> None:
     args: Any = {**POOL, "join": {**join, "firewall_ids": [], "public": False}}
 
-    assert record(lambda: WorkerPool("one", args) and None).children_of("one")
+    assert record(lambda: WorkerPool("one", args)).children_of("one")
 
 
 def test_control_planes_that_cannot_vote_or_be_reached_are_rejected(

@@ -228,7 +228,7 @@ def test_only_an_address_without_a_server_follows_a_new_location() -> None:
         ClusterConfig.of("demo", {"location": "fsn1", "admin_cidrs": ["203.0.113.7/32"]}),
         unused_addresses={"demo-cp-1": "nbg1", "demo-cp-2": "fsn1"},
     )
-    recorder = record(lambda: Cluster("demo", config) and None)
+    recorder = record(lambda: Cluster("demo", config))
     moving, *staying = (recorder.named(f"demo-cp-{index}-ipv4") for index in (1, 2, 3))
 
     assert "location" not in moving.ignore_changes

@@ -55,7 +55,7 @@ def test_an_address_with_credentials_is_a_secret_in_the_state(
     }
     config = ClusterConfig.parse(raw(values), secret_keys=secret_keys)
 
-    recorder = record(lambda: Cluster("prod", config) and None)
+    recorder = record(lambda: Cluster("prod", config))
 
     holders = [
         (one.name, key, key in one.secret_inputs)

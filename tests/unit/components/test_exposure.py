@@ -86,7 +86,7 @@ class _Built:
 
 @pytest.mark.parametrize("public", [True, False])
 def test_a_load_balancer_has_a_fixed_address_and_checks_the_api_over_https(public: bool) -> None:
-    recorder = record(lambda: _balancer(public=public) and None)
+    recorder = record(lambda: _balancer(public=public))
     network = recorder.named("api-network").inputs
     service = recorder.named("api-service").inputs
 
@@ -207,7 +207,7 @@ def _network(**more: Any) -> Recorder:
         network_zone="eu-central",
         **more,
     )
-    return record(lambda: Network("net", args) and None)
+    return record(lambda: Network("net", args))
 
 
 def test_an_existing_network_gets_subnets_and_a_route_and_is_not_the_stacks_own() -> None:

@@ -136,7 +136,7 @@ def test_the_autoscaler_gets_the_labels_and_its_nodes_stay_up_to_date(
     def declared(**labels: str) -> tuple[dict[str, Any], dict[str, str]]:
         pool = {"name": "burst", "autoscale": {"max": 2}, "hetzner_labels": labels}
         args = {"worker_pools": [pool], "addons": {"cloud_controller": True}}
-        made = recording.record(lambda: oxide.Cluster("demo", SMALL | args) and None)
+        made = recording.record(lambda: oxide.Cluster("demo", SMALL | args))
         file = made.named("demo-autoscaler-config").inputs["stringData"]["cluster.json"]
         (group,) = json.loads(file)["nodeConfigs"].values()
         return made.named("demo-burst-nodes").inputs, group["serverLabels"]

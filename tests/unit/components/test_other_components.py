@@ -19,19 +19,16 @@ from tests.support.recording import Recorder, record, resolve
 
 def test_a_network_has_two_subnets_and_only_itself_is_protected() -> None:
     recorder = record(
-        lambda: (
-            Network(
-                "net",
-                NetworkArgs(
-                    cluster_name="demo",
-                    cidr="10.0.0.0/21",
-                    control_subnet_cidr="10.0.0.0/24",
-                    worker_subnet_cidr="10.0.1.0/24",
-                    network_zone="eu-central",
-                ),
-                protect=True,
-            )
-            and None
+        lambda: Network(
+            "net",
+            NetworkArgs(
+                cluster_name="demo",
+                cidr="10.0.0.0/21",
+                control_subnet_cidr="10.0.0.0/24",
+                worker_subnet_cidr="10.0.1.0/24",
+                network_zone="eu-central",
+            ),
+            protect=True,
         )
     )
 
@@ -47,7 +44,7 @@ def test_a_network_has_two_subnets_and_only_itself_is_protected() -> None:
 
 def _firewalls(**more: object) -> Recorder:
     args = FirewallArgs(cluster_name="demo", admin_cidrs=["203.0.113.7/32"])
-    return record(lambda: Firewall("fw", {**args, **more}) and None)  # type: ignore[typeddict-item]
+    return record(lambda: Firewall("fw", {**args, **more}))  # type: ignore[typeddict-item]
 
 
 def _open_ports(recorder: Recorder, name: str) -> dict[str, list[str]]:
@@ -137,12 +134,9 @@ def test_secrets_are_secret_and_never_follow_a_changed_version() -> None:
 
 def test_cilium_is_one_release_and_the_policy_waits_for_it() -> None:
     recorder = record(
-        lambda: (
-            CiliumRelease(
-                "cilium",
-                CiliumReleaseArgs(version="1.19.6", values={"a": 1}, chart="./chart"),
-            )
-            and None
+        lambda: CiliumRelease(
+            "cilium",
+            CiliumReleaseArgs(version="1.19.6", values={"a": 1}, chart="./chart"),
         )
     )
     release = recorder.named("cilium", "kubernetes:helm.sh/v3:Release")
@@ -160,7 +154,7 @@ def test_cilium_is_one_release_and_the_policy_waits_for_it() -> None:
 @pytest.mark.parametrize("restored", [True, False])
 def test_helm_takes_cilium_over_from_others_in_a_restored_cluster_alone(*, restored: bool) -> None:
     args = CiliumReleaseArgs(version="1.19.6", values={}, take_ownership=restored)
-    recorder = record(lambda: CiliumRelease("cilium", args) and None)
+    recorder = record(lambda: CiliumRelease("cilium", args))
     release = recorder.named("cilium", "kubernetes:helm.sh/v3:Release")
 
     assert release.inputs.get("takeOwnership", False) is restored
@@ -170,14 +164,9 @@ def test_helm_takes_cilium_over_from_others_in_a_restored_cluster_alone(*, resto
 
 def test_secret_values_of_cilium_stay_secret() -> None:
     recorder = record(
-        lambda: (
-            CiliumRelease(
-                "cilium",
-                CiliumReleaseArgs(
-                    version="1.19.6", values=pulumi.Output.secret({"token": "planted"})
-                ),
-            )
-            and None
+        lambda: CiliumRelease(
+            "cilium",
+            CiliumReleaseArgs(version="1.19.6", values=pulumi.Output.secret({"token": "planted"})),
         )
     )
 

@@ -176,7 +176,7 @@ def test_a_running_cluster_keeps_a_tolerated_rule_when_it_gets_or_loses_an_outpu
 
     def props(wrap: Wrap, name: str) -> ConfigCheckProps:
         firewall = {"admin_cidrs": [wrap("203.0.113.7")], "extra_rules": [rule]}
-        found = record(lambda: compose(firewall=firewall) and None).named(name)
+        found = record(lambda: compose(firewall=firewall)).named(name)
         return ConfigCheckProps(node_profiles=found.inputs["node_profiles"], **validated)
 
     # As in a cluster whose servers exist, the settings' own validation only warns.
@@ -224,7 +224,7 @@ def test_a_bad_output_stops_a_composed_cluster_after_its_network() -> None:
 
 
 def test_a_composed_cluster_without_outputs_has_no_additional_resource() -> None:
-    assert record(lambda: compose() and None).of_type("oxide:index:ConfigCheck") == []
+    assert record(compose).of_type("oxide:index:ConfigCheck") == []
 
 
 def test_a_pool_with_join_accepts_and_validates_outputs() -> None:

@@ -83,7 +83,7 @@ def test_no_secret_is_a_plain_input(setting, monkeypatch):
     values = raw({"adminCidrs": ["203.0.113.7/32"], **SETTINGS})
     config = ClusterConfig.parse(values, secret_keys=[setting, "backup"])
 
-    record(lambda: Cluster("prod", config) and None)
+    record(lambda: Cluster("prod", config))
 
     secrets = {"zqtoken", *_marks(SETTINGS[setting])}
     assert secrets <= _marks(inputs)

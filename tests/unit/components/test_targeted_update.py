@@ -46,7 +46,7 @@ def _program(arguments: dict[str, Any]) -> Cluster:
 
 @cache
 def _small_cluster() -> Recorder:
-    return record(lambda: _program(SMALL) and None)
+    return record(lambda: _program(SMALL))
 
 
 @pytest.mark.slow

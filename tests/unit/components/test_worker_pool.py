@@ -13,18 +13,15 @@ GROUP = "hcloud:index/placementGroup:PlacementGroup"
 
 def _pool(join: JoinArgs, count: int) -> Recorder:
     return record(
-        lambda: (
-            WorkerPool(
-                "db",
-                WorkerPoolArgs(
-                    join=join,
-                    count=count,
-                    server_type="cx33",
-                    labels={"tier": "db"},
-                    taints=[{"key": "dedicated", "value": "db", "effect": "NoSchedule"}],
-                ),
-            )
-            and None
+        lambda: WorkerPool(
+            "db",
+            WorkerPoolArgs(
+                join=join,
+                count=count,
+                server_type="cx33",
+                labels={"tier": "db"},
+                taints=[{"key": "dedicated", "value": "db", "effect": "NoSchedule"}],
+            ),
         )
     )
 
@@ -53,7 +50,7 @@ def test_a_pool_has_one_server_per_worker_and_one_group_per_ten(join: JoinArgs) 
 
 def test_a_pool_without_one_worker_keeps_the_names_of_the_others(join: JoinArgs) -> None:
     args = WorkerPoolArgs(join=join, count=3, without=[2])
-    recorder = record(lambda: WorkerPool("db", args) and None)
+    recorder = record(lambda: WorkerPool("db", args))
 
     servers = {one.name: one.inputs["name"] for one in recorder.of_type(SERVER)}
     assert servers == {"db-1": "demo-db-1", "db-3": "demo-db-3"}
@@ -113,7 +110,7 @@ def test_a_worker_is_firewalled_and_labelled_from_its_first_second(join: JoinArg
 
 
 def test_a_pool_without_a_server_type_has_that_of_a_stack(join: JoinArgs) -> None:
-    recorder = record(lambda: WorkerPool("db", {"join": join, "count": 1}) and None)
+    recorder = record(lambda: WorkerPool("db", {"join": join, "count": 1}))
 
     assert recorder.named("db-1", SERVER).inputs["serverType"] == Settings.worker_server_type
 
@@ -136,4 +133,4 @@ def test_a_fallback_type_of_another_architecture_is_rejected(join: JoinArgs) -> 
     args = WorkerPoolArgs(join=join, count=1, fallback_server_types=["cax21"])
 
     with pytest.raises(pulumi.RunError, match="cax21 is an arm type and cannot replace cx33"):
-        record(lambda: WorkerPool("db", args) and None)
+        record(lambda: WorkerPool("db", args))

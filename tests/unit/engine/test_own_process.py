@@ -26,7 +26,7 @@ def test_a_cluster_handles_the_signal_only_in_a_process_that_pulumi_started(
     monkeypatch.setattr(own_process, "owns_process", lambda: owns_process)
     monkeypatch.setattr(signal, "signal", lambda number, _: handled.append(number))
 
-    record(lambda: build() and None)
+    record(build)
 
     assert handled == ([signal.SIGINT] if owns_process else [])
 

@@ -88,6 +88,6 @@ def test_the_process_of_an_inline_program_never_gets_a_limit():
         limits.add(getattr(sys, "tracebacklimit", None))
 
     options = pulumi.ResourceOptions(transformations=[observe])
-    record_with_stack_traces(lambda: oxide.Cluster("c", {"admin_cidrs": ADMINS}, options) and None)
+    record_with_stack_traces(lambda: oxide.Cluster("c", {"admin_cidrs": ADMINS}, options))
 
     assert limits == {None}

@@ -25,7 +25,7 @@ pytestmark = pytest.mark.usefixtures("offline")
 
 def _cluster():
     arguments = {"admin_cidrs": ADMINS, "control_planes": 1, "workers": 1}
-    return record_with_stack_traces(lambda: oxide.Cluster("c", arguments) and None)
+    return record_with_stack_traces(lambda: oxide.Cluster("c", arguments))
 
 
 def test_a_cluster_keeps_its_resources_without_the_frame_limit_and_without_sources(monkeypatch):

@@ -278,7 +278,7 @@ def _with_addons() -> Recorder:
     pulumi.runtime.set_all_config(
         {"hcloud:token": "planted", **{f"oxide:{key}": value for key, value in values.items()}}
     )
-    return record(lambda: runpy.run_path(str(ROOT / "__main__.py"), run_name="__main__") and None)
+    return record(lambda: runpy.run_path(str(ROOT / "__main__.py"), run_name="__main__"))
 
 
 def _waits_for(recorder: Recorder, name: str) -> set[str]:
@@ -396,7 +396,7 @@ def test_what_is_none_is_not_set_and_values_for_helm_are_secret() -> None:
         "admin_cidrs": ["203.0.113.7/32"],
         "cilium": {"values": {"password": "planted"}},
     }
-    recorder = record(lambda: Cluster("one", args) and None)
+    recorder = record(lambda: Cluster("one", args))
 
     assert recorder.named("one-identity").inputs["cluster_name"] == "one"
     assert "values" in recorder.named("one-cilium", "kubernetes:helm.sh/v3:Release").secret_inputs

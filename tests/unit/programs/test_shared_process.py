@@ -74,7 +74,7 @@ def test_a_program_leaves_the_process_unchanged(monkeypatch):
     monkeypatch.setattr(atexit, "register", lambda *args: calls.append(args))
     before = settings()
 
-    record(lambda: pulumi.runtime.set_all_config({}) or (oxide.load_config() and None))
+    record(lambda: pulumi.runtime.set_all_config({}) or oxide.load_config())
 
     assert calls == []
     assert settings() == before
@@ -113,7 +113,7 @@ def test_a_stack_file_in_the_working_directory_counts_only_for_its_project(
     monkeypatch.chdir(tmp_path)
 
     with pytest.raises(pulumi.RunError, match="outside the config") if is_read else nullcontext():
-        testing.run(lambda: oxide.load_config() and None, config=SMALL)
+        testing.run(oxide.load_config, config=SMALL)
 
 
 def test_a_later_run_finds_a_talosctl_that_was_installed_meanwhile(tmp_path, monkeypatch):

@@ -157,8 +157,8 @@ def test_an_error_hides_a_secret_switch():
 
 
 def test_helm_values_of_a_component_declare_the_same_resources_as_its_settings():
-    by_values = record(lambda: compose(cilium={"values": FEATURES}) and None)
-    by_settings = record(lambda: compose(cilium=SETTINGS_OF_FEATURES) and None)
+    by_values = record(lambda: compose(cilium={"values": FEATURES}))
+    by_settings = record(lambda: compose(cilium=SETTINGS_OF_FEATURES))
 
     assert by_values.of_type("oxide:index:GatewayApi")
     assert inputs(by_values) == inputs(by_settings)

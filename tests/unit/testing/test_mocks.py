@@ -120,7 +120,7 @@ def test_the_mocks_of_the_manual_answer_as_printed(project: Path) -> None:
 def test_the_server_counts_the_requests_of_a_program_that_is_not_offline(
     contacts: list[str],
 ) -> None:
-    record(lambda: oxide.Cluster("demo", {**SMALL, "admin_cidrs": ["203.0.113.7/32"]}) and None)
+    record(lambda: oxide.Cluster("demo", {**SMALL, "admin_cidrs": ["203.0.113.7/32"]}))
 
     assert contacts
 

@@ -22,7 +22,7 @@ BUCKET = {
 
 def _made(**backup: Any) -> Recorder:
     args = {"admin_cidrs": ["203.0.113.7/32"], "backup": {"bucket": BUCKET, **backup}}
-    return record(lambda: Cluster("x", args) and None)
+    return record(lambda: Cluster("x", args))
 
 
 def test_the_keys_of_the_bucket_are_in_a_secret_only() -> None:

@@ -61,7 +61,7 @@ def _upgrades(monkeypatch: pytest.MonkeyPatch, storage: Storage) -> None:
     monkeypatch.setattr(helm_release, "KubernetesApi", lambda *_, **__: storage)
     monkeypatch.setattr(helm_release, "end_orphans", lambda: None)
     args: CiliumReleaseArgs = {"version": "1.19.6", "values": {}, "kubeconfig": "kubeconfig"}
-    record(lambda: CiliumRelease("x", args) and None)
+    record(lambda: CiliumRelease("x", args))
     resolve(pulumi.Output.from_input(hooks["x-before-upgrade"](None)))
 
 

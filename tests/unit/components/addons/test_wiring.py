@@ -24,7 +24,7 @@ def _token(monkeypatch: pytest.MonkeyPatch, no_hetzner: None) -> None:
 
 def _made(**addons: Any) -> Recorder:
     args = {"admin_cidrs": ["203.0.113.7/32"], "location": "fsn1", "addons": addons}
-    return record(lambda: Cluster("x", args) and None)
+    return record(lambda: Cluster("x", args))
 
 
 def test_the_token_is_in_one_secret_and_nowhere_in_plain_text() -> None:
@@ -129,7 +129,7 @@ def _scaled(**settings: Any) -> Recorder:
         "worker_pools": [{**pool, "taints": [{"key": "batch", "effect": "NoSchedule"}]}],
         **settings,
     }
-    return record(lambda: Cluster("x", args) and None)
+    return record(lambda: Cluster("x", args))
 
 
 def test_the_autoscaler_learns_how_servers_are_made_from_a_secret_alone() -> None:

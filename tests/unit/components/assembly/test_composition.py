@@ -91,8 +91,8 @@ def test_a_composed_cluster_has_the_resources_inputs_and_order_of_a_cluster() ->
         "pools": {"worker": {"count": 2}, "db": pool},
         "cilium": {"encryption": "ipsec"},
     }
-    expected = _comparable(record(lambda: oxide.Cluster("c", whole) and None))
-    composed = _comparable(record(lambda: compose(**specs) and None))
+    expected = _comparable(record(lambda: oxide.Cluster("c", whole)))
+    composed = _comparable(record(lambda: compose(**specs)))
 
     assert len(expected) > 60
     assert sorted(composed - expected) == sorted(expected - composed) == []
@@ -229,7 +229,7 @@ def test_talos_and_api_can_be_nested() -> None:
         "api": {"load_balancer": "private"},
     }
     plain, one, other = (
-        _comparable(record(lambda: compose(plane=args) and None))  # noqa: B023
+        _comparable(record(lambda: compose(plane=args)))  # noqa: B023
         for args in ({}, flat, nested)
     )
 
@@ -324,7 +324,7 @@ def test_a_pool_cannot_switch_between_control_plane_and_join() -> None:
 
     one, other = (
         record(program).named("c-db-1-deletion")
-        for program in (joined, lambda: compose(pools={"db": {"count": 1}}) and None)
+        for program in (joined, lambda: compose(pools={"db": {"count": 1}}))
     )
 
     assert one.urn == other.urn
@@ -425,7 +425,7 @@ def test_an_exported_component_does_not_show_its_arguments() -> None:
 
 
 def test_two_composed_clusters_share_a_program_but_no_component() -> None:
-    recorder = record(lambda: compose("a") and compose("b", pools={}) and None)
+    recorder = record(lambda: compose("a") and compose("b", pools={}))
     servers = sorted(one.inputs["name"] for one in recorder.of_type(SERVER))
 
     assert servers == ["a-cp-1", "a-worker-1", "b-cp-1"]

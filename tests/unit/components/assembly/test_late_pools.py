@@ -98,7 +98,7 @@ def test_an_incomplete_program_that_exits_with_0_fails() -> None:
 
 
 def _identity(program: Callable[[], object]) -> dict[str, Any]:
-    return record(lambda: program() and None).named("c-cp-identity").inputs
+    return record(program).named("c-cp-identity").inputs
 
 
 def test_a_program_that_waits_for_its_cluster_runs_but_removes_only_an_empty_pool(

@@ -42,7 +42,7 @@ def warnings(monkeypatch, offline):
 
 def inputs(**settings):
     args = {"admin_cidrs": ["203.0.113.7/32"], "control_planes": 1, "workers": 0, **settings}
-    (drift,) = record(lambda: Cluster("x", args) and None).of_type(ReleaseDrift.type_token)
+    (drift,) = record(lambda: Cluster("x", args)).of_type(ReleaseDrift.type_token)
     return {**drift.inputs, "kubeconfig": KUBECONFIG}
 
 

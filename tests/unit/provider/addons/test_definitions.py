@@ -44,7 +44,7 @@ def create(monkeypatch: pytest.MonkeyPatch) -> Callable[..., list[str]]:
         monkeypatch.setattr(definitions, "KubernetesApi", lambda _: Api())
         monkeypatch.setattr(definitions, "_INTERVAL", 0)
         args: CiliumReleaseArgs = {"version": "1", "values": {}, "kubeconfig": "k", "timeout": 1}
-        record(lambda: CiliumRelease("x", args) and None)
+        record(lambda: CiliumRelease("x", args))
         asyncio.run(hooks["x-metadata-policy-once-defined"](None))
         return asked
 

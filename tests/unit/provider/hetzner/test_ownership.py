@@ -320,7 +320,7 @@ def test_every_object_of_a_cluster_carries_its_uid(monkeypatch: pytest.MonkeyPat
     monkeypatch.setitem(recording.IDENTITY, "uid", "own")
     args = {"workers": 1, "api": {"load_balancer": "private"}, "admin_cidrs": ["127.0.0.0/8"]}
 
-    found = _labels(recording.record(lambda: Cluster("demo", args) and None))
+    found = _labels(recording.record(lambda: Cluster("demo", args)))
 
     assert {name.split()[0] for name in found} == set(api.KINDS)
     assert {labels["cluster-uid"] for labels in found.values()} == {"own"}

@@ -47,7 +47,7 @@ def test_each_cluster_has_its_own_valid_key() -> None:
 
 
 def test_all_servers_are_ordered_with_it_and_existing_ones_ignore_it() -> None:
-    made = recording.record(lambda: Cluster("x", {"admin_cidrs": ["203.0.113.7/32"]}) and None)
+    made = recording.record(lambda: Cluster("x", {"admin_cidrs": ["203.0.113.7/32"]}))
 
     servers = made.of_type(SERVER)
     assert [one.inputs["sshKeys"] for one in servers] == [["77"]] * 5
