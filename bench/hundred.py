@@ -44,8 +44,11 @@ def measure(directory: Path) -> str:
 def report(nodes: int, ours: Life, theirs: Life) -> str:
     """Ratios, and whether they are within their limits."""
     require_same(ours, theirs)
-    up, flat_up, again = ours.created, theirs.created, ours.unchanged
-    wall, requests = up.wall / flat_up.wall, up.requests.total() / flat_up.requests.total()
+    up = ours.created
+    flat_up = theirs.created
+    again = ours.unchanged
+    wall = up.wall / flat_up.wall
+    requests = up.requests.total() / flat_up.requests.total()
     kinds = ", ".join(f"{count} {kind}" for kind, count in sorted(again.requests.items()))
     only = "only look-ups" if _LOOK_UPS.issuperset(again.requests) else "MORE THAN LOOK-UPS"
     hour = sum(cost.requests.total() for cost in (up, again, ours.destroyed))

@@ -108,7 +108,8 @@ def live(
         **_VERSIONS,
     )
     program(project)
-    before, begin = node_events.last_order(lab), datetime.now(UTC)
+    before = node_events.last_order(lab)
+    begin = datetime.now(UTC)
     created = _cost(stack, "up", "--yes", *options)
     ready, serving = (
         (_last(lab, before, count, said) - begin).total_seconds()
@@ -135,9 +136,11 @@ def require_same(one: Life, other: Life) -> None:
 def _cost(stack: Stack, *command: str) -> Cost:
     """Run and measure a Pulumi command that must succeed."""
     api.forget_requests(stack.lab)
-    begin, cpu = time.monotonic(), _children()
+    begin = time.monotonic()
+    cpu = _children()
     stack.ok(*command)
-    wall, cpu = time.monotonic() - begin, _children() - cpu
+    wall = time.monotonic() - begin
+    cpu = _children() - cpu
     summary = api.call(stack.lab, "GET", "/_lab/requests")
     if "429" in summary["statuses"]:
         raise RuntimeError(f"exceeded Hetzner's rate limit: {summary['statuses']}")

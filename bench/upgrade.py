@@ -13,7 +13,8 @@ from tests.support.released import LAST
 
 from .slow_lab import slow_lab, times
 
-_CONTROL_PLANES, _WORKERS = 3, 2
+_CONTROL_PLANES = 3
+_WORKERS = 2
 
 _FIRST = "v1.13.13"
 
@@ -25,7 +26,8 @@ def measure(directory: Path) -> str:
     Upgrade a cluster of the checkout and one of the last release concurrently, under the same load.
     """
     with slow_lab(directory) as lab, ThreadPoolExecutor() as both:
-        ours, theirs = _stack(lab, directory, "now"), _stack(lab, directory, "released")
+        ours = _stack(lab, directory, "now")
+        theirs = _stack(lab, directory, "released")
         use_release(theirs.project)
         list(both.map(Stack.up, (ours, theirs)))
         rounds = [list(both.map(_upgrade, (ours, theirs), (step, step))) for step in _STEPS]

@@ -110,9 +110,11 @@ def fields(kind: type) -> list[Field]:
     bases = (names.get(ast.unparse(base)) for base in _definition(kind).bases)
     found = {one.name: one for base in filter(_has_fields, bases) for one in fields(base)}
     for node, meaning in _annotated(kind):
-        name, default = ast.unparse(node.target), ""
+        name = ast.unparse(node.target)
+        default = ""
         if documented := _DEFAULT.search(meaning):
-            meaning, default = _DEFAULT.sub("", meaning, 1), documented[1]
+            meaning = _DEFAULT.sub("", meaning, 1)
+            default = documented[1]
         elif isinstance(node.value, ast.Constant | ast.Tuple):
             default = f"`{ast.unparse(node.value)}`"
         elif node.value or _is_optional(kind, node):

@@ -52,9 +52,11 @@ def _declare(kind: Any, written: dict[str, str]) -> str:
     name = _name(kind)
     if name not in written:
         texts = descriptions(kind)
-        base, inherited = "TypedDict", {}
+        base = "TypedDict"
+        inherited = {}
         if Chart in kind.__bases__:
-            base, inherited = _declare(Chart, written), descriptions(Chart)
+            base = _declare(Chart, written)
+            inherited = descriptions(Chart)
         lines = [
             line
             for setting in settings_of(kind)

@@ -60,7 +60,8 @@ class Call:
         self, command: str, *subjects: tuple[str, int], **options: Any
     ) -> list[Record]:
         """Start an action and its follow-up action; see ActionBoard.begin."""
-        failure, self.failure = self.failure, None
+        failure = self.failure
+        self.failure = None
         return self.project.board.begin(command, subjects, failure=failure, **options)
 
     def started(self, *actions: Record, several: bool = False, **more: Any) -> Reply:

@@ -100,7 +100,8 @@ class Api:
 
     def __init__(self, project: Project) -> None:
         self._project = project
-        self._first, self._other = project.seen_by(""), project.seen_by("other")
+        self._first = project.seen_by("")
+        self._other = project.seen_by("other")
         self.accounting = Accounting()
         settings = project.settings
         self.buckets: defaultdict[str, Bucket] = defaultdict(
@@ -144,7 +145,8 @@ class Api:
     async def _answer(
         self, request: Request, path: str, route: Route | None, headers: dict[str, str]
     ) -> Reply:
-        faults, method = self._project.faults, request.method
+        faults = self._project.faults
+        method = request.method
         text = await request.body()
         if fault := faults.take("delay", method, path):
             await asyncio.sleep(fault.seconds)

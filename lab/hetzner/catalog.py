@@ -76,7 +76,8 @@ def _server_type(
     retired: dict[str, str] | None = None,
     retired_in: tuple[str, ...] = (),
 ) -> Record:
-    dedicated, arm = name.startswith("ccx"), name.startswith("cax")
+    dedicated = name.startswith("ccx")
+    arm = name.startswith("cax")
     category = "General Purpose" if dedicated else "Cost-Optimized"
     if name.startswith("cpx"):
         category = "Regular Performance"

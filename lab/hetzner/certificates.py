@@ -62,7 +62,8 @@ def _get(call: Call) -> Reply:
 
 
 def _update(call: Call) -> Reply:
-    certificate, body = call.target("certificate"), call.body()
+    certificate = call.target("certificate")
+    body = call.body()
     call.rename("certificate", certificate, body, body.text("name", pattern=NAME))
     return Reply(200, {"certificate": view(call.store, certificate)})
 

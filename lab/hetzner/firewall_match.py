@@ -22,7 +22,8 @@ def is_selected(store: Store, selector: str, server: Record) -> bool:
 
 def firewalls_of(store: Store, server: Record) -> list[Record]:
     """The firewalls that apply to the server. A selector skips a full server without an error."""
-    direct, selecting = [], []
+    direct = []
+    selecting = []
     for firewall in store.all("firewall"):
         targets = firewall["applied_to"]
         selectors = (t["label_selector"]["selector"] for t in targets if t["type"] != "server")

@@ -64,7 +64,8 @@ def _rule(body: Body) -> Record:
     port = body.text("port")
     _check_port(body, protocol, port)
     description = body.text("description", maximum=255)
-    sources, destinations = _ranges(body, "source_ips"), _ranges(body, "destination_ips")
+    sources = _ranges(body, "source_ips")
+    destinations = _ranges(body, "destination_ips")
     if direction is not None:
         needed, other = ("source_ips", "destination_ips")[:: 1 if direction == "in" else -1]
         given = {"source_ips": sources, "destination_ips": destinations}

@@ -144,7 +144,8 @@ def _get(call: Call) -> Reply:
 
 
 def _update(call: Call) -> Reply:
-    firewall, body = call.target("firewall"), call.body()
+    firewall = call.target("firewall")
+    body = call.body()
     call.rename("firewall", firewall, body, body.text("name", pattern=NAME))
     return Reply(200, {"firewall": view(call.store, firewall)})
 
@@ -160,7 +161,8 @@ def _delete(call: Call) -> Reply:
 
 
 def _set_rules(call: Call) -> Reply:
-    firewall, body = call.target("firewall"), call.body()
+    firewall = call.target("firewall")
+    body = call.body()
     rules = read_rules(body, required=True)
     body.check()
     firewall["rules"] = rules
@@ -169,7 +171,8 @@ def _set_rules(call: Call) -> Reply:
 
 
 def _apply_to_resources(call: Call) -> Reply:
-    firewall, body = call.target("firewall"), call.body()
+    firewall = call.target("firewall")
+    body = call.body()
     resources = _read_resources(body, "apply_to", required=True)
     body.check()
     _apply(call, firewall, resources)
@@ -177,7 +180,8 @@ def _apply_to_resources(call: Call) -> Reply:
 
 
 def _remove_from_resources(call: Call) -> Reply:
-    firewall, body = call.target("firewall"), call.body()
+    firewall = call.target("firewall")
+    body = call.body()
     resources = _read_resources(body, "remove_from", required=True)
     body.check()
     before = servers_of(call.store, firewall)

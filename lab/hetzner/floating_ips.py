@@ -23,10 +23,13 @@ def _list(call: Call) -> Reply:
 
 
 def _create(call: Call) -> Reply:
-    body, project = call.body(), call.project
+    body = call.body()
+    project = call.project
     version = body.text("type", required=True, choices=TYPES) or ""
-    name, description = body.text("name", pattern=NAME), body.text("description") or ""
-    labels, server_id = body.labels(), body.integer("server")
+    name = body.text("name", pattern=NAME)
+    description = body.text("description") or ""
+    labels = body.labels()
+    server_id = body.integer("server")
     home = body.reference("home_location", required=server_id is None)
     place = catalog.lookup(catalog.LOCATIONS, home) if home else None
     if home and place is None:
@@ -60,7 +63,8 @@ def _get(call: Call) -> Reply:
 
 
 def _update(call: Call) -> Reply:
-    record, body = call.target("floating_ip"), call.body()
+    record = call.target("floating_ip")
+    body = call.body()
     description = body.text("description")
     call.rename("floating_ip", record, body, body.text("name", pattern=NAME))
     if description is not None:
@@ -81,7 +85,8 @@ def _done(call: Call, command: str, record: Record) -> Reply:
 
 
 def _assign(call: Call) -> Reply:
-    record, body = call.target("floating_ip"), call.body()
+    record = call.target("floating_ip")
+    body = call.body()
     key = body.integer("server", required=True)
     body.check()
     record["server"] = call.store.find("server", key or 0)["id"]
@@ -95,7 +100,8 @@ def _unassign(call: Call) -> Reply:
 
 
 def _protect(call: Call) -> Reply:
-    record, body = call.target("floating_ip"), call.body()
+    record = call.target("floating_ip")
+    body = call.body()
     delete = body.flag("delete", record["protection"]["delete"])
     body.check()
     record["protection"] = {"delete": delete}
@@ -103,8 +109,10 @@ def _protect(call: Call) -> Reply:
 
 
 def _change_dns_ptr(call: Call) -> Reply:
-    record, body = call.target("floating_ip"), call.body()
-    ip, name = body.text("ip", required=True) or "", body.text("dns_ptr")
+    record = call.target("floating_ip")
+    body = call.body()
+    ip = body.text("ip", required=True) or ""
+    name = body.text("dns_ptr")
     body.check()
     set_dns_ptr(record, ip, name)
     return _done(call, "change_dns_ptr", record)

@@ -27,14 +27,16 @@ def _get(call: Call) -> Reply:
 
 
 def _update(call: Call) -> Reply:
-    image, body = call.target("image"), call.body()
+    image = call.target("image")
+    body = call.body()
     description = body.text("description", maximum=256)
     kind = body.text("type", choices=("snapshot",))
     call.rename("image", image, body, None)
     if description is not None:
         image["description"] = description
     if kind is not None:
-        image["type"], image["bound_to"] = kind, None
+        image["type"] = kind
+        image["bound_to"] = None
     return Reply(200, {"image": view(image)})
 
 
@@ -49,7 +51,8 @@ def _delete(call: Call) -> Reply:
 
 
 def _protect(call: Call) -> Reply:
-    image, body = call.target("image"), call.body()
+    image = call.target("image")
+    body = call.body()
     delete = body.flag("delete", image["protection"]["delete"])
     body.check()
     image["protection"] = {"delete": delete}

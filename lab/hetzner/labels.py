@@ -37,7 +37,9 @@ def problem_with_value(key: str, value: object) -> str | None:
 
 def _terms(selector: str) -> list[str]:
     """Split at the commas outside parentheses."""
-    terms, depth, start = [], 0, 0
+    terms = []
+    depth = 0
+    start = 0
     for at, char in enumerate(selector):
         depth += (char == "(") - (char == ")")
         if char == "," and depth == 0:
@@ -65,7 +67,8 @@ def _term(term: str, selector: str) -> Predicate:
         if operator not in term:
             continue
         left, _, right = term.partition(operator)
-        key, value = _checked(left, selector), right.strip()
+        key = _checked(left, selector)
+        value = right.strip()
         if problem_with_value(key, value):
             raise ValueError(f"invalid label selector '{selector}'")
         if operator == "!=":

@@ -82,7 +82,8 @@ def new_service(body: Body) -> Record:
         "retries": 3,
         "http": _default_http_check() if web else None,
     }
-    wanted_check, wanted_http = body.child("health_check"), body.child("http")
+    wanted_check = body.child("health_check")
+    wanted_http = body.child("http")
     return {
         "protocol": protocol,
         "listen_port": listen,
@@ -119,7 +120,8 @@ def _target(call: Call) -> Record:
 
 
 def _done(call: Call, command: str, balancer: Record) -> Reply:
-    subject, work = ("load_balancer", balancer["id"]), call.project.balancers.sync
+    subject = ("load_balancer", balancer["id"])
+    work = call.project.balancers.sync
     return call.started(call.begin(command, subject, work=work))
 
 
@@ -133,7 +135,8 @@ def _find(balancer: Record, body: Body) -> int:
 
 
 def _add(call: Call) -> Reply:
-    balancer, body = _target(call), call.body()
+    balancer = _target(call)
+    body = call.body()
     service = new_service(body)
     body.check()
     add(balancer, service)
@@ -141,12 +144,14 @@ def _add(call: Call) -> Reply:
 
 
 def _update(call: Call) -> Reply:
-    balancer, body = _target(call), call.body()
+    balancer = _target(call)
+    body = call.body()
     place = _find(balancer, body)
     old = balancer["services"][place]
     protocol = body.text("protocol", choices=PROTOCOLS) or old["protocol"]
     destination = body.integer("destination_port", **_PORT) or old["destination_port"]
-    check, http = body.child("health_check"), body.child("http")
+    check = body.child("health_check")
+    http = body.child("http")
     web = protocol in ("http", "https")
     new = {
         **old,

@@ -99,7 +99,8 @@ def drop_private(balancer: Record) -> None:
 
 def view(project: Project, balancer: Record, target: Record) -> dict[str, Any]:
     """The target as the API shows it."""
-    health, private = project.balancers.health, target["use_private_ip"]
+    health = project.balancers.health
+    private = target["use_private_ip"]
     if target["type"] != "label_selector":
         where = target["ip"]["ip"] if target["type"] == "ip" else target["server"]["id"]
         return {**target, "health_status": health(balancer, where, private)}
@@ -122,12 +123,14 @@ def _target(call: Call) -> Record:
 
 
 def _done(call: Call, command: str, balancer: Record) -> Reply:
-    subject, work = ("load_balancer", balancer["id"]), call.project.balancers.sync
+    subject = ("load_balancer", balancer["id"])
+    work = call.project.balancers.sync
     return call.started(call.begin(command, subject, work=work))
 
 
 def _add(call: Call) -> Reply:
-    balancer, body = _target(call), call.body()
+    balancer = _target(call)
+    body = call.body()
     target = read_target(body)
     body.check()
     add(call.store, balancer, target)
@@ -135,7 +138,8 @@ def _add(call: Call) -> Reply:
 
 
 def _remove(call: Call) -> Reply:
-    balancer, body = _target(call), call.body()
+    balancer = _target(call)
+    body = call.body()
     target = read_target(body)
     body.check()
     kept = [other for other in balancer["targets"] if _key(other) != _key(target)]

@@ -84,18 +84,23 @@ def _list(call: Call) -> Reply:
 
 
 def _create(call: Call) -> Reply:
-    store, body = call.store, call.body()
+    store = call.store
+    body = call.body()
     name = body.text("name", required=True, pattern=NAME)
-    kind, place, labels = _type_of(body), _place_of(body), body.labels()
+    kind = _type_of(body)
+    place = _place_of(body)
+    labels = body.labels()
     algorithm = body.child("algorithm")
     chosen = algorithm.text("type", required=True, choices=ALGORITHMS) if algorithm else None
     services = [load_balancer_services.new_service(item) for item in body.children("services")]
     targets = [load_balancer_targets.read_target(item) for item in body.children("targets")]
-    network_id, public = body.integer("network"), body.flag("public_interface", True)
+    network_id = body.integer("network")
+    public = body.flag("public_interface", True)
     body.check()
     store.require_free_name("load_balancer", name)
     network = store.find("network", network_id) if network_id else None
-    ipv4, ipv6 = call.project.new_public_ipv4(), call.project.new_public_ipv6()
+    ipv4 = call.project.new_public_ipv4()
+    ipv6 = call.project.new_public_ipv6()
     fields: Record = {
         "name": name,
         "public": public,
@@ -132,7 +137,8 @@ def _get(call: Call) -> Reply:
 
 
 def _update(call: Call) -> Reply:
-    balancer, body = call.target("load_balancer"), call.body()
+    balancer = call.target("load_balancer")
+    body = call.body()
     call.rename("load_balancer", balancer, body, body.text("name", pattern=NAME))
     return Reply(200, {"load_balancer": view(call.project, balancer)})
 
@@ -165,16 +171,19 @@ def _done(call: Call, command: str, balancer: Record, share: float = 0.0) -> Rep
 
 
 def _attach_to_network(call: Call) -> Reply:
-    balancer, body = _target(call), call.body()
+    balancer = _target(call)
+    body = call.body()
     key = body.integer("network", required=True)
-    ip, ip_range = body.text("ip"), body.text("ip_range")
+    ip = body.text("ip")
+    ip_range = body.text("ip_range")
     body.check()
     _attach(call.store, balancer, call.store.find("network", key or 0), ip, ip_range)
     return _done(call, "attach_to_network", balancer, SHARE)
 
 
 def _detach_from_network(call: Call) -> Reply:
-    balancer, body = _target(call), call.body()
+    balancer = _target(call)
+    body = call.body()
     key = body.integer("network", required=True)
     body.check()
     call.store.find("network", key or 0)
@@ -187,7 +196,8 @@ def _detach_from_network(call: Call) -> Reply:
 
 
 def _change_algorithm(call: Call) -> Reply:
-    balancer, body = _target(call), call.body()
+    balancer = _target(call)
+    body = call.body()
     algorithm = body.text("type", required=True, choices=ALGORITHMS)
     body.check()
     balancer["algorithm"] = algorithm
@@ -195,7 +205,8 @@ def _change_algorithm(call: Call) -> Reply:
 
 
 def _change_type(call: Call) -> Reply:
-    balancer, body = _target(call), call.body()
+    balancer = _target(call)
+    body = call.body()
     kind = _type_of(body) or {}
     body.check()
     if (
@@ -227,7 +238,8 @@ def _disable_public(call: Call) -> Reply:
 
 
 def _protect(call: Call) -> Reply:
-    balancer, body = call.target("load_balancer"), call.body()
+    balancer = call.target("load_balancer")
+    body = call.body()
     delete = body.flag("delete", balancer["protection"]["delete"])
     body.check()
     balancer["protection"] = {"delete": delete}
@@ -235,8 +247,10 @@ def _protect(call: Call) -> Reply:
 
 
 def _change_dns_ptr(call: Call) -> Reply:
-    balancer, body = call.target("load_balancer"), call.body()
-    ip, name = body.text("ip", required=True), body.text("dns_ptr")
+    balancer = call.target("load_balancer")
+    body = call.body()
+    ip = body.text("ip", required=True)
+    name = body.text("dns_ptr")
     body.check()
     version = next((v for v in ("ipv4", "ipv6") if balancer[v] == ip), None)
     if version is None:

@@ -77,7 +77,8 @@ def new_route(network: Record, body: Body) -> Record:
     destination = body.text("destination", required=True) or ""
     gateway = body.text("gateway", required=True) or ""
     body.check()
-    target, via = addresses.parse_network(destination), addresses.parse_address(gateway)
+    target = addresses.parse_network(destination)
+    via = addresses.parse_address(gateway)
     if target is None or (target.prefixlen and not addresses.is_private(target)):
         raise invalid_field("destination", "is neither a private IPv4 range nor 0.0.0.0/0")
     if via is None or via not in Network(network["ip_range"]):

@@ -36,7 +36,8 @@ def _create(call: Call) -> Reply:
     whole = read_range(body, "ip_range", longest_prefix=24)
     labels = body.labels()
     expose = body.flag("expose_routes_to_vswitch", False)
-    subnets, routes = body.children("subnets"), body.children("routes")
+    subnets = body.children("subnets")
+    routes = body.children("routes")
     body.check()
     call.store.require_free_name("network", name)
     fields: Record = {
@@ -61,7 +62,8 @@ def _get(call: Call) -> Reply:
 
 
 def _update(call: Call) -> Reply:
-    network, body = call.target("network"), call.body()
+    network = call.target("network")
+    body = call.body()
     name = body.text("name", pattern=NAME)
     expose = body.flag("expose_routes_to_vswitch", network["expose_routes_to_vswitch"])
     call.rename("network", network, body, name)
@@ -116,7 +118,8 @@ def _add_subnet(call: Call) -> Reply:
 
 
 def _delete_subnet(call: Call) -> Reply:
-    network, body = _calm(call), call.body()
+    network = _calm(call)
+    body = call.body()
     ip_range = str(read_range(body, "ip_range", longest_prefix=32))
     body.check()
     subnet = next((s for s in network["subnets"] if s["ip_range"] == ip_range), None)
@@ -142,7 +145,8 @@ def _add_route(call: Call) -> Reply:
 
 
 def _delete_route(call: Call) -> Reply:
-    network, body = _calm(call), call.body()
+    network = _calm(call)
+    body = call.body()
     route = {
         "destination": body.text("destination", required=True),
         "gateway": body.text("gateway", required=True),
@@ -155,7 +159,8 @@ def _delete_route(call: Call) -> Reply:
 
 
 def _change_ip_range(call: Call) -> Reply:
-    network, body = _calm(call), call.body()
+    network = _calm(call)
+    body = call.body()
     wider = read_range(body, "ip_range", longest_prefix=24)
     body.check()
     old = Network(network["ip_range"])
@@ -166,7 +171,8 @@ def _change_ip_range(call: Call) -> Reply:
 
 
 def _protect(call: Call) -> Reply:
-    network, body = call.target("network"), call.body()
+    network = call.target("network")
+    body = call.body()
     delete = body.flag("delete", network["protection"]["delete"])
     body.check()
     network["protection"] = {"delete": delete}

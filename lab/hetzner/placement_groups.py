@@ -57,7 +57,8 @@ def _get(call: Call) -> Reply:
 
 
 def _update(call: Call) -> Reply:
-    group, body = call.target("placement_group"), call.body()
+    group = call.target("placement_group")
+    body = call.body()
     call.rename("placement_group", group, body, body.text("name", pattern=NAME))
     return Reply(200, {"placement_group": view(call.store, group)})
 

@@ -139,7 +139,8 @@ def _get(call: Call) -> Reply:
 
 
 def _update(call: Call) -> Reply:
-    record, body = call.target("primary_ip"), call.body()
+    record = call.target("primary_ip")
+    body = call.body()
     name = body.text("name", pattern=NAME)
     auto_delete = body.flag("auto_delete", record["auto_delete"])
     call.rename("primary_ip", record, body, name)
@@ -160,7 +161,8 @@ def _delete(call: Call) -> Reply:
 
 
 def _assign(call: Call) -> Reply:
-    record, body = call.target("primary_ip"), call.body()
+    record = call.target("primary_ip")
+    body = call.body()
     key = body.integer("assignee_id", required=True)
     body.text("assignee_type", required=True, choices=("server",))
     body.check()
@@ -185,7 +187,8 @@ def _unassign(call: Call) -> Reply:
 
 
 def _protect(call: Call) -> Reply:
-    record, body = call.target("primary_ip"), call.body()
+    record = call.target("primary_ip")
+    body = call.body()
     delete = body.flag("delete", record["protection"]["delete"])
     body.check()
     record["protection"] = {"delete": delete}
@@ -210,8 +213,10 @@ def set_dns_ptr(record: Record, ip: str, name: str | None) -> None:
 
 
 def _change_dns_ptr(call: Call) -> Reply:
-    record, body = call.target("primary_ip"), call.body()
-    ip, name = body.text("ip", required=True), body.text("dns_ptr")
+    record = call.target("primary_ip")
+    body = call.body()
+    ip = body.text("ip", required=True)
+    name = body.text("dns_ptr")
     body.check()
     set_dns_ptr(record, ip or "", name)
     return call.started(call.begin("change_dns_ptr", ("primary_ip", record["id"])))

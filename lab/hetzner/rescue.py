@@ -56,9 +56,11 @@ class Rescue:
         server["rescue_enabled"] = False
         if self._faults.take("rescue_never_answers", "", ""):
             return
-        hostname, key_ids = _HOSTNAME, server["rescue_keys"]
+        hostname = _HOSTNAME
+        key_ids = server["rescue_keys"]
         if self._faults.take("rescue_boots_base_image", "", ""):
-            hostname, key_ids = server["name"], server["ssh_keys"]
+            hostname = server["name"]
+            key_ids = server["ssh_keys"]
         found = [self._store.get("ssh_key", key) for key in key_ids]
         keys = {key["public_key"].split()[1] for key in found if key}
         shell = partial(run, machine=server, hostname=hostname)
@@ -89,7 +91,8 @@ class _SshServer(socketserver.ThreadingTCPServer):
     ) -> None:
         super().__init__(address, _Connection)
         self._allows = allows
-        self.keys, self.shell = keys, shell
+        self.keys = keys
+        self.shell = shell
         self.host_key = paramiko.ECDSAKey.generate()
         threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
 
@@ -115,7 +118,8 @@ class _Login(paramiko.ServerInterface):
     """Accepts the given SSH keys and runs one command at a time."""
 
     def __init__(self, keys: Collection[str], shell: _Shell) -> None:
-        self._keys, self._shell = keys, shell
+        self._keys = keys
+        self._shell = shell
 
     def get_allowed_auths(self, username: str) -> str:
         return "publickey"

@@ -22,7 +22,8 @@ def _done(call: Call, command: str, server: Record, **more: Any) -> Reply:
 
 
 def _protect(call: Call) -> Reply:
-    server, body = call.target("server"), call.body()
+    server = call.target("server")
+    body = call.body()
     delete = body.flag("delete", server["protection"]["delete"])
     rebuild = body.flag("rebuild", server["protection"]["rebuild"])
     if delete != rebuild:
@@ -33,8 +34,10 @@ def _protect(call: Call) -> Reply:
 
 
 def _change_dns_ptr(call: Call) -> Reply:
-    server, body = call.target("server"), call.body()
-    ip, name = body.text("ip", required=True) or "", body.text("dns_ptr")
+    server = call.target("server")
+    body = call.body()
+    ip = body.text("ip", required=True) or ""
+    name = body.text("dns_ptr")
     body.check()
     version = "ipv6" if ":" in ip else "ipv4"
     address = primary_ips.of_server(call.store, server["id"], version)
@@ -58,7 +61,8 @@ def _disable_backup(call: Call) -> Reply:
 
 
 def _enable_rescue(call: Call) -> Reply:
-    server, body = target(call), call.body()
+    server = target(call)
+    body = call.body()
     body.text("type", choices=("linux64",))
     keys = body.integers("ssh_keys")
     body.check()
@@ -84,9 +88,11 @@ def _request_console(call: Call) -> Reply:
 
 
 def _create_image(call: Call) -> Reply:
-    server, body = target(call), call.body()
+    server = target(call)
+    body = call.body()
     kind = body.text("type", choices=("snapshot", "backup")) or "snapshot"
-    description, labels = body.text("description"), body.labels()
+    description = body.text("description")
+    labels = body.labels()
     body.check()
     if kind == "backup" and not server["backup_window"]:
         raise refused("service_error", f"backups are not enabled for server {server['id']}")

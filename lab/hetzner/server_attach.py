@@ -65,7 +65,8 @@ def _aliases(call: Call, network: Record, wanted: list[str], taken: set[str]) ->
 
 
 def _rewire(call: Call, command: str, server: Record, network_id: int) -> Reply:
-    machines, key = call.project.machines, server["id"]
+    machines = call.project.machines
+    key = server["id"]
     action = call.begin(
         command,
         ("server", key),
@@ -84,9 +85,11 @@ def _target(call: Call) -> Record:
 
 
 def _attach(call: Call) -> Reply:
-    server, body = _target(call), call.body()
+    server = _target(call)
+    body = call.body()
     key = body.integer("network", required=True)
-    ip, ip_range = body.text("ip"), body.text("ip_range")
+    ip = body.text("ip")
+    ip_range = body.text("ip_range")
     alias_ips = body.strings("alias_ips")
     body.check()
     network = call.store.find("network", key or 0)
@@ -103,7 +106,8 @@ def _attachment(server: Record, network_id: int | None) -> Record:
 
 
 def _detach(call: Call) -> Reply:
-    server, body = _target(call), call.body()
+    server = _target(call)
+    body = call.body()
     key = body.integer("network", required=True)
     body.check()
     call.store.find("network", key or 0)
@@ -112,7 +116,8 @@ def _detach(call: Call) -> Reply:
 
 
 def _change_alias_ips(call: Call) -> Reply:
-    server, body = _target(call), call.body()
+    server = _target(call)
+    body = call.body()
     key = body.integer("network", required=True)
     wanted = body.strings("alias_ips", required=True)
     body.check()

@@ -101,14 +101,17 @@ def _checked_user_data(body: Body) -> str:
 
 
 def _create(call: Call) -> Reply:
-    store, body = call.store, call.body()
+    store = call.store
+    body = call.body()
     name = body.text("name", required=True, pattern=HOSTNAME)
     type_name = body.reference("server_type", required=True)
     image_name = body.reference("image", required=True)
-    labels, user_data = body.labels(), _checked_user_data(body)
+    labels = body.labels()
+    user_data = _checked_user_data(body)
     start = body.flag("start_after_create", True)
     keys = body.references("ssh_keys")
-    network_ids, volume_ids = body.integers("networks"), body.integers("volumes")
+    network_ids = body.integers("networks")
+    volume_ids = body.integers("volumes")
     firewall_ids = [item.integer("firewall", required=True) for item in body.children("firewalls")]
     group_id = body.integer("placement_group")
     net = body.child("public_net")
@@ -189,7 +192,9 @@ def _create(call: Call) -> Reply:
 
 
 def _begin(call: Call, server: Record, start: bool, *, with_password: bool) -> Reply:
-    key, machines, board = server["id"], call.project.machines, call.project.board
+    key = server["id"]
+    machines = call.project.machines
+    board = call.project.board
     refusal = stock.late_refusal(call.project, server["server_type"], server["location"])
 
     async def create() -> None:

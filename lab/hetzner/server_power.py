@@ -28,7 +28,8 @@ def _press(
     call: Call, command: str, verb: str, shown: str | None, then: Callable[[Record], object]
 ) -> Reply:
     server = target(call)
-    key, machines = server["id"], call.project.machines
+    key = server["id"]
+    machines = call.project.machines
 
     async def press() -> None:
         await machines.power(key, verb)
@@ -84,13 +85,15 @@ def _reset(call: Call) -> Reply:
 
 
 def _change_type(call: Call) -> Reply:
-    server, body = target(call), call.body()
+    server = target(call)
+    body = call.body()
     reference = body.reference("server_type", required=True)
     upgrade_disk = body.flag("upgrade_disk")
     if upgrade_disk is None:
         body.fail("upgrade_disk", "Missing data for required field.")
     body.check()
-    old, new = catalog.server_type(server["server_type"]), orderable_type(call, reference or "")
+    old = catalog.server_type(server["server_type"])
+    new = orderable_type(call, reference or "")
     require_off(server)
     sold = {place["name"] for place in new["locations"] if place["available"]}
     if (
@@ -103,7 +106,8 @@ def _change_type(call: Call) -> Reply:
         raise refused("invalid_server_type", message)
     stock.require_room(call.project, cores=new["cores"] - old["cores"])
     stock.require_stock(call.project, new["name"], server["location"])
-    key, machines = server["id"], call.project.machines
+    key = server["id"]
+    machines = call.project.machines
 
     async def migrate() -> None:
         server["server_type"] = new["name"]
@@ -126,7 +130,8 @@ def _change_type(call: Call) -> Reply:
 
 
 def _rebuild(call: Call) -> Reply:
-    server, body = target(call), call.body()
+    server = target(call)
+    body = call.body()
     reference = body.reference("image", required=True)
     user_data = body.text("user_data")
     if user_data is not None and len(user_data.encode()) > MOST_USER_DATA:
@@ -136,7 +141,8 @@ def _rebuild(call: Call) -> Reply:
         raise protected("server", "rebuild")
     architecture = catalog.server_type(server["server_type"])["architecture"]
     image = usable_image(call, reference or "", architecture)
-    key, machines = server["id"], call.project.machines
+    key = server["id"]
+    machines = call.project.machines
 
     async def rebuild() -> None:
         server.update(image=image["id"], os=system_of(image), power="on")
@@ -157,7 +163,8 @@ def _rebuild(call: Call) -> Reply:
 
 
 def _join_group(call: Call) -> Reply:
-    server, body = target(call), call.body()
+    server = target(call)
+    body = call.body()
     key = body.integer("placement_group", required=True)
     body.check()
     group = call.store.find("placement_group", key or 0)

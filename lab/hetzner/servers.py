@@ -27,11 +27,13 @@ def _get(call: Call) -> Reply:
 
 
 def _update(call: Call) -> Reply:
-    server, body = call.target("server"), call.body()
+    server = call.target("server")
+    body = call.body()
     before = firewalls_of(call.store, server)
     call.rename("server", server, body, body.text("name", pattern=HOSTNAME))
     if firewalls_of(call.store, server) != before:
-        machines, key = call.project.machines, server["id"]
+        machines = call.project.machines
+        key = server["id"]
         call.begin("apply_firewall", ("server", key), work=lambda: machines.apply(key))
     return Reply(200, {"server": view(call.store, server)})
 

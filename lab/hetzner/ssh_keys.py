@@ -61,7 +61,8 @@ def _get(call: Call) -> Reply:
 
 
 def _update(call: Call) -> Reply:
-    key, body = call.target("ssh_key"), call.body()
+    key = call.target("ssh_key")
+    body = call.body()
     call.rename("ssh_key", key, body, body.text("name", pattern=NAME))
     return Reply(200, {"ssh_key": key})
 

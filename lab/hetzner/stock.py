@@ -75,7 +75,8 @@ def require_room(
     project: Project, *, servers: int = 0, cores: int = 0, primary_ips: int = 0
 ) -> None:
     """Raise `resource_limit_exceeded` unless the project may have this much more."""
-    there, limits = project.store.all("server"), project.faults.lasting("limit")
+    there = project.store.all("server")
+    limits = project.faults.lasting("limit")
     used_cores = sum(catalog.server_type(one["server_type"])["cores"] for one in there)
     addresses = len(project.store.all("primary_ip"))
     most_servers = [project.settings.server_limit, *(one.servers for one in limits)]

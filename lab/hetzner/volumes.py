@@ -34,8 +34,10 @@ def _create(call: Call) -> Reply:
     body = call.body()
     name = body.text("name", required=True, pattern=NAME)
     size = body.integer("size", required=True, **SIZES)
-    labels, layout = body.labels(), body.text("format", choices=("ext4", "xfs"))
-    server_id, location = body.integer("server"), body.reference("location")
+    labels = body.labels()
+    layout = body.text("format", choices=("ext4", "xfs"))
+    server_id = body.integer("server")
+    location = body.reference("location")
     if (server_id is None) == (location is None):
         body.fail("location", "exactly one of location and server is required")
     place = catalog.lookup(catalog.LOCATIONS, location) if location else None
@@ -68,7 +70,8 @@ def _get(call: Call) -> Reply:
 
 
 def _update(call: Call) -> Reply:
-    volume, body = call.target("volume"), call.body()
+    volume = call.target("volume")
+    body = call.body()
     call.rename("volume", volume, body, body.text("name", pattern=NAME))
     return Reply(200, {"volume": view(volume)})
 
@@ -84,7 +87,8 @@ def _delete(call: Call) -> Reply:
 
 
 def _attach(call: Call) -> Reply:
-    volume, body = call.target("volume"), call.body()
+    volume = call.target("volume")
+    body = call.body()
     key = body.integer("server", required=True)
     body.check()
     server = call.store.find("server", key or 0)
@@ -109,7 +113,8 @@ def _detach(call: Call) -> Reply:
 
 
 def _resize(call: Call) -> Reply:
-    volume, body = call.target("volume"), call.body()
+    volume = call.target("volume")
+    body = call.body()
     size = body.integer("size", required=True, low=volume["size"], high=SIZES["high"])
     body.check()
     volume["size"] = size
@@ -117,7 +122,8 @@ def _resize(call: Call) -> Reply:
 
 
 def _protect(call: Call) -> Reply:
-    volume, body = call.target("volume"), call.body()
+    volume = call.target("volume")
+    body = call.body()
     delete = body.flag("delete", volume["protection"]["delete"])
     body.check()
     volume["protection"] = {"delete": delete}

@@ -72,10 +72,12 @@ def table(nodes: Iterable[str], events: Iterable[Event], refused: Mapping[str, s
 def _away(events: Sequence[Event]) -> str:
     """Formats how long a node was cordoned or down."""
     back = "uncordon" if any(event.kind == "cordon" for event in events) else "boot-end"
-    seconds, since = 0.0, None
+    seconds = 0.0
+    since = None
     for event in events:
         if event.kind in ("cordon", "reboot-begin"):
             since = since or event.time
         elif since and event.kind in (back, "reset-begin"):
-            seconds, since = seconds + (event.time - since).total_seconds(), None
+            seconds = seconds + (event.time - since).total_seconds()
+            since = None
     return "still" if since else f"{seconds:.0f} s" if seconds else ""

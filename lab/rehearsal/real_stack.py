@@ -75,12 +75,14 @@ def read(pulumi: PulumiCli) -> RealStack:
                 unknown[f"secrets in {key}" if one["secret"] else key] = None
         return found
 
-    recorded, wanted = settings(done[0]), settings(json.loads(pulumi.read("config", "--json")))
+    recorded = settings(done[0])
+    wanted = settings(json.loads(pulumi.read("config", "--json")))
     # A paused upgrade can leave nodes on an older version. The copy uses the oldest.
     numbers = {one["talos_version"]: re.findall(r"\d+", one["talos_version"]) for one in nodes}
     talos = min(numbers, key=lambda version: [int(number) for number in numbers[version]])
     versions = {"talosVersion": talos, "kubernetesVersion": kubernetes[0]["version"]}
-    cluster, names = clusters[0]["cluster_name"], {one["node_name"] for one in nodes}
+    cluster = clusters[0]["cluster_name"]
+    names = {one["node_name"] for one in nodes}
     return RealStack(name, cluster, recorded, wanted, versions, names, list(unknown))
 
 

@@ -32,7 +32,8 @@ REFUSED = 2
 _UP = ("up", "--yes", "--skip-preview")
 _UNKNOWN = ("your program (it is not run)", "volumes", "pod placement")
 
-_NOWHERE, _HERE = "http://127.0.0.1:9", "127.0.0.0/8,localhost,::1,127.0.0.1"
+_NOWHERE = "http://127.0.0.1:9"
+_HERE = "127.0.0.0/8,localhost,::1,127.0.0.1"
 _CLOSED = {"http_proxy": _NOWHERE, "https_proxy": _NOWHERE, "no_proxy": _HERE}
 """A proxy that does not exist, so that only loopback addresses are reachable."""
 
@@ -48,7 +49,8 @@ def rehearse(args: argparse.Namespace) -> int:
             signal.signal(number, _interrupt)
     os.environ["PATH"] = os.pathsep.join([os.environ.get("PATH", os.defpath), str(paths.BIN)])
     try:
-        is_real, replaced = has_chosen_real_nodes(), set[str]()
+        is_real = has_chosen_real_nodes()
+        replaced = set[str]()
         fit = partial(containers.fitted, replaced=replaced) if is_real else None
         objects = stand_ins.objects(args.objects, fit) if args.objects else []
         os.chdir(args.directory)

@@ -20,7 +20,8 @@ _State = tuple[str, str, bool]
 @contextmanager
 def watched(kubeconfig: str) -> Iterator[list[Event]]:
     """Yields a list that collects node events while the block runs."""
-    api, seen = KubernetesApi(kubeconfig, timeout=2), list[Event]()
+    api = KubernetesApi(kubeconfig, timeout=2)
+    seen = list[Event]()
     before: dict[str, _State] | None = None
 
     def look() -> None:

@@ -155,7 +155,8 @@ def test_schedulable_control_planes_lose_their_taint_and_get_it_back(cluster: Cl
 def test_a_change_of_the_kubelet_restarts_it_and_its_node_stays(
     lab: NodeLab, cluster: Cluster, change: dict[str, Any]
 ) -> None:
-    before, boot = len(lab.events()), cluster.boot_id(WORKER)
+    before = len(lab.events())
+    boot = cluster.boot_id(WORKER)
     text = base(cluster, WORKER, {"machine": {"kubelet": change}})
     cluster.apply(WORKER, text, "--mode=no-reboot")
     restart = f"{NAMES[WORKER]} kubelet: restarts"
@@ -191,7 +192,8 @@ def test_a_node_gets_another_address_without_a_reboot(lab: NodeLab, cluster: Clu
 def test_settings_of_a_component_restart_its_pod_with_a_new_version(
     lab: NodeLab, cluster: Cluster
 ) -> None:
-    component, version = "kube-controller-manager", "talos.dev/config-version"
+    component = "kube-controller-manager"
+    version = "talos.dev/config-version"
     before = pod(cluster, component)
     assert is_ready(before)
     events = len(lab.events())
@@ -285,7 +287,8 @@ CHANGES = [
 
 @pytest.mark.parametrize("patch", CHANGES)
 def test_every_change_is_taken_without_a_reboot(cluster: Cluster, patch: dict[str, Any]) -> None:
-    boot, text = cluster.boot_id(WORKER), base(cluster, WORKER, patch)
+    boot = cluster.boot_id(WORKER)
+    text = base(cluster, WORKER, patch)
     cluster.apply(WORKER, text, "--mode=no-reboot")
     assert cluster.live_config(WORKER) == list(yaml.safe_load_all(text))
     cluster.apply(WORKER, base(cluster, WORKER), "--mode=no-reboot")
@@ -313,7 +316,8 @@ def test_a_staged_config_waits_for_the_next_boot(cluster: Cluster) -> None:
     text = base(cluster, WORKER, {"machine": {"nodeLabels": {"stage": "two"}}})
     said = cluster.apply(WORKER, text, "--mode=staged")
     assert "Staged configuration to be applied after the next reboot" in said
-    old, new = list(yaml.safe_load_all(base(cluster, WORKER))), list(yaml.safe_load_all(text))
+    old = list(yaml.safe_load_all(base(cluster, WORKER)))
+    new = list(yaml.safe_load_all(text))
     assert cluster.live_config(WORKER) == old
     assert cluster.live_config(WORKER, "persistent") == new
     assert "stage" not in labels(cluster, WORKER)

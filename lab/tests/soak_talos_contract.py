@@ -23,7 +23,8 @@ pytestmark = needs_real_nodes
 
 Both = list[tuple[NodeLab, Cluster]]
 
-SECOND, SECOND_ID = "10.0.0.12", 1003
+SECOND = "10.0.0.12"
+SECOND_ID = 1003
 
 IN_TIME = 20
 """Oxide's timeout for a query, in seconds."""

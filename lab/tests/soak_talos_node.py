@@ -189,7 +189,8 @@ def test_the_firewall_drops_what_no_rule_lets_in(lab: NodeLab, cluster: Cluster)
 
 
 def test_an_upgrade_over_too_many_versions_is_rejected_by_the_installer(cluster: Cluster) -> None:
-    boot, image = cluster.boot_id("10.0.1.1"), f"factory.talos.dev/installer/{'3' * 64}:v1.15.0"
+    boot = cluster.boot_id("10.0.1.1")
+    image = f"factory.talos.dev/installer/{'3' * 64}:v1.15.0"
     upgrade = ("10.0.1.1", "upgrade", "--image", image, "--drain=false", "--timeout", "180s")
     assert "exit code 1" in refusal(lambda: cluster.talosctl(*upgrade))
     assert cluster.boot_id("10.0.1.1") == boot

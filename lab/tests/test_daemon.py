@@ -73,7 +73,8 @@ def test_a_daemon_that_ends_at_once_shows_its_log(tmp_path: Path, port: int) -> 
 
 
 def test_another_daemon_at_its_port_is_not_mistaken_for_it(tmp_path: Path, port: int) -> None:
-    other, daemon = make(tmp_path, port), make(tmp_path, port)
+    other = make(tmp_path, port)
+    daemon = make(tmp_path, port)
     daemon.directory = tmp_path / "second"
     other.start()
     try:

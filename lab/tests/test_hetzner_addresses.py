@@ -26,7 +26,8 @@ def test_ipv6_networks_are_distinct_and_start_after_the_first() -> None:
 
 
 def test_free_addresses_leave_out_routers_and_what_is_used() -> None:
-    first, second = IPv4Network("10.0.0.0/24"), IPv4Network("10.0.1.0/24")
+    first = IPv4Network("10.0.0.0/24")
+    second = IPv4Network("10.0.1.0/24")
     assert addresses.first_free(first, "10.0.0.0/21", set()) == "10.0.0.2"
     assert addresses.first_free(second, "10.0.0.0/21", {"10.0.1.2"}) == "10.0.1.3"
     with pytest.raises(NoAddress):

@@ -233,8 +233,10 @@ def test_what_is_protected_is_not_deleted(cloud: Client) -> None:
 def test_the_token_of_another_project_sees_nothing_of_this_one() -> None:
     settings = Settings(token=TOKEN, other_token="o" * 64, action_seconds=0.01)
     with running(settings) as root:
-        mine, other = client(root), Client("o" * 64, api_endpoint=f"{root}/v1", poll_interval=0.01)
-        server, network = new_server(mine, "a"), new_network(mine, "10.0.0.0/24")
+        mine = client(root)
+        other = Client("o" * 64, api_endpoint=f"{root}/v1", poll_interval=0.01)
+        server = new_server(mine, "a")
+        network = new_network(mine, "10.0.0.0/24")
         assert (
             other.servers.get_all() == other.networks.get_all() == other.primary_ips.get_all() == []
         )

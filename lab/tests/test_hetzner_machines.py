@@ -200,7 +200,8 @@ def test_after_a_restart_objects_are_kept_and_machines_are_handed_over_again(
     with running(settings(url, state)) as root:
         cloud = client(root)
         new_network(cloud, "10.0.0.0/24")
-        kept, gone = new_server(cloud, "kept", user_data="zebra"), new_server(cloud, "gone")
+        kept = new_server(cloud, "kept", user_data="zebra")
+        gone = new_server(cloud, "gone")
         finish(gone.delete())
     assert stat.S_IMODE(state.stat().st_mode) == 0o600
     assert "zebra" in state.read_text()
@@ -239,7 +240,8 @@ def test_a_hundred_servers_come_up_together_quickly(
     )
     with running(quick) as root:
         cloud = client(root)
-        image, user_data = talos(cloud), "x" * 11_000
+        image = talos(cloud)
+        user_data = "x" * 11_000
 
         def create(number: int) -> None:
             own = Client(TOKEN, api_endpoint=f"{root}/v1", poll_interval=0.2)

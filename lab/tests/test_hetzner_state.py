@@ -41,7 +41,8 @@ def test_an_object_is_found_by_its_name_before_its_id() -> None:
 
 def test_a_project_s_objects_stay_its_own_after_a_restart() -> None:
     store = Store()
-    first, other = store.of(""), store.of("other")
+    first = store.of("")
+    other = store.of("other")
     key = other.add("network", {"name": "a"})["id"]
     first.require_free_name("network", "a")
     again = Store()

@@ -125,7 +125,8 @@ def test_a_build_shows_its_share_of_the_tools_that_are_not_installed_yet(
     monkeypatch.setattr("lab.tools.progress.NEWS_SECONDS", 0)
     monkeypatch.setattr("lab.tools.build._compiled", lambda _: 815)
     # This compiler runs until the installer has reported its progress.
-    go, reported = lab_dir / "go-bin" / "go", lab_dir / "reported"
+    go = lab_dir / "go-bin" / "go"
+    reported = lab_dir / "reported"
     wait = f"until [ -e '{reported}' ]; do sleep 0.1; done"
     go.write_text(go.read_text().replace("echo built", f"{wait}; echo built"))
     news = Progress.news
@@ -149,7 +150,8 @@ def test_nothing_waits_for_the_build_of_a_tool_that_it_does_not_need(
     monkeypatch.setattr(install.virtualenv, "install", lambda _: None)
     (paths.BIN / "pulumi").symlink_to("/usr/bin/true")
     # This compiler runs until the test closes the pipe.
-    go, pipe = lab_dir / "go-bin" / "go", lab_dir / "pipe"
+    go = lab_dir / "go-bin" / "go"
+    pipe = lab_dir / "pipe"
     os.mkfifo(pipe)
     go.write_text(go.read_text().replace("echo built", f"cat '{pipe}'; echo built"))
 
@@ -345,7 +347,8 @@ def test_the_starter_of_programs_is_fetched_where_go_has_dropped_its_module(
     script: Script, lab_dir: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """After `go clean -modcache`, `go list` names no directory, and succeeds."""
-    name, sdk = "pulumi-language-python-exec", lab_dir / "sdk"
+    name = "pulumi-language-python-exec"
+    sdk = lab_dir / "sdk"
     script(sdk / "python" / "cmd" / name, "start")
     script(
         lab_dir / "new" / "go", f"""if [ "$2" = download ]; then echo '{{"Dir": "{sdk}"}}'; fi"""

@@ -224,7 +224,8 @@ def _runc() -> Tool:
 
 def _lay_out_root() -> None:
     """What the image of Talos has, less what it never calls in a container."""
-    talos, root = changed_modules.copy_of("talos"), _REAL / "root"
+    talos = changed_modules.copy_of("talos")
+    root = _REAL / "root"
     shutil.rmtree(root, ignore_errors=True)
     for folder in _FOLDERS:
         (root / folder).mkdir(parents=True, exist_ok=True)

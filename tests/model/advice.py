@@ -126,7 +126,8 @@ def _run(life: "Life", words: list[str], message: str) -> str | None:
                 if (node := world.nodes.get(name)) is None:
                     return f"no such node: {name}"
                 life.cordoned_by_hand |= set() if node.cordoned else {name}
-                node.cordoned, node.pods = True, {}
+                node.cordoned = True
+                node.pods = {}
         case ["kubectl", "-n", "default", "delete", "pvc", claim]:
             world.local_volumes.discard(claim.removeprefix("local-"))
         case ["hcloud", "server", "reset"]:

@@ -40,7 +40,8 @@ class VanishedError(CloudError):
 
     def __init__(self, id_: str, outputs: dict[str, Any]) -> None:
         super().__init__(f"server {outputs['name']}: action failed: {NO_STOCK}")
-        self.id, self.outputs = id_, outputs
+        self.id = id_
+        self.outputs = outputs
 
 
 class Cloud:
@@ -208,7 +209,8 @@ class Client:
 
 class _Objects:
     def __init__(self, world: World, type_: str) -> None:
-        self._world, self._type = world, type_
+        self._world = world
+        self._type = type_
 
     def get_all(
         self, *, name: str | None = None, label_selector: str = ""
@@ -332,7 +334,8 @@ def _server_type(world: World, name: str) -> SimpleNamespace:
         )
         for location in LOCATIONS
     ]
-    (cores, memory), architecture = SIZES[name], server_type_architecture(name)
+    (cores, memory) = SIZES[name]
+    architecture = server_type_architecture(name)
     return SimpleNamespace(
         name=name,
         architecture=architecture,
@@ -354,8 +357,10 @@ class _BoundServer:
     STATUS_OFF = "off"
 
     def __init__(self, world: World, server: Server) -> None:
-        self._world, self._server = world, server
-        self.id, self.created = int(server.id), server.created
+        self._world = world
+        self._server = server
+        self.id = int(server.id)
+        self.created = server.created
         primary = PrimaryIps(world).of(server)
         self.public_net = SimpleNamespace(ipv4=primary, primary_ipv4=primary, firewalls=[])
         self.placement_group = SimpleNamespace(id=int(server.placement_group))
@@ -413,7 +418,8 @@ class _BoundServer:
         return _Action(self._world)
 
     def rebuild(self, image: Any, *, user_data: str) -> SimpleNamespace:
-        world, server = self._world, self._server
+        world = self._world
+        server = self._server
         world.call()
         if server.protected:
             raise APIException("protected", "server is protected", None)
@@ -421,7 +427,9 @@ class _BoundServer:
         if server.etcd_data and world.member_on(server):
             world.violations.append(f"{server.name} was rebuilt while it was a member of etcd")
         world.stop(server, "rebuilt", for_good=True)
-        server.user_data, server.config, server.staged = user_data, None, None
+        server.user_data = user_data
+        server.config = None
+        server.staged = None
         server.etcd_data = False
         world.write_image(server, image.id)
         if was_on:
@@ -432,7 +440,8 @@ class _BoundServer:
         assert not self._server.on, "Hetzner changes only servers that are off"
         assert not upgrade_disk, "a larger disk never shrinks again"
         # The cores of its old type do not count against the limit.
-        old, self._server.type = self._server.type, ""
+        old = self._server.type
+        self._server.type = ""
         code = _refusal(self._world, server_type.name, _PLACE.name)
         self._server.type = old
         if code:
@@ -446,10 +455,13 @@ class _BoundServer:
 
 
 class _Action:
-    STATUS_ERROR, STATUS_SUCCESS = "error", "success"
+    STATUS_ERROR = "error"
+    STATUS_SUCCESS = "success"
 
     def __init__(self, world: World, error: str | None = None) -> None:
-        self._world, self.id, self.command = world, 1, "action"
+        self._world = world
+        self.id = 1
+        self.command = "action"
         self.error = error and {"code": error, "message": error}
         self.status = self.STATUS_ERROR if error else self.STATUS_SUCCESS
 

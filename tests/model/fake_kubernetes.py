@@ -54,7 +54,8 @@ class FakeKubernetesApi(KubernetesApi):
         return status, answer if isinstance(answer, bytes) else json.dumps(answer).encode()
 
     def _answer(self, method: str, url: Any, body: Any) -> tuple[int, Any]:
-        world, parts = self.world, [unquote(part) for part in url.path.strip("/").split("/")]
+        world = self.world
+        parts = [unquote(part) for part in url.path.strip("/").split("/")]
         query = {key: values[0] for key, values in parse_qs(url.query).items()}
         if found := workloads.answer(world, method, parts, query.get("labelSelector", "")):
             return found

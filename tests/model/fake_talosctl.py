@@ -190,7 +190,8 @@ class FakeTalosctl:
         return f"{server.boot_id}\n"
 
     def _apply_config(self, server: Server, _words: Sequence[str], flags: dict[str, str]) -> str:
-        config, mode = self._files[flags["--file"]], flags["--mode"]
+        config = self._files[flags["--file"]]
+        mode = flags["--mode"]
         if server.talos.startswith("v1.13.") and needs_1_14(config):
             reason = "rpc error: code = InvalidArgument desc = not registered"
             raise _failed(["apply-config"], server.private, reason)
@@ -270,7 +271,8 @@ class FakeTalosctl:
             raise _failed(["etcd"], server.private, refusal)
         world.remove_member(member)
         if words[0] == "leave":
-            server.etcd_left, server.etcd_data = True, False
+            server.etcd_left = True
+            server.etcd_data = False
         return ""
 
     def _service(self, server: Server, words: Sequence[str], _flags: dict[str, str]) -> str:

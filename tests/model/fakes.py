@@ -49,7 +49,9 @@ def in_place(world: World) -> Iterator[None]:
     clock = SimpleNamespace(
         **{name: getattr(time, name) for name in dir(time) if not name.startswith("_")}
     )
-    clock.sleep, clock.monotonic, clock.time = world.pause, world.monotonic, world.monotonic
+    clock.sleep = world.pause
+    clock.monotonic = world.monotonic
+    clock.time = world.monotonic
     api = type("Api", (FakeKubernetesApi,), {"world": world})
     instead: dict[int, Any] = {
         id(time): clock,

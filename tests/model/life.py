@@ -83,7 +83,8 @@ class Life:
         started = len(self.world.touched)
         held = self._protected() - set(wish.nodes())
         has_no_place = self._has_no_place(wish) or self._loses_volume(wish)
-        start, is_calm = node_invariants.Before.of(self.world), trouble == NONE and self._is_whole()
+        start = node_invariants.Before.of(self.world)
+        is_calm = trouble == NONE and self._is_whole()
         self._was_downgraded |= wish.kubernetes < before.kubernetes
         self._bring_on(trouble)
         self.world.warnings.clear()
@@ -110,7 +111,8 @@ class Life:
             assert len(self.world.touched) == started, "a refused preview touched a node"
             self.wish = before
             return run
-        self.wish, self.killed = wish, run.killed
+        self.wish = wish
+        self.killed = run.killed
         if run.ok:
             self._note_success()
         return run
@@ -176,7 +178,8 @@ class Life:
         """`oxide replace`, answered with yes."""
         self._recover_if_killed()
         names = {one for one in arguments if not one.startswith("--")}
-        concerned, started = self._concerned(self.wish) | names, len(self.world.touched)
+        concerned = self._concerned(self.wish) | names
+        started = len(self.world.touched)
         result = oxide_replace(self.engine, self._goals(self.wish), *arguments, typed="yes\n")
         progress._interrupted.clear()
         self._owed |= names
@@ -186,7 +189,8 @@ class Life:
     def _note_success(self) -> None:
         if recovery_invariants.corrected(self.wish, Wish()) == self.wish:
             self.good = self.wish
-        skipped, before = self.wish.skip, self._settled
+        skipped = self.wish.skip
+        before = self._settled
         self._settled = {
             name: before.get(name, ()) if name in skipped else spec
             for name, spec in self.wish.nodes().items()
@@ -243,7 +247,8 @@ class Life:
         Hetzner, etcd, Kubernetes and the state list the same nodes, and each has its desired
         config.
         """
-        world, nodes = self.world, set(self.wish.nodes())
+        world = self.world
+        nodes = set(self.wish.nodes())
         world.sleep(60)
         resources = list(self.engine.state.resources.values())
         assert {s.name for s in world.servers.values()} == nodes, "servers"
@@ -351,7 +356,8 @@ class Life:
         """
         Nodes that an `up` may touch: new, removed, or affected by this or an unfinished change.
         """
-        nodes, world = wish.nodes(), self.world
+        nodes = wish.nodes()
+        world = self.world
         there = {s.name for s in world.servers.values()} | set(world.nodes)
         there |= {m.name for m in world.members.values()}
         changed = {name for name, spec in nodes.items() if self._settled.get(name) != spec}
@@ -394,7 +400,8 @@ class Life:
     def _check_configs(self) -> None:
         for server in self.world.servers.values():
             self._check_settings(server)
-            live, meant = main_document(server.config or ""), self._wanted_config(server)
+            live = main_document(server.config or "")
+            meant = self._wanted_config(server)
             assert live["machine"] == meant["machine"], f"config of {server.name}"
             assert live["cluster"] == meant["cluster"], f"config of {server.name}"
             labels = self.world.nodes[server.name].labels
@@ -469,7 +476,8 @@ class Life:
 
 def interrupt_at(life: Life, monkeypatch: pytest.MonkeyPatch, name: str, step: str) -> None:
     """Press Ctrl-C when a node gets this step for the first time."""
-    world, touch = life.world, life.world.touch
+    world = life.world
+    touch = life.world.touch
 
     def interrupting(*given: Any) -> None:
         if given == (name, step) and given not in world.touched:
@@ -481,7 +489,8 @@ def interrupt_at(life: Life, monkeypatch: pytest.MonkeyPatch, name: str, step: s
 
 def kill_at(life: Life, monkeypatch: pytest.MonkeyPatch, name: str, step: str) -> None:
     """Kill the run right after a node has got this step for the first time."""
-    world, touch = life.world, life.world.touch
+    world = life.world
+    touch = life.world.touch
 
     def killing(*given: Any) -> None:
         if given == (name, step) and given not in world.touched:

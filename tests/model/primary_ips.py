@@ -54,8 +54,11 @@ class PrimaryIps:
 
 class PrimaryIp:
     def __init__(self, world: World, id_: str, found: dict[str, Any]) -> None:
-        self._world, self._key, self._found = world, (PRIMARY_IP, id_), found
-        self.id, self.ip = int(id_), found["address"]
+        self._world = world
+        self._key = (PRIMARY_IP, id_)
+        self._found = found
+        self.id = int(id_)
+        self.ip = found["address"]
         self.name = found.get("shown_as", f"renamed-{id_}")
         self.labels = dict(found.get("labels") or {})
         self.auto_delete = bool(found.get("autoDelete"))

@@ -70,7 +70,8 @@ def is_beyond_reach(life: "Life") -> bool:
 
 def come_back(life: "Life", wish: Wish) -> bool:
     """Run `up` with good settings until the cluster is whole. False if only a restore helps."""
-    followed, has_looked = set[str](), False
+    followed = set[str]()
+    has_looked = False
     for _ in range(_MOST_RUNS):
         life.wish = wish
         life.world.sleep(200)

@@ -41,7 +41,8 @@ class _Cli(Cli):
 
 def oxide_replace(engine: Any, goals: Sequence[Goal], *arguments: str, typed: str = "") -> Result:
     """Run the real command with these arguments. `typed` is its standard input."""
-    output, code = io.StringIO(), None
+    output = io.StringIO()
+    code = None
     with (
         engine.in_place(),
         patch.object(dispatch, "PulumiCli", lambda *_: _Cli(engine, tuple(goals))),

@@ -125,7 +125,8 @@ class Cli:
     """The pulumi command, as `oxide recover` calls it."""
 
     def __init__(self, engine: Any, goals: tuple[Goal, ...]) -> None:
-        self._engine, self._goals = engine, goals
+        self._engine = engine
+        self._goals = goals
 
     def show(self, *args: str) -> int:
         """Run `refresh` or `up`, and return the exit code."""

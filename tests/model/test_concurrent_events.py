@@ -14,7 +14,8 @@ from .life import Life, Trouble, kill_at
 
 SINGLE = Wish(control_planes=1, pools={"worker": Pool(count=2)})
 FEWER = replace(SINGLE, pools={"worker": Pool(count=0)})
-FIRST, SECOND = "demo-worker-1", "demo-worker-2"
+FIRST = "demo-worker-1"
+SECOND = "demo-worker-2"
 
 
 def _started(wish):
@@ -91,7 +92,8 @@ def test_a_preview_that_cannot_list_the_servers_names_a_possible_rebuild(monkeyp
 
 
 def test_a_full_etcd_stops_an_unrelated_change_at_once(monkeypatch):
-    life, table = _started(SINGLE), fake_talosctl._table
+    life = _started(SINGLE)
+    table = fake_talosctl._table
 
     def with_alarm(rows):
         if rows[0][-1] == "ERRORS":
@@ -123,7 +125,8 @@ def test_a_worker_that_fails_during_the_update_is_not_rebooted(monkeypatch, has_
 
 def test_a_worker_that_fails_between_preview_and_update_is_not_rebooted(monkeypatch):
     life = _started(SINGLE)
-    preview, ends = life.engine._preview, [0.0]
+    preview = life.engine._preview
+    ends = [0.0]
 
     def before_outage(*given):
         preview(*given)
@@ -153,7 +156,8 @@ def test_a_worker_that_recovers_before_its_reboot_is_drained(monkeypatch):
 
 
 def test_a_node_that_recovers_after_its_preparation_is_prepared_again(monkeypatch):
-    life, prepared = _started(SINGLE), []
+    life = _started(SINGLE)
+    prepared = []
     prepare = talos_upgrade.prepare
 
     def recording(node):

@@ -95,7 +95,8 @@ def test_a_node_that_no_update_has_reached_is_replaced() -> None:
 def test_a_node_without_a_node_object_keeps_its_disk(is_off: bool) -> None:
     life = started(TWO_WORKERS)
     server = life.world.server_named("demo-worker-2")
-    server.dead, server.on = True, not is_off
+    server.dead = True
+    server.on = not is_off
     life.world.sleep(600)
     del life.world.nodes["demo-worker-2"]
 
@@ -137,7 +138,8 @@ def test_a_record_of_a_removal_alone_erases_nothing(monkeypatch: pytest.MonkeyPa
     server = life.world.server_named("demo-worker-2")
     interrupt_at(life, monkeypatch, "demo-worker-2", "cordoned")
     assert not life.up(SINGLE).ok
-    server.labels["unfinished"], server.dead = "removal", True
+    server.labels["unfinished"] = "removal"
+    server.dead = True
     life.world.sleep(100)
 
     assert not life.up(TWO_WORKERS).ok
@@ -213,7 +215,8 @@ def test_before_the_bootstrap_the_advice_is_a_destroy() -> None:
 def test_volumes_of_other_csi_drivers_are_named_and_block_nothing(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    life, items = started(TWO_WORKERS), FakeKubernetesApi.items
+    life = started(TWO_WORKERS)
+    items = FakeKubernetesApi.items
     volumes = [
         {
             "spec": {"csi": {"driver": driver}, "claimRef": {"namespace": "db", "name": name}},
@@ -228,7 +231,8 @@ def test_volumes_of_other_csi_drivers_are_named_and_block_nothing(
     )
     warning = "PVC db/replicated does not use Hetzner's CSI driver"
 
-    replaced, removed = life.replace_node("demo-worker-1", "--yes"), life.up(SINGLE)
+    replaced = life.replace_node("demo-worker-1", "--yes")
+    removed = life.up(SINGLE)
 
     assert (replaced.code, removed.ok) == (0, True)
     assert warning in replaced.text
@@ -236,7 +240,8 @@ def test_volumes_of_other_csi_drivers_are_named_and_block_nothing(
 
 
 def test_a_removal_that_an_earlier_run_has_deferred_is_announced_again() -> None:
-    life, second = started(SINGLE), replace(SINGLE, pools={"worker": Pool(count=1, generation=2)})
+    life = started(SINGLE)
+    second = replace(SINGLE, pools={"worker": Pool(count=1, generation=2)})
     assert not life.up(second, Trouble(no_stock=9)).ok
 
     run = life.up(second)

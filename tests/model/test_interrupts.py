@@ -32,7 +32,8 @@ def _interrupted(life: Life, wish: Wish, step: int, patch: pytest.MonkeyPatch) -
 
     None if the run has fewer steps.
     """
-    world, touch = life.world, life.world.touch
+    world = life.world
+    touch = life.world.touch
     last = len(world.touched) + step + 1
 
     def touch_and_interrupt(name: str, what: str) -> None:

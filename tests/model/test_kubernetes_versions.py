@@ -19,7 +19,8 @@ from .program import wanted
 from .state import Run
 from .world import KilledError
 
-OLD, NEW = "1.35.4", "1.36.1"
+OLD = "1.35.4"
+NEW = "1.36.1"
 SMALL = Wish(control_planes=1, pools={"worker": Pool(count=1)})
 
 
@@ -50,7 +51,8 @@ class Upgrades:
         def upgrade(*args: Any) -> str:
             self.calls += 1
             output = real(*args)
-            error, self.error = self.error, None
+            error = self.error
+            self.error = None
             if error:
                 raise error
             return output

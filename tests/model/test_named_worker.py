@@ -8,7 +8,8 @@ from .program import wanted
 
 
 def test_named_workers_are_removed_and_no_other_node_is_touched() -> None:
-    life, wish = Life(1), Wish(pools={"worker": Pool(count=3), "db": Pool(count=2)})
+    life = Life(1)
+    wish = Wish(pools={"worker": Pool(count=3), "db": Pool(count=2)})
     assert life.up(wish).ok
     world = life.world
     world.sleep(100)

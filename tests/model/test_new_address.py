@@ -21,7 +21,8 @@ from .primary_ips import PrimaryIp, PrimaryIps
 from .program import PRIMARY_IP, wanted
 from .replace_command import Result, oxide_replace
 
-WORKER, CONTROL_PLANE = "demo-worker-1", "demo-cp-1"
+WORKER = "demo-worker-1"
+CONTROL_PLANE = "demo-cp-1"
 THREE = Wish(control_planes=3, pools={"worker": Pool(count=2)})
 ONE = replace(THREE, control_planes=1)
 NODES = {
@@ -97,7 +98,8 @@ def test_an_address_change_resumes_after_an_end_at_any_step(node: str, end: str)
     start = _started(wish)
     for call in _calls_to_try(start, name):
         life = copy.deepcopy(start)
-        world, old = life.world, _address(life, name)
+        world = life.world
+        old = _address(life, name)
         if end == "kill":
             world.calls_until_kill = call
         else:
@@ -117,8 +119,11 @@ def test_an_address_change_resumes_after_an_end_at_any_step(node: str, end: str)
 
 def _calls_to_try(start: Life, name: str) -> list[int]:
     """The calls around each change at Hetzner, and some of the others."""
-    life, changes, seen = copy.deepcopy(start), [], []
-    world, call = life.world, life.world.call
+    life = copy.deepcopy(start)
+    changes = []
+    seen = []
+    world = life.world
+    call = life.world.call
 
     def noted() -> None:
         server = world.server_named(name)
@@ -136,7 +141,8 @@ def _calls_to_try(start: Life, name: str) -> list[int]:
 
 def test_an_update_leaves_a_server_without_an_address_off_and_names_the_command() -> None:
     life = _started(ONE)
-    world, server = life.world, life.world.server_named(WORKER)
+    world = life.world
+    server = life.world.server_named(WORKER)
     call = world.call
 
     def killed_without_address() -> None:
@@ -157,7 +163,8 @@ def test_an_update_leaves_a_server_without_an_address_off_and_names_the_command(
 
 def test_an_update_names_a_blocked_worker_and_its_advice_works() -> None:
     life = _started(ONE)
-    world, more = life.world, replace(ONE, pools={"worker": Pool(count=3)})
+    world = life.world
+    more = replace(ONE, pools={"worker": Pool(count=3)})
     world.blocked |= {f"192.0.{id_}.1" for id_ in range(world._ids + 1, world._ids + 9)}
     begin = world.now
 
@@ -234,7 +241,8 @@ def test_an_address_of_the_user_is_kept(name: str, mark: dict[str, Any]) -> None
 )
 def test_a_rejection_changes_nothing(obstacle: str, reason: str) -> None:
     life = _started(THREE)
-    world, before = life.world, _addresses(life)
+    world = life.world
+    before = _addresses(life)
     if obstacle == "quota":
         world.stock.primary_ips = len(before)
     elif obstacle == "quorum":
@@ -263,7 +271,8 @@ def test_a_rejected_swap_returns_the_node_to_service(
 ) -> None:
     wish, name = NODES[node]
     life = _started(wish)
-    old, before = _address(life, name), _addresses(life)
+    old = _address(life, name)
+    before = _addresses(life)
     send = getattr(PrimaryIp, request_)
 
     def refuse(address: PrimaryIp, *arguments: Any) -> Any:

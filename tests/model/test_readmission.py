@@ -25,7 +25,8 @@ def _rebuilt(life: Life) -> list[str]:
 
 
 def test_a_control_plane_that_has_left_etcd_is_rebuilt(monkeypatch: pytest.MonkeyPatch) -> None:
-    life, wish = Life(1), Wish()
+    life = Life(1)
+    wish = Wish()
     assert _up(life, wish).ok
     interrupt_at(life, monkeypatch, "demo-cp-3", "remove from etcd")
     assert not _up(life, replace(wish, control_planes=1)).ok
@@ -45,7 +46,8 @@ def test_a_control_plane_that_has_left_etcd_is_rebuilt(monkeypatch: pytest.Monke
 def test_wiped_nodes_come_back_with_the_current_versions_and_config(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    life, wish = Life(1), Wish(kubernetes=1, talos=1, sysctl=1)
+    life = Life(1)
+    wish = Wish(kubernetes=1, talos=1, sysctl=1)
     assert _up(life, Wish()).ok
     assert _up(life, wish).ok
     interrupt_at(life, monkeypatch, "demo-cp-2", "Node object deleted")
@@ -65,12 +67,14 @@ def test_wiped_nodes_come_back_with_the_current_versions_and_config(
 
 @pytest.mark.parametrize("is_off", [False, True], ids=["crashed", "off"])
 def test_a_silent_node_that_no_removal_has_reached_keeps_its_disk(is_off: bool) -> None:
-    life, wish = Life(1), Wish(control_planes=1)
+    life = Life(1)
+    wish = Wish(control_planes=1)
     assert _up(life, wish).ok
     life.world.no_stock = 9
     assert not _up(life, replace(wish, pools={"worker": Pool(count=2, generation=2)})).ok
     server = life.world.server_named("demo-worker-2")
-    server.dead, server.on = True, not is_off
+    server.dead = True
+    server.on = not is_off
     life.world.sleep(100)
 
     run = _up(life, wish)
@@ -82,7 +86,8 @@ def test_a_silent_node_that_no_removal_has_reached_keeps_its_disk(is_off: bool) 
 def test_a_worker_is_rebuilt_in_the_run_that_removes_control_planes(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    life, wish = Life(1), Wish()
+    life = Life(1)
+    wish = Wish()
     assert _up(life, wish).ok
     interrupt_at(life, monkeypatch, "demo-worker-2", "Node object deleted")
     assert not _up(life, replace(wish, pools={"worker": Pool(count=1)})).ok

@@ -69,8 +69,10 @@ def test_an_image_that_does_not_fit_erases_nothing(architecture, disk_size, monk
 def test_an_obstacle_that_appears_during_the_drain_keeps_the_disk(command, obstacle, monkeypatch):
     # A restart evicts only pods with a controller.
     monkeypatch.setattr(drain, "has_controller", lambda _pod: True)
-    life, name = _started(Wish()), "demo-worker-2"
-    world, touch = life.world, life.world.touch
+    life = _started(Wish())
+    name = "demo-worker-2"
+    world = life.world
+    touch = life.world.touch
 
     def with_obstacle(node, what):
         touch(node, what)

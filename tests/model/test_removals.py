@@ -42,7 +42,8 @@ def last_healthy_worker() -> Life:
 
 
 def test_the_last_healthy_worker_stays_until_another_one_is_back(last_healthy_worker: Life) -> None:
-    life, world = last_healthy_worker, last_healthy_worker.world
+    life = last_healthy_worker
+    world = last_healthy_worker.world
     run = _up(life, ONE_WORKER)
 
     assert run.refused
@@ -111,7 +112,8 @@ def test_a_worker_that_joins_during_its_removal_is_drained_and_wiped(
 
 def test_a_removed_control_plane_that_was_started_leaves_etcd_again_before_its_deletion() -> None:
     life = _started(Wish())
-    world, wish = life.world, replace(life.wish, control_planes=1)
+    world = life.world
+    wish = replace(life.wish, control_planes=1)
     assert not life.up(wish, Trouble(apply_refusals=99)).ok
     world.boot(world.server_named("demo-cp-2"))
     world.sleep(200)
@@ -125,7 +127,8 @@ def test_a_control_plane_whose_etcd_is_down_is_removed_first(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     life = _started(Wish())
-    world, started = life.world, life.world.started
+    world = life.world
+    started = life.world.started
     monkeypatch.setattr(world, "started", lambda one: started(one) and one.name != "demo-cp-2")
 
     assert life.up(replace(life.wish, control_planes=1)).ok
@@ -138,7 +141,8 @@ def test_control_planes_are_not_removed_while_the_one_that_stays_is_unhealthy(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     life = _started(Wish())
-    world, first = life.world, life.world.server_named("demo-cp-1")
+    world = life.world
+    first = life.world.server_named("demo-cp-1")
     world.touched.clear()
     # Its etcd member and its API server work.
     monkeypatch.setattr(world, "node_is_ready", lambda node: node.name != first.name)

@@ -14,7 +14,8 @@ GROWN = replace(SINGLE, pools={"worker": Pool(count=2)})
 
 
 def test_a_patch_that_broke_a_skipped_control_plane_does_not_reach_the_next_one():
-    life, three = Life(1), replace(SINGLE, control_planes=3)
+    life = Life(1)
+    three = replace(SINGLE, control_planes=3)
     life.world.flaws.append(Flaw("sysctl", "etcd"))
     assert life.up(three).ok
     assert not life.up(replace(three, sysctl=BAD)).ok
@@ -75,7 +76,8 @@ def test_a_patch_is_reverted_on_a_member_that_the_quorum_needs(setting):
 
 
 def test_an_upgrade_that_rolled_back_in_a_repair_is_not_repeated_in_that_run():
-    life, bad = Life(61766), replace(THREE, talos=BAD)
+    life = Life(61766)
+    bad = replace(THREE, talos=BAD)
     life.world.flaws.append(Flaw("talos", "upgrade"))
     assert not life.up(bad, Trouble(ctrl_c_at=32)).ok
     life.world.sleep(40)
@@ -89,7 +91,8 @@ def test_an_upgrade_that_rolled_back_in_a_repair_is_not_repeated_in_that_run():
 
 
 def test_a_revert_that_could_not_reach_the_node_is_tried_again() -> None:
-    life, good = Life(1), Wish(control_planes=1)
+    life = Life(1)
+    good = Wish(control_planes=1)
     life.world.flaws.append(Flaw("kubelet_argument", "kubelet"))
     assert not life.up(replace(good, kubelet_argument=BAD)).ok
     assert not life.up(good, Trouble(locked_out=("Talos",))).ok

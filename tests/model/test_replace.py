@@ -20,7 +20,8 @@ from .replace_command import Result, oxide_replace
 from .state import State
 from .stock import SIZES, Stock
 
-WORKER, CONTROL_PLANE = "demo-worker-1", "demo-cp-1"
+WORKER = "demo-worker-1"
+CONTROL_PLANE = "demo-cp-1"
 
 
 def _started(wish: Wish | None = None) -> Life:
@@ -76,7 +77,8 @@ def test_a_node_is_rebuilt_on_its_server(
 @pytest.mark.parametrize("end", ["kill", "Ctrl-C"])
 def test_a_replacement_resumes_after_an_end_at_any_call(name: str, end: str) -> None:
     life = _started()
-    world, begin = life.world, life.world.calls
+    world = life.world
+    begin = life.world.calls
     assert _replace(life, name, "--yes").code == 0
     for call in range(0, world.calls - begin, 1 if SOAK else 47):
         if end == "kill":
@@ -98,7 +100,8 @@ def test_a_replacement_resumes_after_an_end_at_any_call(name: str, end: str) -> 
 @pytest.mark.parametrize("name", [WORKER, CONTROL_PLANE])
 def test_a_dead_node_is_rebuilt_although_another_worker_is_dead_too(name: str) -> None:
     life = _started()
-    world, other = life.world, life.world.server_named("demo-worker-2")
+    world = life.world
+    other = life.world.server_named("demo-worker-2")
     world.server_named(name).dead = other.dead = True
     world.sleep(100)
 
@@ -163,7 +166,8 @@ def test_a_local_volume_is_erased_only_with_consent(monkeypatch: pytest.MonkeyPa
 @pytest.mark.parametrize("name", [WORKER, CONTROL_PLANE])
 def test_a_new_server_is_rejected_only_while_hetzner_refuses_its_type(name: str) -> None:
     life = _started()
-    world, old = life.world, life.world.server_named(name)
+    world = life.world
+    old = life.world.server_named(name)
     world.stock.flags = {"cx33": True}
     refused = _replace(life, name, "--new-server", "--yes")
     assert "Hetzner refused an order of cx33 in nbg1" in refused.text
@@ -172,7 +176,8 @@ def test_a_new_server_is_rejected_only_while_hetzner_refuses_its_type(name: str)
     assert world.server_named(name) is old
 
     # The flag is wrong.
-    world.stock.most, world.stock.flags = {}, {"cx33": False}
+    world.stock.most = {}
+    world.stock.flags = {"cx33": False}
     result = _replace(life, name, "--new-server", "--yes")
 
     assert result.code == 0, result.text
@@ -192,7 +197,8 @@ def test_a_project_at_its_limit_replaces_a_server_whose_type_is_listed_as_availa
 
 def test_a_project_without_room_for_a_trial_server_gets_a_command_that_works() -> None:
     life = _started()
-    world, old = life.world, life.world.server_named(WORKER)
+    world = life.world
+    old = life.world.server_named(WORKER)
     world.stock = Stock(servers=len(world.servers), flags={old.type: False})
     refused = _replace(life, WORKER, "--new-server", "--yes")
     assert "the project's limits" in refused.text
@@ -205,7 +211,8 @@ def test_a_project_without_room_for_a_trial_server_gets_a_command_that_works() -
 
 def test_a_run_that_was_killed_after_the_deletion_orders_the_new_server() -> None:
     life = _started()
-    world, stop = life.world, life.world.stop
+    world = life.world
+    stop = life.world.stop
     world.stock.most = {}
 
     def stop_and_kill(server: Any, what: str, *, for_good: bool) -> None:
@@ -223,7 +230,8 @@ def test_a_run_that_was_killed_after_the_deletion_orders_the_new_server() -> Non
 @pytest.mark.parametrize("step", ["remove from etcd", "powered off", "rebuilt"])
 def test_an_update_with_a_refresh_also_brings_the_node_back(step: str) -> None:
     life = _started()
-    world, touch = life.world, life.world.touch
+    world = life.world
+    touch = life.world.touch
 
     def touch_and_kill(name: str, what: str) -> None:
         touch(name, what)

@@ -18,7 +18,8 @@ def test_a_talos_upgrade_needs_at_most_half_of_the_rate_limit(monkeypatch):
     monkeypatch.setattr(
         Wish, "settings", lambda wish: settings(wish) | {"podCidr": "10.0.128.0/17"}
     )
-    life, wish = Life(1), Wish(pools={"worker": Pool(count=NODES - 3)})
+    life = Life(1)
+    wish = Wish(pools={"worker": Pool(count=NODES - 3)})
     assert life.up(wish).ok
     requests = []
 

@@ -118,7 +118,8 @@ def test_a_repair_whose_run_fails_before_the_nodes_turn_is_reverted() -> None:
 
 
 def test_a_server_of_a_failed_run_gets_the_extensions_of_the_next() -> None:
-    life, first = Life(1), replace(SINGLE, extensions=0)
+    life = Life(1)
+    first = replace(SINGLE, extensions=0)
     life.world.flaws.append(Flaw("api_argument", "api"))
     assert not life.up(replace(first, api_argument=BAD)).ok
     assert life.world.server_named("demo-worker-1")
@@ -140,7 +141,8 @@ def test_a_server_from_the_old_image_gets_the_extensions_whose_image_was_not_bui
 
 @pytest.mark.parametrize("skip", [frozenset(), frozenset({"demo-worker-1"})], ids=["", "skipped"])
 def test_a_worker_that_missed_a_kubernetes_upgrade_gets_it_when_it_is_back(skip) -> None:
-    life, newer = started(SINGLE), replace(SINGLE, kubernetes=1)
+    life = started(SINGLE)
+    newer = replace(SINGLE, kubernetes=1)
     server = life.world.server_named("demo-worker-1")
     server.dead = True
     del life.world.nodes[server.name]
@@ -286,7 +288,8 @@ def test_a_taint_of_a_killed_run_is_reverted(monkeypatch: pytest.MonkeyPatch) ->
 
 @pytest.mark.parametrize("is_upgraded", [False, True])
 def test_a_new_worker_gets_the_running_kubernetes_while_talos_is_silent(is_upgraded: bool) -> None:
-    life, newer = started(SINGLE), replace(SINGLE, kubernetes=1, sysctl=1)
+    life = started(SINGLE)
+    newer = replace(SINGLE, kubernetes=1, sysctl=1)
     assert life.up(newer, Trouble(apply_refusals=0 if is_upgraded else 9)).ok == is_upgraded
     more = replace(newer, pools={"worker": Pool(count=2)})
     life.up(more, Trouble(talos_refusals=9999))
@@ -316,9 +319,11 @@ def test_a_type_change_behind_a_closed_firewall_touches_no_node() -> None:
 
 
 def test_a_node_whose_first_update_fails_still_gets_the_new_extensions() -> None:
-    life, first = Life(1), replace(SINGLE, extensions=0)
+    life = Life(1)
+    first = replace(SINGLE, extensions=0)
     assert not life.up(first, Trouble(talos_refusals=9999)).ok
-    second, server = replace(first, extensions=1), life.world.server_named("demo-worker-1")
+    second = replace(first, extensions=1)
+    server = life.world.server_named("demo-worker-1")
     server.dead = True
     assert not life.up(second).ok
     life.world.boot(server)
@@ -351,7 +356,8 @@ def test_a_control_plane_that_breaks_during_a_scale_down_is_repaired_by_the_next
 
 
 def test_a_control_plane_that_hangs_in_a_new_cluster_is_replaced() -> None:
-    life, bad = Life(1), replace(THREE, extensions=0, api_argument=BAD)
+    life = Life(1)
+    bad = replace(THREE, extensions=0, api_argument=BAD)
     life.world.flaws += [Flaw("api_argument", "api"), Flaw("talos", "boot", "demo-cp-1")]
     assert not life.up(bad).ok
     assert not life.up(replace(bad, talos=BAD)).ok
@@ -368,7 +374,8 @@ def test_a_dead_worker_that_is_removed_does_not_hold_up_its_pool() -> None:
 
 
 def test_a_worker_that_waits_for_a_deleted_server_names_the_fix() -> None:
-    life, wish = Life(1), replace(SINGLE, pools={"worker": Pool(count=2)})
+    life = Life(1)
+    wish = replace(SINGLE, pools={"worker": Pool(count=2)})
     assert not life.up(wish, Trouble(api_refusals=9999)).ok
     life.world.server_named("demo-worker-1").dead = True
     assert not life.up(wish).ok
@@ -460,7 +467,8 @@ def test_a_repair_that_failed_is_not_repeated_once_the_control_planes_are_health
 def test_recover_finishes_a_change_although_its_refresh_cannot_see_the_node(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    life, changed = started(SINGLE), replace(SINGLE, etcd_argument=1)
+    life = started(SINGLE)
+    changed = replace(SINGLE, etcd_argument=1)
 
     def killed(_node) -> None:
         raise KilledError
@@ -470,7 +478,8 @@ def test_recover_finishes_a_change_although_its_refresh_cannot_see_the_node(
         assert life.up(changed).killed
     life.world.api_refusals = 1000
     assert life.engine.refresh().ok
-    life.world.api_refusals, life.killed = 0, False
+    life.world.api_refusals = 0
+    life.killed = False
 
     assert_reverts(life, changed)
 
@@ -506,7 +515,8 @@ def test_the_only_control_plane_of_a_new_cluster_gets_its_type_before_a_pool_is_
 
 
 def _without_api_and_one_member() -> Life:
-    life, bad = Life(1), replace(THREE, udev=BAD)
+    life = Life(1)
+    bad = replace(THREE, udev=BAD)
     life.world.flaws += [Flaw("udev", "api"), Flaw("sysctl", "boot", "demo-cp-2", True)]
     assert not life.up(bad).ok
     assert not life.up(replace(bad, sysctl=BAD)).ok
@@ -544,7 +554,8 @@ def test_a_new_cluster_without_its_first_server_names_the_fix() -> None:
 
 
 def test_a_brief_api_outage_does_not_repeat_a_finished_change() -> None:
-    life, changed = started(SINGLE), replace(SINGLE, api_argument=1)
+    life = started(SINGLE)
+    changed = replace(SINGLE, api_argument=1)
     # The repairs cannot reach the node, and its own update succeeds later in the run.
     assert life.up(changed, Trouble(talos_refusals=21)).ok
     life.world.touched.clear()

@@ -40,12 +40,14 @@ def _assert_healthy(life: Life, wish: Wish) -> None:
     assert set(_types(life)) == set(wish.nodes())
     assert {n.name for n in world.nodes.values() if world.node_is_ready(n)} == set(wish.nodes())
     assert {member.name for member in world.voters()} == wish.control_plane_names()
-    touched, run = len(world.touched), _up(life, wish)
+    touched = len(world.touched)
+    run = _up(life, wish)
     assert (run.ok, run.ops, len(world.touched)) == (True, [], touched)
 
 
 def _assert_destroyed(life: Life) -> None:
-    run, world = life.engine.destroy(), life.world
+    run = life.engine.destroy()
+    world = life.world
     assert run.ok, run.failures
     # The model renames everything, and a renamed group that never had a server is not found.
     billed = [kind for kind, _ in world.objects if not kind.endswith("PlacementGroup")]

@@ -11,7 +11,8 @@ from .life import Life
 from .machine_config_text import is_encrypted, needs_1_14
 from .program import wanted
 
-CONTROL_PLANE, WORKER = "demo-cp-1", "demo-worker-1"
+CONTROL_PLANE = "demo-cp-1"
+WORKER = "demo-worker-1"
 SYSCTLS = "apiVersion: v1alpha1\nkind: SysctlConfig\nparams: {vm.swappiness: '10'}\n"
 
 
@@ -136,7 +137,8 @@ def test_existing_nodes_are_encrypted_when_they_are_replaced() -> None:
 def test_an_encrypted_control_plane_gets_a_snapshot_before_a_new_type(monkeypatch) -> None:
     encrypted = replace(NEW, enabled=("diskEncryption",))
     life = _started(encrypted)
-    server, types = life.world.server_named(CONTROL_PLANE), []
+    server = life.world.server_named(CONTROL_PLANE)
+    types = []
     monkeypatch.setattr(etcd_snapshot, "take_once", lambda *_: types.append(server.type))
 
     _up(life, replace(encrypted, control_plane_type=1))

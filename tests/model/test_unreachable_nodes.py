@@ -104,7 +104,8 @@ def test_a_control_plane_that_recovers_out_of_sight_is_not_rebooted() -> None:
 
 
 def test_an_api_server_that_runs_unreachably_is_restarted_after_the_advised_poweroff() -> None:
-    life, changed = started(SINGLE), replace(SINGLE, api_argument=1)
+    life = started(SINGLE)
+    changed = replace(SINGLE, api_argument=1)
     locked_out = Trouble(locked_out=("Kubernetes",))
     assert not life.up(changed, locked_out).ok
     (fix,) = (one for one in advice_in(life.messages) if "poweroff" in one.command)

@@ -15,7 +15,8 @@ from .life import Life
 from .program import wanted
 from .state import Run
 
-LAG, REBUILD = 20, 2000
+LAG = 20
+REBUILD = 2000
 """Seconds until the status shows that a node has returned or left, and until it recovers."""
 
 HEALTHY = {"resource": "volumes.example.com", "jsonPath": ".status.health", "value": "healthy"}
@@ -37,7 +38,8 @@ class Storage:
         self.events: list[tuple[float, str, str]] = []
         assert self.life.up(WISH).ok
         self.world.sleep(100)
-        touch, answer = self.world.touch, FakeKubernetesApi._answer
+        touch = self.world.touch
+        answer = FakeKubernetesApi._answer
 
         def record(name: str, what: str) -> None:
             self.events.append((self.world.now, name, what))

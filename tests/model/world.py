@@ -114,7 +114,8 @@ class World:
             if self.calls_until_kill < 0:
                 raise KilledError
         if self._event is not None and self.calls >= self._event[0]:
-            event, self._event = self._event[1], None
+            event = self._event[1]
+            self._event = None
             event()
         self.sleep(0.2)
 
@@ -218,7 +219,9 @@ class World:
 
     def boot(self, server: Server) -> None:
         """Start a powered-off server, and activate its staged changes."""
-        server.on, server.dead, server.registered = True, False, False
+        server.on = True
+        server.dead = False
+        server.registered = False
         server.etcd_left = False
         server.has_booted = False
         server.waits_to_serve = None
@@ -232,7 +235,8 @@ class World:
             # Hetzner's user data.
             server.config = server.user_data
         if server.staged is not None:
-            server.config, server.staged = server.staged, None
+            server.config = server.staged
+            server.staged = None
             server.config_version += 1
         if is_encrypted(server.config) != is_encrypted(server.user_data):
             self.violations.append(f"the config of {server.name} does not open its disk")
@@ -242,8 +246,11 @@ class World:
     def apply(self, server: Server, config: str) -> None:
         """Apply a config immediately. On a control plane, this restarts the API server."""
         self.touch(server.name, "config applied")
-        served, had_quorum = self.api_serves(), self.has_quorum()
-        before, server.config, server.staged = server.config, config, None
+        served = self.api_serves()
+        had_quorum = self.has_quorum()
+        before = server.config
+        server.config = config
+        server.staged = None
         server.config_version += 1
         if server.is_control_plane and server.waits_to_serve is not None:
             if main_document(before or "")["cluster"] != main_document(config)["cluster"]:
@@ -396,7 +403,8 @@ class World:
         if node is None or server.config is None:
             return
         machine = main_document(server.config)["machine"]
-        labels, annotations = machine.get("nodeLabels") or {}, machine.get("nodeAnnotations") or {}
+        labels = machine.get("nodeLabels") or {}
+        annotations = machine.get("nodeAnnotations") or {}
         for there, owned, wanted in (
             (node.labels, node.of_talos[0], labels),
             (node.annotations, node.of_talos[1], annotations),

@@ -70,7 +70,8 @@ def test_an_example_declares_its_servers_without_a_warning(example: str) -> None
 
 def test_the_gateway_and_the_dns_record_of_the_web_example_have_one_lasting_address() -> None:
     stack = _run("web", location="hel1", workers=1, controlPlanes=1)
-    address, record = stack.named("ingress"), stack.named("wildcard")
+    address = stack.named("ingress")
+    record = stack.named("wildcard")
     gateway = stack.named("gateway", "kubernetes:gateway.networking.k8s.io/v1:Gateway")
     controller = stack.named("cluster-cloud-controller").inputs["values"]["env"]
 

@@ -156,7 +156,8 @@ def test_the_roster_of_a_release_is_updated_once_and_touches_no_node(
 ) -> None:
     nodes = leaving_cluster(monkeypatch, tmp_path, control_planes=3, workers=2)
     nodes.keeps_cordons = True
-    roster, wanted = ByText(RosterLifeCycle()), roster_props(3, 2)
+    roster = ByText(RosterLifeCycle())
+    wanted = roster_props(3, 2)
     recorded = _then(wanted, THEN[version]["oxide:index:Roster"]["outputs"])
 
     def inputs() -> Any:
@@ -194,7 +195,8 @@ def test_the_new_inputs_of_the_roster_keep_their_secrets() -> None:
 def test_a_retired_resource_is_refreshed_and_deleted(
     today: tuple[Recorder, Cluster], version: str, kind: str
 ) -> None:
-    then, engine = THEN[version][kind], Engine(TYPES[kind])
+    then = THEN[version][kind]
+    engine = Engine(TYPES[kind])
     engine.recorded(_then({}, then["inputs"]), _then({}, then["outputs"]))
 
     engine.refresh()

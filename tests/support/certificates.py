@@ -32,7 +32,8 @@ def talosconfig(days: int) -> str:
 
 
 def _certificate(days: int, age: int = 335) -> str:
-    name, end = x509.Name.from_rfc4514_string("CN=demo"), datetime.now(UTC) + timedelta(days=days)
+    name = x509.Name.from_rfc4514_string("CN=demo")
+    end = datetime.now(UTC) + timedelta(days=days)
     start = datetime.now(UTC) - timedelta(days=age)
     builder = x509.CertificateBuilder(name, name, _KEY.public_key(), 1, start, end)
     return _encoded(builder.sign(_KEY, None).public_bytes(_PEM))

@@ -99,7 +99,8 @@ class ByText:
 
     def _outs(self, given: Mapping[str, Any], found: Any) -> Outs:
         """The resulting state, without the properties that were neither given nor changed."""
-        before, after = dump(self._typed(given)), dump(found)
+        before = dump(self._typed(given))
+        after = dump(found)
         changes = {key: value for key, value in after.items() if value != before.get(key)}
         return Outs(self._life_cycle.kind, {**given, **changes})
 

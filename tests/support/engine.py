@@ -94,11 +94,14 @@ class Engine:
             old_inputs=_struct(self.inputs or {}),
         )
         self._ask(self._plugin.Delete(request, _Context()))
-        self.inputs, self.outputs = None, {}
+        self.inputs = None
+        self.outputs = {}
 
     def recorded(self, inputs: Mapping[str, Any], outputs: Mapping[str, Any]) -> None:
         """Start with a resource that an earlier run created."""
-        self.inputs, self.outputs, self._id = dict(inputs), dict(outputs), "id"
+        self.inputs = dict(inputs)
+        self.outputs = dict(outputs)
+        self._id = "id"
 
     def _started(self) -> Servicer:
         """The plugin of one run."""
@@ -146,7 +149,8 @@ class Engine:
             loop.close()
 
     def _record(self, inputs: dict[str, Any], answer: Any, *, is_open: bool = False) -> None:
-        self.inputs, self.outputs = inputs, _plain(answer.properties)
+        self.inputs = inputs
+        self.outputs = _plain(answer.properties)
         self._id = getattr(answer, "id", "") or self._id
         self.is_open = is_open
 
@@ -154,7 +158,8 @@ class Engine:
 class _AbortedError(Exception):
     def __init__(self, text: str, recorded: Any) -> None:
         super().__init__(text)
-        self.text, self.recorded = text, recorded
+        self.text = text
+        self.recorded = recorded
 
 
 class _Context:

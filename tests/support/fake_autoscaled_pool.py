@@ -46,7 +46,8 @@ class Pool:
     """The fake cluster's three workers as autoscaled nodes. All but the last have an old config."""
 
     def __init__(self, living: Living, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.living, self.cluster = living, living.cluster
+        self.living = living
+        self.cluster = living.cluster
         self.servers = [
             server(f"demo-worker-{i}", f"10.0.1.{i}", "old" if i < 3 else "new") for i in (1, 2, 3)
         ]

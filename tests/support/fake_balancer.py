@@ -15,7 +15,8 @@ class FakeBalancer:
         self._done = done
         self.server_ids = list(servers)
         # A user has renamed it.
-        self.name, self.labels = "ingress", naming.labels("demo", role=naming.ROLE_CONTROL_PLANE)
+        self.name = "ingress"
+        self.labels = naming.labels("demo", role=naming.ROLE_CONTROL_PLANE)
         self.refusal: Exception | None = None
 
     @property

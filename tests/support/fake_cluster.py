@@ -440,7 +440,8 @@ class FakeCluster(KubernetesApi):
 
 def service_text(given_up: str | None = None, waits: str | None = None) -> str:
     """The output of `talosctl service NAME` for a running, failed or restarting service."""
-    state, event = "Running", "Health check successful"
+    state = "Running"
+    event = "Health check successful"
     if given_up or waits:
         state, event = ("Failed", given_up) if given_up else ("Waiting", waits)
     return (

@@ -89,7 +89,8 @@ class FakeServer:
 
     def wait_until_finished(self, max_retries: int | None = None) -> None:
         if self._failing is not None:
-            failing, self._failing = self._failing, None
+            failing = self._failing
+            self._failing = None
             raise failing
 
     def shutdown(self) -> "FakeServer":

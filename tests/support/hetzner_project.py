@@ -15,7 +15,8 @@ class Hetzner:
     """A project in the emulator."""
 
     def __init__(self, root: str) -> None:
-        self._root, self.client = root, client(root)
+        self._root = root
+        self.client = client(root)
 
     def plan(self, fault: dict[str, Any]) -> None:
         assert ask("POST", f"{self._root}/_lab/faults", fault)[0] == 201

@@ -53,7 +53,8 @@ class UnlikeNodes(FakeCluster):
                 extension = {"name": "schematic", "version": self.schematics[name]}
                 return yaml.safe_dump({"node": node, "spec": {"metadata": extension}})
             case ["etcd", "status"]:
-                leader, self.leader = self.leader, self.leaders.get(name, self.leader)
+                leader = self.leader
+                self.leader = self.leaders.get(name, self.leader)
                 try:
                     return super().run(*args, node=node, endpoint=endpoint)
                 finally:

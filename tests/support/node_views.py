@@ -50,7 +50,8 @@ OFF = SILENT | NOT_READY | {"power": Power.OFF, "member": None}
 
 
 def node(name, wants=None, **observed):
-    is_control_plane, pool = name.startswith("cp"), name.rstrip("12345")
+    is_control_plane = name.startswith("cp")
+    pool = name.rstrip("12345")
     wanted = WantedNode(
         name=name,
         role="control-plane" if is_control_plane else "worker",

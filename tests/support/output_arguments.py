@@ -14,7 +14,8 @@ AGE_KEY = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
 PLANTED = "planted-output-secret"
 
 Wrap = Callable[[Any], Any]
-output, secret = pulumi.Output.from_input, pulumi.Output.secret
+output = pulumi.Output.from_input
+secret = pulumi.Output.secret
 
 
 def everything(wrap: Wrap) -> dict[str, Any]:

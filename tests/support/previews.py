@@ -49,7 +49,8 @@ def small(digest: Mapping[str, Any]) -> dict[str, Any]:
     steps = []
     for one in digest["steps"]:
         if one["urn"] in kept:
-            old, new = one.get("oldState"), one.get("newState")
+            old = one.get("oldState")
+            new = one.get("newState")
             state = new or old
             needs = [urn for urn in state.get("dependencies", ()) if urn in kept]
             common = {"type": state["type"], "custom": state.get("custom"), "dependencies": needs}

@@ -5,7 +5,8 @@ from typing import Any
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 
-LOCATION, REGION = "csi.hetzner.cloud/location", "topology.kubernetes.io/region"
+LOCATION = "csi.hetzner.cloud/location"
+REGION = "topology.kubernetes.io/region"
 ZONE = "topology.kubernetes.io/zone"
 OLD = "demo-db-1"
 

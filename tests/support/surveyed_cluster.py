@@ -22,7 +22,8 @@ from tests.support.recording import FACTS
 from tests.support.scripted_talosctl import HANG, failure, output, write_talosctl
 from tests.support.stored_objects import StoredObjects
 
-TALOS, KUBERNETES = "v1.14.8", "1.36.8"
+TALOS = "v1.14.8"
+KUBERNETES = "1.36.8"
 NOT_READY = [{"type": "Ready", "status": "Unknown", "message": "no status"}]
 NAMES = ["demo-cp-1", "demo-cp-2", "demo-cp-3", "demo-worker-1", "demo-worker-2"]
 SECRETS: Any = FACTS["machine_secrets"]
@@ -58,8 +59,11 @@ class SurveyedCluster:
         monkeypatch: pytest.MonkeyPatch,
         capsys: pytest.CaptureFixture[str],
     ) -> None:
-        self._root, self._folder, self._capsys = root, folder, capsys
-        self.cloud, self.kubernetes = client(root), StoredObjects(monkeypatch)
+        self._root = root
+        self._folder = folder
+        self._capsys = capsys
+        self.cloud = client(root)
+        self.kubernetes = StoredObjects(monkeypatch)
         self._image = talos(self.cloud)
         self.own_address: str | None = None
         """The IP address of this machine, if the firewall does not allow it."""
@@ -99,10 +103,8 @@ class SurveyedCluster:
     def record(self, kind: str, name: str, **values: Any) -> dict[str, Any]:
         """Add a resource to the state. Return its properties, which are inputs and outputs."""
         kind = kind if ":" in kind else f"oxide:index:{kind}"
-        urn, values = (
-            f"urn:pulumi:s::p::oxide:index:Cluster${kind}::{name}",
-            {"cluster_name": "demo", **values},
-        )
+        urn = f"urn:pulumi:s::p::oxide:index:Cluster${kind}::{name}"
+        values = {"cluster_name": "demo", **values}
         self.resources.append({"urn": urn, "type": kind, "inputs": values, "outputs": values})
         return values
 
@@ -113,7 +115,8 @@ class SurveyedCluster:
         return self.cloud.servers.create(name, ServerType(server_type), self._image, **where).server
 
     def add_node(self, name: str, server_type: str = "cx33", **wanted: Any) -> None:
-        server, address = self.add_server(name, server_type), f"10.0.0.{11 + len(self.talos)}"
+        server = self.add_server(name, server_type)
+        address = f"10.0.0.{11 + len(self.talos)}"
         pool = server.labels["pool"]
         place = {"role": "control-plane" if pool == "cp" else "worker", "pool": pool}
         config = secrets_patch(SECRETS, place["role"])

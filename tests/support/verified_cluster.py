@@ -34,7 +34,8 @@ class VerifiedCluster(SurveyedCluster):
         capsys: pytest.CaptureFixture[str],
     ) -> None:
         super().__init__(root, folder, monkeypatch, capsys)
-        self.objects, self._stored = self.kubernetes.objects, KubernetesApi.request_to
+        self.objects = self.kubernetes.objects
+        self._stored = KubernetesApi.request_to
         monkeypatch.setattr(KubernetesApi, "request_to", self._answer)
         monkeypatch.setattr(billed, "download", self._fetch)
         self.created: list[dict[str, Any]] = []
@@ -154,7 +155,8 @@ class VerifiedCluster(SurveyedCluster):
         return self._stored(server, method, url, body)
 
     def _pod_status(self, pod: dict[str, Any]) -> dict[str, Any]:
-        name, script = pod["metadata"]["name"], pod["spec"]["containers"][0]["command"][2]
+        name = pod["metadata"]["name"]
+        script = pod["spec"]["containers"][0]["command"][2]
         role, _, node = name.partition("-")
         lines = (
             f"{probe} {self.probe(node, probe) or _healthy(probe)}\n"

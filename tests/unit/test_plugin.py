@@ -203,7 +203,9 @@ def test_a_refresh_finds_them_with_the_cluster(toy: Any) -> None:
 
 
 def test_renewed_credentials_replace_those_of_the_last_change(toy: Any) -> None:
-    urn, old, new = _urn("Version"), _struct(kubeconfig="old"), _struct(kubeconfig="new")
+    urn = _urn("Version")
+    old = _struct(kubeconfig="old")
+    new = _struct(kubeconfig="new")
     read = provider_pb2.ReadRequest(id="1", urn=urn, inputs=new, properties=old)
     diff = provider_pb2.DiffRequest(id="1", urn=urn, olds=old, old_inputs=new, news=new)
 
@@ -229,7 +231,8 @@ def test_a_resource_that_a_failed_renewal_did_not_reach_gets_valid_credentials(t
 def test_a_refresh_starts_from_the_inputs_where_outputs_are_too_old(
     toy: Any, kind: str, seen: int
 ) -> None:
-    inputs, outputs = _struct(nodes=3), _struct(nodes=1)
+    inputs = _struct(nodes=3)
+    outputs = _struct(nodes=1)
     request = provider_pb2.ReadRequest(id="1", urn=_urn(kind), inputs=inputs, properties=outputs)
     assert dict(toy.Read(request, timeout=30).properties) == {"nodes": seen}
 

@@ -21,7 +21,8 @@ from tests.lab.helpers.node_lab import PATIENCE, eventually
 from tests.lab.helpers.stacks import TRACEBACK, Stack
 from tests.lab.helpers.upgrade_results import running
 
-OLD, NEW = "v1.14.7", DEFAULT_TALOS_VERSION
+OLD = "v1.14.7"
+NEW = DEFAULT_TALOS_VERSION
 OLD_KUBERNETES = "1.35.4"
 
 
@@ -150,7 +151,8 @@ def test_the_autoscaler_expects_the_labels_that_nodes_have(scaled: Stack) -> Non
 
 
 def test_new_versions_replace_them_behind_the_gates(scaled: Stack) -> None:
-    old, start = _scaled(scaled), node_events.last_order(scaled.lab)
+    old = _scaled(scaled)
+    start = node_events.last_order(scaled.lab)
     scaled.set("talosVersion", NEW)
     scaled.set("kubernetesVersion", DEFAULT_KUBERNETES_VERSION)
     planned = scaled.ok("preview").text

@@ -39,7 +39,8 @@ def test_new_resources_have_the_labels(stack: Stack) -> None:
 
 
 def test_labels_change_in_place_and_those_added_by_hand_stay(stack: Stack) -> None:
-    names, start = custom_labels(stack).keys(), last_order(stack.lab)
+    names = custom_labels(stack).keys()
+    start = last_order(stack.lab)
     server = stack.cloud.servers.get_by_name(WORKER)
     server.update(labels={**server.labels, "by": "hand"})
     stack.set_all({"hetznerLabels.cost-center": "4711", "hetznerLabels.costOwner": "ann"})

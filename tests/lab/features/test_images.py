@@ -36,7 +36,8 @@ def _servers(stack: Stack) -> set[int]:
 
 def _helpers(stack: Stack) -> list[str]:
     """Temporary servers and SSH keys that exist only to build a snapshot."""
-    cloud, selector = stack.cloud, "talos-image"
+    cloud = stack.cloud
+    selector = "talos-image"
     found = [
         *cloud.servers.get_all(label_selector=selector),
         *cloud.ssh_keys.get_all(label_selector=selector),
@@ -95,10 +96,12 @@ def test_an_image_that_a_user_removed_is_recreated(stack: Stack) -> None:
 def test_a_second_stack_with_the_name_of_a_running_cluster_is_rejected_and_takes_nothing(
     stack: Stack, new_stack: Callable[..., Stack]
 ) -> None:
-    images, objects = _snapshots(stack), stack.cloud_objects()
+    images = _snapshots(stack)
+    objects = stack.cloud_objects()
     twin = new_stack("image-twin", clusterName="image", controlPlanes="1", workers="0")
     twin.unset("talos.image")
-    preview, run = twin.run("preview"), twin.run("up", "--yes", "--skip-preview")
+    preview = twin.run("preview")
+    run = twin.run("up", "--yes", "--skip-preview")
     twin.destroy()
 
     for refused in (preview, run):
@@ -112,7 +115,8 @@ def test_a_second_stack_with_the_name_of_a_running_cluster_is_rejected_and_takes
 def test_another_version_an_extension_and_another_architecture_get_their_own_images(
     stack: Stack,
 ) -> None:
-    images, servers = _snapshots(stack), _servers(stack)
+    images = _snapshots(stack)
+    servers = _servers(stack)
     stack.set("talosVersion", "v1.14.8")
     stack.set("talos.extensions[0]", "siderolabs/qemu-guest-agent")
     stack.set("workers", "1")

@@ -72,7 +72,8 @@ def test_a_stack_comes_up_as_promised_stays_as_it_is_and_leaves_nothing(
         promise(row, stack)
 
     names = matrix.ADDONS[row["addons"]]
-    balancer, volume = "cloudController" in names, "csi" in names
+    balancer = "cloudController" in names
+    volume = "csi" in names
     if balancer or volume:
         deploy_web(stack, balancer=balancer, volume=volume)
         matrix_checks.the_application_has_what_it_asked_for(row, stack)

@@ -11,7 +11,9 @@ from tests.lab.helpers.real_nodes import needs_real_nodes
 
 pytestmark = needs_real_nodes
 
-HOST, SILENT, CLOSED = "127.0.0.1", 8081, 8082
+HOST = "127.0.0.1"
+SILENT = 8081
+CLOSED = 8082
 
 
 def _run(root: Path, *commands: str) -> str:

@@ -90,7 +90,8 @@ class Program:
 @contextmanager
 def autoscaler(stack: Stack) -> Iterator[list[str]]:
     """Emulate a stack's autoscaler while its pod runs, and yield a list of unexpected failures."""
-    ended, failures = threading.Event(), list[str]()
+    ended = threading.Event()
+    failures = list[str]()
     run = _run_official if os.environ.get("OXIDE_AUTOSCALER") else _run
     thread = threading.Thread(target=run, args=(stack, ended, failures), daemon=True)
     thread.start()
@@ -103,7 +104,8 @@ def autoscaler(stack: Stack) -> Iterator[list[str]]:
 
 def _run_official(stack: Stack, ended: threading.Event, _: list[str]) -> None:
     """Run the official program with its pod's configuration, but with shorter delays."""
-    process, of = None, ""
+    process = None
+    of = ""
     while not ended.wait(0.5):
         try:
             pod = _running_pod(stack)
@@ -115,7 +117,8 @@ def _run_official(stack: Stack, ended: threading.Event, _: list[str]) -> None:
         if process:
             process.kill()
             process.wait()
-        process, of = _official(stack, pod) if pod else None, uid
+        process = _official(stack, pod) if pod else None
+        of = uid
     if process:
         process.kill()
         process.wait()
@@ -354,15 +357,14 @@ def _waits(pod: Mapping[str, Any]) -> bool:
 def _create(program: Program, stack: Stack, group: str) -> None:
     """createServer in hetzner_node_group.go with a subnet: create powered off, attach, power on."""
     _, _, server_type, location = program.groups[group]
-    config, environment, hetzner = (
-        program.config["nodeConfigs"][group],
-        program.environment,
-        program.hetzner,
-    )
+    config = program.config["nodeConfigs"][group]
+    environment = program.environment
+    hetzner = program.hetzner
     kind = hetzner.server_types.get_by_name(server_type)
     assert kind is not None
     architecture = {"arm": "arm64", "x86": "amd64"}[str(kind.architecture)]
-    firewall, key = environment.get("HCLOUD_FIREWALL"), environment.get("HCLOUD_SSH_KEY")
+    firewall = environment.get("HCLOUD_FIREWALL")
+    key = environment.get("HCLOUD_SSH_KEY")
     if hetzner.servers.get_by_name(program.host) is None:
         return
     made = hetzner.servers.create(

@@ -44,7 +44,8 @@ class Template:
         )
 
     def _meets(self, demand: Mapping[str, Any]) -> bool:
-        value, values = self.labels.get(demand["key"]), demand.get("values", ())
+        value = self.labels.get(demand["key"])
+        values = demand.get("values", ())
         return {
             "In": value in values,
             "NotIn": value not in values,

@@ -36,7 +36,8 @@ def _progress_of(stack: Stack, removed: int) -> int:
 
 def kill_and_recover(stack: Stack, point: Point, removed: int = 0) -> str:
     """Kill an `up` at this point, recover, and return a summary."""
-    moment, last = point.moment, 1000
+    moment = point.moment
+    last = 1000
     if isinstance(moment, float):
         # Exclude the last steps, after which the run has already finished.
         last = _progress_of(stack, removed) - 2

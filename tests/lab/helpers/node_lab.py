@@ -78,7 +78,8 @@ class NodeLab:
     """
 
     def __init__(self, directory: Path, *, is_real: bool = False) -> None:
-        self.directory, self.is_real = directory, is_real
+        self.directory = directory
+        self.is_real = is_real
         self.settings = settings.load(directory / "lab.json", spread=True)
         self.octet, self.port = self.settings.octet, self.settings.node_port
         self.process: subprocess.Popen[bytes] | None = None
@@ -184,7 +185,8 @@ class Cluster:
     """
 
     def __init__(self, directory: Path, endpoint: str) -> None:
-        self.directory, self.endpoint = directory, endpoint
+        self.directory = directory
+        self.endpoint = endpoint
         self.control_planes = ["10.0.0.11", "10.0.0.12", "10.0.0.13"]
         self.talosconfig = directory / "talosconfig"
         self.kubeconfig = directory / "kubeconfig"
@@ -256,7 +258,8 @@ class Cluster:
         return self._talosctl("--talosconfig", str(self.talosconfig), "-n", node, *arguments)
 
     def get(self, node: str, resource: str) -> list[dict[str, Any]]:
-        decoder, text = json.JSONDecoder(), self.talosctl(node, "get", resource, "-o", "json")
+        decoder = json.JSONDecoder()
+        text = self.talosctl(node, "get", resource, "-o", "json")
         found = []
         while text := text.lstrip():
             value, end = decoder.raw_decode(text)

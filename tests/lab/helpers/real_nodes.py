@@ -24,7 +24,8 @@ needs_real_nodes = [
     pytest.mark.skipif(bool(_LACKS), reason=f"real nodes need {' and '.join(_LACKS)}"),
 ]
 
-ROUTER, MOCK_PORT = "10.0.0.1", 8088
+ROUTER = "10.0.0.1"
+MOCK_PORT = 8088
 
 
 def deployment(name: str, *command: str, **spec: object) -> dict[str, object]:

@@ -24,7 +24,8 @@ def access(stack: Stack) -> None:
 
 def saved_credentials(stack: Stack, name: str) -> Path:
     """Copy the credentials in the stack's outputs to a directory."""
-    folder, outputs = stack.project / name, stack.outputs()
+    folder = stack.project / name
+    outputs = stack.outputs()
     folder.mkdir()
     for file in _FILES:
         (folder / file).write_text(outputs[file])

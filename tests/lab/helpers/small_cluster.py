@@ -11,7 +11,8 @@ from tests.support.soak import SOAK
 KINDS = ["emulated", pytest.param("real", marks=needs_real_nodes)] if SOAK else ["emulated"]
 """The kinds of nodes that run the same tests."""
 
-CP, WORKER = "10.0.0.11", "10.0.1.1"
+CP = "10.0.0.11"
+WORKER = "10.0.1.1"
 NAMES = {CP: "demo-cp-1", WORKER: "demo-worker-1"}
 IDS = {CP: 1001, WORKER: 1002}
 

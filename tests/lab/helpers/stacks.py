@@ -316,7 +316,8 @@ class Stack:
 
     def cloud_objects(self) -> dict[str, list[str]]:
         """Names of this cluster's objects at Hetzner, by kind; kinds without any left out."""
-        cloud, selector = self.cloud, f"cluster={self.name}"
+        cloud = self.cloud
+        selector = f"cluster={self.name}"
         kinds: dict[str, Any] = {
             "servers": cloud.servers,
             "networks": cloud.networks,

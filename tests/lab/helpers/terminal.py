@@ -14,7 +14,8 @@ from pathlib import Path
 from lab.instance import Lab
 
 CTRL_C = "\x03"
-ROWS, COLUMNS = 50, 120
+ROWS = 50
+COLUMNS = 120
 
 _PROMPT = re.compile(r"\[exit (\d+)\]\$ ")
 _ESCAPE_SEQUENCE = re.compile(r"\x1b(\[[0-9;?]*[A-Za-z]|[()]\w|[78M=>])|[\r\x0f]")

@@ -23,7 +23,8 @@ class Stack:
     """The identity of one cluster through several runs."""
 
     def __init__(self, calls: Path) -> None:
-        self.engine, self._calls = Engine(ClusterIdentity), calls
+        self.engine = Engine(ClusterIdentity)
+        self._calls = calls
         self.warnings: list[str] = []
 
     def up(self, settings: dict[str, Any], secret_keys: tuple[str, ...] = ()) -> list[str]:
@@ -56,7 +57,8 @@ class Stack:
 
 @pytest.fixture
 def stack(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
-    calls, wrapper = tmp_path / "calls", tmp_path / "talosctl"
+    calls = tmp_path / "calls"
+    wrapper = tmp_path / "talosctl"
     wrapper.write_text(f'#!/bin/sh\necho "$1" >>"{calls}"\nexec "{paths.BIN}/talosctl" "$@"\n')
     wrapper.chmod(0o700)
     monkeypatch.setenv("PATH", str(tmp_path))

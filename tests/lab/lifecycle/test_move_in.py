@@ -83,9 +83,12 @@ class OldCluster:
     """A running cluster, accessed only through its owner's credentials."""
 
     def __init__(self, lab: Lab, directory: Path, prefix: str) -> None:
-        self.lab, self.directory, self.prefix = lab, directory, prefix
+        self.lab = lab
+        self.directory = directory
+        self.prefix = prefix
         self.add_ons: tuple[str, ...] = ()
-        self.talosconfig, self.kubeconfig = directory / "talosconfig", directory / "kubeconfig"
+        self.talosconfig = directory / "talosconfig"
+        self.kubeconfig = directory / "kubeconfig"
 
     def run(self, *command: str, stdin: str | None = None) -> str:
         """A command with these credentials, which must succeed."""

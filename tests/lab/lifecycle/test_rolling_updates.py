@@ -303,7 +303,8 @@ def _run_database(stack: Stack, location: str) -> None:
         label = f"{LOCATION}={server.location.name}"
         stack.kubectl("label", "node", server.name, label, "--overwrite")
     demand = {"key": LOCATION, "operator": "In", "values": [location]}
-    size, modes = {"storage": "10Gi"}, ["ReadWriteOnce"]
+    size = {"storage": "10Gi"}
+    modes = ["ReadWriteOnce"]
     volume = {
         "apiVersion": "v1",
         "kind": "PersistentVolume",

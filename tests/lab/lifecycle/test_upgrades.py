@@ -59,7 +59,9 @@ CANARY = "up-spare-1"
 FIRST, SECOND, *REST = ["up-cp-1", "up-cp-2", "up-cp-3", "up-worker-1", "up-worker-2"]
 NODES = sorted([CANARY, FIRST, SECOND, *REST])
 
-OLD_TALOS, OLD_KUBERNETES, OLD_CILIUM = "v1.13.9", "1.35.4", "1.19.6"
+OLD_TALOS = "v1.13.9"
+OLD_KUBERNETES = "1.35.4"
+OLD_CILIUM = "1.19.6"
 TALOS_MOVES = f"Talos {OLD_TALOS} -> {DEFAULT_TALOS_VERSION}"
 KUBERNETES_MOVES = f"Kubernetes {OLD_KUBERNETES} -> {DEFAULT_KUBERNETES_VERSION}"
 STOPPED = dict.fromkeys([CANARY, FIRST], DEFAULT_TALOS_VERSION) | dict.fromkeys(

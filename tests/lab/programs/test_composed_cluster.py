@@ -92,7 +92,8 @@ def test_an_incomplete_program_changes_nothing_even_without_a_preview(
     calls = {line.partition("(")[0]: line for line in text.splitlines()}
     start = text.partition("oxide.WorkerPool")[0]
     program.write_text(start + "\n".join(calls.get(line, line) for line in lines))
-    before, order = len(stack.resources()), node_events.last_order(stack.lab)
+    before = len(stack.resources())
+    order = node_events.last_order(stack.lab)
     run = Stack(stack.lab, stack.project, stack.name).run("up", "--yes", "--skip-preview")
     program.write_text(text)
 
@@ -113,7 +114,8 @@ def test_a_new_talos_kubernetes_server_type_and_patch_reach_every_node(stack: St
             "patches[1]": json.dumps(PATCH),
         }
     )
-    servers, start = _server_ids(stack), node_events.last_order(stack.lab)
+    servers = _server_ids(stack)
+    start = node_events.last_order(stack.lab)
     plan = stack.oxide("plan", "--json")
     update = stack.up()
 
@@ -225,7 +227,8 @@ def test_the_aliases_that_the_preview_names_move_the_components(stack: Stack) ->
         assert found, run.text
         assert found[1] not in aliases, run.text
         aliases[found[1]] = [found[2]]
-    servers, start = _server_ids(stack), node_events.last_order(stack.lab)
+    servers = _server_ids(stack)
+    start = node_events.last_order(stack.lab)
     plan = stack.oxide("plan").stdout
     assert plan.startswith("Nodes: no changes"), plan
     stack.up()

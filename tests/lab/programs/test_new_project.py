@@ -355,7 +355,8 @@ def test_a_project_from_a_git_url_depends_on_its_commit(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
     api.plan_fault(lab, {"kind": "sold_out", "server_type": "cx*,cax*"})
-    (source, url), folder = repository, _folder(tmp_path_factory)
+    (source, url) = repository
+    folder = _folder(tmp_path_factory)
     script = new_from(f"git+{url.replace('//', '//me:s3cret@')}", "small")
     with opened_terminal(lab, folder) as terminal:
         terminal.run(script, answers(lab, "1", "0"))

@@ -126,9 +126,11 @@ def test_the_cluster_has_the_values(stack: Stack) -> None:
 
 
 def test_a_new_bastion_changes_only_the_firewalls(stack: Stack) -> None:
-    start, before = node_events.last_order(stack.lab), _admins(stack)
+    start = node_events.last_order(stack.lab)
+    before = _admins(stack)
     stack.set("bastion", "second")
-    planned, plan = stack.planned(), stack.oxide("plan")
+    planned = stack.planned()
+    plan = stack.oxide("plan")
     done = stack.up()
 
     assert {(step, kind.rpartition(":")[2]): count for (step, kind), count in planned.items()} == {
@@ -143,7 +145,8 @@ def test_a_new_bastion_changes_only_the_firewalls(stack: Stack) -> None:
 
 
 def test_a_source_that_is_skipped_or_fails_changes_no_node(stack: Stack) -> None:
-    start, up = node_events.last_order(stack.lab), ("up", "--yes", "--skip-preview")
+    start = node_events.last_order(stack.lab)
+    up = ("up", "--yes", "--skip-preview")
     stack.set("seed", "skipped")
     skipped = stack.run(*up, "--target", "**:Node::*", "--target", "**:NodeConfig::*")
     stack.set_all({"seed": "first", "bastion": "failing", "type": "no-such-type"})
@@ -179,7 +182,8 @@ def test_a_new_secret_reaches_every_node(stack: Stack) -> None:
     ids=["CIDR", "patch"],
 )
 def test_a_bad_value_changes_no_node(stack: Stack, settings: dict[str, str], message: str) -> None:
-    start, admins = node_events.last_order(stack.lab), _admins(stack)
+    start = node_events.last_order(stack.lab)
+    admins = _admins(stack)
     stack.set_all({"suffix": "/32", **settings})
     run = stack.run("up", "--yes", "--skip-preview")
 

@@ -142,7 +142,8 @@ def test_the_advice_for_a_provider_with_a_wrong_token_works(
 def test_an_older_oxide_is_rejected_unless_the_downgrade_is_deliberate(
     stack: Stack, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    package, scripts = stack.project / "oxide_components", stack.project / "bin"
+    package = stack.project / "oxide_components"
+    scripts = stack.project / "bin"
     for folder in (package, scripts):
         source = folder.resolve()
         folder.unlink()

@@ -95,7 +95,8 @@ def test_each_protection_is_named_with_its_command(
 
 
 def test_others_in_the_network_and_on_what_goes_are_named(cluster: Cluster) -> None:
-    cloud, shop = cluster.cloud, cluster.shop
+    cloud = cluster.cloud
+    shop = cluster.shop
     balancer = cloud.load_balancers.create(
         "front", LoadBalancerType("lb11"), location=_PLACE, network=cluster.network
     )

@@ -120,7 +120,8 @@ def test_crashing_agents_fail_the_update_and_the_revert_repairs_them(halt: Stack
 def test_the_firewall_can_be_updated_alone_while_the_settings_add_resources(halt: Stack) -> None:
     """The CI recipe does this first, with any commit."""
     settings = halt.project / f"Pulumi.{halt.name}.yaml"
-    before, objects = settings.read_text(), halt.cloud_objects()
+    before = settings.read_text()
+    objects = halt.cloud_objects()
     halt.set_all(
         {
             "adminCidrs[1]": "203.0.113.7/32",

@@ -56,7 +56,9 @@ def hands(new_stack: Callable[..., Stack]) -> Stack:
 @pytest.fixture
 def untouched(hands: Stack) -> Iterator[None]:
     """Assert that the cluster is unchanged after the test, and that `up` has nothing to do."""
-    objects, servers, events = hands.cloud_objects(), server_ids(hands), last_order(hands.lab)
+    objects = hands.cloud_objects()
+    servers = server_ids(hands)
+    events = last_order(hands.lab)
     yield
     assert hands.up().changes == {}
     assert (hands.cloud_objects(), server_ids(hands)) == (objects, servers)
@@ -122,7 +124,8 @@ def test_a_preview_names_lost_protections_and_manual_changes(hands: Stack) -> No
     firewall = hands.cloud.firewalls.get_by_name("hands-worker")
     assert firewall is not None
     settings = hands.project / f"Pulumi.{hands.name}.yaml"
-    saved, rules = settings.read_text(), firewall.rules
+    saved = settings.read_text()
+    rules = firewall.rules
     for action in firewall.set_rules([*rules, FirewallRule("in", "tcp", ["0.0.0.0/0"], "8883")]):
         action.wait_until_finished()
     hands.set_all({"firewall.workerPorts[0]": 8080, "deleteVolumes": True})
@@ -170,7 +173,8 @@ def test_a_stack_of_an_older_release_restores_an_object_with_helm(hands: Stack) 
 
 
 def test_a_local_volume_keeps_its_node_until_the_pvc_is_deleted(hands: Stack) -> None:
-    size, modes = {"storage": "1Gi"}, ["ReadWriteOnce"]
+    size = {"storage": "1Gi"}
+    modes = ["ReadWriteOnce"]
     here = {"key": "kubernetes.io/hostname", "operator": "In", "values": [WORKER]}
     volume = {
         "capacity": size,
@@ -341,7 +345,8 @@ def test_all_that_a_refresh_did_not_see_is_adopted(hands: Stack) -> None:
 
 
 def test_what_people_set_at_hetzner_survives_a_refresh(hands: Stack) -> None:
-    cloud, server = hands.cloud, _server(hands, WORKER)
+    cloud = hands.cloud
+    server = _server(hands, WORKER)
     network = cloud.networks.create("a-second-one", "192.168.0.0/24")
     network.add_subnet(NetworkSubnet("192.168.0.0/24", "cloud", "eu-central")).wait_until_finished()
     firewall = cloud.firewalls.create("one-more").firewall
@@ -380,7 +385,8 @@ def _shown(stack: Stack) -> dict[str, Any]:
 
 
 def test_what_people_take_away_of_oxides_own_comes_back(hands: Stack) -> None:
-    before, server = _shown(hands), _server(hands, WORKER)
+    before = _shown(hands)
+    server = _server(hands, WORKER)
     own = hands.cloud.firewalls.get_by_name("hands-worker")
     assert own is not None
     for action in own.remove_from_resources([FirewallResource("server", server)]):

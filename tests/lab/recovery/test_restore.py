@@ -269,7 +269,8 @@ def test_a_new_stack_continues_with_the_objects_of_a_cluster_whose_state_is_lost
     saved = subprocess.run(
         command, cwd=restore.project, env=restore.env, capture_output=True, text=True, check=True
     )
-    lost, passphrase = _seen(restore).secrets, _passphrase(restore)
+    lost = _seen(restore).secrets
+    passphrase = _passphrase(restore)
     # The lab distinguishes clusters by their CAs.
     restore.discard()
     heir = new_stack(

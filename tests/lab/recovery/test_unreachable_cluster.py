@@ -29,7 +29,9 @@ def test_no_node_is_restarted_powered_off_or_deleted(new_stack: Callable[..., St
     stack.up()
     _allow(stack, "198.51.100.9/32")
     file = stack.project / "Pulumi.locked.yaml"
-    settings, servers, before = file.read_text(), _servers(stack), node_events.last_order(stack.lab)
+    settings = file.read_text()
+    servers = _servers(stack)
+    before = node_events.last_order(stack.lab)
 
     for change in (TYPE, VERSION, PATCH, COUNT) if SOAK else [{**TYPE, **VERSION, **PATCH}]:
         stack.set_all(change)

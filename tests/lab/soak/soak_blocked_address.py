@@ -12,7 +12,8 @@ from lab.api import clear_faults, plan_fault
 from tests.lab.helpers.nat_gateway import up_with_gateway
 from tests.lab.helpers.stacks import HEALTHY, TRACEBACK, Stack, typed
 
-CONTROL_PLANE, WORKER = "barred-cp-1", "barred-worker-2"
+CONTROL_PLANE = "barred-cp-1"
+WORKER = "barred-worker-2"
 
 
 @pytest.fixture(scope="module")
@@ -50,7 +51,8 @@ def _unblock(stack: Stack, name: str, address: str) -> None:
     assert TRACEBACK not in failed.text
     cause = f"{name}: registry.k8s.io blocks its IP address {address} (403 Forbidden)"
     assert cause in failed.text
-    diagnosis, command = stack.diagnose().stdout, f"oxide replace {name} --new-address"
+    diagnosis = stack.diagnose().stdout
+    command = f"oxide replace {name} --new-address"
     assert diagnosis.startswith(cause), diagnosis
     assert command in diagnosis
     server = stack.cloud.servers.get_by_name(name).id

@@ -25,7 +25,8 @@ from tests.lab.helpers.rotation import (
 )
 from tests.lab.helpers.stacks import Stack
 
-CP, WORKER = "again-cp-1", "again-worker-1"
+CP = "again-cp-1"
+WORKER = "again-worker-1"
 
 
 @pytest.fixture(scope="module")

@@ -24,7 +24,8 @@ cluster = pulumi.StackReference("organization/oxide/rotated")
 WorkerPool("batch", {"join": cluster.require_output("join"), "count": 1})
 """
 
-CP, WORKER = "rotated-cp-1", "rotated-batch-1"
+CP = "rotated-cp-1"
+WORKER = "rotated-batch-1"
 
 
 @pytest.fixture(scope="module")

@@ -10,13 +10,15 @@ import pathlib
 from oxide_components.components.assembly import foundation
 foundation.current_cidr = pathlib.Path("address").read_text
 """
-HERE, ELSEWHERE = "127.0.0.1/32", "198.51.100.9/32"
+HERE = "127.0.0.1/32"
+ELSEWHERE = "198.51.100.9/32"
 
 
 def test_one_plain_up_works_from_a_new_address(new_stack: Callable[..., Stack]) -> None:
     stack = new_stack("laptop", controlPlanes="1", workers="1")
     stack.set("adminCidrs[0]", "current")
-    program, address = stack.project / "__main__.py", stack.project / "address"
+    program = stack.project / "__main__.py"
+    address = stack.project / "address"
     program.write_text(FAKE + program.read_text())
     address.write_text(HERE)
     stack.up()

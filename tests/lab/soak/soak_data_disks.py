@@ -15,7 +15,8 @@ from tests.lab.helpers.packages import wheel_of_checkout
 from tests.lab.helpers.stacks import Stack
 from tests.support import ROOT
 
-FIRST, SECOND = "disks-storage-1", "disks-storage-2"
+FIRST = "disks-storage-1"
+SECOND = "disks-storage-2"
 
 
 @pytest.fixture(scope="module")

@@ -70,7 +70,8 @@ def pool(cluster: Stack, new_stack: Callable[..., Stack]) -> Stack:
 
 @pytest.fixture(autouse=True)
 def undisturbed(cluster: Stack, pool: Stack) -> Iterator[None]:
-    servers, start = custom_labels(cluster, "servers").keys(), last_order(pool.lab)
+    servers = custom_labels(cluster, "servers").keys()
+    start = last_order(pool.lab)
     yield
     assert custom_labels(cluster, "servers").keys() == servers
     assert of_stack(cluster, *DISRUPTIONS, after=start) == []

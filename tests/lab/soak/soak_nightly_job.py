@@ -25,7 +25,9 @@ if importlib.util.find_spec("requests"):
         return real(adapter, request, **options)
     HTTPAdapter.send = send
 """
-RUNNER, OFFICE, LAPTOP = "127.0.0.1/32", "203.0.113.7/32", "198.51.100.9/32"
+RUNNER = "127.0.0.1/32"
+OFFICE = "203.0.113.7/32"
+LAPTOP = "198.51.100.9/32"
 
 
 def test_the_runner_is_allowed_only_during_the_job(new_stack: Callable[..., Stack]) -> None:

@@ -55,7 +55,8 @@ def _workers(cluster: Stack) -> list[str]:
 def test_a_new_parent_needs_the_alias_that_the_preview_names(cluster: Stack, pool: Stack) -> None:
     start = last_order(cluster.lab)
     _write(pool, "parent=parent")
-    refused, recovered = pool.run("preview"), pool.recover()
+    refused = pool.run("preview")
+    recovered = pool.recover()
     (alias,) = {*re.findall(r'aliases=\[".+?"\]', refused.text)}
     assert 0 not in (refused.code, recovered.code)
     assert alias in recovered.text

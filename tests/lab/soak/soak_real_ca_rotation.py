@@ -43,7 +43,8 @@ def test_only_the_new_credentials_work_and_a_new_pod_answers(
 
 
 def _rotate(real: Stack) -> None:
-    nodes, original = real.agreed(), saved_credentials(real, "original")
+    nodes = real.agreed()
+    original = saved_credentials(real, "original")
     real.set_all({SETTING: 2, "rollout.nodeTimeout": 300})
     for stage in ("2-accept", "2-issue", "2"):
         start = time.monotonic()

@@ -15,7 +15,8 @@ __all__ = ["real_lab"]
 
 pytestmark = needs_real_nodes
 
-NODE, ADDRESS = "real-cp-1", "10.0.0.11"
+NODE = "real-cp-1"
+ADDRESS = "10.0.0.11"
 
 
 def _document(recipe: str) -> dict[str, Any]:

@@ -24,7 +24,8 @@ def names(new_stack: Callable[..., Stack]) -> Stack:
 
 def _rename(stack: Stack) -> None:
     """Give all objects of the cluster new names, and two workers each other's."""
-    cloud, selector = stack.cloud, f"cluster={stack.name}"
+    cloud = stack.cloud
+    selector = f"cluster={stack.name}"
     kinds = (
         cloud.servers,
         cloud.networks,
@@ -57,7 +58,8 @@ def _ids(stack: Stack) -> set[int]:
 
 
 def test_a_cluster_with_other_names_is_healthy_and_nothing_is_recreated(names: Stack) -> None:
-    before, events = _ids(names), last_order(names.lab)
+    before = _ids(names)
+    events = last_order(names.lab)
     _rename(names)
 
     assert HEALTHY in names.assert_healthy()
@@ -96,7 +98,8 @@ def _readdressed(stack: Stack, index: int) -> str:
     """
     Give a control plane a different public IP address, as a user would if the old one is blocked.
     """
-    cloud, events = stack.cloud, last_order(stack.lab)
+    cloud = stack.cloud
+    events = last_order(stack.lab)
     selector = f"cluster={stack.name},role=control-plane,index={index}"
     (server,) = cloud.servers.get_all(label_selector=selector)
     old = cloud.primary_ips.get_by_id(server.public_net.primary_ipv4.id)

@@ -41,7 +41,8 @@ def _boots(stack: Stack) -> dict[str, str]:
 
 
 def test_a_plain_replacement_is_rejected(swap: Stack) -> None:
-    before, urn = _servers(swap), swap.server_urn("swap-worker-1")
+    before = _servers(swap)
+    urn = swap.server_urn("swap-worker-1")
     for command in (["up", "--yes"], ["up", "--yes", "--skip-preview"]):
         run = swap.run(*command, "--replace", urn)
         assert run.code != 0
@@ -52,7 +53,8 @@ def test_a_plain_replacement_is_rejected(swap: Stack) -> None:
 
 
 def test_a_worker_is_rebuilt_within_its_budget(swap: Stack) -> None:
-    before, boots = _servers(swap), _boots(swap)
+    before = _servers(swap)
+    boots = _boots(swap)
     with watched(swap, BUDGET) as seen:
         done = swap.oxide("replace", "swap-worker-1", "--yes")
 
@@ -65,7 +67,8 @@ def test_a_worker_is_rebuilt_within_its_budget(swap: Stack) -> None:
 
 
 def test_a_control_plane_is_rebuilt_after_a_kill(swap: Stack) -> None:
-    before, boots = _servers(swap), _boots(swap)
+    before = _servers(swap)
+    boots = _boots(swap)
     swap.kubectl("create", "configmap", "kept")
     with subprocess.Popen(
         ["bin/oxide", "replace", "swap-cp-1", "--yes"],

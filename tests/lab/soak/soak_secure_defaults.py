@@ -118,7 +118,8 @@ def test_a_pod_reaches_another_by_a_service(real: Stack) -> None:
 
 
 def test_changed_documents_restart_no_node(real: Stack, tmp_path: Path) -> None:
-    boots, host = _boots(real), f"{ROUTER}:{MOCK_PORT}"
+    boots = _boots(real)
+    host = f"{ROUTER}:{MOCK_PORT}"
     login = document("RegistryAuthConfig", name=host, username="robot", password="planted")
     (tmp_path / "registry.yaml").write_text(json.dumps(login))
     spec = {"containers": [{"name": "static", "image": "lab/box:1"}]}
@@ -147,7 +148,8 @@ def test_documents_of_1_14_take_effect(real: Stack) -> None:
 
 def test_a_pull_has_the_credentials_of_the_registry(real: Stack, tmp_path: Path) -> None:
     private = json.dumps(deployment("private")).replace("lab/box:1", f"{PRIVATE}/app:1")
-    expected, log = f"Basic {base64.b64encode(b'robot:planted').decode()}", tmp_path / "log"
+    expected = f"Basic {base64.b64encode(b'robot:planted').decode()}"
+    log = tmp_path / "log"
     with at_routers(real.lab, sys.executable, "-c", REGISTRY, str(MOCK_PORT), str(log)):
         real.apply(json.loads(private))
 

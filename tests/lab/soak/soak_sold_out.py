@@ -72,7 +72,8 @@ def test_a_fallback_type_finishes_a_first_run_and_brings_back_a_lost_control_pla
     # Now the flag is wrong.
     api.clear_faults(stack.lab)
     api.plan_fault(stack.lab, {"kind": "order_vanishes", "server_type": "cx33", "count": 0})
-    lost, boots = max(first), _boot_ids(stack)
+    lost = max(first)
+    boots = _boot_ids(stack)
     stack.cloud.servers.get_by_name(lost).delete().wait_until_finished()
     stack.ok("up", "--yes", "--refresh")
 

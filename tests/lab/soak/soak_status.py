@@ -47,7 +47,8 @@ def prod(new_stack: Callable[..., Stack]) -> Stack:
 def _screen(stack: Stack, name: str, code: int) -> str:
     start = time.monotonic()
     done = stack.oxide("status")
-    took, fixes = time.monotonic() - start, stack.diagnose().stdout
+    took = time.monotonic() - start
+    fixes = stack.diagnose().stdout
     text = f"$ oxide status  # {took:.1f} s\n{done.stdout}{done.stderr}\n$ oxide diagnose\n{fixes}"
     (stack.project.parent / f"status-{name}.txt").write_text(text)
     assert done.returncode == code, text
@@ -96,7 +97,8 @@ def test_a_closed_firewall(prod: Stack) -> None:
 
 def _expire(stack: Stack) -> None:
     """Reissue both client certificates in the state with an expiry in the past."""
-    outputs, state = stack.outputs(), stack.state(plain=True)
+    outputs = stack.outputs()
+    state = stack.state(plain=True)
     for config, field, ca in (
         ("kubeconfig", "client-certificate-data", "k8s"),
         ("talosconfig", "crt", "os"),

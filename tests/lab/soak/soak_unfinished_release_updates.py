@@ -8,7 +8,8 @@ from tests.lab.helpers.released_state import use_checkout, use_release
 from tests.lab.helpers.upgrade_results import cordoned, running, unfinished
 
 RELEASE = "0.4.0"
-OLD, NEW = "v1.14.8", "v1.14.9"
+OLD = "v1.14.8"
+NEW = "v1.14.9"
 
 
 def _check_whole(stack, *nodes):
@@ -22,7 +23,8 @@ def test_a_killed_upgrade_is_finished(new_stack):
     stack = new_stack("was-killed", controlPlanes="1", workers="1", talosVersion=OLD)
     use_release(stack.project, RELEASE)
     stack.up()
-    node, start = "was-killed-worker-1", last_order(stack.lab)
+    node = "was-killed-worker-1"
+    start = last_order(stack.lab)
     stack.set("talosVersion", NEW)
     plan_fault(stack.lab, {"kind": "slow_install", "server": node, "seconds": 5, "count": 1})
 

@@ -81,7 +81,9 @@ def test_the_files_have_no_secret_and_nothing_is_created(stack: Stack, tmp_path:
 
 
 def test_the_files_with_secrets_are_valid_and_the_only_copies(stack: Stack, tmp_path: Path) -> None:
-    out, temporary, events = tmp_path / "out", tmp_path / "tmp", tmp_path / "events.json"
+    out = tmp_path / "out"
+    temporary = tmp_path / "tmp"
+    events = tmp_path / "events.json"
     temporary.mkdir()
     # The events are what Pulumi sends to a backend.
     variables = {"PULUMI_DEBUG_COMMANDS": "1", "PULUMI_OPTION_EVENT_LOG": str(events)}

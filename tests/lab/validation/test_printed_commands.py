@@ -168,7 +168,8 @@ config:
 
 def test_what_pulumi_ignores_or_changes_is_put_right_by_the_commands(stack: Stack) -> None:
     def load() -> ClusterConfig:
-        file, config = StackFile.read(stack.file.parent, "paste", "oxide"), stack.values()
+        file = StackFile.read(stack.file.parent, "paste", "oxide")
+        config = stack.values()
         misplaced = list(misplaced_keys("oxide", "paste", config, (), file))
         values = _by_namespace(config)["oxide"]
         return ClusterConfig.parse(values, texts=file.texts, file=file, misplaced=misplaced)

@@ -27,7 +27,8 @@ class Stack:
 
     def __init__(self, backend: str, cluster: str, uid: str | None = "", name: str = "dev") -> None:
         self.cluster: str | None = None
-        self.backend, self.name = backend, name
+        self.backend = backend
+        self.name = name
         self.text = f"certificate-authority-data: {cluster}\n"
         self.uid = cluster if uid == "" else uid
 
@@ -78,7 +79,8 @@ def known(home: Path) -> str:
 def test_clones_with_their_own_backends_have_their_own_credentials(
     home: Path, option: str | None
 ) -> None:
-    one, other = Stack("file:///one", "a"), Stack("file:///other", "b")
+    one = Stack("file:///one", "a")
+    other = Stack("file:///other", "b")
     terminal = opened(one, option)
     assert known(home) == one.text
     opened(other, option)
@@ -152,7 +154,8 @@ def test_what_an_earlier_release_has_written_is_kept_in_mind(home: Path, name: s
 
 
 def test_a_cluster_without_a_uid_is_known_by_its_ca() -> None:
-    old, other = Stack("s3://state", "a", uid=None), Stack("s3://state", "b", uid=None)
+    old = Stack("s3://state", "a", uid=None)
+    other = Stack("s3://state", "b", uid=None)
 
     assert opened(old) != opened(other)
     assert opened(old) == opened(old)

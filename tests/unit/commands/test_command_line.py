@@ -24,7 +24,8 @@ def _cluster(name: str) -> dict[str, Any]:
     return {"kubeconfig": f"k-{name}", "talosconfig": "t", "join": {"name": name}}
 
 
-BLUE, GREEN = _cluster("prod-blue"), _cluster("prod-green")
+BLUE = _cluster("prod-blue")
+GREEN = _cluster("prod-green")
 
 
 @pytest.mark.parametrize(

@@ -54,7 +54,8 @@ def _typed_at_prompts(shell, lines, folder):
     streams = dict.fromkeys(("stdin", "stdout", "stderr"), terminal)
     with subprocess.Popen(shell, cwd=folder, env=env, start_new_session=True, **streams):
         os.close(terminal)
-        screen, typed = "", 0
+        screen = ""
+        typed = 0
         try:
             # On Linux, reading a closed terminal raises an error.
             with suppress(OSError):

@@ -18,7 +18,8 @@ from oxide_components.provider.identity import admin_address
 from tests.support.hetzner_steps import new_server
 from tests.support.surveyed_cluster import NAMES, SurveyedCluster
 
-RUNNER, OTHER = "93.184.216.34", "198.51.100.9"
+RUNNER = "93.184.216.34"
+OTHER = "198.51.100.9"
 STACK = "p.s"
 CONTROL_PLANES = set(NAMES[:3])
 

@@ -157,7 +157,8 @@ def test_a_booting_node_of_another_stack_is_reported_beside_a_silent_one(
 def _with_volume(demo: SurveyedCluster, name: str, **spec: str) -> None:
     """Give a node the user volume `data`, beside a system volume that is never ready."""
     document = "---\n{apiVersion: v1alpha1, kind: UserVolumeConfig, name: data}\n"
-    machine, labels = demo.machine(name), {"talos.dev/user-volume": ""}
+    machine = demo.machine(name)
+    labels = {"talos.dev/user-volume": ""}
     machine["config"] += document
     demo.resource("Node", name)["inputs"]["machine_configuration"] = machine["config"]
     machine["volumes"] = [
@@ -183,7 +184,8 @@ def test_a_user_volume_that_is_not_ready_is_a_problem(demo: SurveyedCluster) -> 
     _with_volume(demo, CP_1, phase="waiting")
     _with_volume(demo, WORKER_1, phase="failed", errorMessage=no_disk)
     _with_volume(demo, WORKER_2, phase="failed", errorMessage=formatted)
-    found, problem = demo.findings(), "problem: the user volume data is not ready"
+    found = demo.findings()
+    problem = "problem: the user volume data is not ready"
 
     assert found[CP_1].startswith(f"{problem}: its phase is waiting -> look at `talosctl -n 10.")
     assert found[WORKER_1].startswith(f"{problem}: {no_disk} -> attach its Hetzner volume")

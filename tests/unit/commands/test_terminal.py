@@ -21,7 +21,10 @@ from tests.support.previews import FOLDER
 from tests.support.surveyed_cluster import NOT_READY
 from tests.support.verified_cluster import VerifiedCluster
 
-GREEN, YELLOW, RED, PLAIN = "green", "brown", "red", "default"
+GREEN = "green"
+YELLOW = "brown"
+RED = "red"
+PLAIN = "default"
 
 
 class Terminal:

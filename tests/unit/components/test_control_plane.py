@@ -108,7 +108,8 @@ def test_only_the_first_address_is_protected(built: _Built) -> None:
 
 
 def test_every_server_waits_for_the_roster_which_waits_for_the_configs(built: _Built) -> None:
-    roster, order = built.recorder.named("cp-roster"), built.recorder.registrations.index
+    roster = built.recorder.named("cp-roster")
+    order = built.recorder.registrations.index
 
     for name in ("cp-1", "cp-2", "cp-3"):
         # A server and its `NodeConfig` have the same name.
@@ -203,7 +204,8 @@ def test_hetzner_is_asked_about_a_server_whose_state_has_only_a_planned_network(
     shown: list[str],
     outside: list[str],
 ) -> None:
-    create, call = _ProviderMocks.new_resource, _ProviderMocks.call
+    create = _ProviderMocks.new_resource
+    call = _ProviderMocks.call
 
     def half_made(mocks: _ProviderMocks, args: Any) -> tuple[str, dict[str, Any]]:
         id_, outputs = create(mocks, args)

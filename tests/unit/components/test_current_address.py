@@ -30,7 +30,9 @@ from tests.support.hetzner_steps import client
 from tests.support.recording import Recorder, record
 from tests.support.stack_values import raw
 
-HOME, HOTEL, OFFICE = "93.184.216.34", "93.184.217.9", "203.0.113.7/32"
+HOME = "93.184.216.34"
+HOTEL = "93.184.217.9"
+OFFICE = "203.0.113.7/32"
 
 
 @pytest.fixture(autouse=True)

@@ -24,7 +24,8 @@ from tests.support.fake_hetzner import refused
 from tests.support.recording import JOIN, Recorder
 from tests.support.running_cluster import Living, Owner
 
-NODE, WORKER = "oxide:index:Node", "demo-worker-1"
+NODE = "oxide:index:Node"
+WORKER = "demo-worker-1"
 SHOP = {"cost-center": "shop", "team": "web"}
 DATA = {"cost-center": "shop", "team": "data"}
 SMALL: Any = {"control_planes": 1, "workers": 1}
@@ -141,7 +142,8 @@ def test_the_autoscaler_gets_the_labels_and_its_nodes_stay_up_to_date(
         (group,) = json.loads(file)["nodeConfigs"].values()
         return made.named("demo-burst-nodes").inputs, group["serverLabels"]
 
-    (before, own), (after, labels) = declared(), declared(**SHOP)
+    (before, own) = declared()
+    (after, labels) = declared(**SHOP)
 
     assert after == {**before, "hetzner_labels": SHOP}
     assert labels == {**own, **SHOP}

@@ -37,7 +37,8 @@ from tests.support.recording import JOIN, record
 
 pytestmark = pytest.mark.usefixtures("offline")
 
-SERVER, FIREWALL = "hcloud:index/server:Server", "hcloud:index/firewall:Firewall"
+SERVER = "hcloud:index/server:Server"
+FIREWALL = "hcloud:index/firewall:Firewall"
 
 
 def test_outputs_give_the_same_resources_as_plain_values() -> None:
@@ -181,7 +182,8 @@ def test_a_running_cluster_keeps_a_tolerated_rule_when_it_gets_or_loses_an_outpu
 
     # As in a cluster whose servers exist, the settings' own validation only warns.
     monkeypatch.setattr(Report, "problems", lambda *_, **__: ([], []))
-    plain, emptied = props(str, "c-cp-identity"), props(output, "c-cp-identity")
+    plain = props(str, "c-cp-identity")
+    emptied = props(output, "c-cp-identity")
     check = props(output, "c-cp-config-check")
     refusals = {}
     for has_server in (True, False):

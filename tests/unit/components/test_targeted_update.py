@@ -58,7 +58,8 @@ def test_the_program_ends_if_the_engine_skips_new_resources(
 ) -> None:
     before = _small_cluster().registrations
     existing = {one.urn for one in before if addition in ADDITIONS or "Firewall" in one.type}
-    register, skipped = Recorder.RegisterResource, []
+    register = Recorder.RegisterResource
+    skipped = []
 
     def register_or_skip(self: Recorder, request: Any) -> Any:
         response = register(self, request)
@@ -71,7 +72,8 @@ def test_the_program_ends_if_the_engine_skips_new_resources(
         return response
 
     monkeypatch.setattr(Recorder, "RegisterResource", register_or_skip)
-    said, clusters = [], []
+    said = []
+    clusters = []
     monkeypatch.setattr(pulumi.log, "info", lambda text, *_: said.append(text))
     arguments = {**SMALL, **ADDITIONS.get(addition, {})}
     if addition not in ADDITIONS:

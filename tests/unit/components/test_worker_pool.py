@@ -43,7 +43,8 @@ def test_a_pool_has_one_server_per_worker_and_one_group_per_ten(join: JoinArgs) 
     )
     groups = {r.inputs["name"]: r for r in recorder.of_type(GROUP)}
     assert set(groups) == {"demo-db-1", "demo-db-2"}
-    first, eleventh = recorder.named("db-1", SERVER), recorder.named("db-11", SERVER)
+    first = recorder.named("db-1", SERVER)
+    eleventh = recorder.named("db-11", SERVER)
     assert first.dependencies == ["db-config-check", "db-group-1"]
     assert eleventh.dependencies == ["db-config-check", "db-group-2"]
 
@@ -68,7 +69,8 @@ def test_growing_a_pool_changes_no_worker_that_exists(join: JoinArgs) -> None:
             for r in _pool(join, count).of_type(SERVER)
         }
 
-    small, large = servers(2), servers(5)
+    small = servers(2)
+    large = servers(5)
     assert {name: large[name] for name in small} == small
 
 

@@ -57,7 +57,8 @@ class _Paths(recording.Recorder):
     def RegisterResource(self, request: Any) -> Any:  # noqa: N802  the wire's name
         response = super().RegisterResource(request)
         found = {key: list(one.urns) for key, one in request.propertyDependencies.items()}
-        self.by_property[response.urn], by_property = found, found.values()
+        self.by_property[response.urn] = found
+        by_property = found.values()
         provider = request.provider.rpartition("::")[0]
         named = [*request.dependencies, *(urn for urns in by_property for urn in urns)]
         self.named[response.urn] = [*named, *filter(None, (request.deletedWith, provider))]
@@ -75,7 +76,8 @@ class _Paths(recording.Recorder):
 
     def behind(self, urn: str) -> Iterator[str]:
         """The resources that the engine keeps if this resource's deletion fails."""
-        found, ahead = set(), [urn]
+        found = set()
+        ahead = [urn]
         while ahead:
             one = ahead.pop()
             if one and one not in found:

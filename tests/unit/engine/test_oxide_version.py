@@ -11,7 +11,8 @@ from oxide_components.engine.oxide_version import (
     version_with_commit,
 )
 
-EARLIER, LATER = "0.4.0+20261226090000", "0.4.0+20270101080000"
+EARLIER = "0.4.0+20261226090000"
+LATER = "0.4.0+20270101080000"
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,8 @@ import pytest
 
 from tests.support import ROOT
 
-ROSTER, SERVER = "oxide:index:Roster", "hcloud:index/server:Server"
+ROSTER = "oxide:index:Roster"
+SERVER = "hcloud:index/server:Server"
 
 DRIVER = """
 import asyncio, json, sys

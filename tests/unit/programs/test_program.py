@@ -88,13 +88,15 @@ def test_a_stack_consists_of_these_resources(topology: str) -> None:
 
 
 def test_a_project_of_the_template_can_take_a_stack_of_this_one_over() -> None:
-    ours, theirs = _default_stack(), _run({}, ROOT / "template")
+    ours = _default_stack()
+    theirs = _run({}, ROOT / "template")
 
     assert {r.urn for r in theirs.registrations} == {r.urn for r in ours.registrations}
 
 
 def test_without_placement_groups_servers_join_none_and_no_resource_goes() -> None:
-    spread, free = _default_stack(), _run({"placementGroups": "false"})
+    spread = _default_stack()
+    free = _run({"placementGroups": "false"})
 
     assert {r.urn for r in free.registrations} == {r.urn for r in spread.registrations}
     for made, has_group in ((spread, True), (free, False)):
@@ -109,7 +111,8 @@ def test_scaling_workers_adds_resources_and_changes_only_the_roster() -> None:
         # A new history is stored without an update.
         return {entry.urn: {**entry.inputs, "history": None} for entry in registrations}
 
-    two, five = inputs(2), inputs(5)
+    two = inputs(2)
+    five = inputs(5)
 
     changed = {urn.rsplit("::", 1)[-1] for urn in two if five[urn] != two[urn]}
     # These have the list of nodes, which is needed to remove the new nodes cleanly later.

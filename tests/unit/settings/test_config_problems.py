@@ -68,7 +68,8 @@ def test_a_doubtful_value_that_can_be_reverted_only_warns(
 
 
 def test_a_snapshot_that_cannot_be_used_is_rejected(tmp_path: Path) -> None:
-    empty, locked = tmp_path / "empty.db", tmp_path / "locked.db"
+    empty = tmp_path / "empty.db"
+    locked = tmp_path / "locked.db"
     empty.touch()
     locked.write_text("etcd")
     locked.chmod(0)
@@ -91,7 +92,8 @@ def test_all_mistakes_of_a_stack_are_reported_together() -> None:
 
 
 def test_firewall_rules_after_a_wrong_one_keep_their_places() -> None:
-    everybody, twice = {"port": "6443", "sourceCidrs": ["::/0"]}, {"port": "9000"}
+    everybody = {"port": "6443", "sourceCidrs": ["::/0"]}
+    twice = {"port": "9000"}
 
     problems = _problems(rules({"port": None}, everybody, twice, twice))
 

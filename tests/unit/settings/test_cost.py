@@ -114,8 +114,10 @@ def test_a_node_on_a_fallback_type_costs_that_until_the_type_is_unlisted(
 def test_a_plan_counts_the_volumes_and_load_balancers_of_this_cluster(
     root: str, parse: Parse, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cloud, lb11 = client(root), LoadBalancerType(name="lb11")
-    network, service = _control_plane(cloud, "cx33"), {SERVICE_LABEL: "1"}
+    cloud = client(root)
+    lb11 = LoadBalancerType(name="lb11")
+    network = _control_plane(cloud, "cx33")
+    service = {SERVICE_LABEL: "1"}
     cloud.load_balancers.create("own", lb11, location=NBG, labels=service, network=network)
     cloud.load_balancers.create("other", lb11, location=NBG, labels=service)
     cloud.volumes.create(100, "own", location=NBG, labels={"cluster": "oxide"})

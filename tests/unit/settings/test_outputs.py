@@ -207,7 +207,9 @@ def test_no_kubernetes_provider_depends_on_a_failed_resource(
     are_dependents_failed: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """With `--continue-on-error`, Pulumi 3.280 panics when it skips a provider."""
-    register, failed, providers = Recorder.RegisterResource, set(), []
+    register = Recorder.RegisterResource
+    failed = set()
+    providers = []
 
     def register_or_fail(self: Recorder, request: Any) -> Any:
         response = register(self, request)

@@ -67,7 +67,8 @@ def test_a_server_that_timed_out_is_asked_last_by_all_clients_until_it_answers()
         assert api.request("GET", "/api") == ok
         return api.asked
 
-    ok, silent = (200, b"{}"), ConnectTimeoutError("timed out")
+    ok = (200, b"{}")
+    silent = ConnectTimeoutError("timed out")
 
     assert asked(cp1=silent, cp2=ok) == ["cp1", "cp2"]
     assert asked(cp1=silent, cp2=ok) == ["cp2"]

@@ -244,7 +244,8 @@ def test_volumes_of_the_pods_are_detached_before_a_drain_has_ended(said: list[st
 
 def test_an_api_that_does_not_answer_says_nothing_about_volumes() -> None:
     api = FakeApi(_pod("one"))
-    api.volumes, api.attached = {"pv-1"}, [None, {"pv-1"}, None, set()]
+    api.volumes = {"pv-1"}
+    api.attached = [None, {"pv-1"}, None, set()]
     _drain(api)
 
     assert api.attached == []
@@ -252,7 +253,8 @@ def test_an_api_that_does_not_answer_says_nothing_about_volumes() -> None:
 
 def test_a_volume_that_stays_attached_does_not_hold_a_drain_for_ever(clock: Clock) -> None:
     api = FakeApi(_pod("one"))
-    api.volumes, api.attached = {"pv-1"}, [{"pv-1"}] * 500
+    api.volumes = {"pv-1"}
+    api.attached = [{"pv-1"}] * 500
     _drain(api)
 
     assert VOLUME_TIMEOUT <= clock.now < VOLUME_TIMEOUT + 5

@@ -74,7 +74,8 @@ class User:
     """Runs `oxide new` for one project. With answers, the user is at a terminal."""
 
     def __init__(self, folder: Path, patch: pytest.MonkeyPatch) -> None:
-        self.folder, self.patch = folder, patch
+        self.folder = folder
+        self.patch = patch
         self.project = folder / "my clusters" / "prod"
         self.metadata = folder / "site" / "oxide_components-9.0.0+1.gabc.dist-info"
         self.asked: list[str] = []

@@ -156,7 +156,8 @@ def test_a_cell_of_markdown_ends_no_column() -> None:
 
 class _Pulumi(PulumiCli):
     def __init__(self, output: str, code: int) -> None:
-        self._output, self._code = output, code
+        self._output = output
+        self._code = code
 
     def read(self, *args: str, **_variables: str) -> str:
         if args[0] != "preview":

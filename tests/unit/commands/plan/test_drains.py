@@ -53,7 +53,8 @@ def waits(api, *steps):
 @pytest.mark.parametrize("effect", [Effect.REBOOTED, Effect.DELETED])
 def test_a_pod_that_no_other_node_accepts_is_not_waited_for(effect):
     first = step("worker-1", effect)
-    one, two = Api(node("worker-1")), Api(node("worker-1"), node("worker-2"))
+    one = Api(node("worker-1"))
+    two = Api(node("worker-1"), node("worker-2"))
 
     assert waits(one, first) == []
     assert waits(two, first) == [WAIT]
@@ -80,7 +81,8 @@ def test_two_budgets_can_block_a_pod_although_both_allow_disruptions():
 
 
 def test_a_new_worker_keeps_pods_up_during_a_reboot():
-    api, reboot = Api(node("worker-1"), budgets=()), step("worker-1", Effect.REBOOTED)
+    api = Api(node("worker-1"), budgets=())
+    reboot = step("worker-1", Effect.REBOOTED)
 
     (line,) = drain_obstacles(api, [reboot])
 

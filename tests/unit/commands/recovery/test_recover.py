@@ -619,7 +619,8 @@ def test_a_refresh_does_not_use_the_token_of_an_earlier_run(
 def test_recover_keeps_the_token_of_the_users_own_provider(
     recovered: Callable[[_Commands, Any], int],
 ) -> None:
-    own, users = _provider("oxide", "cluster-oxide", "wrong"), _provider("hcloud", "dns", "theirs")
+    own = _provider("oxide", "cluster-oxide", "wrong")
+    users = _provider("hcloud", "dns", "theirs")
     stack = _Commands(own, users, _identity(own), _with_provider(_server("mail", "7"), users))
     recovered(stack, _client())
 

@@ -8,7 +8,8 @@ from oxide_components.provider.hetzner.image_builder import TalosSource
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support.stack_values import raw
 
-ISCSI, TOOLS = "siderolabs/iscsi-tools", "siderolabs/util-linux-tools"
+ISCSI = "siderolabs/iscsi-tools"
+TOOLS = "siderolabs/util-linux-tools"
 
 
 @pytest.mark.parametrize(
@@ -48,7 +49,8 @@ def _source(*extensions: str, schematic: str) -> TalosSource:
 
 
 def test_the_factory_is_told_a_schematic_before_its_image_is_asked_for() -> None:
-    schematic, disk = schematic_id(schematic_of([ISCSI])), {}
+    schematic = schematic_id(schematic_of([ISCSI]))
+    disk = {}
 
     assert rescue.run(_source(schematic=schematic).script, disk) == (
         "curl: (22) The requested URL returned error: 404",

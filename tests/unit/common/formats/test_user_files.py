@@ -29,14 +29,16 @@ from oxide_components.settings.schema.settings import SnapshotBucket
 
 # The key differs in every process, so it must not appear in test IDs.
 KEY = pyrage.x25519.Identity.generate()
-PUBLIC, PRIVATE = str(KEY.to_public()), str(KEY)
+PUBLIC = str(KEY.to_public())
+PRIVATE = str(KEY)
 _PEM = serialization.Encoding.PEM
 KEY_FILE = f"# created: 2026-12-20T10:00:00Z\n# public key: {PUBLIC}\n{PRIVATE}\n"
 
 
 def _pair() -> dict[str, str]:
     """A certificate with its key, as Talos writes them."""
-    key, day = ed25519.Ed25519PrivateKey.generate(), datetime(2026, 12, 20, tzinfo=UTC)
+    key = ed25519.Ed25519PrivateKey.generate()
+    day = datetime(2026, 12, 20, tzinfo=UTC)
     name = x509.Name([x509.NameAttribute(x509.NameOID.ORGANIZATION_NAME, "talos")])
     certificate = x509.CertificateBuilder(name, name, key.public_key(), 1, day, day).sign(key, None)
     kind = serialization.PrivateFormat.PKCS8

@@ -20,7 +20,8 @@ def _levels(count: int, entry: str) -> str:
 
 
 TEN = ", ".join("*" * 10)
-TOO_LARGE, TOO_DEEP = "is larger than 1 MiB with its aliases", "is nested more than 100 levels"
+TOO_LARGE = "is larger than 1 MiB with its aliases"
+TOO_DEEP = "is nested more than 100 levels"
 BEYOND = pytest.mark.parametrize(
     ("text", "reason"),
     [

@@ -55,7 +55,8 @@ def test_a_process_waits_for_the_other_and_may_hold_the_lock_several_times(holde
 
 
 def test_who_waits_for_one_cluster_holds_up_no_change_of_another(holder: IO[str]) -> None:
-    waits, ended = threading.Event(), threading.Event()
+    waits = threading.Event()
+    ended = threading.Event()
 
     def wait() -> None:
         with lock.cluster_lock(TESTED):

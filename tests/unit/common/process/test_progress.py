@@ -27,7 +27,8 @@ EOF = "[SSL: UNEXPECTED_EOF_WHILE_READING] EOF occurred in violation of protocol
 @pytest.fixture
 def shown(monkeypatch):
     """The time and text of each message that reaches the engine."""
-    clock, messages = Clock(), []
+    clock = Clock()
+    messages = []
     monkeypatch.setattr("time.sleep", clock.sleep)
     monkeypatch.setattr("time.monotonic", lambda: clock.now)
     engine = MagicMock()

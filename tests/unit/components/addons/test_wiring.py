@@ -134,10 +134,8 @@ def _scaled(**settings: Any) -> Recorder:
 
 def test_the_autoscaler_learns_how_servers_are_made_from_a_secret_alone() -> None:
     recorder = _scaled()
-    secret, deployment = (
-        recorder.named("x-autoscaler-config", SECRET),
-        recorder.named("x-autoscaler"),
-    )
+    secret = recorder.named("x-autoscaler-config", SECRET)
+    deployment = recorder.named("x-autoscaler")
     (group, config), *others = json.loads(secret.inputs["stringData"]["cluster.json"])[
         "nodeConfigs"
     ].items()

@@ -238,10 +238,8 @@ def test_talos_and_api_can_be_nested() -> None:
 
 def test_all_components_need_the_same_hetzner_project() -> None:
     def program() -> None:
-        plane, other = (
-            declare_control_plane(),
-            pulumi.ResourceOptions(providers=[hcloud.Provider("other")]),
-        )
+        plane = declare_control_plane()
+        other = pulumi.ResourceOptions(providers=[hcloud.Provider("other")])
         oxide.WorkerPool("far", {"control_plane": plane, "count": 1}, other)
         oxide.CiliumRelease("cilium", {"control_plane": plane})
 

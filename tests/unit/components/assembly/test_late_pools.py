@@ -56,7 +56,8 @@ def tick(monkeypatch: pytest.MonkeyPatch) -> Callable[[], None]:
 
 def test_a_slow_program_is_awaited(tick: Callable[[], None]) -> None:
     def program() -> None:
-        plane, end = compose(), time.monotonic() + 2
+        plane = compose()
+        end = time.monotonic() + 2
         while time.monotonic() < end:
             tick()
             hcloud.get_images(with_selector="os=talos")
@@ -113,8 +114,10 @@ def test_a_program_that_waits_for_its_cluster_runs_but_removes_only_an_empty_poo
 
     monkeypatch.setattr(identity, "client_problem", lambda _: None)
     monkeypatch.setattr(identity, "config_refusals", lambda *_: [])
-    both, without = waiting(web=1, db=1), waiting(web=1)
-    empty, ended = waiting(web=1, db=0), _identity(lambda: compose(pools={"web": {"count": 1}}))
+    both = waiting(web=1, db=1)
+    without = waiting(web=1)
+    empty = waiting(web=1, db=0)
+    ended = _identity(lambda: compose(pools={"web": {"count": 1}}))
     monkeypatch.delenv("HCLOUD_TOKEN")
     engine = Engine(ClusterIdentity)
     engine.up(both)

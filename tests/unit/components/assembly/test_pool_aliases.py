@@ -25,7 +25,8 @@ OLD = "urn:pulumi:test::project::own:index:Platform$oxide:index:WorkerPool::old"
 def test_the_nodes_get_the_alias(
     alias: Callable[[], Any], name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    sent, register = {}, testing.Recorder.RegisterResource
+    sent = {}
+    register = testing.Recorder.RegisterResource
 
     def noting(self: testing.Recorder, request: Any) -> Any:
         if request.aliases and "Operations" in request.parent:

@@ -30,7 +30,8 @@ class Plane(Part):
 def test_operations_gets_the_alias(
     alias: Callable[[], Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    sent, register = {}, Recorder.RegisterResource
+    sent = {}
+    register = Recorder.RegisterResource
 
     def noting(self: Recorder, request: Any) -> Any:
         sent[request.type] = request

@@ -168,13 +168,15 @@ def test_only_turning_a_protection_off_is_a_warning(preview: Preview, setting: s
 
 
 def test_a_different_kind_of_encryption_is_no_warning(preview: Preview) -> None:
-    before, after = {"cilium.encryption": "wireguard"}, {"cilium.encryption": "ipsec"}
+    before = {"cilium.encryption": "wireguard"}
+    after = {"cilium.encryption": "ipsec"}
 
     assert preview.of_change(before, after) == []
 
 
 def test_secret_admin_cidrs_are_not_shown(preview: Preview) -> None:
-    state, program = _state({}), Program({"adminCidrs": ["198.51.100.7"]})
+    state = _state({})
+    program = Program({"adminCidrs": ["198.51.100.7"]})
     for inputs in (one for (kind, _), one in program.inputs.items() if kind == FIREWALL):
         inputs["rules"] = pulumi.Output.secret(inputs["rules"])
 
@@ -233,7 +235,8 @@ def _firewall(state: dict[tuple[str, str], Any], *added: FirewallRule) -> Any:
 def test_a_rule_from_the_console_is_named_and_the_fix_keeps_it(
     preview: Preview, rule: FirewallRule
 ) -> None:
-    state, narrower = _state({}), {"adminCidrs": ["203.0.113.7"]}
+    state = _state({})
+    narrower = {"adminCidrs": ["203.0.113.7"]}
     preview.at_hetzner["firewall"] = [_firewall(state, rule)]
 
     (warning,) = preview.of_update(state, Program(narrower))

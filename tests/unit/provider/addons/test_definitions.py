@@ -25,7 +25,8 @@ def create(monkeypatch: pytest.MonkeyPatch) -> Callable[..., list[str]]:
     """
 
     def create(*answers: Any) -> list[str]:
-        hooks, asked = {}, []
+        hooks = {}
+        asked = []
         left = itertools.chain(answers, itertools.repeat(answers[-1]))
 
         class Hook(pulumi.ResourceHook):

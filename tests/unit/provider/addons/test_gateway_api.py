@@ -21,7 +21,8 @@ from tests.support.dict_life_cycle import ByText
 from tests.support.serving import serving_files
 
 DEFINITION = "kind: CustomResourceDefinition\nmetadata: {name: gateways.example.com}\n"
-VERSION, CHANNEL = "gateway.networking.k8s.io/bundle-version", "gateway.networking.k8s.io/channel"
+VERSION = "gateway.networking.k8s.io/bundle-version"
+CHANNEL = "gateway.networking.k8s.io/channel"
 
 
 @pytest.fixture(autouse=True)
@@ -130,7 +131,8 @@ def test_a_kept_file_that_a_user_has_changed_is_fetched_again(
 
 
 def test_the_cache_is_not_written_through_a_symlink(tmp_path: Path, url: str) -> None:
-    file, other = tmp_path / "crds.yaml", tmp_path / "other"
+    file = tmp_path / "crds.yaml"
+    other = tmp_path / "other"
     file.write_text(DEFINITION)
     other.write_text("mine")
     address = f"{url}#sha256={hashlib.sha256(DEFINITION.encode()).hexdigest()}"

@@ -26,7 +26,8 @@ apiVersion: batch/v1
 kind: Job
 metadata: {name: certificate}
 """
-AGENTS, CONFIG = f"{APPS}/daemonsets/cilium", f"{SYSTEM}/configmaps/cilium-config"
+AGENTS = f"{APPS}/daemonsets/cilium"
+CONFIG = f"{SYSTEM}/configmaps/cilium-config"
 ROLE = "/apis/rbac.authorization.k8s.io/v1/clusterroles/cilium"
 WANTED = {"cluster_name": "demo", "releases": ["cilium", "absent"], "kubeconfig": kubeconfig(300)}
 

@@ -118,7 +118,8 @@ def test_the_revert_of_a_killed_replacement_uncordons_the_node(
         raise SystemExit
 
     del pool.servers[2]
-    life_cycle, old = ByText(AutoscaledPoolLifeCycle()), pool.props(config="old")
+    life_cycle = ByText(AutoscaledPoolLifeCycle())
+    old = pool.props(config="old")
     monkeypatch.setattr(autoscaled_pool.AutoscaledNode, "empty", killed)
     with pytest.raises(SystemExit):
         life_cycle.update("demo", old, pool.props())
@@ -390,7 +391,8 @@ def test_a_pool_that_cannot_go_is_in_service_again(pool: Pool) -> None:
 
 
 def test_an_autoscaler_that_does_not_end_in_time_continues(pool: Pool) -> None:
-    pool.serves, pool.autoscalers = [GROUP], [autoscaler(3, [GROUP])]
+    pool.serves = [GROUP]
+    pool.autoscalers = [autoscaler(3, [GROUP])]
 
     with pytest.raises(OxideError, match="the cluster autoscaler to stop after"):
         ByText(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
@@ -422,7 +424,8 @@ def test_a_refresh_after_a_run_that_was_cut_off_makes_the_next_one_put_the_pool_
     pool: Pool,
 ) -> None:
     props = pool.props(held="rollout.pause")
-    pool.serves, pool.replicas = [GROUP], 0
+    pool.serves = [GROUP]
+    pool.replicas = 0
     assert ByText(AutoscaledPoolLifeCycle()).read("demo", props).outs == props
     pool.cluster.set_unschedulable("demo-worker-3", True)
     olds = ByText(AutoscaledPoolLifeCycle()).read("demo", props).outs
@@ -463,7 +466,8 @@ def test_no_server_goes_while_the_cluster_does_not_answer(pool: Pool) -> None:
 
 def test_no_node_is_deleted_with_a_local_volume(pool: Pool) -> None:
     pool.cluster.local_volumes = {"demo-worker-2"}
-    life_cycle, props = ByText(AutoscaledPoolLifeCycle()), pool.props()
+    life_cycle = ByText(AutoscaledPoolLifeCycle())
+    props = pool.props()
     erased = "default/local-demo-worker-2 would be erased"
 
     for change in (life_cycle.diff, life_cycle.update):

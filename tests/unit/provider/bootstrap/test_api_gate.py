@@ -11,7 +11,8 @@ from tests.support.clock import Clock
 from tests.support.dict_life_cycle import ByText, this_run
 
 INVENTORY = "talos-bootstrap-manifests-inventory"
-FIRST, SECOND = "https://192.0.2.1:6443", "https://192.0.2.2:6443"
+FIRST = "https://192.0.2.1:6443"
+SECOND = "https://192.0.2.2:6443"
 
 
 class _Api(KubernetesApi):
@@ -99,7 +100,8 @@ def test_a_snapshots_nodes_go_unless_the_new_cluster_has_nodes_of_that_name(
 def test_a_cloud_controller_of_another_tool_goes_where_oxide_brings_its_own(
     asked: list[str],
 ) -> None:
-    _Api.deleted, _Api.nodes = [], []
+    _Api.deleted = []
+    _Api.nodes = []
     props = _props(cluster_name="demo", restore_from="./etcd.db", addons=["cloudController"])
     ByText(ApiGateLifeCycle()).create(props)
 
@@ -111,7 +113,8 @@ class _Runs:
 
     def __init__(self) -> None:
         self.down: set[str] = set()
-        self.gate, self.inputs = ByText(ApiGateLifeCycle()), _props(can_fail_over=True)
+        self.gate = ByText(ApiGateLifeCycle())
+        self.inputs = _props(can_fail_over=True)
         self.outputs = {**self.inputs, "serving": FIRST}
 
     def up(self) -> str:

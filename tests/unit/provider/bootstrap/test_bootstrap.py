@@ -885,7 +885,9 @@ def test_the_kubeconfig_is_renewed_through_a_control_plane_whose_server_runs(
         for i, id_ in ALL.items()
     ]
     wanted = load(BootstrapProps, {"cluster_name": "demo", "control_planes": nodes})
-    life_cycle, recorded, contacts = BootstrapLifeCycle(), wanted, []
+    life_cycle = BootstrapLifeCycle()
+    recorded = wanted
+    contacts = []
     for there in (ALL, None, {2: "1002", 3: "1003"}, ALL):
         _sees(monkeypatch, there)
         checked = life_cycle.with_defaults(recorded, wanted)

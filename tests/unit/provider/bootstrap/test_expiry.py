@@ -44,7 +44,8 @@ def warnings(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
 
 def test_the_preview_of_a_renewal_says_so(warnings: list[str]) -> None:
-    engine, old = Engine(ApiGate), _gate(3)
+    engine = Engine(ApiGate)
+    old = _gate(3)
     engine.recorded(old, old)
     engine.previewed(_gate(365))
 
@@ -56,7 +57,9 @@ def test_a_refresh_names_the_renewal_and_then_uses_the_new_credentials(
     warnings: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("oxide_components.engine.shared_credentials.WAIT_TIMEOUT", 0)
-    engine, old, new = Engine(ApiGate), _gate(-1), _gate(365)
+    engine = Engine(ApiGate)
+    old = _gate(-1)
+    new = _gate(365)
     engine.recorded(old, old)
     with monkeypatch.context() as rejected:
         StoredObjects(rejected).silent.add("https://127.0.0.1:6443")

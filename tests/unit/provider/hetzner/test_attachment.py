@@ -102,7 +102,8 @@ def test_a_new_server_leaves_the_name_of_its_node_to_the_one_before_it(cloud: Cl
 
 def test_an_address_that_another_server_has_is_named(cloud: Client) -> None:
     network = new_network(cloud, "10.0.0.0/24")
-    stranger, server = new_server(cloud, "stranger"), new_server(cloud, "demo-cp-1")
+    stranger = new_server(cloud, "stranger")
+    server = new_server(cloud, "demo-cp-1")
     finish(stranger.attach_to_network(network, ip="10.0.0.11"))
     lacks = attachment.ServerDrift(subnet_id=f"{network.id}-10.0.0.0/24")
 

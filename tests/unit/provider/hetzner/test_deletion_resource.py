@@ -164,7 +164,8 @@ def test_a_project_without_the_cluster_proves_a_deletion_only_after_a_refresh(
 
 def test_a_refresh_that_sees_the_cluster_again_restores_the_check(cloud: Client) -> None:
     gone = LIFE_CYCLE.read(NAME, PROPS).outs
-    network, account = new_network(cloud, "10.0.1.0/24"), this_run().account
+    network = new_network(cloud, "10.0.1.0/24")
+    account = this_run().account
     new_run().account = account
     found = LIFE_CYCLE.read(NAME, {**gone, "uses_subnet": f"{network.id}-10.0.1.0/24"}).outs
 

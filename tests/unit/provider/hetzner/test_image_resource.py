@@ -267,7 +267,8 @@ def test_a_download_starts_again_unless_the_image_is_missing(tmp_path: Path, fau
             if fault == "stall":
                 done.wait(30)
 
-    source, disk = TalosSource(**SOURCE), tmp_path / "disk"
+    source = TalosSource(**SOURCE)
+    disk = tmp_path / "disk"
     with ThreadingHTTPServer(("127.0.0.1", 0), Factory) as factory:
         threading.Thread(target=factory.serve_forever, args=(0.05,)).start()
         script = source.script.replace(source.address, f"http://127.0.0.1:{factory.server_port}")

@@ -114,7 +114,8 @@ def test_a_silent_hetzner_rejects_no_name(root: str, monkeypatch: pytest.MonkeyP
 
 
 def test_each_cluster_has_a_uid_and_one_of_an_older_state_gets_it_once(cloud: Client) -> None:
-    provider, new = ByText(ClusterIdentityLifeCycle()), _born()
+    provider = ByText(ClusterIdentityLifeCycle())
+    new = _born()
     old = {key: value for key, value in new.items() if key != "uid"}
     inputs = provider.check(old, dict(BORN)).inputs
     updated = provider.update("demo", old, inputs).outs
@@ -132,7 +133,8 @@ def test_a_stack_that_0_1_0_has_begun_beside_another_cluster_is_told_so(
     """Existing state is never rejected, and it may be an older copy of the other stack's."""
     said: list[str] = []
     monkeypatch.setattr(identity, "log_warning", lambda _urn, text: said.append(text))
-    provider, old = ByText(ClusterIdentityLifeCycle()), _born()
+    provider = ByText(ClusterIdentityLifeCycle())
+    old = _born()
     del old["uid"]
     inputs = provider.check(old, dict(BORN)).inputs
     own_network = cloud.networks.create("demo", "10.0.0.0/21", labels=CLUSTER)
@@ -167,7 +169,8 @@ def test_an_image_of_an_older_state_is_marked_by_the_next_run_and_goes_with_its_
 ) -> None:
     image = _snapshot(cloud)
     network = cloud.networks.create("demo", "10.0.0.0/21", labels=CLUSTER)
-    old, new = {**IMAGE, "image_id": image}, {**IMAGE, "uid": "own"}
+    old = {**IMAGE, "image_id": image}
+    new = {**IMAGE, "uid": "own"}
     # The network comes first, and has got its label by then.
     network.update(labels={**CLUSTER, "cluster-uid": "own"})
 
@@ -219,7 +222,8 @@ def test_an_image_that_a_user_removed_is_recreated_without_a_refresh(cloud: Clie
 
 
 def test_an_image_that_another_projects_token_does_not_show_is_not_lost(cloud: Client) -> None:
-    recorded, props = {**IMAGE, "uid": "own", "image_id": "4711"}, {**IMAGE, "uid": "own"}
+    recorded = {**IMAGE, "uid": "own", "image_id": "4711"}
+    props = {**IMAGE, "uid": "own"}
     newer = {**props, "talos_version": "v1.14.8"}
 
     assert not ByText(TalosImageLifeCycle()).diff("x86", recorded, props).changes
@@ -250,7 +254,8 @@ def test_the_server_that_makes_an_image_never_stays(
 
 def test_the_image_of_one_architecture_goes_alone(cloud: Client) -> None:
     ours = {"cluster-uid": "own"}
-    x86, arm = _snapshot(cloud, **ours), _snapshot(cloud, **ours, **{"talos-image": "arm"})
+    x86 = _snapshot(cloud, **ours)
+    arm = _snapshot(cloud, **ours, **{"talos-image": "arm"})
     new_server(cloud, "demo-cp-1", labels={**CLUSTER, **ours})
 
     ByText(TalosImageLifeCycle()).delete("x86", {**IMAGE, "uid": "own", "image_id": x86})

@@ -19,7 +19,8 @@ class Runs:
     """The checks and calls of successive runs on a cluster of two nodes."""
 
     def __init__(self, cluster: StoredObjects) -> None:
-        self.cluster, self._recorded = cluster, None
+        self.cluster = cluster
+        self._recorded = None
 
     def node(self, name: str, talos: str) -> None:
         info = {"osImage": f"Talos ({talos})", "kubeletVersion": "v1.36.8"}

@@ -52,7 +52,8 @@ def test_a_changed_registry_is_applied_with_the_running_version() -> None:
 
 @pytest.mark.parametrize("component", SECTIONS)
 def test_every_component_keeps_its_version(component: str) -> None:
-    live, wanted = _config({component: "a/b:v1.35.4"}), _config({component: "a/b:v1.36.0"})
+    live = _config({component: "a/b:v1.35.4"})
+    wanted = _config({component: "a/b:v1.36.0"})
 
     assert _image(with_versions_of(live, wanted), component) == "a/b:v1.35.4"
 

@@ -18,7 +18,8 @@ from tests.support.removal_cluster import (
     update_roster,
 )
 
-BEFORE, AFTER = roster_props(3, 3), roster_props(3, 2)
+BEFORE = roster_props(3, 3)
+AFTER = roster_props(3, 2)
 GONE = "demo-worker-3"
 
 
@@ -83,7 +84,8 @@ def test_a_worker_leaves_although_its_name_was_removed_before(cluster: LeavingCl
     """After switching to another generation and back, the same names must be removed again."""
     superseded = BEFORE["nodes"][-1:]
     ByText(RosterLifeCycle()).diff("demo", BEFORE, AFTER)
-    provider, recorded = ByText(ReplacedWorkersLifeCycle()), _replaced(superseded)
+    provider = ByText(ReplacedWorkersLifeCycle())
+    recorded = _replaced(superseded)
 
     assert provider.diff("demo", recorded, recorded).changes
     provider.update("demo", recorded, recorded)

@@ -26,13 +26,17 @@ from tests.support.node_views import (
     node,
 )
 
-leaving, replaced = partial(node, goal=Goal.REMOVE), partial(node, goal=Goal.REBUILD)
+leaving = partial(node, goal=Goal.REMOVE)
+replaced = partial(node, goal=Goal.REBUILD)
 skipped = partial(node, is_skipped=True)
 
-CP1, W1 = node("cp1"), node("w1")
+CP1 = node("cp1")
+W1 = node("w1")
 STOPS = (Do.PREPARE, Do.CORDON, Do.INSTALL, Do.REBOOT, Do.CHANGE_TYPE, Do.CHANGE_ADDRESS)
 ANY = (Do.APPLY, *STOPS)
-APPLY, REMOVE, REPLACE = (Do.APPLY,), (Do.REMOVE,), (Do.REBUILD, Do.DELETE)
+APPLY = (Do.APPLY,)
+REMOVE = (Do.REMOVE,)
+REPLACE = (Do.REBUILD, Do.DELETE)
 WAITS_FOR_PEERS = {"member": MemberStatus(not_voting_reason="has no leader", leader="0")}
 
 # The actions are those of the view's first node.

@@ -165,7 +165,8 @@ def test_selectors_bind_pods_as_the_scheduler_reads_them(
 
 def test_one_node_has_to_have_all_that_binds_a_pod() -> None:
     pod = pod_object(claim="data", nodeSelector={"pool": "web"})
-    near, far = node_object("demo-worker-1", "nbg1"), node_object("demo-web-1", pool="web")
+    near = node_object("demo-worker-1", "nbg1")
+    far = node_object("demo-web-1", pool="web")
     assert _left(Api([pod], [near, far])).pods(Answer.NEVER)
 
     near["metadata"]["labels"]["pool"] = "web"
@@ -243,7 +244,8 @@ def test_the_advised_drain_works_beside_a_pod_without_a_controller() -> None:
 def test_claims_that_nothing_uses_and_pods_without_a_controller_are_told_and_reject_nothing() -> (
     None
 ):
-    lone, gone = pod_object("debug"), pod_object("gone", claim="data")
+    lone = pod_object("debug")
+    gone = pod_object("gone", claim="data")
     del lone["metadata"]["ownerReferences"]
     gone["metadata"]["deletionTimestamp"] = "now"
     volumes = [

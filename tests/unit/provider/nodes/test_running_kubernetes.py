@@ -13,7 +13,8 @@ from oxide_components.provider.nodes.running_kubernetes import (
 from tests.support import recording
 from tests.support.dict_life_cycle import ByText
 
-OLD, NEW = "1.35.4", "1.36.1"
+OLD = "1.35.4"
+NEW = "1.36.1"
 
 
 @pytest.fixture
@@ -78,10 +79,8 @@ def test_if_no_control_plane_has_a_server_the_last_run_decides(
 ) -> None:
     monkeypatch.setattr(running_kubernetes, "_oldest_api_server", lambda *_, **__: None)
     monkeypatch.setattr(running_kubernetes, "_servers", lambda _: [])
-    life_cycle, given = (
-        ByText(RunningKubernetesLifeCycle()),
-        {"cluster_name": "demo", "version": NEW},
-    )
+    life_cycle = ByText(RunningKubernetesLifeCycle())
+    given = {"cluster_name": "demo", "version": NEW}
 
     checked = life_cycle.check({**given, "running": OLD, **last_run}, given | this_run)
 

@@ -58,7 +58,8 @@ def _works(client: dict[str, str], section: dict[str, Any]) -> bool:
 
 
 def _reaches(keys: Keyring, node: Keyring | None) -> list[bool]:
-    client, document = keys.client_configuration(), go_yaml.load(config(node))
+    client = keys.client_configuration()
+    document = go_yaml.load(config(node))
     return [_works(client, document["machine"]), _works(client["rotation"], document["cluster"])]
 
 

@@ -39,7 +39,8 @@ class Stack:
     """The first and the last resource of a run, and the cluster between them."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.first, self.last = Engine(Authorities), Engine(RotationPass)
+        self.first = Engine(Authorities)
+        self.last = Engine(RotationPass)
         self.settings = {"cluster_name": "demo", "generation": 2, "first_generation": 1}
         self.stages: dict[str, str | None] = {"own": None, "other": None}
         self.down: set[str] = set()
@@ -165,7 +166,8 @@ def test_no_pass_starts_in_a_cluster_that_needs_repair(stack: Stack) -> None:
     stack.is_silent = True
     assert stack.start() == "2-accept"
 
-    stack.is_silent, stack.down = False, {"own"}
+    stack.is_silent = False
+    stack.down = {"own"}
     with pytest.raises(FailedError, match="not all nodes are Ready: own"):
         stack.up()
 

@@ -88,7 +88,8 @@ class Cloud:
     def balancer(self, name: str, network: int, address: str) -> Any:
         public = SimpleNamespace(ipv4=SimpleNamespace(ip="192.0.2.31"))
         found = self.thing(name, id=31, private_net=[_in(network, address)], public_net=public)
-        found.labels, found.targets = {"hcloud-ccm/service-uid": name}, []
+        found.labels = {"hcloud-ccm/service-uid": name}
+        found.targets = []
         begin = found.delete
 
         def finish() -> None:
@@ -104,7 +105,8 @@ class Cloud:
             self.detached.append((name, network.id))
             return SimpleNamespace(wait_until_finished=lambda: None)
 
-        found.delete, found.detach_from_network = delete, detach
+        found.delete = delete
+        found.detach_from_network = detach
         return found
 
     def _servers(self, *, label_selector: None) -> list[Any]:
@@ -370,7 +372,8 @@ def test_of_servers_outside_of_any_network_only_new_ones_are_taken_for_the_autos
     """
     made = {"cluster": "demo", "hcloud/node-group": "demo-batch-1a2b"}
     server = cloud.server("demo-batch-1a2b-79", "", **made)
-    server.private_net, server.status = [], status
+    server.private_net = []
+    server.status = status
     destroy()
 
     assert ("demo-batch-1a2b-79" in cloud.deleted) is goes

@@ -147,7 +147,8 @@ def test_a_network_of_others_stays_with_all_that_is_outside_the_clusters_subnets
 ) -> None:
     shared = thing("shared", protected=True, labels={})
     far = {"labels": {}, "private_net": inside("10.0.3.9")}
-    nodes, outside = server("demo-cp-1", **NODE), server("neighbour", address="10.0.3.7")
+    nodes = server("demo-cp-1", **NODE)
+    outside = server("neighbour", address="10.0.3.7")
     balancers = [thing("far", **far)]
     assert not refusal(monkeypatch, nodes, outside, network=shared, load_balancers=balancers)
     # Deleting the network would also delete its other subnets.
@@ -167,7 +168,8 @@ def test_what_another_stack_has_for_its_pool_is_its_own(monkeypatch: pytest.Monk
 def test_a_services_load_balancer_outside_of_the_clusters_subnets_goes_with_nothing(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    labels, place = {"hcloud-ccm/service-uid": "1"}, inside("10.0.3.9")
+    labels = {"hcloud-ccm/service-uid": "1"}
+    place = inside("10.0.3.9")
     said = refusal(
         monkeypatch,
         server("demo-cp-1", **NODE),
@@ -359,7 +361,9 @@ def test_a_server_that_the_destroy_may_exclude_is_an_obstacle(monkeypatch, state
     "options", [("--stack", "org/prod"), ("-s", "org/prod"), ("--stack=org/prod",), ("-sorg/prod",)]
 )
 def test_what_the_same_destroy_removes_is_no_obstacle(monkeypatch, state, options):
-    node, bastion, database = server("demo-cp-1", **NODE), server("bastion"), server("database")
+    node = server("demo-cp-1", **NODE)
+    bastion = server("bastion")
+    database = server("database")
     outside = thing("outside", labels={}, private_net=[])
     front = thing("front", labels={}, private_net=inside("10.0.1.9"))
     applied = [SimpleNamespace(server=outside, applied_to_resources=None)]

@@ -544,7 +544,8 @@ class _Project:
             SimpleNamespace(network=SimpleNamespace(id=id_), ip="10.0.1.7") for id_ in (7, 8)
         )
         mine = self._attached("oxide-cp-1", link, cluster="oxide")
-        web, away = self._attached("web", link), self._attached("away", other)
+        web = self._attached("web", link)
+        away = self._attached("away", other)
         service = self._attached("a1b2", link, **{"hcloud-ccm/service-uid": "1"})
         self._servers = [*([mine] if own else []), web, away]
         self._balancers = [self._attached("oxide-api", link, cluster="oxide"), service]
@@ -600,7 +601,8 @@ def _use(monkeypatch: pytest.MonkeyPatch, project: _Project) -> None:
 
 
 def test_what_every_run_asks_is_asked_at_the_same_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    project, together = _Project(own=False), Barrier(3, timeout=10)
+    project = _Project(own=False)
+    together = Barrier(3, timeout=10)
 
     def answer(**_: str) -> list[Any]:
         together.wait()

@@ -56,7 +56,8 @@ def version(text: str) -> Version:
 def test_the_defaults_fit_together() -> None:
     talos = parse_talos(DEFAULT_TALOS_VERSION)
     assert talos is not None
-    kubernetes, cilium = version(DEFAULT_KUBERNETES_VERSION), version(DEFAULT_CILIUM_VERSION)
+    kubernetes = version(DEFAULT_KUBERNETES_VERSION)
+    cilium = version(DEFAULT_CILIUM_VERSION)
     assert skew_problems(talos, kubernetes, cilium) == []
     # The autoscaler decides with the scheduler of its own version.
     assert f":v{kubernetes.series}." in CLUSTER_AUTOSCALER_IMAGE
@@ -144,7 +145,8 @@ def test_a_contract_is_never_newer_than_the_provider_can_generate(
     ],
 )
 def test_the_path_between_minors_names_every_stop(current: str, wanted: str, path: str) -> None:
-    here, there = parse_contract(f"v{current}"), parse_contract(f"v{wanted}")
+    here = parse_contract(f"v{current}")
+    there = parse_contract(f"v{wanted}")
     assert here is not None
     assert there is not None
     assert minor_path(here, there) == path
@@ -362,7 +364,8 @@ def test_rejections_leave_a_way_to_every_newer_kubernetes() -> None:
         for old in sets
     }
     for start in sets:
-        reached, edge = {start}, {start}
+        reached = {start}
+        edge = {start}
         while edge:
             edge = {new for old in edge for new in after[old]} - reached
             reached |= edge
@@ -397,7 +400,8 @@ def test_one_minor_beyond_the_tables_needs_a_setting_and_what_talos_rejects_stay
     newest = max(CILIUM_KUBERNETES)
     beyond = CILIUM_KUBERNETES[newest][-1].successor
     kubernetes = Version(beyond.major, beyond.minor, 0)
-    cilium, talos = Version(newest.major, newest.minor, 0), version("1.14.8")
+    cilium = Version(newest.major, newest.minor, 0)
+    talos = version("1.14.8")
 
     (problem,) = skew_problems(talos, kubernetes, cilium)
     assert problem.fix.endswith("or set rollout.untestedVersions to true")

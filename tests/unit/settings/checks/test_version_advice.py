@@ -124,7 +124,8 @@ def test_the_newer_versions_of_a_preview_are_accepted_together():
 
 def _alternatives(stack, problem):
     """The settings that result from each choice that an error offers."""
-    fix, changes = problem.fix, []
+    fix = problem.fix
+    changes = []
     if span := re.search(r"use Kubernetes 1\.(\d+) to 1\.(\d+)", fix):
         minors = range(int(span[1]), int(span[2]) + 1)
         changes += [("kubernetesVersion", f"1.{minor}") for minor in minors]

@@ -168,7 +168,8 @@ def test_a_clear_meaning_gives_the_same_as_the_clean_form(
             place[last] = one
         return ClusterConfig.of("demo", args, [])
 
-    stack, program = said(clean), argued(clean)
+    stack = said(clean)
+    program = argued(clean)
     for form in typed:
         assert said(form) == stack, form
         assert argued(form) == program, form

@@ -58,7 +58,8 @@ def test_a_pdb_keeps_the_taint_off_the_node(
 
 @pytest.mark.parametrize("limit", [{}, {"tolerationSeconds": 60}], ids=["forever", "limited"])
 def test_pods_that_tolerate_the_taint_forever_stay(living: Living, limit: dict[str, int]) -> None:
-    cluster, items = living.cluster, living.cluster.items
+    cluster = living.cluster
+    items = living.cluster.items
     cluster.blocked = {WORKER}
     cluster.evict = lambda *_: cluster.done.append("evict") or cluster.blocked.clear()
     spec = {"tolerations": [{"key": "dedicated", "operator": "Exists", **limit}]}

@@ -156,7 +156,8 @@ def test_the_last_place_for_pods_stays_whatever_the_setting_allows(living: Livin
 def test_the_only_working_worker_is_not_restarted_with_its_pods(
     living: Living, problem: str, is_refused_in_preview: bool
 ) -> None:
-    cluster, name = living.cluster, "demo-worker-1"
+    cluster = living.cluster
+    name = "demo-worker-1"
     _taint_control_planes(living)
     del cluster.nodes["demo-worker-3"]
     cluster.blocked = {name}
@@ -277,7 +278,8 @@ def test_the_api_may_be_away_while_a_node_is_waited_for(living: Living) -> None:
 
 def _delete_node(living: Living, name: str, monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """Delete a Node object as a user would. Its kubelet recreates it only when it restarts."""
-    gone, restarted = living.cluster.nodes.pop(name), []
+    gone = living.cluster.nodes.pop(name)
+    restarted = []
     real = living.cluster.run
 
     def run(*args: str, node: str, **more: Any) -> str:
@@ -384,7 +386,8 @@ def test_the_kubelet_of_another_control_plane_is_started_again_before_a_node_is_
 def test_a_control_plane_whose_etcd_talos_has_given_up_restarts_unless_pods_run_there(
     living: Living, has_data: bool, is_cordoned: bool, restarts: bool
 ) -> None:
-    cluster, name = living.cluster, "demo-cp-3"
+    cluster = living.cluster
+    name = "demo-cp-3"
     cluster.given_up[f"etcd {name}"] = NO_IMAGE
     cluster.api_unready.add("192.0.2.3")
     cluster.set_unschedulable(name, is_cordoned)
@@ -408,7 +411,8 @@ def test_a_control_plane_whose_etcd_talos_has_given_up_restarts_unless_pods_run_
 
 
 def test_the_reboot_for_an_etcd_that_talos_has_given_up_waits_for_the_gate(living: Living) -> None:
-    cluster, name = living.cluster, "demo-cp-3"
+    cluster = living.cluster
+    name = "demo-cp-3"
     cluster.given_up[f"etcd {name}"] = NO_IMAGE
     cluster.api_unready.add("192.0.2.3")
     cluster.set_unschedulable(name, True)

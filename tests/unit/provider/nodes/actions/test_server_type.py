@@ -172,7 +172,8 @@ def test_a_preview_waits_once_for_a_silent_hetzner(
 
     monkeypatch.setattr(server, "get_by_id", get_by_id)
     for name in ("demo-worker-1", "demo-worker-2", "demo-worker-3"):
-        olds, news = living.props(name), living.props(name, server_type="cpx31")
+        olds = living.props(name)
+        news = living.props(name, server_type="cpx31")
         assert living.preview(Owner(), olds, news)
 
     assert len(asked) == 1
@@ -301,7 +302,8 @@ def test_a_preview_asks_for_the_next_node_where_hetzner_has_rejected_the_query_f
 ) -> None:
     """Only a timeout skips the queries for the remaining nodes."""
     server.offers.available = False
-    known, answers = server.get_by_id, [refused()]
+    known = server.get_by_id
+    answers = [refused()]
 
     def asked(server_id: int) -> FakeServer:
         if answers:

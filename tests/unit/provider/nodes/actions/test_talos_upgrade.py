@@ -89,7 +89,8 @@ def test_the_new_talos_boots_with_the_new_config(living: Living) -> None:
 
 
 def test_a_config_that_only_the_new_talos_accepts_follows_the_boot(living: Living) -> None:
-    name, cluster = "demo-worker-1", living.cluster
+    name = "demo-worker-1"
+    cluster = living.cluster
     changed = config(name, **LABELS)
 
     def reject() -> None:
@@ -286,7 +287,8 @@ def test_an_installation_that_a_killed_run_has_begun_is_waited_for(living: Livin
 # etcd versions
 
 CONTROL_PLANES = ("demo-cp-1", "demo-cp-2", "demo-cp-3")
-OLD, NEWER = {"talos_version": "v1.13.9"}, {"talos_version": "v1.14.8"}
+OLD = {"talos_version": "v1.13.9"}
+NEWER = {"talos_version": "v1.14.8"}
 
 
 @pytest.fixture
@@ -623,7 +625,8 @@ def test_a_new_type_does_not_revert_an_upgrade_by_hand_unchecked(
     living: Living, running: str, is_chosen: bool, refusal: str
 ) -> None:
     """Without a refresh, the preview has compared with the recorded version."""
-    name, wanted = "demo-worker-1", {"server_type": "cpx31", "is_chosen": is_chosen}
+    name = "demo-worker-1"
+    wanted = {"server_type": "cpx31", "is_chosen": is_chosen}
     living.cluster.versions[name] = running
 
     outs = _upgrade(living, name, **wanted)

@@ -85,10 +85,8 @@ def test_a_new_installer_beside_anything_else_waits_for_the_gates(
     living: Living, recorded: dict[str, Any], machine: dict[str, Any]
 ) -> None:
     name = "demo-cp-1"
-    olds, news = (
-        living.props(name, **recorded),
-        living.props(name, **_with_installer(name, **machine)),
-    )
+    olds = living.props(name, **recorded)
+    news = living.props(name, **_with_installer(name, **machine))
     Owner().update(name, olds, news)
 
     assert "etcd status demo-cp-2" in living.cluster.calls
@@ -238,7 +236,8 @@ ROLE = "node-role.kubernetes.io/db"
 
 def test_a_label_that_would_cost_a_worker_all_others_is_rejected(living: Living) -> None:
     name = "demo-worker-1"
-    olds, news = living.props(name), living.props(name, **config(name, nodeLabels={ROLE: "hush"}))
+    olds = living.props(name)
+    news = living.props(name, **config(name, nodeLabels={ROLE: "hush"}))
 
     said = _refused(living, olds, news)
     assert said.startswith(f"demo-worker-1: machine.nodeLabels[{ROLE}] is reserved")
@@ -252,7 +251,8 @@ def test_a_label_that_would_cost_a_worker_all_others_is_rejected(living: Living)
 
 def test_a_label_that_a_pool_has_since_an_earlier_release_is_not_rejected(living: Living) -> None:
     name = "demo-worker-1"
-    bad, worse = config(name, nodeLabels={ROLE: ""}), config(name, nodeLabels={ROLE: "", "a": "b"})
+    bad = config(name, nodeLabels={ROLE: ""})
+    worse = config(name, nodeLabels={ROLE: "", "a": "b"})
     assert not _refused(living, living.props(name, **bad), living.props(name, **worse))
 
     newcomer = living.props(name, node_name="demo-worker-4", **bad)
@@ -278,7 +278,8 @@ def test_a_repeated_exemption_is_rejected_unless_the_node_has_it(living: Living)
         config = yaml.safe_dump({"cluster": {"apiServer": server}})
         return living.props("demo-cp-1", machine_configuration=config, talosconfig="")
 
-    default, twice = exempting("kube-system"), exempting("kube-system", "kube-system")
+    default = exempting("kube-system")
+    twice = exempting("kube-system", "kube-system")
 
     assert "is exempt from Pod Security already" in _refused(living, default, twice)
     assert not _refused(living, default, exempting("kube-system", "rook"))
@@ -563,7 +564,8 @@ def test_a_control_plane_is_done_when_its_static_pods_run_with_the_new_settings(
 
 @pytest.mark.parametrize("name", ["demo-cp-1", "demo-worker-1"])
 def test_a_secret_that_was_replaced_on_the_node_is_not_reverted(living: Living, name: str) -> None:
-    olds, news = living.props(name), living.props(name, **config(name, **LABELS))
+    olds = living.props(name)
+    news = living.props(name, **config(name, **LABELS))
     living.cluster.configs[name] = config_of(name, token="rotated-value")
     life_cycle = Owner()
     reason = f"{name} has different secrets than the stack's state: machine.token\\. "

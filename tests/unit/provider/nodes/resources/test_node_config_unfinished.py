@@ -126,7 +126,8 @@ def test_the_next_run_finishes_a_change_that_was_cut_before_its_reboot(
         raise Cut
 
     name = "demo-worker-1"
-    before, changed = living.props(name), living.props(name, **config(name, **NEEDS_REBOOT))
+    before = living.props(name)
+    changed = living.props(name, **config(name, **NEEDS_REBOOT))
     living.cluster.during["apply-config"] = lambda: living.cluster.during.update(reboot=cut)
     with pytest.raises(Cut):
         Owner().update(name, before, changed)
@@ -339,8 +340,10 @@ def test_taints_of_a_config_that_talos_rejected_go_with_it(living: Living) -> No
 
 @pytest.mark.parametrize("count", [1, 3])
 def test_a_full_etcd_gets_a_larger_quota_without_a_cordon(living: Living, count: int) -> None:
-    name, cluster = "demo-cp-1", living.cluster
-    cluster.sick, cluster.sickness = set(cluster.members), "memberID:1 alarm:NOSPACE"
+    name = "demo-cp-1"
+    cluster = living.cluster
+    cluster.sick = set(cluster.members)
+    cluster.sickness = "memberID:1 alarm:NOSPACE"
     cluster.during["reboot"] = lambda: cluster.clock.after(60, cluster.sick.clear)
     main, hostname = yaml.safe_load_all(config_of(name))
     main["cluster"]["etcd"] = {"extraArgs": {"quota-backend-bytes": "4294967296"}}

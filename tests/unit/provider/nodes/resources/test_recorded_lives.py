@@ -34,7 +34,8 @@ from tests.support.removal_cluster import (
 from tests.support.running_cluster import LABELS, Living, config, config_of, taints
 
 WORKER = "demo-worker-1"
-OLD, NEW = "v1.13.9", "v1.13.8"
+OLD = "v1.13.9"
+NEW = "v1.13.8"
 
 
 @pytest.fixture
@@ -95,7 +96,8 @@ def test_an_upgrade_that_fails_twice_is_recorded_as_the_node_is(
 def test_an_upgrade_keeps_its_snapshot_in_the_bucket_that_no_node_records(
     living: Living, nodes: UnlikeNodes
 ) -> None:
-    name, system = "demo-cp-1", {"schematic_id": "made-for-demo-cp-1"}
+    name = "demo-cp-1"
+    system = {"schematic_id": "made-for-demo-cp-1"}
     engine = Engine(Node)
     engine.up(living.props(name, **system))
     with object_storage("backups") as storage:

@@ -104,7 +104,8 @@ def test_no_worker_is_touched_while_a_volume_could_not_follow(
     cluster.databases = {"demo-worker-1"}
     for name in ("demo-cp-1", "demo-worker-3"):
         cluster.nodes[name]["metadata"]["labels"]["csi.hetzner.cloud/location"] = "nbg1"
-    provider, pool = ByText(ReplacedWorkersLifeCycle()), _props(1, 2)["nodes"]
+    provider = ByText(ReplacedWorkersLifeCycle())
+    pool = _props(1, 2)["nodes"]
 
     said: list[str] = []
     monkeypatch.setattr(foresight, "log_warning", lambda _urn, text: said.append(text))
@@ -123,10 +124,8 @@ def test_no_worker_is_touched_while_a_volume_could_not_follow(
 
 def test_no_replaced_worker_is_wiped_with_a_local_volume(cluster: LeavingCluster) -> None:
     cluster.local_volumes = {"demo-worker-1"}
-    provider, erased = (
-        ByText(ReplacedWorkersLifeCycle()),
-        "default/local-demo-worker-1 would be erased",
-    )
+    provider = ByText(ReplacedWorkersLifeCycle())
+    erased = "default/local-demo-worker-1 would be erased"
 
     for change in (provider.diff, provider.update):
         with pytest.raises(OxideError, match=erased):

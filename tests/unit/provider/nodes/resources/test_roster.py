@@ -145,7 +145,8 @@ def test_the_next_run_resumes_where_a_failed_one_stopped(cluster: FakeCluster) -
     cluster.blocked = {"demo-worker-2"}
     with pytest.raises(OxideError):
         update_roster(roster_props(3, 3), roster_props(3, 1))
-    cluster.blocked, cluster.done = set(), []
+    cluster.blocked = set()
+    cluster.done = []
     update_roster(roster_props(3, 3), roster_props(3, 1))
 
     assert cluster.done == ["reset demo-worker-2 graceful", "delete demo-worker-2"]
@@ -623,7 +624,8 @@ def test_a_pool_beside_a_cluster_cannot_take_the_name_of_one_of_its_own() -> Non
 
 def test_a_pool_stays_fixed_or_autoscaled() -> None:
     node = {"name": "demo-batch-1", "role": "worker", "pool": "batch", "index": 1}
-    fixed, scaled = {"nodes": [node]}, {"nodes": [], "autoscaled_pools": ["batch"]}
+    fixed = {"nodes": [node]}
+    scaled = {"nodes": [], "autoscaled_pools": ["batch"]}
 
     for olds, news, kind in ((fixed, scaled, "fixed-size"), (scaled, fixed, "autoscaled")):
         (failure,) = ByText(RosterLifeCycle()).check(olds, news).failures

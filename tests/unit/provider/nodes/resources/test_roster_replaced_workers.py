@@ -68,7 +68,8 @@ def _names(nodes: list[dict[str, Any]]) -> list[str]:
 def test_replaced_workers_stay_until_the_new_ones_are_there(
     cluster: FakeCluster, announced: list[str]
 ) -> None:
-    olds, news = _generation(roster_props(3, 2), 1), _generation(roster_props(3, 2), 2)
+    olds = _generation(roster_props(3, 2), 1)
+    news = _generation(roster_props(3, 2), 2)
     assert ByText(RosterLifeCycle()).diff("demo", olds, news).changes is True
     outs = update_roster(olds, news)
 
@@ -373,7 +374,8 @@ def test_removing_too_many_control_planes_is_rejected_after_a_failed_run(
 
 
 def test_another_location_is_rejected_with_the_generation_as_the_way() -> None:
-    here, there = _generation(roster_props(3, 2), 1), _generation(roster_props(3, 2), 1, "nbg1")
+    here = _generation(roster_props(3, 2), 1)
+    there = _generation(roster_props(3, 2), 1, "nbg1")
     (reason,) = _refusals(here, there)
 
     assert "pool worker run in fsn1" in reason
@@ -383,7 +385,8 @@ def test_another_location_is_rejected_with_the_generation_as_the_way() -> None:
 
 
 def test_a_worker_that_is_wanted_again_stays_where_its_server_is(cluster: FakeCluster) -> None:
-    here, there = _generation(roster_props(3, 2), 1), _generation(roster_props(3, 2), 1, "nbg1")
+    here = _generation(roster_props(3, 2), 1)
+    there = _generation(roster_props(3, 2), 1, "nbg1")
     moved = update_roster(here, _generation(roster_props(3, 2), 2, "nbg1"))
     # No server of the new generation could be created, and only the generation was reverted.
     (reason,) = _refusals(moved, there)
@@ -395,7 +398,8 @@ def test_a_worker_that_is_wanted_again_stays_where_its_server_is(cluster: FakeCl
 
 
 def test_the_location_of_another_pool_names_its_own_setting() -> None:
-    here, there = _generation(roster_props(3, 1), 1), _generation(roster_props(3, 1), 1, "nbg1")
+    here = _generation(roster_props(3, 1), 1)
+    there = _generation(roster_props(3, 1), 1, "nbg1")
     for props in (here, there):
         props["nodes"][-1]["pool"] = "db"
     (reason,) = _refusals(here, there)
