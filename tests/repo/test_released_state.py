@@ -20,7 +20,7 @@ from oxide_components.provider.nodes.resources.roster_props import RosterProps
 from oxide_components.provider.resource_types import RESOURCES
 from oxide_components.settings.etcd_snapshots import Bucket
 from tests.support import recording
-from tests.support.dict_life_cycle import ByText
+from tests.support.dict_life_cycle import DictLifeCycle
 from tests.support.engine import Engine
 from tests.support.recording import JOIN, Recorder, Registration, record, resolve
 from tests.support.released import MOVED_TO_NODE, VERSIONS, golden
@@ -156,7 +156,7 @@ def test_the_roster_of_a_release_is_updated_once_and_touches_no_node(
 ) -> None:
     nodes = leaving_cluster(monkeypatch, tmp_path, control_planes=3, workers=2)
     nodes.keeps_cordons = True
-    roster = ByText(RosterLifeCycle())
+    roster = DictLifeCycle(RosterLifeCycle())
     wanted = roster_props(3, 2)
     recorded = _then(wanted, THEN[version]["oxide:index:Roster"]["outputs"])
 

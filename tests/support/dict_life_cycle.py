@@ -15,7 +15,7 @@ _RUN = [Run()]
 
 
 def this_run() -> Run:
-    """The run that `ByText` gives to life cycles."""
+    """The run that `DictLifeCycle` gives to life cycles."""
     return _RUN[0]
 
 
@@ -36,22 +36,22 @@ class Outs(dict[str, Any]):
         return dump(load(self._kind, self))[key]
 
 
-def whole(kind: type[Any], given: Mapping[str, Any]) -> dict[str, Any]:
+def whole(kind: type[Any], values: Mapping[str, Any]) -> dict[str, Any]:
     """The given properties, plus placeholders for the required ones that the test does not set."""
-    return {**_required(kind), **given}
+    return {**_required(kind), **values}
 
 
 @cache
 def _required(kind: type[Any]) -> dict[str, Any]:
     hints = get_type_hints(kind)
     return {
-        one.name: {int: 0, bool: False, str: ""}.get(hints[one.name], [])
-        for one in fields(kind)
-        if one.default is MISSING and one.default_factory is MISSING
+        field.name: {int: 0, bool: False, str: ""}.get(hints[field.name], [])
+        for field in fields(kind)
+        if field.default is MISSING and field.default_factory is MISSING
     }
 
 
-class ByText:
+class DictLifeCycle:
     """Wraps one life cycle."""
 
     def __init__(self, life_cycle: LifeCycle[Any]) -> None:
@@ -59,14 +59,14 @@ class ByText:
 
     def check(self, olds: Mapping[str, Any], news: Mapping[str, Any]) -> Any:
         before = self._typed(olds) if olds else None
-        after = self._life_cycle.with_defaults(before, given := self._typed(news))
+        after = self._life_cycle.with_defaults(before, values := self._typed(news))
         failures = [
             SimpleNamespace(property="", reason=reason)
             for reason in self._life_cycle.check(before, after)
         ]
         # Shortcut for the common case: comparing two dumps takes a third of the time of
         # tests/model.
-        inputs = Outs(self._life_cycle.kind, news) if after == given else self._outs(news, after)
+        inputs = Outs(self._life_cycle.kind, news) if after == values else self._outs(news, after)
         return SimpleNamespace(inputs=inputs, failures=failures)
 
     def diff(self, _id: str, olds: Mapping[str, Any], news: Mapping[str, Any]) -> Any:
@@ -84,35 +84,35 @@ class ByText:
         return self._outs(news, self._life_cycle.previewed(self._typed(olds), self._typed(news)))
 
     def read(self, id_: str, recorded: Mapping[str, Any]) -> Any:
-        found = self._life_cycle.read(self._typed(recorded))
-        return SimpleNamespace(id=id_, outs=self._outs(recorded, found))
+        result = self._life_cycle.read(self._typed(recorded))
+        return SimpleNamespace(id=id_, outs=self._outs(recorded, result))
 
-    def call(self, given: Mapping[str, Any]) -> dict[str, Any]:
-        return self._life_cycle.call(self._typed(given))
+    def call(self, values: Mapping[str, Any]) -> dict[str, Any]:
+        return self._life_cycle.call(self._typed(values))
 
     def delete(self, _id: str, recorded: Mapping[str, Any]) -> None:
         self._life_cycle.delete(self._typed(recorded))
 
-    def _typed(self, given: Mapping[str, Any]) -> Any:
+    def _typed(self, values: Mapping[str, Any]) -> Any:
         kind = self._life_cycle.kind
-        return load(kind, {**whole(kind, given), "run": this_run()})
+        return load(kind, {**whole(kind, values), "run": this_run()})
 
-    def _outs(self, given: Mapping[str, Any], found: Any) -> Outs:
+    def _outs(self, values: Mapping[str, Any], result: Any) -> Outs:
         """The resulting state, without the properties that were neither given nor changed."""
-        before = dump(self._typed(given))
-        after = dump(found)
+        before = dump(self._typed(values))
+        after = dump(result)
         changes = {key: value for key, value in after.items() if value != before.get(key)}
-        return Outs(self._life_cycle.kind, {**given, **changes})
+        return Outs(self._life_cycle.kind, {**values, **changes})
 
     def _changed(self, id_: str, news: Mapping[str, Any], change: Callable[[Any], Any]) -> Any:
         try:
-            found = change(self._typed(news))
+            result = change(self._typed(news))
         except UnfinishedError as error:
             error.id = id_ or error.recorded.id  # type: ignore[attr-defined]
             error.outs = self._outs(news, error.recorded)  # type: ignore[attr-defined]
             raise
-        return SimpleNamespace(id=found.id, outs=self._outs(news, found))
+        return SimpleNamespace(id=result.id, outs=self._outs(news, result))
 
 
-LIFE_CYCLES = {kind: ByText(one) for kind, one in resource_types.LIFE_CYCLES.items()}
+LIFE_CYCLES = {kind: DictLifeCycle(one) for kind, one in resource_types.LIFE_CYCLES.items()}
 """Life cycles by the type of their resources."""

@@ -3,7 +3,7 @@
 from typing import Any
 
 from oxide_components.provider.identity.cluster_identity import ClusterIdentityLifeCycle
-from tests.support.dict_life_cycle import ByText
+from tests.support.dict_life_cycle import DictLifeCycle
 
 BORN: dict[str, Any] = {
     "cluster_name": "demo",
@@ -27,4 +27,4 @@ BORN: dict[str, Any] = {
     "admin_cidrs": None,
 }
 
-provider = ByText(ClusterIdentityLifeCycle())
+provider = DictLifeCycle(ClusterIdentityLifeCycle())

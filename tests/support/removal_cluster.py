@@ -24,7 +24,7 @@ from oxide_components.provider.nodes.preview import restarts
 from oxide_components.provider.nodes.resources import roster, roster_repairs
 from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
 from oxide_components.provider.run_data.handovers import Handovers
-from tests.support.dict_life_cycle import ByText, new_run
+from tests.support.dict_life_cycle import DictLifeCycle, new_run
 
 from .fake_cluster import FakeCluster, address_of
 
@@ -187,4 +187,4 @@ def roster_props(control_planes: int, workers: int) -> dict[str, Any]:
 
 def update_roster(olds: dict[str, Any], news: dict[str, Any]) -> dict[str, Any]:
     """Update the roster as the engine does, and return the resulting state."""
-    return ByText(RosterLifeCycle()).update("demo", olds, news).outs or {}
+    return DictLifeCycle(RosterLifeCycle()).update("demo", olds, news).outs or {}

@@ -17,7 +17,7 @@ from oxide_components.provider.nodes.preview import restarts as foresight
 from oxide_components.provider.nodes.resources import node, node_update
 from oxide_components.provider.nodes.resources.node_config import NodeConfigLifeCycle
 from oxide_components.provider.run_data.activity import Activity
-from tests.support.dict_life_cycle import ByText, new_run, this_run
+from tests.support.dict_life_cycle import DictLifeCycle, new_run, this_run
 
 from .fake_cluster import FakeCluster, address_of
 from .fake_hetzner import FakeServer
@@ -29,14 +29,14 @@ LABELS: dict[str, Any] = {"nodeLabels": {"tier": "planted-value"}}
 NEEDS_REBOOT: dict[str, Any] = {"udev": {"rules": ["planted-value"]}}
 
 
-class Owner(ByText):
+class Owner(DictLifeCycle):
     """A `Node`, preceded by the `NodeConfig` that declares its `machine_configuration`."""
 
     def __init__(self) -> None:
         super().__init__(node.NodeLifeCycle())
 
     def check(self, olds, news):
-        declared = ByText(NodeConfigLifeCycle()).check(olds, news)
+        declared = DictLifeCycle(NodeConfigLifeCycle()).check(olds, news)
         return declared if declared.failures else super().check(olds, _without_config(news))
 
     def diff(self, id_, olds, news):
@@ -52,7 +52,7 @@ class Owner(ByText):
         # A run gives each node one turn, so whatever follows a turn belongs to the next run.
         if this_run().shared(Activity, news["cluster_name"]).attempts(news["node_name"]).tried:
             new_run()
-        assert not ByText(NodeConfigLifeCycle()).check({}, news).failures
+        assert not DictLifeCycle(NodeConfigLifeCycle()).check({}, news).failures
         return _without_config(news)
 
 

@@ -18,7 +18,7 @@ from lab.hetzner.testing import TOKEN, ask, running
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
 from oxide_components.provider.teardown.cloud_cleanup import CloudCleanupLifeCycle
-from tests.support.dict_life_cycle import ByText
+from tests.support.dict_life_cycle import DictLifeCycle
 from tests.support.hetzner_steps import client, finish, refusal
 
 pytest_plugins = ["tests.support.hetzner_fixtures"]
@@ -75,7 +75,7 @@ def test_the_subnet_can_go_as_soon_as_a_destroy_has_cleared_it(
         "pod_cidr": "10.0.4.0/22",
         "delete_volumes": False,
     }
-    ByText(CloudCleanupLifeCycle()).delete("demo", props)
+    DictLifeCycle(CloudCleanupLifeCycle()).delete("demo", props)
     finish(network.delete_subnet(subnet))
 
 

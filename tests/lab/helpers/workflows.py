@@ -53,7 +53,7 @@ def run_workflow(stack: Stack, file: str, prelude: str = "") -> list[Step]:
             continue
         if "oxide verify" in script:
             # The pods of emulated nodes carry no traffic.
-            script += f" --image={verify_command.IMAGE} {verifying.only('nodes')}"
+            script += f" --image={verify_command.IMAGE} {verify_command.only('nodes')}"
         results.append(on_runner(stack, prelude + script))
         outcomes[step.get("id", script)] = "failure" if results[-1].returncode else "success"
     return results

@@ -25,7 +25,7 @@ from oxide_components.provider.identity import cluster_identity as identity
 from oxide_components.provider.identity.props import IdentityProps
 from oxide_components.provider.identity.temporary_address import detection_refusal
 from oxide_components.settings.cluster_config import ClusterConfig
-from tests.support.dict_life_cycle import ByText, this_run
+from tests.support.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.hetzner_steps import client
 from tests.support.recording import Recorder, record
 from tests.support.stack_values import raw
@@ -130,7 +130,7 @@ def test_a_refresh_from_a_new_address_names_the_command_that_opens_the_firewall(
         this_run().account = Account(token=TOKEN, endpoint=f"{root}/v1")
         rule = FirewallRule("in", "tcp", source_ips=[f"{HOME}/32"], port="50000")
         client(root).firewalls.create("demo-control-plane", rules=[rule])
-        ByText(identity.ClusterIdentityLifeCycle()).read("demo", inputs)
+        DictLifeCycle(identity.ClusterIdentityLifeCycle()).read("demo", inputs)
 
     assert ["pulumi up --target '**Firewall**'" in one for one in said] == [True] * warns
 
@@ -200,7 +200,7 @@ def test_temporary_access_ends_the_warnings(opened: str, monkeypatch: pytest.Mon
     monkeypatch.setattr(identity, "log_warning", lambda _urn, text: said.append(text))
     inputs = _program(OFFICE, "current").named("demo-identity").inputs
     client(opened).firewalls.create("demo-control-plane")
-    ByText(identity.ClusterIdentityLifeCycle()).read("demo", inputs)
+    DictLifeCycle(identity.ClusterIdentityLifeCycle()).read("demo", inputs)
     assert said == []
 
     def warn_twice() -> None:

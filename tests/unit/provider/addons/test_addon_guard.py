@@ -9,7 +9,7 @@ from oxide_components.clients.kubernetes.api import ApiUnavailableError
 from oxide_components.provider.addons import addon_guard
 from oxide_components.provider.addons.addon_guard import switch_off_refusals
 from oxide_components.provider.bootstrap.api_gate import ApiGateLifeCycle
-from tests.support.dict_life_cycle import ByText
+from tests.support.dict_life_cycle import DictLifeCycle
 
 VOLUME = {
     "metadata": {"name": "pv-1"},
@@ -127,7 +127,7 @@ def test_nothing_is_queried_while_nothing_is_disabled(cluster: Cluster, after: l
 
 
 def test_the_gate_rejects_in_the_preview_and_records_what_is_on(cluster: Cluster) -> None:
-    gate = ByText(ApiGateLifeCycle())
+    gate = DictLifeCycle(ApiGateLifeCycle())
     cluster.lists = {"/api/v1/persistentvolumes": [VOLUME]}
     olds = {"kubeconfig": "old", "addons": ["csi"]}
 

@@ -10,7 +10,7 @@ from oxide_components.provider.addons import release_drift
 from oxide_components.provider.addons.definitions import DEFINITIONS
 from oxide_components.provider.addons.release_drift import ReleaseDrift, ReleaseDriftLifeCycle
 from tests.support.certificates import kubeconfig
-from tests.support.dict_life_cycle import ByText
+from tests.support.dict_life_cycle import DictLifeCycle
 from tests.support.recording import record
 from tests.support.stored_objects import APPS, StoredObjects
 
@@ -47,7 +47,7 @@ def inputs(**settings):
 
 
 def errors(olds, news):
-    return [one.reason for one in ByText(ReleaseDriftLifeCycle()).check(olds, news).failures]
+    return [one.reason for one in DictLifeCycle(ReleaseDriftLifeCycle()).check(olds, news).failures]
 
 
 @pytest.mark.slow

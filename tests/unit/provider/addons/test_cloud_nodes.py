@@ -11,7 +11,7 @@ from oxide_components.clients.kubernetes.objects import KubeNode
 from oxide_components.errors import OxideError
 from oxide_components.provider.addons import cloud_nodes
 from oxide_components.provider.addons.cloud_nodes import UNINITIALISED, CloudNodesLifeCycle
-from tests.support.dict_life_cycle import ByText
+from tests.support.dict_life_cycle import DictLifeCycle
 
 MARK = {"key": UNINITIALISED, "value": "true", "effect": "NoSchedule"}
 DEDICATED = {"key": "dedicated", "value": "db", "effect": "NoSchedule"}
@@ -78,7 +78,7 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> Cluster:
 
 
 def ensure(*names: str) -> None:
-    ByText(CloudNodesLifeCycle()).create(
+    DictLifeCycle(CloudNodesLifeCycle()).create(
         {"cluster_name": "demo", "nodes": list(names), "kubeconfig": "k", "urn": None}
     )
 
@@ -108,7 +108,7 @@ def test_a_controller_that_does_nothing_is_reported_with_the_place_to_look(
 
 
 def test_other_nodes_are_looked_at_and_the_same_ones_are_not() -> None:
-    provider = ByText(CloudNodesLifeCycle())
+    provider = DictLifeCycle(CloudNodesLifeCycle())
 
     assert provider.diff("x", {"nodes": ["a"]}, {"nodes": ["a", "b"]}).changes
     assert not provider.diff("x", {"nodes": ["b", "a"]}, {"nodes": ["a", "b"]}).changes
@@ -124,7 +124,7 @@ def test_a_node_with_a_new_server_loses_the_old_provider_id_and_its_pods(
 ) -> None:
     if not was_interrupted:
         cluster.add("a", "hcloud://7")
-    provider = ByText(CloudNodesLifeCycle())
+    provider = DictLifeCycle(CloudNodesLifeCycle())
 
     assert provider.diff("x", on_server("7"), on_server("1")).changes
     provider.update("x", on_server("7"), on_server("1"))
@@ -140,7 +140,7 @@ def test_a_node_of_an_earlier_release_keeps_its_pods_and_gets_a_warning(
     monkeypatch.setattr(cloud_nodes, "log_warning", lambda _, text: warnings.append(text))
     cluster.add("a", "hcloud://7")
 
-    ByText(CloudNodesLifeCycle()).update("x", {"nodes": ["a"]}, on_server("1"))
+    DictLifeCycle(CloudNodesLifeCycle()).update("x", {"nodes": ["a"]}, on_server("1"))
 
     assert cluster.deleted == []
     assert "`kubectl delete node a && " in warnings[0]

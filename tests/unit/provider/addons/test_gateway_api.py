@@ -17,7 +17,7 @@ from oxide_components.provider.addons.gateway_api import GatewayApiLifeCycle, de
 from oxide_components.provider.addons.random_secrets import IpsecKeyLifeCycle, key_text
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support.certificates import kubeconfig
-from tests.support.dict_life_cycle import ByText
+from tests.support.dict_life_cycle import DictLifeCycle
 from tests.support.serving import serving_files
 
 DEFINITION = "kind: CustomResourceDefinition\nmetadata: {name: gateways.example.com}\n"
@@ -94,7 +94,7 @@ def test_a_manifest_is_limited_to_four_mib(tmp_path: Path, url: str) -> None:
 
 
 def _refusals(olds: dict[str, Any], news: dict[str, Any]) -> list[str]:
-    return [one.reason for one in ByText(GatewayApiLifeCycle()).check(olds, news).failures]
+    return [one.reason for one in DictLifeCycle(GatewayApiLifeCycle()).check(olds, news).failures]
 
 
 def test_the_preview_has_the_files_that_the_run_applies(tmp_path: Path, url: str) -> None:
@@ -192,7 +192,7 @@ def test_a_protected_crd_of_the_right_version_is_kept(
     news = _with_standard_bundle("v1.6.1", tmp_path, monkeypatch)
 
     assert _refusals({}, news) == []
-    ByText(GatewayApiLifeCycle()).create(news)
+    DictLifeCycle(GatewayApiLifeCycle()).create(news)
 
     (warning,) = warnings
     assert "already has version v1.6.1" in warning
@@ -208,7 +208,7 @@ def test_a_protected_crd_of_an_older_version_fails_the_preview(
 
 def test_a_renewed_kubeconfig_applies_nothing_again() -> None:
     olds = {"version": "v1.4.1", "manifest": None, "digest": None, "kubeconfig": "a"}
-    provider = ByText(GatewayApiLifeCycle())
+    provider = DictLifeCycle(GatewayApiLifeCycle())
     assert not provider.diff("gateway-api", olds, {**olds, "kubeconfig": "b"}).changes
     assert provider.diff("gateway-api", olds, {**olds, "version": "v1.5.0"}).changes
     assert provider.diff("gateway-api", olds, {**olds, "digest": "c"}).changes
@@ -219,6 +219,6 @@ def test_an_ipsec_key_is_new_for_every_number_and_of_the_length_of_its_algorithm
     assert (number, algorithm, bits) == ("3+", "rfc4106(gcm(aes))", "128")
     assert len(bytes.fromhex(key)) == 20
     assert key_text(3) != key_text(3)
-    provider = ByText(IpsecKeyLifeCycle())
+    provider = DictLifeCycle(IpsecKeyLifeCycle())
     assert not provider.diff("ipsec-key", {"key_id": 3}, {"key_id": 3}).changes
     assert provider.diff("ipsec-key", {"key_id": 3}, {"key_id": 4}).changes

@@ -9,7 +9,7 @@ from oxide_components.clients.kubernetes.api import ApiUnavailableError
 from oxide_components.errors import OxideError
 from oxide_components.provider.addons import random_secrets
 from oxide_components.provider.addons.random_secrets import PassphraseLifeCycle
-from tests.support.dict_life_cycle import ByText
+from tests.support.dict_life_cycle import DictLifeCycle
 
 PROPS = {"kubeconfig": "planted", "value": None, "urn": ""}
 
@@ -40,7 +40,7 @@ def test_a_new_stack_takes_over_what_a_snapshot_has_brought(cluster: type[_Api])
     old = base64.b64encode(b"planted-passphrase").decode()
     cluster.secrets = [{"data": {"encryption-passphrase": old}}]
 
-    outs = ByText(PassphraseLifeCycle()).create(PROPS).outs
+    outs = DictLifeCycle(PassphraseLifeCycle()).create(PROPS).outs
     # The engine records nothing that is None, and no urn.
     recorded = {key: value for key, value in outs.items() if value is not None and key != "urn"}
     assert recorded == {"value": "planted-passphrase"}
@@ -51,7 +51,7 @@ def test_a_cluster_without_one_gets_a_new_one(
     cluster: type[_Api], secrets: list[dict[str, Any]]
 ) -> None:
     cluster.secrets = secrets
-    drawn = [ByText(PassphraseLifeCycle()).create(PROPS).outs["value"] for _ in range(2)]
+    drawn = [DictLifeCycle(PassphraseLifeCycle()).create(PROPS).outs["value"] for _ in range(2)]
 
     assert [len(one) for one in drawn] == [43, 43]
     assert drawn[0] != drawn[1]
@@ -63,10 +63,14 @@ def test_no_passphrase_is_generated_while_the_cluster_is_silent(cluster: type[_A
     with pytest.raises(
         OxideError, match=r"192\.0\.2\.1:6443: timed out.* Kubernetes API is reachable"
     ):
-        ByText(PassphraseLifeCycle()).create(PROPS)
+        DictLifeCycle(PassphraseLifeCycle()).create(PROPS)
 
 
 def test_a_recorded_passphrase_stays_whatever_the_kubeconfig_is() -> None:
     news = {**PROPS, "kubeconfig": "renewed"}
 
-    assert not ByText(PassphraseLifeCycle()).diff("passphrase", {"value": "planted"}, news).changes
+    assert (
+        not DictLifeCycle(PassphraseLifeCycle())
+        .diff("passphrase", {"value": "planted"}, news)
+        .changes
+    )

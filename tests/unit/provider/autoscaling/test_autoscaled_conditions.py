@@ -7,7 +7,7 @@ import pytest
 from oxide_components.errors import OxideError
 from oxide_components.provider.autoscaling.autoscaled_pool import AutoscaledPoolLifeCycle
 from oxide_components.provider.nodes.condition_status import ConditionCheck
-from tests.support.dict_life_cycle import ByText
+from tests.support.dict_life_cycle import DictLifeCycle
 from tests.support.fake_autoscaled_pool import GROUP, Pool
 from tests.support.running_cluster import Living, set_not_ready
 
@@ -30,7 +30,7 @@ def _props(pool: Pool) -> dict[str, Any]:
 
 def test_the_next_outdated_node_is_not_cordoned_while_a_condition_fails(pool: Pool) -> None:
     with pytest.raises(OxideError, match=r"demo-worker-2 is not drained: .* 60 s: degraded"):
-        ByText(AutoscaledPoolLifeCycle()).update("demo", _props(pool), _props(pool))
+        DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", _props(pool), _props(pool))
 
     assert [one for one in pool.cluster.done if "worker-2" in one] == []
 
@@ -43,7 +43,7 @@ def test_a_node_that_is_briefly_not_ready_waits_for_the_conditions(pool: Pool) -
     pool.cluster.clock.after(10, lambda: status.update(conditions=ready))
 
     with pytest.raises(OxideError, match=r"demo-worker-2 is not drained: .* 60 s: degraded"):
-        ByText(AutoscaledPoolLifeCycle()).update("demo", _props(pool), _props(pool))
+        DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", _props(pool), _props(pool))
 
     assert [action for action in pool.cluster.done if "worker-2" in action] == []
 
@@ -51,7 +51,7 @@ def test_a_node_that_is_briefly_not_ready_waits_for_the_conditions(pool: Pool) -
 def test_the_removal_of_a_pool_stops_and_returns_its_other_nodes_to_service(pool: Pool) -> None:
     pool.serves = [GROUP]
     with pytest.raises(OxideError, match=r"demo-worker-2 is not drained: .* add the pool back"):
-        ByText(AutoscaledPoolLifeCycle()).delete("demo", _props(pool))
+        DictLifeCycle(AutoscaledPoolLifeCycle()).delete("demo", _props(pool))
 
     assert len(pool.servers) == 2
     assert pool.cluster.cordoned() == []

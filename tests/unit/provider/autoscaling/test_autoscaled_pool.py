@@ -15,7 +15,7 @@ from oxide_components.engine.properties import dump
 from oxide_components.errors import OxideError
 from oxide_components.provider.autoscaling import autoscaled_pool, autoscaler_groups, pending_pods
 from oxide_components.provider.autoscaling.autoscaled_pool import AutoscaledPoolLifeCycle
-from tests.support.dict_life_cycle import ByText
+from tests.support.dict_life_cycle import DictLifeCycle
 from tests.support.fake_autoscaled_pool import GROUP, Pool, autoscaler, server
 from tests.support.running_cluster import Living, set_not_ready
 
@@ -28,17 +28,17 @@ def pool(living: Living, monkeypatch: pytest.MonkeyPatch) -> Pool:
 def test_nodes_with_an_old_config_are_announced_and_replaced_one_after_another(pool: Pool) -> None:
     props = pool.props()
 
-    assert ByText(AutoscaledPoolLifeCycle()).diff("demo", props, props).changes
+    assert DictLifeCycle(AutoscaledPoolLifeCycle()).diff("demo", props, props).changes
     assert pool.living.said == [
         "demo-worker-1 is drained and deleted",
         "demo-worker-2 is drained and deleted",
     ]
-    ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
+    DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", props, props)
     assert pool.cluster.done == [
         *("cordon demo-worker-1", "remove demo-worker-1", "delete demo-worker-1"),
         *("cordon demo-worker-2", "remove demo-worker-2", "delete demo-worker-2"),
     ]
-    assert not ByText(AutoscaledPoolLifeCycle()).diff("demo", props, props).changes
+    assert not DictLifeCycle(AutoscaledPoolLifeCycle()).diff("demo", props, props).changes
 
 
 def test_nodes_on_servers_that_people_have_renamed_are_drained(pool: Pool) -> None:
@@ -47,7 +47,7 @@ def test_nodes_on_servers_that_people_have_renamed_are_drained(pool: Pool) -> No
         one.name = name
     props = pool.props()
 
-    ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
+    DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", props, props)
     assert pool.cluster.done == [
         *("cordon demo-worker-1", "remove demo-worker-2", "delete demo-worker-1"),
         *("cordon demo-worker-2", "remove db", "delete demo-worker-2"),
@@ -59,7 +59,7 @@ def test_a_node_that_a_cut_off_run_has_cordoned_comes_back_where_it_is_wanted_ag
 ) -> None:
     pool.cluster.set_unschedulable("demo-worker-3", True)
     props = pool.props(held="rollout.pause")
-    ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
+    DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", props, props)
 
     assert pool.cluster.cordoned() == []
 
@@ -91,7 +91,7 @@ def test_outdated_nodes_that_are_out_of_service_are_replaced_first(
         pool.cluster.set_unschedulable(f"demo-worker-{index}", True)
     props = pool.props()
 
-    ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
+    DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", props, props)
 
     assert _removed(pool) == [f"demo-worker-{index}" for index in order]
 
@@ -102,12 +102,12 @@ def test_the_advice_for_a_new_node_that_is_not_ready_suits_an_autoscaled_node(po
     props = pool.props()
 
     with pytest.raises(OxideError, match="`hcloud server delete 3`") as caught:
-        ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
+        DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", props, props)
     assert "skipNodes" not in str(caught.value)
 
     # The cloud controller deletes the Node object of a deleted server.
     del pool.servers[2], pool.cluster.nodes["demo-worker-3"]
-    ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
+    DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", props, props)
     assert _removed(pool) == ["demo-worker-1", "demo-worker-2"]
 
 
@@ -118,7 +118,7 @@ def test_the_revert_of_a_killed_replacement_uncordons_the_node(
         raise SystemExit
 
     del pool.servers[2]
-    life_cycle = ByText(AutoscaledPoolLifeCycle())
+    life_cycle = DictLifeCycle(AutoscaledPoolLifeCycle())
     old = pool.props(config="old")
     monkeypatch.setattr(autoscaled_pool.AutoscaledNode, "empty", killed)
     with pytest.raises(SystemExit):
@@ -135,9 +135,9 @@ def test_the_revert_of_a_killed_replacement_uncordons_the_node(
 def test_a_pause_keeps_old_nodes(pool: Pool) -> None:
     props = pool.props(held="rollout.pause")
 
-    assert not ByText(AutoscaledPoolLifeCycle()).diff("demo", props, props).changes
+    assert not DictLifeCycle(AutoscaledPoolLifeCycle()).diff("demo", props, props).changes
     assert pool.living.said[0].startswith("waits (rollout.pause): demo-worker-1")
-    ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
+    DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", props, props)
     assert pool.cluster.done == []
 
 
@@ -148,7 +148,7 @@ def test_a_node_that_cannot_be_drained_stays_in_service_and_stops_the_roll_out(p
     with pytest.raises(
         OxideError, match=r"demo-worker-1: timed out waiting for the drain.*disruption budget web"
     ):
-        ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
+        DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", props, props)
     assert pool.cluster.done == ["cordon demo-worker-1", "uncordon demo-worker-1"]
     assert len(pool.servers) == 3
 
@@ -157,7 +157,7 @@ def test_a_protected_node_is_rejected_before_it_is_drained(pool: Pool) -> None:
     pool.servers[0].protection = {"delete": True, "rebuild": True}
     props = pool.props()
 
-    life_cycle = ByText(AutoscaledPoolLifeCycle())
+    life_cycle = DictLifeCycle(AutoscaledPoolLifeCycle())
     for step in (life_cycle.diff, life_cycle.update):
         with pytest.raises(OxideError, match="hcloud server disable-protection demo-worker-1"):
             step("demo", props, props)
@@ -173,15 +173,15 @@ def test_a_silent_hetzner_fails_no_preview_but_the_update(pool: Pool) -> None:
     pool.is_silent = True
     props = pool.props()
 
-    assert ByText(AutoscaledPoolLifeCycle()).diff("demo", props, props).changes
+    assert DictLifeCycle(AutoscaledPoolLifeCycle()).diff("demo", props, props).changes
     assert "Hetzner: timed out" in pool.living.said[0]
     with pytest.raises(OxideError, match="Hetzner: timed out"):
-        ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
+        DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", props, props)
 
 
 def test_a_server_with_the_same_labels_in_another_network_is_another_owners(pool: Pool) -> None:
     pool.servers.append(server("demo-worker-4", "10.0.1.4", "old", network=8))
-    ByText(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
+    DictLifeCycle(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
 
     assert [left.name for left in pool.servers] == ["demo-worker-4"]
 
@@ -209,11 +209,11 @@ def test_a_node_stays_in_service_until_another_has_its_pods(
     for _ in range(2):
         _leave_pods_without_a_place(monkeypatch)
         with pytest.raises(OxideError, match="no node runs default/web"):
-            ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
+            DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", props, props)
         assert len(pool.servers) == 3
         assert pool.cluster.cordoned() == []
         assert pool.cluster.nodes["demo-worker-1"]["metadata"]["annotations"] == {}
-        assert ByText(AutoscaledPoolLifeCycle()).diff("demo", props, props).changes
+        assert DictLifeCycle(AutoscaledPoolLifeCycle()).diff("demo", props, props).changes
 
 
 def _keep_booting(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
@@ -230,7 +230,7 @@ def test_a_new_node_that_keeps_booting_stops_the_replacement_until_the_config_ch
 ) -> None:
     _keep_booting(monkeypatch, "demo-worker-3")
     pool.most = most
-    life_cycle = ByText(AutoscaledPoolLifeCycle())
+    life_cycle = DictLifeCycle(AutoscaledPoolLifeCycle())
     recorded = pool.props()
 
     for _ in range(2):
@@ -249,7 +249,7 @@ def test_a_node_that_the_autoscaler_has_just_added_does_not_hold_up_the_replacem
 ) -> None:
     _keep_booting(monkeypatch, "demo-worker-3")
     pool.servers[1].labels["config"] = "new"
-    ByText(AutoscaledPoolLifeCycle()).update("demo", pool.props(), pool.props())
+    DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", pool.props(), pool.props())
 
     assert _removed(pool) == ["demo-worker-1"]
 
@@ -259,7 +259,7 @@ def test_a_new_node_with_a_silent_talos_api_gets_a_warning(
 ) -> None:
     _leave_pods_without_a_place(monkeypatch, seconds=0)
     del pool.cluster.alive["10.0.1.3"]
-    ByText(AutoscaledPoolLifeCycle()).update("demo", pool.props(), pool.props())
+    DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", pool.props(), pool.props())
 
     assert _removed(pool) == ["demo-worker-1", "demo-worker-2"]
     assert "cannot check that demo-worker-3 has finished booting" in str(pool.living.said)
@@ -274,7 +274,7 @@ def test_pods_that_had_no_node_before_do_not_hold_up_the_replacement(
     for module in (autoscaled_pool, pending_pods):
         monkeypatch.setattr(module, "waiting_pods", lambda *_: {"default/queue-9"})
     props = pool.props()
-    ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
+    DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", props, props)
 
     assert [server.name for server in pool.servers] == ["demo-worker-3"]
 
@@ -286,7 +286,7 @@ def test_a_pool_that_may_not_grow_lets_a_node_go_first_and_the_next_run_waits_fo
     pool.most = 3
     pool.servers[1].labels["config"] = "new"
     props = pool.props()
-    life_cycle = ByText(AutoscaledPoolLifeCycle())
+    life_cycle = DictLifeCycle(AutoscaledPoolLifeCycle())
 
     with pytest.raises(UnfinishedError, match="no node runs default/web") as failed:
         life_cycle.update("demo", props, props)
@@ -322,7 +322,7 @@ def test_a_node_whose_pods_no_new_one_would_take_is_not_touched(
     for other in ("demo-worker-3", "demo-cp-1", "demo-cp-2", "demo-cp-3"):
         pool.cluster.nodes[other]["spec"]["taints"] = [{"key": "own", "effect": "NoSchedule"}]
     props = pool.props(expected={"labels": node, **change})
-    life_cycle = ByText(AutoscaledPoolLifeCycle())
+    life_cycle = DictLifeCycle(AutoscaledPoolLifeCycle())
 
     assert life_cycle.diff("demo", props, props).changes
     assert need in pool.living.said[-1]
@@ -345,7 +345,7 @@ def test_a_node_whose_pods_no_new_one_would_take_is_not_touched(
 
 def test_the_last_pool_stops_the_autoscaler_before_its_nodes_go(pool: Pool) -> None:
     pool.serves = [GROUP]
-    ByText(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
+    DictLifeCycle(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
 
     assert pool.cluster.done[0] == "the autoscaler serves nothing"
     assert pool.servers == []
@@ -356,7 +356,7 @@ def test_a_pool_takes_its_own_nodes_alone(pool: Pool) -> None:
     other = node_group("demo", "other")
     pool.serves = [other, GROUP]
     pool.servers[2].labels["pool"] = "other"
-    life_cycle = ByText(AutoscaledPoolLifeCycle())
+    life_cycle = DictLifeCycle(AutoscaledPoolLifeCycle())
     life_cycle.delete("demo", pool.props())
 
     assert pool.cluster.done[0] == f"the autoscaler serves {other}"
@@ -369,7 +369,7 @@ def test_a_pool_takes_its_own_nodes_alone(pool: Pool) -> None:
 
 def test_an_autoscaler_with_other_pools_continues(pool: Pool) -> None:
     pool.serves = [node_group("demo", "other")]
-    ByText(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
+    DictLifeCycle(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
 
     assert not any("autoscaler" in entry for entry in pool.cluster.done)
     assert pool.servers == []
@@ -384,7 +384,7 @@ def test_a_pool_that_cannot_go_is_in_service_again(pool: Pool) -> None:
     metadata["annotations"] = dict(kept)
 
     with pytest.raises(OxideError, match="demo-worker-2: timed out waiting for the drain"):
-        ByText(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
+        DictLifeCycle(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
     assert pool.cluster.cordoned() == []
     assert metadata["annotations"] == kept, "it is the user's"
     assert f"the autoscaler serves {GROUP}" in pool.cluster.done
@@ -395,7 +395,7 @@ def test_an_autoscaler_that_does_not_end_in_time_continues(pool: Pool) -> None:
     pool.autoscalers = [autoscaler(3, [GROUP])]
 
     with pytest.raises(OxideError, match="the cluster autoscaler to stop after"):
-        ByText(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
+        DictLifeCycle(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
     assert pool.cluster.done == ["the autoscaler serves nothing", f"the autoscaler serves {GROUP}"]
 
 
@@ -403,7 +403,7 @@ def test_an_autoscaler_that_does_not_end_in_time_continues(pool: Pool) -> None:
 def test_a_finished_pod_of_the_autoscaler_does_not_keep_its_pool(pool: Pool, phase: str) -> None:
     pool.serves = [GROUP]
     pool.autoscalers = [{**autoscaler(3, [GROUP]), "status": {"phase": phase}}]
-    ByText(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
+    DictLifeCycle(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
 
     assert pool.servers == []
 
@@ -415,7 +415,7 @@ def test_an_empty_pool_makes_the_autoscaler_forget_what_its_nodes_were_like(
     pool.servers.pop()
     pool.autoscalers = [autoscaler(3, [GROUP])]
     props = pool.props()
-    ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
+    DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", props, props)
 
     assert "delete pod autoscaler-1" in pool.cluster.done
 
@@ -426,12 +426,12 @@ def test_a_refresh_after_a_run_that_was_cut_off_makes_the_next_one_put_the_pool_
     props = pool.props(held="rollout.pause")
     pool.serves = [GROUP]
     pool.replicas = 0
-    assert ByText(AutoscaledPoolLifeCycle()).read("demo", props).outs == props
+    assert DictLifeCycle(AutoscaledPoolLifeCycle()).read("demo", props).outs == props
     pool.cluster.set_unschedulable("demo-worker-3", True)
-    olds = ByText(AutoscaledPoolLifeCycle()).read("demo", props).outs
+    olds = DictLifeCycle(AutoscaledPoolLifeCycle()).read("demo", props).outs
 
-    assert ByText(AutoscaledPoolLifeCycle()).diff("demo", olds, props).changes
-    ByText(AutoscaledPoolLifeCycle()).update("demo", olds, props)
+    assert DictLifeCycle(AutoscaledPoolLifeCycle()).diff("demo", olds, props).changes
+    DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", olds, props)
     assert pool.cluster.cordoned() == []
     assert f"the autoscaler serves {GROUP}" in pool.cluster.done
 
@@ -460,13 +460,13 @@ def test_no_server_goes_while_the_cluster_does_not_answer(pool: Pool) -> None:
     pool.cluster.api_down = True
 
     with pytest.raises(OxideError, match="timed out"):
-        ByText(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
+        DictLifeCycle(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
     assert len(pool.servers) == 3
 
 
 def test_no_node_is_deleted_with_a_local_volume(pool: Pool) -> None:
     pool.cluster.local_volumes = {"demo-worker-2"}
-    life_cycle = ByText(AutoscaledPoolLifeCycle())
+    life_cycle = DictLifeCycle(AutoscaledPoolLifeCycle())
     props = pool.props()
     erased = "default/local-demo-worker-2 would be erased"
 
@@ -487,7 +487,7 @@ def test_a_pool_is_not_removed_while_the_fixed_workers_are_down(pool: Pool) -> N
     cluster.blocked = {"demo-worker-1"}
 
     with pytest.raises(OxideError, match="demo-worker-3 is not Ready"):
-        ByText(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
+        DictLifeCycle(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
     assert cluster.done == []
 
 
@@ -498,7 +498,7 @@ def test_a_node_on_a_fallback_type_stays_while_that_is_listed(pool: Pool) -> Non
     del pool.servers[:2]
     pool.servers[0].labels[NODE_GROUP_LABEL] = FALLBACK
     listed = pool.props(fallback_options=[f"0:5:cpx32:nbg1:{FALLBACK}"])
-    life_cycle = ByText(AutoscaledPoolLifeCycle())
+    life_cycle = DictLifeCycle(AutoscaledPoolLifeCycle())
 
     assert not life_cycle.diff("demo", listed, listed).changes
     life_cycle.update("demo", listed, pool.props())
@@ -509,9 +509,9 @@ def test_the_groups_of_fallback_types_go_with_their_pool(pool: Pool) -> None:
     pool.serves = [GROUP, FALLBACK, "other"]
     props = pool.props(fallback_options=[f"0:5:cpx32:nbg1:{FALLBACK}"])
 
-    ByText(AutoscaledPoolLifeCycle()).delete("demo", props)
+    DictLifeCycle(AutoscaledPoolLifeCycle()).delete("demo", props)
     assert pool.serves == ["other"]
-    ByText(AutoscaledPoolLifeCycle()).create(props)
+    DictLifeCycle(AutoscaledPoolLifeCycle()).create(props)
     assert pool.serves == ["other", GROUP, FALLBACK]
 
 
@@ -521,7 +521,7 @@ def test_an_autoscaler_with_fallback_types_forgets_a_deleted_server_before_the_n
 ) -> None:
     pool.autoscalers = [autoscaler(5, [GROUP])]
     props = pool.props(fallback_options=fallbacks)
-    ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
+    DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", props, props)
 
     steps = pool.cluster.done
     between = steps[steps.index("remove demo-worker-1") : steps.index("cordon demo-worker-2")]
@@ -542,6 +542,6 @@ def test_a_full_cluster_deletes_a_node_before_it_waits_for_the_replacement(
         autoscaled_pool, "_wait_for_replacement", lambda *_: counts.append(len(pool.servers))
     )
 
-    ByText(AutoscaledPoolLifeCycle()).update("demo", pool.props(), pool.props())
+    DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", pool.props(), pool.props())
 
     assert counts[1:] == servers_while_waiting

@@ -8,7 +8,7 @@ from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.provider.bootstrap import api_gate, api_gate_props, fail_over
 from oxide_components.provider.bootstrap.api_gate import ApiGateLifeCycle
 from tests.support.clock import Clock
-from tests.support.dict_life_cycle import ByText, this_run
+from tests.support.dict_life_cycle import DictLifeCycle, this_run
 
 INVENTORY = "talos-bootstrap-manifests-inventory"
 FIRST = "https://192.0.2.1:6443"
@@ -62,13 +62,13 @@ def _props(**more: Any) -> dict[str, Any]:
 
 
 def test_the_gate_opens_when_the_first_server_is_ready(asked: list[str]) -> None:
-    ByText(ApiGateLifeCycle()).create(_props())
+    DictLifeCycle(ApiGateLifeCycle()).create(_props())
 
     assert asked == ["https://192.0.2.1:6443"] * 2
 
 
 def test_after_a_restore_the_api_is_waited_for_again(asked: list[str]) -> None:
-    provider = ByText(ApiGateLifeCycle())
+    provider = DictLifeCycle(ApiGateLifeCycle())
     restoring = _props(restore_from="./etcd.db")
 
     assert provider.diff("id", _props(), restoring).changes is True
@@ -79,7 +79,7 @@ def test_after_a_restore_the_api_is_waited_for_again(asked: list[str]) -> None:
 def test_a_new_kubeconfig_is_no_reason_to_wait() -> None:
     news = _props(kubeconfig="renewed")
 
-    assert ByText(ApiGateLifeCycle()).diff("id", _props(), news).changes is False
+    assert DictLifeCycle(ApiGateLifeCycle()).diff("id", _props(), news).changes is False
 
 
 def test_a_snapshots_nodes_go_unless_the_new_cluster_has_nodes_of_that_name(
@@ -89,7 +89,7 @@ def test_a_snapshots_nodes_go_unless_the_new_cluster_has_nodes_of_that_name(
     _Api.nodes = ["demo-cp-1", "demo-old-cp-1", "demo-worker-1", "demo-worker-2", "other-cp-1"]
     meant = ["demo-cp-1", "demo-worker-1"]
 
-    ByText(ApiGateLifeCycle()).create(
+    DictLifeCycle(ApiGateLifeCycle()).create(
         _props(cluster_name="demo", restore_from="./etcd.db", nodes=meant)
     )
 
@@ -103,7 +103,7 @@ def test_a_cloud_controller_of_another_tool_goes_where_oxide_brings_its_own(
     _Api.deleted = []
     _Api.nodes = []
     props = _props(cluster_name="demo", restore_from="./etcd.db", addons=["cloudController"])
-    ByText(ApiGateLifeCycle()).create(props)
+    DictLifeCycle(ApiGateLifeCycle()).create(props)
 
     assert "hcloud-cloud-controller-manager" in _Api.deleted
 
@@ -113,7 +113,7 @@ class _Runs:
 
     def __init__(self) -> None:
         self.down: set[str] = set()
-        self.gate = ByText(ApiGateLifeCycle())
+        self.gate = DictLifeCycle(ApiGateLifeCycle())
         self.inputs = _props(can_fail_over=True)
         self.outputs = {**self.inputs, "serving": FIRST}
 
@@ -175,7 +175,7 @@ def test_a_new_add_on_does_not_wait_for_the_first_control_plane(runs: _Runs) -> 
 
 
 def test_a_single_control_plane_is_not_asked_in_a_run_without_changes(asked: list[str]) -> None:
-    assert not ByText(ApiGateLifeCycle()).diff("id", _props(), _props()).changes
+    assert not DictLifeCycle(ApiGateLifeCycle()).diff("id", _props(), _props()).changes
     assert asked == []
 
 

@@ -22,7 +22,7 @@ from oxide_components.provider.bootstrap.bootstrap_props import BootstrapProps
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.nodes import polling
 from oxide_components.provider.run_data.activity import Activity
-from tests.support.dict_life_cycle import ByText, this_run
+from tests.support.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.fake_cluster import service_text
 
 # Importing site, json or pathlib would multiply the time of each call.
@@ -167,7 +167,7 @@ EMPTY: dict[int, bool | None] = {1: False, 2: False, 3: False}
 def test_a_fresh_cluster_is_bootstrapped_once_on_the_first_control_plane(talos: FakeTalos) -> None:
     talos.answer(_answers(EMPTY))
 
-    ByText(BootstrapLifeCycle()).create(_props())
+    DictLifeCycle(BootstrapLifeCycle()).create(_props())
 
     assert talos.calls("bootstrap") == ["10.0.0.11 bootstrap"]
 
@@ -185,7 +185,7 @@ def test_a_node_whose_etcd_directory_does_not_exist_yet_holds_no_data(talos: Fak
         }
     )
 
-    ByText(BootstrapLifeCycle()).create(_props())
+    DictLifeCycle(BootstrapLifeCycle()).create(_props())
 
     assert talos.calls("bootstrap") == ["10.0.0.11 bootstrap"]
 
@@ -210,7 +210,7 @@ def test_a_node_that_has_not_mounted_its_disk_is_not_taken_for_an_empty_one(
     )
 
     with pytest.raises(OxideError, match="cp-2 has not mounted its disk"):
-        ByText(BootstrapLifeCycle()).create(_props())
+        DictLifeCycle(BootstrapLifeCycle()).create(_props())
 
     assert talos.calls("bootstrap") == []
 
@@ -220,7 +220,7 @@ def test_a_firewall_that_shuts_this_machine_out_looks_like_silence(talos: FakeTa
     with pytest.raises(
         OxideError, match=r"timed out waiting for .* after 0 s: demo-cp-1: .*adminCidrs"
     ):
-        ByText(BootstrapLifeCycle()).create(_props())
+        DictLifeCycle(BootstrapLifeCycle()).create(_props())
 
 
 @pytest.mark.parametrize("private", [False, True])
@@ -234,7 +234,7 @@ def test_a_firewall_is_not_suspected_where_there_is_none_or_it_has_let_a_user_in
             node["public_address"] = node["private_address"]
 
     with pytest.raises(OxideError, match=r"timed out waiting for .* after 0 s: demo-cp-") as raised:
-        ByText(BootstrapLifeCycle()).create(props)
+        DictLifeCycle(BootstrapLifeCycle()).create(props)
 
     assert "adminCidrs" not in str(raised.value)
 
@@ -243,7 +243,7 @@ def test_a_firewall_is_not_suspected_where_there_is_none_or_it_has_let_a_user_in
 def test_data_anywhere_means_success_without_a_call(talos: FakeTalos, member: int) -> None:
     talos.answer(_answers({**EMPTY, member: True}))
 
-    ByText(BootstrapLifeCycle()).create(_props())
+    DictLifeCycle(BootstrapLifeCycle()).create(_props())
 
     assert talos.calls("bootstrap") == []
 
@@ -255,7 +255,7 @@ def test_a_control_plane_that_does_not_answer_is_a_rejection_that_names_it(
     talos.answer(_answers({**EMPTY, silent: None}))
 
     with pytest.raises(OxideError, match=f"demo-cp-{silent}"):
-        ByText(BootstrapLifeCycle()).create(_props())
+        DictLifeCycle(BootstrapLifeCycle()).create(_props())
 
     assert talos.calls("bootstrap") == []
 
@@ -266,7 +266,7 @@ def test_a_restarting_etcd_is_never_bootstrapped_around(talos: FakeTalos) -> Non
     talos.answer(answers)
 
     with pytest.raises(OxideError, match="etcd"):
-        ByText(BootstrapLifeCycle()).create(_props())
+        DictLifeCycle(BootstrapLifeCycle()).create(_props())
 
     assert talos.calls("bootstrap") == []
 
@@ -277,7 +277,7 @@ def test_an_answer_lost_earlier_counts_as_bootstrapped(talos: FakeTalos) -> None
     answers["10.0.0.11 etcd members"] = "member"
     talos.answer(answers)
 
-    ByText(BootstrapLifeCycle()).create(_props())
+    DictLifeCycle(BootstrapLifeCycle()).create(_props())
 
 
 @pytest.mark.parametrize("reason", ["bootstrap is not available yet", "time is not in sync yet"])
@@ -297,7 +297,7 @@ def test_a_node_that_still_boots_is_waited_for(
     clock = SimpleNamespace(monotonic=time.monotonic, sleep=pause)
     monkeypatch.setattr("oxide_components.common.process.progress.time", clock)
 
-    ByText(BootstrapLifeCycle()).create(_props())
+    DictLifeCycle(BootstrapLifeCycle()).create(_props())
 
     assert len(talos.calls("bootstrap")) == 2
 
@@ -322,7 +322,7 @@ def test_etcd_that_talos_has_given_up_is_bootstrapped_again_on_the_same_node(
     given_up = {"10.0.0.11 service etcd": service_text(NO_IMAGE)}
     talos.answer({**_answers(EMPTY), **given_up}, pulls_that_fail=1)
 
-    ByText(BootstrapLifeCycle()).create(_props())
+    DictLifeCycle(BootstrapLifeCycle()).create(_props())
 
     assert talos.calls("bootstrap") == ["10.0.0.11 bootstrap"] * 2
     assert said == [f"demo-cp-1: bootstrapping etcd again: {NO_IMAGE}"]
@@ -354,7 +354,7 @@ def test_no_second_etcd_is_founded_and_no_broken_snapshot_tried_again(
 
     monkeypatch.setattr(bootstrap, "_talosctl_bootstrap", bootstrapped)
     with pytest.raises(OxideError, match="etcd after 1 s"):
-        ByText(BootstrapLifeCycle()).create(_props())
+        DictLifeCycle(BootstrapLifeCycle()).create(_props())
 
     assert talos.calls("bootstrap") == ["10.0.0.11 bootstrap"]
 
@@ -370,7 +370,7 @@ def test_a_kubelet_that_talos_has_given_up_is_started_for_the_first_api_server(
     }
     talos.answer(answers)
 
-    ByText(BootstrapLifeCycle()).create(_props())
+    DictLifeCycle(BootstrapLifeCycle()).create(_props())
 
     assert talos.calls("start") == ["10.0.0.11 service kubelet start"]
     assert said == [f"demo-cp-1: restarting its kubelet: {NO_IMAGE}"]
@@ -394,7 +394,7 @@ def test_a_control_plane_that_a_killed_run_has_left_off_is_started_once(
         return True
 
     monkeypatch.setattr(Project, "power", power)
-    ByText(BootstrapLifeCycle()).create(_props())
+    DictLifeCycle(BootstrapLifeCycle()).create(_props())
 
     assert started == ["demo-cp-2"]
     assert talos.calls("bootstrap") == ["10.0.0.11 bootstrap"]
@@ -405,7 +405,7 @@ def test_a_final_rejection_of_the_node_is_shown_in_one_line(talos: FakeTalos) ->
     talos.answer(_answers(EMPTY, refusal))
 
     with pytest.raises(OxideError, match="not authorized") as caught:
-        ByText(BootstrapLifeCycle()).create(_props())
+        DictLifeCycle(BootstrapLifeCycle()).create(_props())
 
     assert "\n" not in str(caught.value)
     assert "planted" not in str(caught.value)
@@ -417,7 +417,7 @@ def test_without_talosctl_the_error_says_where_to_get_it(
     monkeypatch.setenv("PATH", str(tmp_path))
 
     with pytest.raises(OxideError, match="talosctl is not on PATH"):
-        ByText(BootstrapLifeCycle()).create(_props())
+        DictLifeCycle(BootstrapLifeCycle()).create(_props())
 
 
 @pytest.fixture
@@ -445,7 +445,8 @@ def _on_servers(*ids: object, **more: Any) -> dict[str, Any]:
 
 def _refusals(olds: dict[str, Any], news: dict[str, Any]) -> list[str]:
     return [
-        failure.reason for failure in ByText(BootstrapLifeCycle()).check(olds, news).failures or []
+        failure.reason
+        for failure in DictLifeCycle(BootstrapLifeCycle()).check(olds, news).failures or []
     ]
 
 
@@ -458,7 +459,7 @@ def test_a_cluster_without_data_starts_from_the_snapshot(
     Path("etcd.db").write_bytes(bytes(size))
     talos.answer(_answers(EMPTY))
 
-    ByText(BootstrapLifeCycle()).update("demo", _props(), _restoring())
+    DictLifeCycle(BootstrapLifeCycle()).update("demo", _props(), _restoring())
 
     assert talos.calls("bootstrap") == [f"10.0.0.11 bootstrap --recover-from=./etcd.db{flags}"]
     assert said == [
@@ -471,7 +472,7 @@ def test_a_restore_waits_for_a_control_plane_that_is_being_wiped(talos: FakeTalo
     talos.answer(_answers({**EMPTY, 2: True}) | wiped)
 
     with pytest.raises(OxideError, match="demo-cp-2: its reset has not finished"):
-        ByText(BootstrapLifeCycle()).update("demo", _props(), _restoring())
+        DictLifeCycle(BootstrapLifeCycle()).update("demo", _props(), _restoring())
 
     assert talos.calls("bootstrap") == []
 
@@ -483,7 +484,7 @@ def test_nothing_is_restored_beside_data_whoever_else_is_silent(
     silent: dict[int, bool | None] = {1: None, 2: None, 3: None}
     talos.answer(_answers({**silent, member: True}))
 
-    ByText(BootstrapLifeCycle()).update("demo", _props(), _restoring())
+    DictLifeCycle(BootstrapLifeCycle()).update("demo", _props(), _restoring())
 
     assert talos.calls("bootstrap") == []
     assert "nothing was restored" in said[0]
@@ -497,7 +498,7 @@ def test_nothing_is_restored_while_a_silent_control_plane_may_hold_data(
     talos.answer(_answers({**EMPTY, silent: None}))
 
     with pytest.raises(OxideError, match=f"demo-cp-{silent}"):
-        ByText(BootstrapLifeCycle()).update("demo", _props(), _restoring())
+        DictLifeCycle(BootstrapLifeCycle()).update("demo", _props(), _restoring())
 
     assert talos.calls("bootstrap") == []
 
@@ -508,7 +509,7 @@ def test_data_that_keeps_a_snapshot_out_and_does_not_start_is_named(talos: FakeT
     talos.answer(answers)
 
     with pytest.raises(OxideError, match="etcd with its data on demo-cp-2 after"):
-        ByText(BootstrapLifeCycle()).update("demo", _props(), _restoring())
+        DictLifeCycle(BootstrapLifeCycle()).update("demo", _props(), _restoring())
 
 
 def test_a_restore_ends_when_every_control_plane_votes(talos: FakeTalos) -> None:
@@ -517,7 +518,7 @@ def test_a_restore_ends_when_every_control_plane_votes(talos: FakeTalos) -> None
     talos.answer(answers)
 
     with pytest.raises(OxideError, match="demo-cp-3: is a learner"):
-        ByText(BootstrapLifeCycle()).update("demo", _props(), _restoring())
+        DictLifeCycle(BootstrapLifeCycle()).update("demo", _props(), _restoring())
 
 
 @pytest.mark.parametrize("ids", [("1", "2", "3"), (Unknown(), Unknown(), Unknown()), ("9",)])
@@ -598,7 +599,7 @@ def test_a_newer_server_without_a_public_address_is_of_the_same_project(
 ) -> None:
     talos.answer({"10.0.0.12 version": "v1.13.9"})
     monkeypatch.setattr(BootstrapProps, "list_servers", lambda *_: {"demo-cp-1": _server("9", "")})
-    assert ByText(BootstrapLifeCycle()).read("demo", _props()).outs == _props()
+    assert DictLifeCycle(BootstrapLifeCycle()).read("demo", _props()).outs == _props()
 
 
 @pytest.mark.parametrize("restoring", [{}, {"restore_from": "./etcd.db"}])
@@ -664,7 +665,7 @@ def test_a_cluster_that_answers_while_hetzner_does_not_know_it_has_another_token
     assert "hcloud:token" in refusal
     # The refresh must fail in its preview, before it empties the state.
     with pytest.raises(OxideError, match="the token belongs to another project"):
-        ByText(BootstrapLifeCycle()).read("demo", _props())
+        DictLifeCycle(BootstrapLifeCycle()).read("demo", _props())
 
 
 @pytest.mark.parametrize("ids", [("1001", "1002", "1003"), (Unknown(), Unknown(), Unknown())])
@@ -697,7 +698,7 @@ def test_a_silent_hetzner_proves_no_loss(
     assert _refusals(_props(), _on_servers("1001", "1002", "1003")) == []
     (refusal,) = _refusals(_props(), _on_servers(Unknown(), Unknown(), Unknown()))
     assert "Hetzner cannot be reached to check whether they still exist" in refusal
-    assert ByText(BootstrapLifeCycle()).read("demo", _props()).outs == _props()
+    assert DictLifeCycle(BootstrapLifeCycle()).read("demo", _props()).outs == _props()
     assert said == []
 
 
@@ -706,11 +707,11 @@ def test_a_refresh_tells_of_a_lost_quorum(
 ) -> None:
     talos.answer(_living([1, 2, 3], 2, 3))
     _sees(monkeypatch, {1: "7"})
-    ByText(BootstrapLifeCycle()).read("demo", _props())
+    DictLifeCycle(BootstrapLifeCycle()).read("demo", _props())
     assert "the servers of demo-cp-2, demo-cp-3 are gone" in said[0]
 
     _sees(monkeypatch, {1: "7", 2: "7"})
-    ByText(BootstrapLifeCycle()).read("demo", _props())
+    DictLifeCycle(BootstrapLifeCycle()).read("demo", _props())
     assert len(said) == 1
 
 
@@ -719,7 +720,7 @@ def test_a_cluster_that_was_never_founded_needs_no_snapshot() -> None:
 
 
 def test_only_a_snapshot_lets_a_run_look_for_data_again(said: list[str]) -> None:
-    provider = ByText(BootstrapLifeCycle())
+    provider = DictLifeCycle(BootstrapLifeCycle())
     assert provider.diff("demo", _props(), _on_servers("1", "2", "3")).changes is False
     assert said == []
     assert provider.diff("demo", _restoring(), _restoring()).changes is True
@@ -787,7 +788,11 @@ def test_a_control_plane_that_etcd_can_spare_may_be_replaced(
 ) -> None:
     talos.answer(_living(members, *silent))
 
-    assert not ByText(BootstrapLifeCycle()).diff("demo", {}, _asked_before_a_replacement(2)).changes
+    assert (
+        not DictLifeCycle(BootstrapLifeCycle())
+        .diff("demo", {}, _asked_before_a_replacement(2))
+        .changes
+    )
 
 
 @pytest.mark.usefixtures("begun")
@@ -802,14 +807,18 @@ def test_a_control_plane_that_etcd_cannot_spare_is_not_replaced(
     talos.answer(_living(members, *silent))
 
     with pytest.raises(OxideError, match=r"demo-cp-2 cannot be replaced.*was not touched"):
-        ByText(BootstrapLifeCycle()).diff("demo", {}, _asked_before_a_replacement(2))
+        DictLifeCycle(BootstrapLifeCycle()).diff("demo", {}, _asked_before_a_replacement(2))
 
 
 @pytest.mark.usefixtures("begun")
 def test_a_learner_that_never_got_a_vote_may_be_replaced(talos: FakeTalos) -> None:
     talos.answer({**_living([1, 2], 2), "10.0.0.11 etcd members": _members(1, 2, learner=2)})
 
-    assert not ByText(BootstrapLifeCycle()).diff("demo", {}, _asked_before_a_replacement(2)).changes
+    assert (
+        not DictLifeCycle(BootstrapLifeCycle())
+        .diff("demo", {}, _asked_before_a_replacement(2))
+        .changes
+    )
 
 
 @pytest.mark.usefixtures("begun")
@@ -821,11 +830,15 @@ def test_a_server_that_is_gone_already_is_no_replacement(
     """
     talos.answer(_living([1, 2, 3], 1, 2, 3))
     _sees(monkeypatch, {1: "1001", 3: "1003"})
-    assert not ByText(BootstrapLifeCycle()).diff("demo", {}, _asked_before_a_replacement(2)).changes
+    assert (
+        not DictLifeCycle(BootstrapLifeCycle())
+        .diff("demo", {}, _asked_before_a_replacement(2))
+        .changes
+    )
 
     _sees(monkeypatch, None)
     with pytest.raises(OxideError, match="cannot be replaced"):
-        ByText(BootstrapLifeCycle()).diff("demo", {}, _asked_before_a_replacement(2))
+        DictLifeCycle(BootstrapLifeCycle()).diff("demo", {}, _asked_before_a_replacement(2))
 
 
 @pytest.mark.usefixtures("begun")
@@ -835,14 +848,14 @@ def test_a_new_control_plane_has_no_vote_in_a_replacement(talos: FakeTalos) -> N
     news["way_to_demo-cp-3"] = {"private_address": "10.0.0.13", "public_address": UNKNOWN}
 
     with pytest.raises(OxideError, match=r"it needs 2 of its 2 members .* would have only 1"):
-        ByText(BootstrapLifeCycle()).diff("demo", {}, news)
+        DictLifeCycle(BootstrapLifeCycle()).diff("demo", {}, news)
 
 
 @pytest.mark.usefixtures("begun")
 def test_a_second_control_plane_is_not_replaced_in_the_same_run() -> None:
     """The outputs date from the creation, when the cluster may have had one control plane."""
     olds = {**_props(), "control_planes": _props()["control_planes"][:1]}
-    provider = ByText(BootstrapLifeCycle())
+    provider = DictLifeCycle(BootstrapLifeCycle())
     assert not provider.diff("demo", olds, _asked_before_a_replacement(1)).changes
     # The engine probes once for each resource that is replaced with the same server.
     assert not provider.diff("demo", olds, _asked_before_a_replacement(1)).changes
@@ -857,7 +870,7 @@ def test_the_only_control_plane_is_not_replaced_at_all() -> None:
     news = {**_props(), f"server_of_{name}": UNKNOWN, "control_planes": UNKNOWN}
 
     with pytest.raises(OxideError, match="'All control planes are lost'"):
-        ByText(BootstrapLifeCycle()).diff("demo", _props(), news)
+        DictLifeCycle(BootstrapLifeCycle()).diff("demo", _props(), news)
 
 
 @pytest.mark.usefixtures("begun")
@@ -865,13 +878,13 @@ def test_servers_that_are_recreated_because_they_were_lost_are_no_replacement() 
     """In the preview their ids are unknown, too, but the engine deletes nothing."""
     news = {**_props(), **_asked_before_a_replacement(2, 3)}
     news["control_planes"] = [{**node, "server_id": UNKNOWN} for node in _props()["control_planes"]]
-    assert not ByText(BootstrapLifeCycle()).diff("demo", _props(), news).changes
+    assert not DictLifeCycle(BootstrapLifeCycle()).diff("demo", _props(), news).changes
 
 
 @pytest.mark.usefixtures("begun")
 def test_another_address_is_no_replacement() -> None:
     assert (
-        not ByText(BootstrapLifeCycle())
+        not DictLifeCycle(BootstrapLifeCycle())
         .diff("demo", _props(), _asked_before_a_replacement())
         .changes
     )

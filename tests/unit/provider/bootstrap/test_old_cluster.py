@@ -18,7 +18,7 @@ from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.errors import OxideError
 from oxide_components.provider.bootstrap import old_cluster
 from oxide_components.provider.bootstrap.bootstrap import BootstrapLifeCycle
-from tests.support.dict_life_cycle import ByText
+from tests.support.dict_life_cycle import DictLifeCycle
 from tests.support.serving import serving
 
 OLD = "127.0.0.1"
@@ -72,7 +72,7 @@ def _server(cluster: str, status: str, address: str = OLD) -> Server:
 def _refusals(olds: dict[str, Any] | None = None, **more: Any) -> list[str]:
     node = {"name": "new-cp-1", "private_address": "10.0.0.11", "public_address": "127.0.0.9"}
     props = {"cluster_name": "new", "control_planes": [node], "restore_from": "./etcd.db", **more}
-    return [one.reason for one in ByText(BootstrapLifeCycle()).check(olds, props).failures]
+    return [one.reason for one in DictLifeCycle(BootstrapLifeCycle()).check(olds, props).failures]
 
 
 def test_an_old_control_plane_that_answers_is_named(talos: HTTPServer) -> None:

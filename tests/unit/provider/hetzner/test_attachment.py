@@ -24,7 +24,7 @@ from oxide_components.provider.hetzner import attachment, ownership
 from oxide_components.provider.hetzner.project import Project, public_address
 from oxide_components.provider.nodes import server_type_checks
 from oxide_components.provider.nodes.inputs import NodeInputs
-from tests.support.dict_life_cycle import ByText, this_run
+from tests.support.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.hetzner_steps import client, finish, new_network, new_server
 
 LABELS = {"cluster": "demo", "role": "worker"}
@@ -147,7 +147,7 @@ def test_a_new_control_plane_outside_of_its_network_is_attached_before_the_load_
         "restore_from": None,
     }
     news = {**olds, "outside": ["demo-cp-2"]}
-    life_cycle = ByText(BootstrapLifeCycle())
+    life_cycle = DictLifeCycle(BootstrapLifeCycle())
 
     assert not life_cycle.diff("demo", olds, {**olds, "outside": []}).changes
     assert life_cycle.diff("demo", olds, news).changes

@@ -11,7 +11,7 @@ from oxide_components.common.facts import naming
 from oxide_components.provider.identity import cluster_identity as identity
 from oxide_components.provider.identity.cluster_identity import ClusterIdentityLifeCycle
 from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
-from tests.support.dict_life_cycle import ByText
+from tests.support.dict_life_cycle import DictLifeCycle
 from tests.support.identities import BORN
 from tests.support.removal_cluster import roster_props
 
@@ -43,7 +43,9 @@ def hetzner(monkeypatch: pytest.MonkeyPatch) -> dict[str, list[Any]]:
 def _refusals(before: dict[str, str] | None, after: dict[str, str], **changes: Any) -> list[str]:
     olds = {**BORN, "contract": "v1.13", "fixed_addresses": before, **changes}
     news = {**BORN, "fixed_addresses": after, **changes}
-    return [one.reason for one in ByText(ClusterIdentityLifeCycle()).check(olds, news).failures]
+    return [
+        one.reason for one in DictLifeCycle(ClusterIdentityLifeCycle()).check(olds, news).failures
+    ]
 
 
 def test_a_taken_address_is_rejected_with_the_name_of_who_has_it(
@@ -78,7 +80,7 @@ def test_a_taken_name_is_rejected_before_addresses_are_paid_for(
     hetzner["load_balancers"] = [_thing("demo-api", "", 8)]
     olds: dict[str, Any] = {}
     news = {**BORN, "fixed_addresses": {"demo-api": "10.0.0.9"}}
-    new = ByText(ClusterIdentityLifeCycle()).check(olds, news).failures
+    new = DictLifeCycle(ClusterIdentityLifeCycle()).check(olds, news).failures
     assert new[-1].reason.startswith("load balancer demo-api has a name")
 
 
@@ -87,7 +89,7 @@ def test_a_new_worker_whose_name_is_taken_is_rejected(hetzner: dict[str, list[An
         _thing("demo-worker-2", "", 8),
         _thing("demo-worker-3", "", cluster="demo"),
     ]
-    provider = ByText(RosterLifeCycle())
+    provider = DictLifeCycle(RosterLifeCycle())
     (refusal,) = provider.check(roster_props(1, 1), roster_props(1, 3)).failures
     assert refusal.reason.startswith("server demo-worker-2 has a name that the cluster needs")
     assert provider.check(roster_props(1, 3), roster_props(1, 3)).failures == []
@@ -98,7 +100,7 @@ def test_an_own_server_that_has_got_the_name_of_a_new_one_is_named(
 ) -> None:
     labels = naming.labels("demo", pool="worker", index=1)
     hetzner["servers"] = [_thing("demo-worker-2", "", 8, **labels)]
-    provider = ByText(RosterLifeCycle())
+    provider = DictLifeCycle(RosterLifeCycle())
     (refusal,) = provider.check(roster_props(1, 1), roster_props(1, 2)).failures
 
     assert "the server of demo-worker-1 was renamed to demo-worker-2, but" in refusal.reason

@@ -20,7 +20,7 @@ from oxide_components.provider.hetzner import deletion_resource as deletion
 from oxide_components.provider.hetzner.deletion_resource import DeletionLifeCycle
 from oxide_components.provider.nodes.resources import node
 from oxide_components.provider.run_data import deletion_blocks
-from tests.support.dict_life_cycle import ByText, new_run, this_run
+from tests.support.dict_life_cycle import DictLifeCycle, new_run, this_run
 from tests.support.engine_command import set_engine_command
 from tests.support.hetzner_steps import client, finish, new_network, new_server
 from tests.support.recording import record
@@ -35,7 +35,7 @@ PROPS = {
     "uses_subnet": "999-10.0.1.0/24",
     "urn": "urn:pulumi:dev::oxide::oxide:index:Deletion::cluster-worker-1-deletion",
 }
-LIFE_CYCLE = ByText(DeletionLifeCycle())
+LIFE_CYCLE = DictLifeCycle(DeletionLifeCycle())
 
 
 @pytest.fixture
@@ -62,7 +62,7 @@ def _left(cloud: Client, **changes: Any) -> list[str]:
 def _record(server_id: int, *, has_deletion: bool = True) -> None:
     """Delete the `Node`, which the engine does before it deletes the server."""
     recorded = {"cluster_name": "demo", "node_name": NAME, "server_id": str(server_id)}
-    ByText(node.NodeLifeCycle()).delete(NAME, {**recorded, "has_deletion": has_deletion})
+    DictLifeCycle(node.NodeLifeCycle()).delete(NAME, {**recorded, "has_deletion": has_deletion})
 
 
 def test_the_recorded_id_counts_and_a_server_that_is_gone_is_no_error(cloud: Client) -> None:
@@ -253,11 +253,11 @@ def test_new_servers_are_warned_once_of_deleted_objects(cloud: Client, warnings:
         "uses_group": {NAME: str(group.id)},
         "uses_others": [[firewall.id]],
     }
-    ByText(DeletionLifeCycle()).check({}, props)
+    DictLifeCycle(DeletionLifeCycle()).check({}, props)
     firewall.delete()
     group.delete()
     finish(network.delete_subnet(network.subnets[0]))
-    life_cycle = ByText(DeletionLifeCycle())
+    life_cycle = DictLifeCycle(DeletionLifeCycle())
     life_cycle.check(props, props)
     life_cycle.check({}, {**props, "uses_subnet": "999-10.0.1.0/24"})
     assert warnings == []

@@ -21,7 +21,7 @@ from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.identity import cluster_identity as identity
 from oxide_components.provider.identity.cluster_identity import ClusterIdentityLifeCycle
 from tests.support import recording
-from tests.support.dict_life_cycle import ByText, this_run
+from tests.support.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.hetzner_steps import client, finish, new_server
 from tests.support.identities import BORN
 
@@ -75,7 +75,7 @@ def _fault(root: str, **fault: Any) -> None:
 
 
 def _born() -> dict[str, Any]:
-    provider = ByText(ClusterIdentityLifeCycle())
+    provider = DictLifeCycle(ClusterIdentityLifeCycle())
     checked = provider.check({}, dict(BORN))
     assert checked.failures == []
     return provider.create(checked.inputs).outs
@@ -87,7 +87,7 @@ def test_a_new_cluster_cannot_have_the_name_of_a_running_one(cloud: Client) -> N
     for index in (1, 2, 3):
         new_server(cloud, f"demo-cp-{index}", labels=CLUSTER)
 
-    (refusal,) = ByText(ClusterIdentityLifeCycle()).check({}, dict(BORN)).failures
+    (refusal,) = DictLifeCycle(ClusterIdentityLifeCycle()).check({}, dict(BORN)).failures
 
     # A user who lost the state is pointed to the recovery, and is not advised to delete anything.
     assert "oxide:clusterName: demo is the name of a cluster that has servers. " in refusal.reason
@@ -95,12 +95,12 @@ def test_a_new_cluster_cannot_have_the_name_of_a_running_one(cloud: Client) -> N
     assert "delete the objects" not in refusal.reason
     assert "network demo, server demo-cp-1, server demo-cp-2 and 1 more" in refusal.reason
     # The first run of its own cluster may have ended half-way.
-    assert ByText(ClusterIdentityLifeCycle()).check(first, dict(BORN)).failures == []
+    assert DictLifeCycle(ClusterIdentityLifeCycle()).check(first, dict(BORN)).failures == []
 
 
 def test_what_a_destroyed_cluster_has_left_may_go(cloud: Client) -> None:
     cloud.networks.create("demo", "10.0.0.0/21", labels=CLUSTER)
-    (refusal,) = ByText(ClusterIdentityLifeCycle()).check({}, dict(BORN)).failures
+    (refusal,) = DictLifeCycle(ClusterIdentityLifeCycle()).check({}, dict(BORN)).failures
 
     assert "has no servers, but this Hetzner project contains its network demo." in refusal.reason
     assert "delete the objects with the label cluster=demo" in refusal.reason
@@ -110,11 +110,11 @@ def test_a_silent_hetzner_rejects_no_name(root: str, monkeypatch: pytest.MonkeyP
     monkeypatch.setattr(api, "LOOKUP_TIMEOUT", 0.2)
     _fault(root, kind="error", path="/networks", count=0)
 
-    assert ByText(ClusterIdentityLifeCycle()).check({}, dict(BORN)).failures == []
+    assert DictLifeCycle(ClusterIdentityLifeCycle()).check({}, dict(BORN)).failures == []
 
 
 def test_each_cluster_has_a_uid_and_one_of_an_older_state_gets_it_once(cloud: Client) -> None:
-    provider = ByText(ClusterIdentityLifeCycle())
+    provider = DictLifeCycle(ClusterIdentityLifeCycle())
     new = _born()
     old = {key: value for key, value in new.items() if key != "uid"}
     inputs = provider.check(old, dict(BORN)).inputs
@@ -133,7 +133,7 @@ def test_a_stack_that_0_1_0_has_begun_beside_another_cluster_is_told_so(
     """Existing state is never rejected, and it may be an older copy of the other stack's."""
     said: list[str] = []
     monkeypatch.setattr(identity, "log_warning", lambda _urn, text: said.append(text))
-    provider = ByText(ClusterIdentityLifeCycle())
+    provider = DictLifeCycle(ClusterIdentityLifeCycle())
     old = _born()
     del old["uid"]
     inputs = provider.check(old, dict(BORN)).inputs
@@ -158,8 +158,8 @@ def test_a_second_stack_that_has_recorded_the_image_of_a_running_cluster_leaves_
     image = _snapshot(cloud, **marked)
     new_server(cloud, "demo-cp-1", labels={**CLUSTER, **marked})
 
-    ByText(TalosImageLifeCycle()).delete("x86", {**IMAGE, "image_id": image})
-    ByText(ClusterIdentityLifeCycle()).delete("demo", dict(BORN))
+    DictLifeCycle(TalosImageLifeCycle()).delete("x86", {**IMAGE, "image_id": image})
+    DictLifeCycle(ClusterIdentityLifeCycle()).delete("demo", dict(BORN))
 
     assert _images(cloud) == {image: uid}
 
@@ -174,13 +174,13 @@ def test_an_image_of_an_older_state_is_marked_by_the_next_run_and_goes_with_its_
     # The network comes first, and has got its label by then.
     network.update(labels={**CLUSTER, "cluster-uid": "own"})
 
-    assert ByText(TalosImageLifeCycle()).diff("x86", old, new).changes
-    recorded = ByText(TalosImageLifeCycle()).update("x86", old, new).outs
+    assert DictLifeCycle(TalosImageLifeCycle()).diff("x86", old, new).changes
+    recorded = DictLifeCycle(TalosImageLifeCycle()).update("x86", old, new).outs
     assert recorded["image_id"] == image
     assert _images(cloud) == {image: "own"}
-    assert not ByText(TalosImageLifeCycle()).diff("x86", recorded, new).changes
+    assert not DictLifeCycle(TalosImageLifeCycle()).diff("x86", recorded, new).changes
 
-    ByText(TalosImageLifeCycle()).delete("x86", recorded)
+    DictLifeCycle(TalosImageLifeCycle()).delete("x86", recorded)
     assert _images(cloud) == {}
 
 
@@ -189,9 +189,9 @@ def test_the_image_of_an_older_state_goes_with_the_last_of_its_cluster(cloud: Cl
     image = _snapshot(cloud)
     network = cloud.networks.create("demo", "10.0.0.0/21", labels=CLUSTER)
 
-    ByText(TalosImageLifeCycle()).delete("x86", {**IMAGE, "image_id": image})
+    DictLifeCycle(TalosImageLifeCycle()).delete("x86", {**IMAGE, "image_id": image})
     network.delete()
-    ByText(ClusterIdentityLifeCycle()).delete("demo", dict(BORN))
+    DictLifeCycle(ClusterIdentityLifeCycle()).delete("demo", dict(BORN))
 
     assert _images(cloud) == {}
 
@@ -202,7 +202,7 @@ def test_a_cluster_in_a_network_of_others_keeps_the_image_of_its_older_state(clo
     new_server(cloud, "demo-cp-1", labels=CLUSTER)
     old = {**IMAGE, "image_id": image}
 
-    recorded = ByText(TalosImageLifeCycle()).update("x86", old, {**IMAGE, "uid": "own"}).outs
+    recorded = DictLifeCycle(TalosImageLifeCycle()).update("x86", old, {**IMAGE, "uid": "own"}).outs
 
     assert recorded["image_id"] == image
     assert _images(cloud) == {image: None}
@@ -211,12 +211,12 @@ def test_a_cluster_in_a_network_of_others_keeps_the_image_of_its_older_state(clo
 def test_an_image_that_a_user_removed_is_recreated_without_a_refresh(cloud: Client) -> None:
     cloud.networks.create("demo", "10.0.0.0/21", labels={**CLUSTER, "cluster-uid": "own"})
     props = {**IMAGE, "uid": "own"}
-    recorded = ByText(TalosImageLifeCycle()).create(props).outs
-    assert not ByText(TalosImageLifeCycle()).diff("x86", recorded, props).changes
+    recorded = DictLifeCycle(TalosImageLifeCycle()).create(props).outs
+    assert not DictLifeCycle(TalosImageLifeCycle()).diff("x86", recorded, props).changes
     cloud.images.get_by_id(int(recorded["image_id"])).delete()
 
-    assert ByText(TalosImageLifeCycle()).diff("x86", recorded, props).changes
-    again = ByText(TalosImageLifeCycle()).update("x86", recorded, props).outs
+    assert DictLifeCycle(TalosImageLifeCycle()).diff("x86", recorded, props).changes
+    again = DictLifeCycle(TalosImageLifeCycle()).update("x86", recorded, props).outs
     assert _images(cloud) == {again["image_id"]: "own"}
     assert cloud.servers.get_all() == cloud.ssh_keys.get_all() == []
 
@@ -226,10 +226,10 @@ def test_an_image_that_another_projects_token_does_not_show_is_not_lost(cloud: C
     props = {**IMAGE, "uid": "own"}
     newer = {**props, "talos_version": "v1.14.8"}
 
-    assert not ByText(TalosImageLifeCycle()).diff("x86", recorded, props).changes
-    assert ByText(TalosImageLifeCycle()).read("x86", recorded).outs["image_id"] == "4711"
+    assert not DictLifeCycle(TalosImageLifeCycle()).diff("x86", recorded, props).changes
+    assert DictLifeCycle(TalosImageLifeCycle()).read("x86", recorded).outs["image_id"] == "4711"
     # Nothing is created in the other project.
-    assert ByText(TalosImageLifeCycle()).update("x86", recorded, newer).outs == recorded
+    assert DictLifeCycle(TalosImageLifeCycle()).update("x86", recorded, newer).outs == recorded
     assert _images(cloud) == {}
 
 
@@ -247,7 +247,7 @@ def test_the_server_that_makes_an_image_never_stays(
 ) -> None:
     _fault(root, **fault)
 
-    ByText(TalosImageLifeCycle()).create({**IMAGE, "uid": "own"})
+    DictLifeCycle(TalosImageLifeCycle()).create({**IMAGE, "uid": "own"})
 
     assert cloud.servers.get_all() == cloud.ssh_keys.get_all() == []
 
@@ -258,7 +258,7 @@ def test_the_image_of_one_architecture_goes_alone(cloud: Client) -> None:
     arm = _snapshot(cloud, **ours, **{"talos-image": "arm"})
     new_server(cloud, "demo-cp-1", labels={**CLUSTER, **ours})
 
-    ByText(TalosImageLifeCycle()).delete("x86", {**IMAGE, "uid": "own", "image_id": x86})
+    DictLifeCycle(TalosImageLifeCycle()).delete("x86", {**IMAGE, "uid": "own", "image_id": x86})
 
     assert _images(cloud) == {arm: "own"}
     assert [server.name for server in cloud.servers.get_all()] == ["demo-cp-1"]
@@ -293,7 +293,7 @@ def test_an_image_that_a_user_protects_stays_and_stops_nothing(cloud: Client) ->
     image = _snapshot(cloud, **{"cluster-uid": "own"})
     finish(cloud.images.get_by_id(int(image)).change_protection(delete=True))
 
-    ByText(TalosImageLifeCycle()).delete("x86", {**IMAGE, "uid": "own", "image_id": image})
+    DictLifeCycle(TalosImageLifeCycle()).delete("x86", {**IMAGE, "uid": "own", "image_id": image})
 
     assert _images(cloud) == {image: "own"}
 

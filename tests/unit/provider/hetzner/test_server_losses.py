@@ -15,7 +15,7 @@ from oxide_components.provider.autoscaling.autoscaled_pool import AutoscaledPool
 from oxide_components.provider.hetzner.deletion_resource import DeletionLifeCycle
 from oxide_components.provider.nodes.resources.node import NodeLifeCycle
 from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
-from tests.support.dict_life_cycle import ByText, this_run
+from tests.support.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.engine_command import set_engine_command
 from tests.support.hetzner_steps import client, finish, new_network, new_server
 
@@ -52,7 +52,7 @@ def losses(monkeypatch):
 
 
 def _change_roster(olds, news):
-    ByText(RosterLifeCycle()).diff("demo", CLUSTER | olds, CLUSTER | news)
+    DictLifeCycle(RosterLifeCycle()).diff("demo", CLUSTER | olds, CLUSTER | news)
 
 
 def _scale_down(_server):
@@ -72,16 +72,16 @@ def _update_autoscaled_pool(server):
     # The pool finds its network through the address of a control plane.
     endpoint = {"name": NAME, "private_address": server.private_net[0].ip, "public_address": ""}
     props = CLUSTER | {"pool": "worker", "config": "new", "control_planes": [endpoint]}
-    ByText(AutoscaledPoolLifeCycle()).diff("demo", props, props)
+    DictLifeCycle(AutoscaledPoolLifeCycle()).diff("demo", props, props)
 
 
 def _replace(server):
     olds = CLUSTER | {"node_name": NAME, "server_id": str(server.id)}
-    ByText(NodeLifeCycle()).diff(NAME, olds, olds | {"server_id": UNKNOWN})
+    DictLifeCycle(NodeLifeCycle()).diff(NAME, olds, olds | {"server_id": UNKNOWN})
 
 
 def _delete(_server):
-    ByText(DeletionLifeCycle()).delete(NAME, CLUSTER | {"name": NAME, "labels": LABELS})
+    DictLifeCycle(DeletionLifeCycle()).delete(NAME, CLUSTER | {"name": NAME, "labels": LABELS})
 
 
 @pytest.mark.parametrize(

@@ -15,11 +15,11 @@ from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner import server_types
 from oxide_components.provider.hetzner.image_builder import remove_snapshots
-from tests.support.dict_life_cycle import ByText, this_run
+from tests.support.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.engine_command import set_engine_command
 from tests.support.hetzner_project import Hetzner
 
-LIFE_CYCLE = ByText(server_types.ServerTypesLifeCycle())
+LIFE_CYCLE = DictLifeCycle(server_types.ServerTypesLifeCycle())
 WANTED: dict[str, Any] = {
     "cluster_name": "demo",
     "uid": "0123",

@@ -15,12 +15,12 @@ from oxide_components.clients.hetzner.api import SERVER
 from oxide_components.provider.hetzner.ssh_key import SshKeyLifeCycle, _is_on_curve, public_key
 from oxide_components.provider.identity.cluster_identity import ClusterIdentityLifeCycle
 from tests.support import recording
-from tests.support.dict_life_cycle import ByText, this_run
+from tests.support.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.hetzner_steps import client
 from tests.support.identities import BORN
 
 KEY = {"cluster_name": "demo", "uid": "own", "urn": ""}
-LIFE = ByText(SshKeyLifeCycle())
+LIFE = DictLifeCycle(SshKeyLifeCycle())
 
 
 @pytest.fixture
@@ -59,7 +59,7 @@ def test_the_key_of_a_killed_run_is_used_or_deleted_with_the_cluster(cloud: Clie
     assert LIFE.create(KEY).outs == LIFE.create(KEY).outs
     assert len(cloud.ssh_keys.get_all()) == 2
 
-    ByText(ClusterIdentityLifeCycle()).delete("demo", {**BORN, **KEY})
+    DictLifeCycle(ClusterIdentityLifeCycle()).delete("demo", {**BORN, **KEY})
 
     assert [str(one.id) for one in cloud.ssh_keys.get_all()] == [other["key_id"]]
 

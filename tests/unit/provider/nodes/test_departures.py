@@ -10,7 +10,7 @@ from oxide_components.provider.nodes.resources import replaced_workers
 from oxide_components.provider.nodes.resources.node import NodeLifeCycle
 from oxide_components.provider.nodes.resources.replaced_workers import ReplacedWorkersLifeCycle
 from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
-from tests.support.dict_life_cycle import ByText, this_run
+from tests.support.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.removal_cluster import (
     LeavingCluster,
     leaving_cluster,
@@ -31,7 +31,7 @@ def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> LeavingCluster:
 
 
 def _delete() -> None:
-    ByText(NodeLifeCycle()).delete(GONE, {"node_name": GONE})
+    DictLifeCycle(NodeLifeCycle()).delete(GONE, {"node_name": GONE})
 
 
 def _refused() -> None:
@@ -47,7 +47,7 @@ def _replaced(nodes: list[Any]) -> dict[str, Any]:
 def test_a_destroy_asks_no_node_to_leave(cluster: LeavingCluster) -> None:
     this_run().has_program = False
     # `pulumi destroy --refresh` diffs the state, even after a failed run.
-    ByText(RosterLifeCycle()).diff("demo", BEFORE, AFTER)
+    DictLifeCycle(RosterLifeCycle()).diff("demo", BEFORE, AFTER)
     _delete()
     assert cluster.done == []
 
@@ -59,7 +59,7 @@ def test_a_run_that_leaves_out_the_roster_deletes_no_node(cluster: LeavingCluste
 
 def test_a_node_stays_until_it_has_left(cluster: LeavingCluster) -> None:
     # The engine may skip the update because an earlier step failed.
-    ByText(RosterLifeCycle()).diff("demo", BEFORE, AFTER)
+    DictLifeCycle(RosterLifeCycle()).diff("demo", BEFORE, AFTER)
     _refused()
     cluster.blocked = {GONE}
     with pytest.raises(OxideError, match="could not be removed"):
@@ -73,18 +73,18 @@ def test_a_node_stays_until_it_has_left(cluster: LeavingCluster) -> None:
 
 def test_a_replaced_worker_stays_until_the_new_ones_are_there(cluster: LeavingCluster) -> None:
     superseded = BEFORE["nodes"][-1:]
-    ByText(RosterLifeCycle()).diff("demo", {**AFTER, "superseded": superseded}, AFTER)
+    DictLifeCycle(RosterLifeCycle()).diff("demo", {**AFTER, "superseded": superseded}, AFTER)
     _refused()
 
-    ByText(ReplacedWorkersLifeCycle()).update("demo", _replaced([]), _replaced(superseded))
+    DictLifeCycle(ReplacedWorkersLifeCycle()).update("demo", _replaced([]), _replaced(superseded))
     _delete()
 
 
 def test_a_worker_leaves_although_its_name_was_removed_before(cluster: LeavingCluster) -> None:
     """After switching to another generation and back, the same names must be removed again."""
     superseded = BEFORE["nodes"][-1:]
-    ByText(RosterLifeCycle()).diff("demo", BEFORE, AFTER)
-    provider = ByText(ReplacedWorkersLifeCycle())
+    DictLifeCycle(RosterLifeCycle()).diff("demo", BEFORE, AFTER)
+    provider = DictLifeCycle(ReplacedWorkersLifeCycle())
     recorded = _replaced(superseded)
 
     assert provider.diff("demo", recorded, recorded).changes
@@ -101,8 +101,8 @@ def test_a_pool_goes_whose_control_planes_do_not_answer(
     monkeypatch.setattr(replaced_workers, "KubernetesApi", lambda *_: cluster)
     cluster.alive.clear()
 
-    ByText(RosterLifeCycle()).diff("demo", AFTER, AFTER)
-    ByText(ReplacedWorkersLifeCycle()).delete("demo", {**_replaced([]), "pool": pool})
+    DictLifeCycle(RosterLifeCycle()).diff("demo", AFTER, AFTER)
+    DictLifeCycle(ReplacedWorkersLifeCycle()).delete("demo", {**_replaced([]), "pool": pool})
     _delete()
 
 
@@ -113,5 +113,5 @@ def test_nothing_is_queried_for_workers_that_go_with_their_cluster(
     asked: list[object] = []
     monkeypatch.setattr(replaced_workers, "KubernetesApi", lambda *way: asked.append(way))
 
-    ByText(ReplacedWorkersLifeCycle()).delete("demo", _replaced([]))
+    DictLifeCycle(ReplacedWorkersLifeCycle()).delete("demo", _replaced([]))
     assert asked == []

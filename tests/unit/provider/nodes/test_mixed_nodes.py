@@ -10,7 +10,7 @@ from oxide_components.clients.talos.talosctl import TalosError
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes.resources.node import NodeLifeCycle
 from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
-from tests.support.dict_life_cycle import ByText
+from tests.support.dict_life_cycle import DictLifeCycle
 from tests.support.fake_hetzner import FakeServer
 from tests.support.mixed_cluster import UnlikeNodes, unlike
 from tests.support.removal_cluster import leaving_cluster, roster_props
@@ -31,7 +31,7 @@ def nodes(living: Living, monkeypatch: pytest.MonkeyPatch) -> UnlikeNodes:
 
 def _upgrade(living: Living, name: str, **changes: Any) -> None:
     before = living.props(name, schematic_id=f"made-for-{name}", **changes)
-    ByText(NodeLifeCycle()).update(name, before, {**before, "talos_version": NEW})
+    DictLifeCycle(NodeLifeCycle()).update(name, before, {**before, "talos_version": NEW})
 
 
 @pytest.mark.parametrize("name", ["demo-cp-2", "demo-worker-1"])
@@ -61,7 +61,7 @@ def test_an_installation_that_is_reverted_brings_the_nodes_own_extensions_back(
     before = living.props(name, schematic_id="made-for-demo-cp-2")
 
     with pytest.raises(OxideError, match="demo-cp-3"):
-        ByText(NodeLifeCycle()).update(
+        DictLifeCycle(NodeLifeCycle()).update(
             name, before, {**before, "talos_version": NEW, "schematic_id": "with-more-extensions"}
         )
 
@@ -103,7 +103,7 @@ def test_the_snapshot_before_a_way_back_is_one_that_the_older_etcd_can_restore(
     nodes.etcd.follow()
     before = living.props("demo-cp-1", talos_version="v1.14.8")
     after = {**before, "talos_version": "v1.13.9", "etcd_snapshot_directory": str(tmp_path)}
-    ByText(NodeLifeCycle()).update("demo-cp-1", before, after)
+    DictLifeCycle(NodeLifeCycle()).update("demo-cp-1", before, after)
 
     assert [entry for entry in nodes.done if "snapshot" in entry] == ["snapshot of etcd 3.6"]
 
@@ -131,7 +131,7 @@ def test_a_control_plane_that_joins_etcd_again_while_it_leaves_is_no_member_afte
         cluster.members["demo-cp-3"] = "10.0.0.13"
 
     cluster.during["reset"] = joins
-    ByText(RosterLifeCycle()).update("demo", roster_props(3, 0), roster_props(2, 0))
+    DictLifeCycle(RosterLifeCycle()).update("demo", roster_props(3, 0), roster_props(2, 0))
 
     assert "reset demo-cp-3 hard" in cluster.done
     assert sorted(cluster.members) == ["demo-cp-1", "demo-cp-2"]

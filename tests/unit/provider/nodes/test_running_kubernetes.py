@@ -11,7 +11,7 @@ from oxide_components.provider.nodes.running_kubernetes import (
     RunningKubernetesLifeCycle,
 )
 from tests.support import recording
-from tests.support.dict_life_cycle import ByText
+from tests.support.dict_life_cycle import DictLifeCycle
 
 OLD = "1.35.4"
 NEW = "1.36.1"
@@ -79,7 +79,7 @@ def test_if_no_control_plane_has_a_server_the_last_run_decides(
 ) -> None:
     monkeypatch.setattr(running_kubernetes, "_oldest_api_server", lambda *_, **__: None)
     monkeypatch.setattr(running_kubernetes, "_servers", lambda _: [])
-    life_cycle = ByText(RunningKubernetesLifeCycle())
+    life_cycle = DictLifeCycle(RunningKubernetesLifeCycle())
     given = {"cluster_name": "demo", "version": NEW}
 
     checked = life_cycle.check({**given, "running": OLD, **last_run}, given | this_run)

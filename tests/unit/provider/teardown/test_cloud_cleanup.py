@@ -11,7 +11,7 @@ from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.errors import OxideError
 from oxide_components.provider.teardown import cloud_cleanup
 from oxide_components.provider.teardown.cloud_cleanup import CloudCleanupLifeCycle
-from tests.support.dict_life_cycle import ByText
+from tests.support.dict_life_cycle import DictLifeCycle
 from tests.support.engine_command import set_engine_command
 
 PROPS: dict[str, Any] = {
@@ -150,7 +150,7 @@ def said(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
 
 def destroy(**changes: Any) -> None:
-    ByText(CloudCleanupLifeCycle()).delete("demo", {**PROPS, **changes})
+    DictLifeCycle(CloudCleanupLifeCycle()).delete("demo", {**PROPS, **changes})
 
 
 def test_only_what_lies_in_the_clusters_own_subnets_goes(cloud: Cloud, said: list[str]) -> None:
@@ -238,7 +238,7 @@ def test_the_passphrase_of_kept_volumes_is_to_be_saved_before_it_goes(
     cloud: Cloud, said: list[str]
 ) -> None:
     encrypted = {**PROPS, "encrypted_volumes": True}
-    ByText(CloudCleanupLifeCycle()).read("demo", encrypted)
+    DictLifeCycle(CloudCleanupLifeCycle()).read("demo", encrypted)
     assert (
         "get secret hcloud-csi-encryption -o jsonpath='{.data.encryption-passphrase}'" in said[-1]
     )
@@ -248,7 +248,7 @@ def test_the_passphrase_of_kept_volumes_is_to_be_saved_before_it_goes(
     assert "recover it from a backup of the state" in said[-1]
 
     said.clear()
-    ByText(CloudCleanupLifeCycle()).read("demo", {**encrypted, "delete_volumes": True})
+    DictLifeCycle(CloudCleanupLifeCycle()).read("demo", {**encrypted, "delete_volumes": True})
     destroy(encrypted_volumes=True, delete_volumes=True)
     assert not [line for line in said if "passphrase" in line]
 
@@ -270,7 +270,7 @@ def test_the_update_that_exposes_the_passphrase_to_a_destroy_warns(
     cloud: Cloud, said: list[str], before: dict[str, Any], after: dict[str, Any], warns: bool
 ) -> None:
     exposed = {**PROPS, "encrypted_volumes": True, "is_protected": False}
-    ByText(CloudCleanupLifeCycle()).check(exposed | before, exposed | after)
+    DictLifeCycle(CloudCleanupLifeCycle()).check(exposed | before, exposed | after)
 
     assert [cloud_cleanup.SAVE_PASSPHRASE in line for line in said] == [True] * warns
 
@@ -278,7 +278,7 @@ def test_the_update_that_exposes_the_passphrase_to_a_destroy_warns(
 def test_a_protected_volume_causes_the_passphrase_warning(cloud: Cloud, said: list[str]) -> None:
     cloud.volume_objects[0].protection = {"delete": True}
     before = {**PROPS, "encrypted_volumes": True, "delete_volumes": True, "is_protected": True}
-    ByText(CloudCleanupLifeCycle()).check(before, {**before, "is_protected": False})
+    DictLifeCycle(CloudCleanupLifeCycle()).check(before, {**before, "is_protected": False})
 
     assert cloud_cleanup.SAVE_PASSPHRASE in said[0]
 
@@ -286,7 +286,7 @@ def test_a_protected_volume_causes_the_passphrase_warning(cloud: Cloud, said: li
 def test_a_released_state_needs_no_update_for_the_protection() -> None:
     protected = {**PROPS, "is_protected": True}
 
-    assert not ByText(CloudCleanupLifeCycle()).diff("demo", PROPS, protected).changes
+    assert not DictLifeCycle(CloudCleanupLifeCycle()).diff("demo", PROPS, protected).changes
 
 
 @pytest.mark.parametrize("command", ["preview", "up"])
@@ -294,7 +294,7 @@ def test_the_refresh_of_a_plan_or_an_update_says_nothing_about_a_destroy(
     cloud: Cloud, said: list[str], monkeypatch: pytest.MonkeyPatch, command: str
 ) -> None:
     set_engine_command(monkeypatch, ["pulumi", command, "--refresh"])
-    ByText(CloudCleanupLifeCycle()).read("demo", {**PROPS, "encrypted_volumes": True})
+    DictLifeCycle(CloudCleanupLifeCycle()).read("demo", {**PROPS, "encrypted_volumes": True})
 
     assert said == []
 
@@ -303,7 +303,7 @@ def test_what_a_user_has_protected_is_kept_and_named(cloud: Cloud, said: list[st
     """Users are advised to protect a load balancer whose IP address must be kept."""
     for kept in (cloud.balancer_objects[0], cloud.volume_objects[0]):
         kept.protection = {"delete": True}
-    ByText(CloudCleanupLifeCycle()).read("demo", {**PROPS, "delete_volumes": True})
+    DictLifeCycle(CloudCleanupLifeCycle()).read("demo", {**PROPS, "delete_volumes": True})
     assert said == [
         "load balancer ours is protected: it will be kept, and detached from the cluster's network",
         "volume pvc-1 (12 GB) will be kept (protected)",
@@ -390,7 +390,7 @@ def test_a_network_that_is_gone_is_no_obstacle(cloud: Cloud, said: list[str]) ->
 def test_a_refresh_says_what_a_destroy_would_do_and_never_fails(
     cloud: Cloud, said: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    provider = ByText(CloudCleanupLifeCycle())
+    provider = DictLifeCycle(CloudCleanupLifeCycle())
 
     assert provider.read("demo", PROPS).outs == PROPS
     assert said == [

@@ -13,7 +13,7 @@ from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.errors import OxideError
 from oxide_components.provider.teardown import destroy_guard, stack_objects
 from oxide_components.provider.teardown.destroy_guard import DestroyGuardLifeCycle
-from tests.support.dict_life_cycle import ByText
+from tests.support.dict_life_cycle import DictLifeCycle
 from tests.support.engine_command import set_engine_command
 
 PROPS: dict[str, Any] = {
@@ -74,7 +74,7 @@ def refusal(
     hetzner = SimpleNamespace(servers=listed(list(servers)), networks=networks, **lists)
     monkeypatch.setattr(hetzner_api, "client", lambda *_: hetzner)
     try:
-        ByText(DestroyGuardLifeCycle()).delete("demo", props)
+        DictLifeCycle(DestroyGuardLifeCycle()).delete("demo", props)
     except OxideError as error:
         return str(error)
     return ""
@@ -119,7 +119,7 @@ def test_a_token_that_sees_nothing_does_not_empty_the_state(
     assert "the token may belong to a different project" in refusal(monkeypatch)
 
     monkeypatch.setattr(hetzner_api, "lookup_client", hetzner_api.client)
-    refreshed = ByText(DestroyGuardLifeCycle()).read("demo", PROPS).outs
+    refreshed = DictLifeCycle(DestroyGuardLifeCycle()).read("demo", PROPS).outs
     assert not refusal(monkeypatch, props=refreshed)
 
 
@@ -250,7 +250,7 @@ def test_a_refresh_tells_what_a_destroy_would_be_rejected_for(
     monkeypatch.setattr(destroy_guard, "log_info", lambda _urn, text: said.append(text))
     monkeypatch.setattr(hetzner_api, "lookup_client", lambda account: hetzner_api.client(account))
     assert refusal(monkeypatch, server("bastion"), server("demo-cp-1", **NODE))
-    assert ByText(DestroyGuardLifeCycle()).read("demo", PROPS).outs == PROPS
+    assert DictLifeCycle(DestroyGuardLifeCycle()).read("demo", PROPS).outs == PROPS
     (line,) = said
     assert line.startswith("a destroy would be refused: server bastion")
 
@@ -258,7 +258,7 @@ def test_a_refresh_tells_what_a_destroy_would_be_rejected_for(
         raise OxideError("no token")
 
     monkeypatch.setattr(hetzner_api, "lookup_client", fail)
-    assert ByText(DestroyGuardLifeCycle()).read("demo", PROPS).outs == PROPS
+    assert DictLifeCycle(DestroyGuardLifeCycle()).read("demo", PROPS).outs == PROPS
 
 
 def test_a_silent_hetzner_is_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -268,7 +268,7 @@ def test_a_silent_hetzner_is_waited_for(monkeypatch: pytest.MonkeyPatch) -> None
     hetzner = SimpleNamespace(networks=SimpleNamespace(get_by_id=lambda _id: silent()))
     monkeypatch.setattr(hetzner_api, "client", lambda *_: hetzner)
     with pytest.raises(OxideError, match=r"Nothing was deleted, because.*timed out"):
-        ByText(DestroyGuardLifeCycle()).delete("demo", PROPS)
+        DictLifeCycle(DestroyGuardLifeCycle()).delete("demo", PROPS)
 
 
 def test_a_rejected_token_is_named_as_the_cause(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -278,7 +278,7 @@ def test_a_rejected_token_is_named_as_the_cause(monkeypatch: pytest.MonkeyPatch)
     hetzner = SimpleNamespace(networks=SimpleNamespace(get_by_id=rejected))
     monkeypatch.setattr(hetzner_api, "client", lambda *_: hetzner)
     with pytest.raises(OxideError, match=r"unable to authenticate.*hcloud:token"):
-        ByText(DestroyGuardLifeCycle()).delete("demo", PROPS)
+        DictLifeCycle(DestroyGuardLifeCycle()).delete("demo", PROPS)
 
 
 def test_a_server_that_the_autoscaler_is_just_making_goes_with_its_firewall(
@@ -343,7 +343,7 @@ def test_a_refresh_forecasts_a_destroy_of_the_whole_stack(monkeypatch, state):
     refusal(monkeypatch, server("demo-cp-1", **NODE), bastion, server("stranger"))
     monkeypatch.setattr(hetzner_api, "lookup_client", hetzner_api.client)
 
-    ByText(DestroyGuardLifeCycle()).read("demo", PROPS)
+    DictLifeCycle(DestroyGuardLifeCycle()).read("demo", PROPS)
 
     (line,) = said
     assert "server stranger" in line

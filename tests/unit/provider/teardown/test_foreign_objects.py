@@ -18,7 +18,7 @@ from oxide_components.errors import OxideError
 from oxide_components.provider.teardown import cloud_cleanup
 from oxide_components.provider.teardown.cloud_cleanup import CloudCleanupLifeCycle
 from oxide_components.provider.teardown.destroy_guard import DestroyGuardLifeCycle
-from tests.support.dict_life_cycle import ByText, this_run
+from tests.support.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.hetzner_steps import client, finish, new_network, new_server
 
 OWN_SUBNETS = ["10.0.0.0/24", "10.0.1.0/24"]
@@ -66,7 +66,9 @@ def test_only_the_routes_to_nodes_are_deleted(
     for destination, gateway in ROUTES.items():
         finish(network.add_route(NetworkRoute(destination, gateway)))
 
-    ByText(CloudCleanupLifeCycle()).delete("demo", _props(network, route_prefix_length=recorded))
+    DictLifeCycle(CloudCleanupLifeCycle()).delete(
+        "demo", _props(network, route_prefix_length=recorded)
+    )
 
     network.reload()
     assert {one.destination for one in network.routes} == ROUTES.keys() - deleted
@@ -91,8 +93,8 @@ def test_the_load_balancer_of_a_different_cluster_in_the_workers_subnet_is_kept(
     with pytest.raises(
         OxideError, match="load balancer theirs does not belong to the cluster"
     ) as refused:
-        ByText(DestroyGuardLifeCycle()).delete("demo", _props(network))
-    ByText(CloudCleanupLifeCycle()).delete("demo", _props(network))
+        DictLifeCycle(DestroyGuardLifeCycle()).delete("demo", _props(network))
+    DictLifeCycle(CloudCleanupLifeCycle()).delete("demo", _props(network))
 
     assert "load balancer ours" not in str(refused.value)
     assert [one.name for one in cloud.load_balancers.get_all()] == ["theirs"]

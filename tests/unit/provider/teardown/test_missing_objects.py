@@ -14,7 +14,7 @@ from oxide_components.engine.properties import Properties
 from oxide_components.errors import OxideError
 from oxide_components.provider.teardown import stack_objects, unguarded_destroy
 from oxide_components.provider.teardown.destroy_guard import DestroyGuardLifeCycle
-from tests.support.dict_life_cycle import ByText, this_run
+from tests.support.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.engine_command import set_engine_command
 from tests.support.hetzner_steps import client, finish, new_network, new_server
 
@@ -48,7 +48,7 @@ class Stack:
     def refusal(self) -> str:
         props = {"cluster_name": "lab", "network_id": str(self.network.id), "urn": "guard"}
         try:
-            ByText(DestroyGuardLifeCycle()).delete("lab", props)
+            DictLifeCycle(DestroyGuardLifeCycle()).delete("lab", props)
         except OxideError as error:
             return str(error)
         return ""

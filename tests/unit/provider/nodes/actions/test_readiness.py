@@ -23,7 +23,7 @@ from oxide_components.provider.nodes.resources.node_config import NodeConfigLife
 from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
 from oxide_components.provider.nodes.servers import Servers
 from oxide_components.provider.nodes.view import NodeView
-from tests.support.dict_life_cycle import ByText
+from tests.support.dict_life_cycle import DictLifeCycle
 from tests.support.removal_cluster import roster_props
 from tests.support.running_cluster import (
     LABELS,
@@ -61,7 +61,7 @@ def _kubelet_restarts(living, name, timeout):
 def _change_first_control_plane(living: Living, monkeypatch: pytest.MonkeyPatch) -> None:
     """Give demo-cp-1 a label in a run that also knows demo-cp-3."""
     other = living.props("demo-cp-3")
-    ByText(NodeConfigLifeCycle()).check(other, other)
+    DictLifeCycle(NodeConfigLifeCycle()).check(other, other)
     monkeypatch.setattr(Servers, "by_node", lambda *_: {"demo-cp-3": living.server})
     update(living, "demo-cp-1", **config("demo-cp-1", **LABELS))
 
@@ -168,7 +168,7 @@ def test_the_only_working_worker_is_not_restarted_with_its_pods(
         del cluster.nodes["demo-worker-2"]
         roster = roster_props(3, 2)
         roster["nodes"][-1]["pool"] = "other"
-        ByText(RosterLifeCycle()).diff("demo", roster, roster)
+        DictLifeCycle(RosterLifeCycle()).diff("demo", roster, roster)
     else:
         cluster.kill("demo-worker-2")
     skipped = ["demo-worker-2"] if "skipped" in problem else []

@@ -9,7 +9,7 @@ from oxide_components.errors import OxideError
 from oxide_components.provider import cluster_access
 from oxide_components.provider.nodes.resources import kubernetes_version
 from oxide_components.provider.nodes.resources.kubernetes_version import KubernetesVersionLifeCycle
-from tests.support.dict_life_cycle import ByText, this_run
+from tests.support.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.mixed_cluster import unlike
 from tests.support.running_cluster import Living
 
@@ -22,7 +22,7 @@ def test_a_version_that_waits_can_be_reverted_and_no_other_minor_is_reached(
     """
     runs = living.props("demo-cp-1", version="1.35.4", cilium_version="1.19.6")
     waits = {**runs, "version": "1.36.0", "held": "rollout.pause"}
-    provider = ByText(KubernetesVersionLifeCycle())
+    provider = DictLifeCycle(KubernetesVersionLifeCycle())
     this_run().has_program = True
 
     assert not living.preview(provider, runs, waits)
@@ -62,7 +62,9 @@ def test_an_unfinished_upgrade_is_reverted_until_the_last_component_has_moved(
     props = living.props("demo-cp-1", version="1.35.4", cilium_version="1.19.6")
 
     with pytest.raises(OxideError, match=outcome):
-        ByText(KubernetesVersionLifeCycle()).update("demo", {**props, "pending": True}, props)
+        DictLifeCycle(KubernetesVersionLifeCycle()).update(
+            "demo", {**props, "pending": True}, props
+        )
 
 
 def _pod(name: str, node: str, tag: str) -> dict[str, Any]:
@@ -90,7 +92,10 @@ def test_only_the_pods_of_talos_are_waited_for(
     monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fakes)
     props = living.props("demo-cp-1", version="1.35.4")
 
-    assert ByText(KubernetesVersionLifeCycle()).read("demo", props).outs.get("pending") is pending
+    assert (
+        DictLifeCycle(KubernetesVersionLifeCycle()).read("demo", props).outs.get("pending")
+        is pending
+    )
 
 
 def test_a_dead_node_that_is_left_out_is_named_before_talosctl_stumbles_over_it(
@@ -109,7 +114,9 @@ def test_a_dead_node_that_is_left_out_is_named_before_talosctl_stumbles_over_it(
     with pytest.raises(
         OxideError, match=r"demo-worker-2 is not Ready.*rollout.skipNodes.*kubectl delete node"
     ):
-        ByText(KubernetesVersionLifeCycle()).update("demo", {**props, "version": "1.35.4"}, props)
+        DictLifeCycle(KubernetesVersionLifeCycle()).update(
+            "demo", {**props, "version": "1.35.4"}, props
+        )
 
     assert living.cluster.calls == []
 
@@ -130,7 +137,9 @@ def test_a_control_plane_that_is_left_out_still_has_to_be_healthy(
     )
 
     with pytest.raises(OxideError, match="demo-cp-3"):
-        ByText(KubernetesVersionLifeCycle()).update("demo", {**props, "version": "1.35.4"}, props)
+        DictLifeCycle(KubernetesVersionLifeCycle()).update(
+            "demo", {**props, "version": "1.35.4"}, props
+        )
     assert cluster.done == []
 
 
@@ -148,7 +157,9 @@ def test_an_upgrade_neither_prunes_nor_prints_manifests(
         etcd_snapshot_directory=str(tmp_path / "kept"),
     )
 
-    ByText(KubernetesVersionLifeCycle()).update("demo", {**props, "version": "1.35.4"}, props)
+    DictLifeCycle(KubernetesVersionLifeCycle()).update(
+        "demo", {**props, "version": "1.35.4"}, props
+    )
 
     assert "upgrade Kubernetes to 1.36.0" in cluster.done
     assert not cluster.has_pruned
@@ -166,7 +177,9 @@ def test_an_older_talosctl_is_named_before_anything_is_done(
     )
 
     with pytest.raises(OxideError, match=r"talosctl v1\.13\.13 is older"):
-        ByText(KubernetesVersionLifeCycle()).update("demo", {**props, "version": "1.35.4"}, props)
+        DictLifeCycle(KubernetesVersionLifeCycle()).update(
+            "demo", {**props, "version": "1.35.4"}, props
+        )
     assert cluster.done == []
 
 
@@ -181,7 +194,7 @@ def test_a_refresh_finds_a_node_that_has_come_back_with_an_older_version(
     )
     props = living.props("demo-cp-1", version="1.35.4", skip_nodes=skipped)
 
-    outs = ByText(KubernetesVersionLifeCycle()).read("demo", props).outs
+    outs = DictLifeCycle(KubernetesVersionLifeCycle()).read("demo", props).outs
 
     assert outs.get("pending") is pending
 
@@ -193,7 +206,7 @@ def test_after_an_upgrade_by_hand_the_preview_names_the_setting(living, monkeypa
     monkeypatch.setattr(living.cluster, "items", lambda path: pods if "/pods" in path else nodes)
     monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: living.cluster)
     props = living.props("demo-cp-1", version="1.35.4", cilium_version="1.19.6")
-    provider = ByText(KubernetesVersionLifeCycle())
+    provider = DictLifeCycle(KubernetesVersionLifeCycle())
 
     refreshed = provider.read("demo", props).outs
     assert provider.diff("demo", refreshed, props).changes
@@ -207,7 +220,7 @@ def test_after_an_upgrade_by_hand_the_preview_names_the_setting(living, monkeypa
 def test_a_refresh_of_a_silent_cluster_changes_nothing(living: Living) -> None:
     props = living.props("demo-cp-1", version="1.35.4", kubeconfig="no kubeconfig")
 
-    assert ByText(KubernetesVersionLifeCycle()).read("demo", props).outs == props
+    assert DictLifeCycle(KubernetesVersionLifeCycle()).read("demo", props).outs == props
 
 
 def test_without_an_etcd_snapshot_nothing_is_upgraded(
@@ -224,7 +237,9 @@ def test_without_an_etcd_snapshot_nothing_is_upgraded(
     )
 
     with pytest.raises(OxideError, match=r"backup\.directory /dev/null/snapshots"):
-        ByText(KubernetesVersionLifeCycle()).update("demo", {**props, "version": "1.35.4"}, props)
+        DictLifeCycle(KubernetesVersionLifeCycle()).update(
+            "demo", {**props, "version": "1.35.4"}, props
+        )
 
     assert not [call for call in living.cluster.calls if call.startswith("upgrade")]
 
@@ -234,7 +249,7 @@ def test_an_upgrade_that_was_paused_on_its_way_can_be_reverted(
 ) -> None:
     monkeypatch.setattr(kubernetes_version, "_upgrade", lambda _props, **_: ["demo-worker-2"])
     before = living.props("demo-cp-1", version="1.35.4", cilium_version="1.19.6")
-    provider = ByText(KubernetesVersionLifeCycle())
+    provider = DictLifeCycle(KubernetesVersionLifeCycle())
 
     recorded = provider.update("demo", before, {**before, "version": "1.36.0"}).outs
 
@@ -252,7 +267,7 @@ def test_a_node_that_was_left_out_is_upgraded_once_it_is_back(
     skipping = living.props(
         "demo-cp-1", version="1.35.4", cilium_version="1.19.6", skip_nodes=[name]
     )
-    provider = ByText(KubernetesVersionLifeCycle())
+    provider = DictLifeCycle(KubernetesVersionLifeCycle())
 
     recorded = provider.update("demo", {**skipping, "pending": True}, skipping).outs
 

@@ -9,7 +9,7 @@ from oxide_components.clients.kubernetes.objects import CORDONED
 from oxide_components.common.formats import go_yaml
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes.resources.node_config import NodeConfigLifeCycle
-from tests.support.dict_life_cycle import ByText
+from tests.support.dict_life_cycle import DictLifeCycle
 from tests.support.running_cluster import (
     LABELS,
     NEEDS_REBOOT,
@@ -26,7 +26,7 @@ def test_a_node_whose_config_the_engine_has_dropped_gets_no_server() -> None:
     props = {"cluster_name": "demo", "node_name": "demo-a-1", "role": "worker", "pool": "a"}
 
     with pytest.raises(OxideError, match="has not generated the machine config of demo-a-1"):
-        ByText(NodeConfigLifeCycle()).create(props)
+        DictLifeCycle(NodeConfigLifeCycle()).create(props)
 
 
 # The preview

@@ -10,7 +10,7 @@ from oxide_components.errors import OxideError
 from oxide_components.provider.nodes.preview import removals as foresight
 from oxide_components.provider.nodes.resources.replaced_workers import ReplacedWorkersLifeCycle
 from oxide_components.provider.run_data import deletion_blocks
-from tests.support.dict_life_cycle import ByText, this_run
+from tests.support.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.fake_cluster import FakeCluster, address_of
 from tests.support.removal_cluster import LeavingCluster, leaving_cluster
 
@@ -41,7 +41,7 @@ def _props(*removed: int) -> dict[str, Any]:
 
 
 def test_replaced_workers_leave_one_by_one(cluster: FakeCluster) -> None:
-    outs = ByText(ReplacedWorkersLifeCycle()).update("demo", _props(), _props(1, 2)).outs
+    outs = DictLifeCycle(ReplacedWorkersLifeCycle()).update("demo", _props(), _props(1, 2)).outs
 
     assert outs == _props(1, 2)
     assert cluster.done == [
@@ -56,17 +56,17 @@ def test_a_first_run_without_leavers_makes_no_call(
 ) -> None:
     cluster.alive.clear()
 
-    ByText(ReplacedWorkersLifeCycle()).create({**_props(), "nodes": nodes})
+    DictLifeCycle(ReplacedWorkersLifeCycle()).create({**_props(), "nodes": nodes})
 
 
 def test_a_first_run_that_resumes_after_a_cut_lets_them_leave(cluster: FakeCluster) -> None:
-    ByText(ReplacedWorkersLifeCycle()).create(_props(1))
+    DictLifeCycle(ReplacedWorkersLifeCycle()).create(_props(1))
 
     assert cluster.done == ["reset demo-worker-1 graceful", "delete demo-worker-1"]
 
 
 def test_only_other_leavers_are_a_change(cluster: FakeCluster) -> None:
-    provider = ByText(ReplacedWorkersLifeCycle())
+    provider = DictLifeCycle(ReplacedWorkersLifeCycle())
 
     assert provider.diff("demo", _props(1), {**_props(1), "talosconfig": "new"}).changes is False
     assert provider.diff("demo", _props(1), _props(2)).changes is True
@@ -81,7 +81,7 @@ def test_a_worker_that_cannot_leave_fails_before_servers_are_deleted(cluster: Fa
         OxideError,
         match=r"no server was deleted.*\n.*demo-worker-1: timed out waiting for the drain",
     ):
-        ByText(ReplacedWorkersLifeCycle()).update("demo", _props(), _props(1, 2))
+        DictLifeCycle(ReplacedWorkersLifeCycle()).update("demo", _props(), _props(1, 2))
 
     assert cluster.done == ["reset demo-worker-2 graceful", "delete demo-worker-2"]
 
@@ -93,7 +93,7 @@ def test_a_pool_does_not_go_while_one_of_its_servers_is_protected(cluster: Leavi
     for happening in (lambda: None, cluster.alive.clear):
         happening()
         with pytest.raises(OxideError, match="demo-worker-2 cannot be removed: protected"):
-            ByText(ReplacedWorkersLifeCycle()).delete("demo", props)
+            DictLifeCycle(ReplacedWorkersLifeCycle()).delete("demo", props)
 
     assert cluster.done == cluster.cordoned() == []
 
@@ -104,7 +104,7 @@ def test_no_worker_is_touched_while_a_volume_could_not_follow(
     cluster.databases = {"demo-worker-1"}
     for name in ("demo-cp-1", "demo-worker-3"):
         cluster.nodes[name]["metadata"]["labels"]["csi.hetzner.cloud/location"] = "nbg1"
-    provider = ByText(ReplacedWorkersLifeCycle())
+    provider = DictLifeCycle(ReplacedWorkersLifeCycle())
     pool = _props(1, 2)["nodes"]
 
     said: list[str] = []
@@ -124,7 +124,7 @@ def test_no_worker_is_touched_while_a_volume_could_not_follow(
 
 def test_no_replaced_worker_is_wiped_with_a_local_volume(cluster: LeavingCluster) -> None:
     cluster.local_volumes = {"demo-worker-1"}
-    provider = ByText(ReplacedWorkersLifeCycle())
+    provider = DictLifeCycle(ReplacedWorkersLifeCycle())
     erased = "default/local-demo-worker-1 would be erased"
 
     for change in (provider.diff, provider.update):
@@ -139,7 +139,7 @@ def test_an_update_keeps_a_pool_whose_running_cluster_is_unreachable(
     cluster: LeavingCluster,
 ) -> None:
     cluster.api_down = True
-    provider = ByText(ReplacedWorkersLifeCycle())
+    provider = DictLifeCycle(ReplacedWorkersLifeCycle())
     props = {**_props(), "pool": _props(1, 2)["nodes"]}
     this_run().has_program = True
 

@@ -22,7 +22,7 @@ from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
 from oxide_components.provider.nodes.resources.roster_props import RosterProps
 from oxide_components.provider.nodes.resources.roster_quota import make_room
 from oxide_components.provider.run_data.handovers import Handovers
-from tests.support.dict_life_cycle import ByText, this_run
+from tests.support.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.engine_command import set_engine_command
 from tests.support.fake_cluster import FakeCluster, address_of
 from tests.support.removal_cluster import (
@@ -433,7 +433,9 @@ def test_a_silent_kubernetes_api_fails_before_anything_is_touched(cluster: FakeC
 
 
 def _refusals(olds: dict[str, Any], news: dict[str, Any]) -> list[str]:
-    return [failure.reason for failure in ByText(RosterLifeCycle()).check(olds, news).failures]
+    return [
+        failure.reason for failure in DictLifeCycle(RosterLifeCycle()).check(olds, news).failures
+    ]
 
 
 def test_a_protected_server_is_rejected_in_the_preview_with_the_command_that_lifts_it(
@@ -538,7 +540,7 @@ def test_a_silent_hetzner_fails_no_preview_and_lets_no_node_leave(cluster: Leavi
     fewer = roster_props(3, 2)
     assert _refusals(roster_props(3, 3), fewer) == []
     left = {**fewer, "leaving": roster_props(3, 3)["nodes"][-1:]}
-    assert ByText(RosterLifeCycle()).diff("demo", left, roster_props(3, 3)).changes
+    assert DictLifeCycle(RosterLifeCycle()).diff("demo", left, roster_props(3, 3)).changes
 
     with pytest.raises(UntouchedError, match="Hetzner: timed out"):
         update_roster(roster_props(3, 3), fewer)
@@ -573,7 +575,7 @@ def test_the_order_of_nodes_is_no_change(announced: list[str]) -> None:
     news["nodes"].reverse()
     news["control_planes"].reverse()
 
-    assert ByText(RosterLifeCycle()).diff("demo", roster_props(3, 3), news).changes is False
+    assert DictLifeCycle(RosterLifeCycle()).diff("demo", roster_props(3, 3), news).changes is False
     assert announced == []
 
 
@@ -583,7 +585,7 @@ def test_the_order_of_nodes_is_no_change(announced: list[str]) -> None:
 )
 def test_new_credentials_or_addresses_are_recorded(changed: dict[str, Any]) -> None:
     assert (
-        ByText(RosterLifeCycle())
+        DictLifeCycle(RosterLifeCycle())
         .diff("demo", roster_props(3, 3), {**roster_props(3, 3), **changed})
         .changes
         is True
@@ -592,7 +594,9 @@ def test_new_credentials_or_addresses_are_recorded(changed: dict[str, Any]) -> N
 
 def test_leavers_are_announced_in_the_order_of_leaving(announced: list[str]) -> None:
     assert (
-        ByText(RosterLifeCycle()).diff("demo", roster_props(3, 2), roster_props(1, 1)).changes
+        DictLifeCycle(RosterLifeCycle())
+        .diff("demo", roster_props(3, 2), roster_props(1, 1))
+        .changes
         is True
     )
 
@@ -604,7 +608,7 @@ def test_leavers_are_announced_in_the_order_of_leaving(announced: list[str]) -> 
 
 
 def test_destroying_makes_no_call(cluster: FakeCluster) -> None:
-    ByText(RosterLifeCycle()).delete("demo", roster_props(3, 3))
+    DictLifeCycle(RosterLifeCycle()).delete("demo", roster_props(3, 3))
 
     assert cluster.done == []
 
@@ -617,9 +621,9 @@ def test_a_pool_beside_a_cluster_cannot_take_the_name_of_one_of_its_own() -> Non
     node = {"name": "demo-worker-1", "role": "worker", "pool": "worker", "index": 1}
     news = {"nodes": [node], "taken_pools": ["worker", "db"]}
 
-    (failure,) = ByText(RosterLifeCycle()).check({}, news).failures
+    (failure,) = DictLifeCycle(RosterLifeCycle()).check({}, news).failures
     assert failure.reason.startswith("The cluster already has a pool worker")
-    assert not ByText(RosterLifeCycle()).check({}, {**news, "taken_pools": ["db"]}).failures
+    assert not DictLifeCycle(RosterLifeCycle()).check({}, {**news, "taken_pools": ["db"]}).failures
 
 
 def test_a_pool_stays_fixed_or_autoscaled() -> None:
@@ -628,16 +632,20 @@ def test_a_pool_stays_fixed_or_autoscaled() -> None:
     scaled = {"nodes": [], "autoscaled_pools": ["batch"]}
 
     for olds, news, kind in ((fixed, scaled, "fixed-size"), (scaled, fixed, "autoscaled")):
-        (failure,) = ByText(RosterLifeCycle()).check(olds, news).failures
+        (failure,) = DictLifeCycle(RosterLifeCycle()).check(olds, news).failures
         assert failure.reason.startswith(f"Pool batch cannot be converted from {kind} to ")
-    assert not ByText(RosterLifeCycle()).check(scaled, scaled).failures
+    assert not DictLifeCycle(RosterLifeCycle()).check(scaled, scaled).failures
 
 
 def test_a_preview_that_does_not_know_the_cluster_lets_no_node_leave(announced: list[str]) -> None:
     node = {"name": "demo-batch-1", "role": "worker", "pool": "batch", "index": 1}
     unknown = {**node, "name": Unknown()}
 
-    assert ByText(RosterLifeCycle()).diff("demo", {"nodes": [node]}, {"nodes": [unknown]}).changes
+    assert (
+        DictLifeCycle(RosterLifeCycle())
+        .diff("demo", {"nodes": [node]}, {"nodes": [unknown]})
+        .changes
+    )
     assert announced == []
 
 
@@ -716,7 +724,7 @@ def test_unused_primary_ips_of_a_run_without_a_roster_make_room(cluster: Leaving
     ]
     cluster.others = {"primary_ips": [*kept, _primary_ip(cluster, 2)]}
 
-    ByText(RosterLifeCycle()).create(roster_props(1, 1))
+    DictLifeCycle(RosterLifeCycle()).create(roster_props(1, 1))
 
     assert cluster.done == ["delete demo-cp-2-ipv4"]
 
@@ -730,7 +738,7 @@ def test_removed_nodes_make_room_in_the_run_after_a_new_node_got_no_server(
     outs = update_roster(roster_props(3, 3), wanted)
     assert "delete demo-cp-2-ipv4" not in cluster.done
 
-    assert ByText(RosterLifeCycle()).diff("demo", outs, wanted).changes
+    assert DictLifeCycle(RosterLifeCycle()).diff("demo", outs, wanted).changes
     update_roster(outs, wanted)
     assert cluster.done[-2:] == ["delete the server of demo-cp-3", "delete demo-cp-2-ipv4"]
 

@@ -16,7 +16,7 @@ from oxide_components.provider.nodes.preview import removals as foresight
 from oxide_components.provider.nodes.rescheduling import LeftBehindError
 from oxide_components.provider.nodes.resources import roster
 from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
-from tests.support.dict_life_cycle import ByText
+from tests.support.dict_life_cycle import DictLifeCycle
 from tests.support.fake_cluster import FakeCluster
 from tests.support.removal_cluster import (
     LeavingCluster,
@@ -44,7 +44,9 @@ def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> LeavingCluster:
 
 
 def _refusals(olds: dict[str, Any], news: dict[str, Any]) -> list[str]:
-    return [failure.reason for failure in ByText(RosterLifeCycle()).check(olds, news).failures]
+    return [
+        failure.reason for failure in DictLifeCycle(RosterLifeCycle()).check(olds, news).failures
+    ]
 
 
 def _generation(props: dict[str, Any], generation: int, location: str = "fsn1") -> dict[str, Any]:
@@ -70,7 +72,7 @@ def test_replaced_workers_stay_until_the_new_ones_are_there(
 ) -> None:
     olds = _generation(roster_props(3, 2), 1)
     news = _generation(roster_props(3, 2), 2)
-    assert ByText(RosterLifeCycle()).diff("demo", olds, news).changes is True
+    assert DictLifeCycle(RosterLifeCycle()).diff("demo", olds, news).changes is True
     outs = update_roster(olds, news)
 
     assert cluster.done == []
@@ -93,7 +95,7 @@ def test_a_pool_that_moves_away_from_its_volumes_is_rejected_in_the_preview(
     news = _generation(roster_props(3, 3), 2, location)
 
     with pytest.raises(LeftBehindError) if is_refused else nullcontext() as caught:
-        ByText(RosterLifeCycle()).diff("demo", olds, news)
+        DictLifeCycle(RosterLifeCycle()).diff("demo", olds, news)
 
     if caught:
         assert str(caught.value).startswith(
@@ -120,7 +122,7 @@ def test_the_only_working_worker_is_not_removed(
     reason = f"because demo-worker-1 {problem}"
 
     with pytest.raises(LeftBehindError, match=reason):
-        ByText(RosterLifeCycle()).diff("demo", roster_props(3, 3), roster_props(3, 1))
+        DictLifeCycle(RosterLifeCycle()).diff("demo", roster_props(3, 3), roster_props(3, 1))
     with pytest.raises(LeftBehindError, match=f"{reason}.*Nothing was touched"):
         update_roster(roster_props(3, 3), roster_props(3, 1))
     assert cluster.done == []
@@ -150,7 +152,11 @@ def test_the_preview_says_that_the_last_workers_are_not_drained(
         cluster.nodes[name]["spec"]["taints"] = [{"key": "cp", "effect": "NoSchedule"}]
     cluster.blocked = {"demo-worker-2"}
 
-    assert ByText(RosterLifeCycle()).diff("demo", roster_props(3, 3), roster_props(3, 0)).changes
+    assert (
+        DictLifeCycle(RosterLifeCycle())
+        .diff("demo", roster_props(3, 3), roster_props(3, 0))
+        .changes
+    )
     (text,) = said
     assert "default/pod-on-demo-worker-2" in text
     assert "without a drain" in text
@@ -163,7 +169,11 @@ def test_a_cluster_that_does_not_answer_fails_no_preview(
     monkeypatch.setattr(foresight, "log_info", lambda _urn, text: said.append(text))
     cluster.api_down = True
 
-    assert ByText(RosterLifeCycle()).diff("demo", roster_props(3, 3), roster_props(3, 2)).changes
+    assert (
+        DictLifeCycle(RosterLifeCycle())
+        .diff("demo", roster_props(3, 3), roster_props(3, 2))
+        .changes
+    )
     assert said == [
         "could not check whether the pods can be rescheduled (https://192.0.2.1:6443: timed out). "
         "The update repeats this check before it removes a node"
@@ -190,7 +200,7 @@ def test_workers_whose_successors_were_never_made_stay_through_the_next_change(
     # Hetzner had no room for three more servers.
     fewer = _generation(roster_props(3, 1), generation)
 
-    ByText(RosterLifeCycle()).diff("demo", second, fewer)
+    DictLifeCycle(RosterLifeCycle()).diff("demo", second, fewer)
     outs = update_roster(second, fewer)
 
     old = [f"demo-worker-{i}" for i in (1, 2, 3)]
@@ -209,7 +219,7 @@ def test_replaced_workers_are_forgotten_without_server_and_node_object(
     del cluster.addresses["demo-worker-1"]
     more = _generation(roster_props(3, 2), 2)
 
-    ByText(RosterLifeCycle()).diff("demo", second, more)
+    DictLifeCycle(RosterLifeCycle()).diff("demo", second, more)
 
     assert announced == []
     assert update_roster(second, more)["superseded"] == second["superseded"]
@@ -248,7 +258,7 @@ def test_nodes_that_have_left_come_back_where_the_old_number_is_set_back(
     before = roster_props(3, 3)
     recorded = _failed(before, roster_props(3, 0), cluster)
     start_run(before)
-    ByText(RosterLifeCycle()).diff("demo", recorded, before)
+    DictLifeCycle(RosterLifeCycle()).diff("demo", recorded, before)
     assert sorted(text.split(" stays")[0] for text in announced) == [
         f"demo-worker-{i}" for i in (1, 2, 3)
     ]
@@ -319,7 +329,9 @@ def test_only_those_that_stay_come_back(cluster: FakeCluster) -> None:
 
 def test_a_failed_run_is_gone_on_with(cluster: FakeCluster) -> None:
     recorded = _failed(roster_props(3, 3), roster_props(3, 0), cluster)
-    assert ByText(RosterLifeCycle()).diff("demo", recorded, roster_props(3, 0)).changes is True
+    assert (
+        DictLifeCycle(RosterLifeCycle()).diff("demo", recorded, roster_props(3, 0)).changes is True
+    )
     outs = update_roster(recorded, roster_props(3, 0))
 
     assert cluster.done == ["reset demo-worker-1 graceful", "delete demo-worker-1"]
@@ -335,7 +347,7 @@ def test_nodes_come_back_that_have_left_in_a_run_which_failed_before_it_deleted_
     announced.clear()
 
     start_run(before)
-    ByText(RosterLifeCycle()).diff("demo", fewest, before)
+    DictLifeCycle(RosterLifeCycle()).diff("demo", fewest, before)
     outs = update_roster(fewest, before)
 
     assert sorted(cluster.done) == ["rebuild demo-worker-2", "rebuild demo-worker-3"]
@@ -355,7 +367,7 @@ def test_nodes_whose_servers_are_deleted_are_recreated(
     cluster.done.clear()
     cluster.alive.clear()
 
-    ByText(RosterLifeCycle()).diff("demo", fewer, before)
+    DictLifeCycle(RosterLifeCycle()).diff("demo", fewer, before)
     update_roster(fewer, before)
 
     assert announced == []
