@@ -28,7 +28,7 @@ import grpc
     ("module", "value"),
     [("plugin", "0"), ("commands.__main__", "0"), ("programs.program", "None")],
 )
-def test_only_oxides_own_processes_disable_them(module, value):
+def test_only_oxides_own_processes_disable_grpc_fork_support(module, value):
     environment = {name: text for name, text in os.environ.items() if name != VARIABLE}
     command = [sys.executable, "-c", AT_IMPORT.format(module)]
 

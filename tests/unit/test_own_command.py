@@ -66,7 +66,7 @@ def test_the_path_of_poetrys_cache_is_not_shown(
     ],
 )
 @pytest.mark.parametrize("written", ["oxide", "bin/oxide", ".venv/bin/oxide"])
-def test_commands_are_spelled(message: str, written: str) -> None:
+def test_suggested_commands_get_the_path_of_the_executable(message: str, written: str) -> None:
     assert spelled(message.replace("{}", written)) == message.replace("{}", ".venv/bin/oxide")
 
 
@@ -78,7 +78,7 @@ def test_commands_are_spelled(message: str, written: str) -> None:
         "the `oxide` command, oxide:workers and the pod oxide status",
     ],
 )
-def test_other_text_is_unchanged(message: str) -> None:
+def test_text_that_is_not_a_suggested_command_is_unchanged(message: str) -> None:
     assert spelled(message) == message
 
 
@@ -89,14 +89,16 @@ def test_the_stack_and_the_cluster_are_added_where_they_are_accepted() -> None:
     )
 
 
-def test_status_and_diagnose(demo: SurveyedCluster) -> None:
+def test_status_and_diagnose_use_the_path_of_the_executable(demo: SurveyedCluster) -> None:
     demo.outputs["talosconfig"] = talosconfig(3)
 
     assert 'eval "$(.venv/bin/oxide access)"' in demo.findings()["credentials"]
     assert "Run `.venv/bin/oxide diagnose`" in demo.run("status", "--timeout=20")[1]
 
 
-def test_warnings_and_problems_of_settings(capsys: pytest.CaptureFixture[str]) -> None:
+def test_warnings_and_setting_errors_use_the_path_of_the_executable(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     with on_terminal():
         log_warning(None, "see `oxide status`")
 
@@ -105,7 +107,9 @@ def test_warnings_and_problems_of_settings(capsys: pytest.CaptureFixture[str]) -
 
 
 @pytest.mark.parametrize("step", ["check", "create"])
-def test_errors_of_resources(monkeypatch: pytest.MonkeyPatch, step: str) -> None:
+def test_resource_errors_use_the_path_of_the_executable(
+    monkeypatch: pytest.MonkeyPatch, step: str
+) -> None:
     def fail(*_: object) -> list[str]:
         if step == "check":
             return ["run `oxide recover`"]

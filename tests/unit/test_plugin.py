@@ -113,9 +113,9 @@ def toy() -> Iterator[provider_pb2_grpc.ResourceProviderStub]:
 
 
 def _struct(**values: Any) -> struct_pb2.Struct:
-    found = struct_pb2.Struct()
-    found.update(values)
-    return found
+    struct = struct_pb2.Struct()
+    struct.update(values)
+    return struct
 
 
 def _create(provider: Any, size: str) -> Any:
@@ -123,7 +123,7 @@ def _create(provider: Any, size: str) -> Any:
     return provider.Create(request, timeout=30)
 
 
-def _recorded(error: Any) -> provider_pb2.ErrorResourceInitFailed:
+def _partial_state(error: Any) -> provider_pb2.ErrorResourceInitFailed:
     """The partial state that an error tells the engine to save."""
     status = status_pb2.Status.FromString(
         dict(error.trailing_metadata())["grpc-status-details-bin"]
@@ -134,29 +134,29 @@ def _recorded(error: Any) -> provider_pb2.ErrorResourceInitFailed:
     return failed
 
 
-def test_what_is_made_is_recorded_without_its_urn(toy: Any) -> None:
-    made = _create(toy, "small")
+def test_create_returns_the_properties_without_the_urn(toy: Any) -> None:
+    created = _create(toy, "small")
 
-    assert (made.id, dict(made.properties)) == ("id", {"size": "small"})
+    assert (created.id, dict(created.properties)) == ("id", {"size": "small"})
 
 
-def test_an_unfinished_creation_tells_the_engine_what_to_record(toy: Any) -> None:
+def test_an_unfinished_create_returns_its_partial_state(toy: Any) -> None:
     with pytest.raises(grpc.RpcError) as caught:
         _create(toy, "half")
 
-    failed = _recorded(caught.value)
+    failed = _partial_state(caught.value)
     assert (failed.id, list(failed.reasons)) == ("id", ["nodes: ä ö 日本"])
     assert json_format.MessageToDict(failed.properties) == {"size": 3.0, "list": [{"a": None}]}
 
 
-def test_an_unfinished_update_tells_the_engine_what_to_record(toy: Any) -> None:
+def test_an_unfinished_update_returns_its_partial_state(toy: Any) -> None:
     request = provider_pb2.UpdateRequest(
         urn=_URN, id="id", olds=_struct(size="old"), news=_struct(size="new")
     )
     with pytest.raises(grpc.RpcError) as caught:
         toy.Update(request, timeout=30)
 
-    failed = _recorded(caught.value)
+    failed = _partial_state(caught.value)
     assert (failed.id, list(failed.reasons)) == ("id", ["it broke"])
     assert dict(failed.properties) == {"size": "old"}
 
@@ -173,18 +173,18 @@ def _urn(kind: str) -> str:
     return f"urn:pulumi:s::p::toy:index:{kind}::one"
 
 
-def test_a_node_gets_credentials_that_its_row_in_the_state_does_not_hold(toy: Any) -> None:
+def test_a_node_gets_credentials_that_are_not_stored_in_its_state(toy: Any) -> None:
     news = _struct(size="small", kubeconfig="k", talosconfig="t", etcd_snapshot_bucket="b")
     checked = toy.Check(provider_pb2.CheckRequest(urn=_urn("Node"), news=news), timeout=30)
-    made = toy.Create(
+    created = toy.Create(
         provider_pb2.CreateRequest(urn=_urn("Node"), properties=checked.inputs), timeout=30
     )
 
-    assert dict(checked.inputs) == dict(made.properties) == {"size": "small"}
-    assert made.id == "k"
+    assert dict(checked.inputs) == dict(created.properties) == {"size": "small"}
+    assert created.id == "k"
 
 
-def test_a_refresh_finds_them_with_the_cluster(toy: Any) -> None:
+def test_a_node_refresh_uses_the_current_credentials_of_its_cluster(toy: Any) -> None:
     def read(kind: str, inputs: Any, properties: Any) -> Any:
         urn = _urn(kind)
         return toy.Read.future(
@@ -197,9 +197,9 @@ def test_a_refresh_finds_them_with_the_cluster(toy: Any) -> None:
     # Credentials renewed since the last update are only in the inputs.
     renewed = _struct(cluster_name="demo", kubeconfig="new", talosconfig="t")
     read("Gate", renewed, _struct(cluster_name="demo", kubeconfig="old")).result(30)
-    found = reading.result(30)
+    refreshed = reading.result(30)
 
-    assert dict(found.properties) == {"cluster_name": "demo", "size": "newt"}
+    assert dict(refreshed.properties) == {"cluster_name": "demo", "size": "newt"}
 
 
 def test_renewed_credentials_replace_those_of_the_last_change(toy: Any) -> None:
@@ -237,19 +237,19 @@ def test_a_refresh_starts_from_the_inputs_where_outputs_are_too_old(
     assert dict(toy.Read(request, timeout=30).properties) == {"nodes": seen}
 
 
-def test_an_interrupted_run_ends_its_waits() -> None:
+def test_cancel_interrupts_all_waiting_requests() -> None:
     with _serving("-c", _TOY) as provider:
         request = provider_pb2.CreateRequest(urn=_URN, properties=_struct(size="slow"))
         # A waiting request does not block other requests.
         slow: list[Any] = [provider.Create.future(request) for _ in range(12)]
         provider.Cancel(empty_pb2.Empty(), timeout=30)
 
-        texts = {one.exception(timeout=30).details() for one in slow}
+        texts = {future.exception(timeout=30).details() for future in slow}
 
     assert texts == {"interrupted while waiting for the thing: it is slow"}
 
 
-def test_a_preview_hands_over_what_it_does_not_know() -> None:
+def test_check_passes_unknown_values_through() -> None:
     urn = "urn:pulumi:s::p::oxide:index:IpsecKey::key"
     with _serving("-m", "oxide_components.plugin") as provider:
         provider.Configure(provider_pb2.ConfigureRequest(args=_struct(hcloud_token="planted")))
@@ -260,7 +260,7 @@ def test_a_preview_hands_over_what_it_does_not_know() -> None:
     assert dict(checked.inputs) == {"key_id": UNKNOWN}
 
 
-def test_every_resource_of_ours_is_served() -> None:
+def test_the_plugin_serves_every_oxide_resource() -> None:
     assert oxide_components.Cluster
     assert set(Resource.__subclasses__()) == set(RESOURCES)
     assert "oxide:index:Node" in LIFE_CYCLES
@@ -301,17 +301,17 @@ plugin.main()
 """
 
 
-def test_without_its_engine_the_plugin_ends_itself_and_every_talosctl() -> None:
+def test_without_its_engine_the_plugin_kills_talosctl_and_exits() -> None:
     with socket.create_server(("127.0.0.1", 0)) as engine:
         address = f"127.0.0.1:{engine.getsockname()[1]}"
-    done = subprocess.run(
+    process = subprocess.run(
         [sys.executable, "-c", _WITH_TALOSCTL, address],
         capture_output=True,
         text=True,
         timeout=60,
     )
 
-    assert (done.returncode, done.stdout.splitlines()[-1:]) == (1, ["talosctl is ended"])
+    assert (process.returncode, process.stdout.splitlines()[-1:]) == (1, ["talosctl is ended"])
 
 
 @pytest.mark.parametrize("resource", RESOURCES)
@@ -319,8 +319,8 @@ def test_the_sdk_gives_programs_every_property_that_they_read(resource: type[Res
     # The SDK cannot construct the life cycles' types, and would abort the program at the first one.
     for name, kind in resource_types(resource).items():
         recorded_as = str(get_type_hints(resource.life_cycle.kind)[name])
-        one = {"name": "prod-worker-1"} if "PlannedNode" in recorded_as else "text"
-        recorded = [one] if "Sequence[" in recorded_as else one
+        value = {"name": "prod-worker-1"} if "PlannedNode" in recorded_as else "text"
+        recorded = [value] if "Sequence[" in recorded_as else value
         assert rpc.translate_output_properties(recorded, str, kind) == recorded
 
 
@@ -330,11 +330,11 @@ def _secrets(resource: type[Resource]) -> list[str]:
     return [name for name in resource_types(resource) if SECRET in str(hints[name])]
 
 
-@pytest.mark.parametrize("resource", [one for one in RESOURCES if _secrets(one)])
-def test_a_secret_that_only_the_life_cycle_knows_is_recorded_as_one(
+@pytest.mark.parametrize("resource", [resource for resource in RESOURCES if _secrets(resource)])
+def test_secret_properties_are_registered_as_secret_outputs(
     resource: type[Resource],
 ) -> None:
     kind = resource.life_cycle.kind
-    made = record(lambda: resource("x", load(kind, whole(kind, {})))).named("x")
+    registration = record(lambda: resource("x", load(kind, whole(kind, {})))).named("x")
 
-    assert made.secret_outputs >= set(_secrets(resource))
+    assert registration.secret_outputs >= set(_secrets(resource))

@@ -50,7 +50,7 @@ def certificate(tmp_path, monkeypatch):
         yield str(file)
 
 
-def test_the_bundle_of_requests_is_enough(certificate, monkeypatch):
+def test_the_ca_bundle_of_requests_is_trusted_without_a_system_store(certificate, monkeypatch):
     monkeypatch.setattr("requests.adapters.DEFAULT_CA_BUNDLE_PATH", certificate)
 
     assert admin_address.own_address() == ADDRESS

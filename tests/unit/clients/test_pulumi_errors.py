@@ -18,7 +18,7 @@ def test_the_reason_is_the_whole_error_without_warnings_or_credentials():
 
 
 @pytest.mark.parametrize("is_project", [True, False])
-def test_another_directory_gets_the_way_to_the_project(tmp_path, monkeypatch, is_project):
+def test_outside_the_project_the_error_suggests_a_cd_command(tmp_path, monkeypatch, is_project):
     project = tmp_path / "my prod"
     project.mkdir()
     if is_project:

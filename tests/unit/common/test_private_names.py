@@ -19,7 +19,7 @@ from tests.support.recording import record
 
 
 @pytest.mark.parametrize("name", ["_client", "_retry_max_retries"])
-def test_an_hcloud_without_its_internals_is_named(
+def test_a_missing_private_attribute_of_hcloud_is_reported(
     monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
     original = hcloud.Client.__init__
@@ -34,7 +34,7 @@ def test_an_hcloud_without_its_internals_is_named(
         hetzner_client("token", "http://127.0.0.1:1/v1", timeout=1)
 
 
-def test_a_changed_constructor_of_output_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_changed_output_constructor_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pulumi.Output, "__init__", lambda _self, _data: None)
 
     with pytest.raises(pulumi.RunError, match=r"^pulumi 3\S+ has .* constructor of Output"):
@@ -42,7 +42,7 @@ def test_a_changed_constructor_of_output_is_named(monkeypatch: pytest.MonkeyPatc
 
 
 @pytest.mark.parametrize("name", ["_construct", "_construct_inputs"])
-def test_a_provider_server_without_its_internals_is_named(
+def test_a_missing_private_method_of_the_provider_server_is_reported(
     monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
     monkeypatch.delattr(ProviderServicer, name)
@@ -69,7 +69,7 @@ class _MovedOutputs(pulumi.CustomResource):
 @pytest.mark.parametrize(
     "use", [lambda moved: unknown_if_skipped(moved, "size"), lambda moved: waits_for([moved])]
 )
-def test_outputs_that_are_stored_elsewhere_are_named(use: Any) -> None:
+def test_a_change_in_how_the_sdk_stores_outputs_is_reported(use: Any) -> None:
     def program() -> None:
         with pytest.raises(pulumi.RunError, match=r"^pulumi 3\S+ has .* storage of a resource"):
             use(_MovedOutputs())

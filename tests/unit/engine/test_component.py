@@ -42,7 +42,7 @@ def test_unknown_keys_are_named_without_their_values() -> None:
         ("2 errors occurred:\n\t* one\n\t* two\n", "2 errors occurred: * one * two"),
     ],
 )
-def test_whatever_may_be_a_value_is_left_out(text: str, shown: str) -> None:
+def test_possible_config_values_are_removed_from_talos_errors(text: str, shown: str) -> None:
     assert without_values(text) == shown
 
 
@@ -77,7 +77,7 @@ def test_talos_is_not_blamed_for_other_errors(error: Exception) -> None:
     assert str(_explained(error)) == str(error)
 
 
-def test_a_config_that_cannot_be_generated_is_told_without_its_values() -> None:
+def test_a_config_generation_error_omits_config_values() -> None:
     error = _explained(Exception(f"invoke of {TOKEN} failed: {UNKNOWN}"))
     text = str(error)
 

@@ -11,14 +11,14 @@ KUBECONFIG = (
 
 
 @given(st.text())
-def test_a_packed_text_comes_back(text: str) -> None:
+def test_unpack_reverses_pack(text: str) -> None:
     assert unpack(pack(text)) == text
 
 
-def test_a_string_that_an_older_release_has_recorded_is_taken_as_it_is() -> None:
+def test_an_uncompressed_string_of_an_older_release_is_read_unchanged() -> None:
     assert unpack(KUBECONFIG) == KUBECONFIG
 
 
-def test_the_same_string_is_always_packed_alike_and_shorter() -> None:
+def test_packing_is_deterministic_and_halves_a_kubeconfig() -> None:
     assert pack(KUBECONFIG) == pack(KUBECONFIG)
     assert len(pack(KUBECONFIG)) < len(KUBECONFIG) / 2

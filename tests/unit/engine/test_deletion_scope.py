@@ -31,7 +31,9 @@ EVERYTHING = "provider cluster network subnet database bastion record"
         ("up -m destroy", EVERYTHING, False),
     ],
 )
-def test_the_options_limit_the_scope(command: str, deleted: str, *, is_certain: bool) -> None:
+def test_target_and_exclude_options_limit_the_deletion_scope(
+    command: str, deleted: str, *, is_certain: bool
+) -> None:
     scope = deletion_scope(parse_command(["pulumi", *command.split()]), STATE)
 
     assert (scope.urns, scope.is_certain) == (set(deleted.split()), is_certain)

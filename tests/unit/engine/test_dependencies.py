@@ -45,23 +45,29 @@ SHAPES: dict[str, dict[str, Any]] = {
 }
 
 
-class _Paths(recording.Recorder):
+class _DependencyGraph(recording.Recorder):
     """Each resource's dependencies, repeated as often as the state lists them."""
 
     def __init__(self) -> None:
         super().__init__()
-        self.named: dict[str, list[str]] = {}
+        self.dependencies: dict[str, list[str]] = {}
         self.parents: dict[str, str] = {}
         self.by_property: dict[str, dict[str, list[str]]] = {}
 
     def RegisterResource(self, request: Any) -> Any:  # noqa: N802  the wire's name
         response = super().RegisterResource(request)
-        found = {key: list(one.urns) for key, one in request.propertyDependencies.items()}
-        self.by_property[response.urn] = found
-        by_property = found.values()
+        urns_by_property = {
+            key: list(dependencies.urns)
+            for key, dependencies in request.propertyDependencies.items()
+        }
+        self.by_property[response.urn] = urns_by_property
+        by_property = urns_by_property.values()
         provider = request.provider.rpartition("::")[0]
-        named = [*request.dependencies, *(urn for urns in by_property for urn in urns)]
-        self.named[response.urn] = [*named, *filter(None, (request.deletedWith, provider))]
+        dependencies = [*request.dependencies, *(urn for urns in by_property for urn in urns)]
+        self.dependencies[response.urn] = [
+            *dependencies,
+            *filter(None, (request.deletedWith, provider)),
+        ]
         self.parents[response.urn] = request.parent
         return response
 
@@ -69,74 +75,80 @@ class _Paths(recording.Recorder):
         """The engine's number of recursive calls from the worst-case resource."""
 
         @cache
-        def of(urn: str) -> int:
-            return 1 + sum(map(of, self.named.get(urn, ())))
+        def calls_from(urn: str) -> int:
+            return 1 + sum(map(calls_from, self.dependencies.get(urn, ())))
 
-        return max(map(of, self.named))
+        return max(map(calls_from, self.dependencies))
 
-    def behind(self, urn: str) -> Iterator[str]:
+    def reachable_from(self, urn: str) -> Iterator[str]:
         """The resources that the engine keeps if this resource's deletion fails."""
-        found = set()
-        ahead = [urn]
-        while ahead:
-            one = ahead.pop()
-            if one and one not in found:
-                found.add(one)
-                yield one
-                ahead += [*self.named.get(one, ()), self.parents.get(one, "")]
+        visited = set()
+        pending = [urn]
+        while pending:
+            current = pending.pop()
+            if current and current not in visited:
+                visited.add(current)
+                yield current
+                pending += [*self.dependencies.get(current, ()), self.parents.get(current, "")]
 
 
 @pytest.fixture
-def full(
+def full_args(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, offline: None
 ) -> Iterator[dict[str, Any]]:
     """Arguments of a cluster with all add-ons."""
-    monkeypatch.setattr(recording, "Recorder", _Paths)
+    monkeypatch.setattr(recording, "Recorder", _DependencyGraph)
     manifest = tmp_path / "api.yaml"
     manifest.write_text("kind: CustomResourceDefinition\n")
-    full = cluster(manifest)
-    full["addons"]["metrics_server"] = True
-    full["backup"] = {"bucket": _BUCKET, "schedule": "0 3 * * *"}
-    full["network"] = {"rdns": "{name}.example.com"}
-    yield full
+    full_args = cluster(manifest)
+    full_args["addons"]["metrics_server"] = True
+    full_args["backup"] = {"bucket": _BUCKET, "schedule": "0 3 * * *"}
+    full_args["network"] = {"rdns": "{name}.example.com"}
+    yield full_args
     pulumi.runtime.set_all_config({})
 
 
 @pytest.mark.parametrize(
     "shape", ["one node", "usual", pytest.param("largest", marks=pytest.mark.slow)]
 )
-def test_a_rejected_destroy_ends_and_keeps_everything(shape: str, full: dict[str, Any]) -> None:
+def test_a_rejected_destroy_finishes_quickly_and_keeps_every_resource(
+    shape: str, full_args: dict[str, Any]
+) -> None:
     def program() -> None:
-        made = Cluster("full", full | SHAPES[shape])
-        WorkerPool("beside", {"join": made.join, "count": 2})
+        full_cluster = Cluster("full", full_args | SHAPES[shape])
+        WorkerPool("beside", {"join": full_cluster.join, "count": 2})
 
-    paths: Any = recording.record(program)
-    (guard,) = (urn for urn in paths.named if urn.endswith("::full-destroy-guard"))
+    graph: Any = recording.record(program)
+    (guard,) = (urn for urn in graph.dependencies if urn.endswith("::full-destroy-guard"))
 
-    assert paths.calls() < 1_000_000
-    assert set(paths.named) - set(paths.behind(guard)) == set()
+    assert graph.calls() < 1_000_000
+    assert set(graph.dependencies) - set(graph.reachable_from(guard)) == set()
 
 
-def test_the_engine_asks_the_bootstrap_before_it_replaces_a_control_plane(
-    full: dict[str, Any],
+def test_the_bootstrap_inputs_depend_on_each_control_plane_server(
+    full_args: dict[str, Any],
 ) -> None:
     """
     The engine marks inputs that come from the server as unknown. The quorum check relies on that.
     """
-    paths: Any = recording.record(lambda: Cluster("full", full | SHAPES["usual"]))
-    (found,) = (one for urn, one in paths.by_property.items() if urn.endswith("-cp-bootstrap"))
+    graph: Any = recording.record(lambda: Cluster("full", full_args | SHAPES["usual"]))
+    (bootstrap_dependencies,) = (
+        dependencies
+        for urn, dependencies in graph.by_property.items()
+        if urn.endswith("-cp-bootstrap")
+    )
 
     for name in ("full-cp-1", "full-cp-2", "full-cp-3"):
         (server,) = (
-            urn for urn in paths.named if urn.endswith(f"hcloud:index/server:Server::{name}")
+            urn for urn in graph.dependencies if urn.endswith(f"hcloud:index/server:Server::{name}")
         )
-        assert server in found["control_planes"]
-        assert found[f"server_of_{name}"] == [server]
-        assert server not in found.get(f"way_to_{name}", [])
+        assert server in bootstrap_dependencies["control_planes"]
+        assert bootstrap_dependencies[f"server_of_{name}"] == [server]
+        assert server not in bootstrap_dependencies.get(f"way_to_{name}", [])
 
 
-def test_what_needs_finished_nodes_waits_for_them_without_depending_on_them(
-    full: dict[str, Any], monkeypatch: pytest.MonkeyPatch
+def test_addons_are_registered_after_the_node_configs(
+    full_args: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     make = recording._ProviderMocks.new_resource
 
@@ -146,37 +158,42 @@ def test_what_needs_finished_nodes_waits_for_them_without_depending_on_them(
         return make(self, args)
 
     monkeypatch.setattr(recording._ProviderMocks, "new_resource", slowly)
-    order = [one.name for one in recording.record(lambda: Cluster("full", full)).registrations]
+    order = [
+        registration.name
+        for registration in recording.record(lambda: Cluster("full", full_args)).registrations
+    ]
 
-    last = max(place for place, name in enumerate(order) if name == "full-worker-1")
+    last = max(index for index, name in enumerate(order) if name == "full-worker-1")
     # No kubelet may be newer than the API servers.
     late = ("full-cloud-nodes", "full-csi", "full-etcd-backup", "full-autoscaler-config")
     assert last < min(map(order.index, late))
 
 
-def test_a_new_ipsec_key_reaches_the_cluster_in_the_run_that_makes_it(full: dict[str, Any]) -> None:
+def test_the_ipsec_key_depends_on_the_kubernetes_provider(full_args: dict[str, Any]) -> None:
     """The nodes would lose connectivity if the new key were only in the state."""
-    paths: Any = recording.record(lambda: Cluster("full", full))
-    (key,) = (urn for urn in paths.named if urn.endswith("::full-cilium-ipsec-key"))
+    graph: Any = recording.record(lambda: Cluster("full", full_args))
+    (key,) = (urn for urn in graph.dependencies if urn.endswith("::full-cilium-ipsec-key"))
 
-    assert any(":providers:kubernetes::" in urn for urn in paths.named[key])
+    assert any(":providers:kubernetes::" in urn for urn in graph.dependencies[key])
 
 
-def test_what_a_failed_resource_leaves_open_still_depends_on_it() -> None:
+def test_only_an_unknown_output_keeps_its_dependencies() -> None:
     """With `--continue-on-error`, the engine skips its dependents and creates everything else."""
-    facts: list[pulumi.Output[str]] = []
+    outputs: list[pulumi.Output[str]] = []
 
-    async def given(value: Any) -> Any:
+    async def resolved(value: Any) -> Any:
         return value
 
     def program() -> None:
         origin = {pulumi.ComponentResource("test:index:Origin", "origin")}
-        facts.extend(
-            without_dependencies(pulumi.Output(origin, given("text"), given(is_known)))
+        outputs.extend(
+            without_dependencies(pulumi.Output(origin, resolved("text"), resolved(is_known)))
             for is_known in (True, False)
         )
 
     recording.record(program)
-    of_each = [recording.shared_loop().run_until_complete(one.resources()) for one in facts]
+    dependencies = [
+        recording.shared_loop().run_until_complete(output.resources()) for output in outputs
+    ]
 
-    assert list(map(len, of_each)) == [0, 1]
+    assert list(map(len, dependencies)) == [0, 1]

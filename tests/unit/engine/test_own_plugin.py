@@ -39,7 +39,7 @@ def warnings(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> list[str]:
         (": no [ YAML", False),
     ],
 )
-def test_a_project_without_the_plugin_is_told_what_to_run(
+def test_a_project_without_the_plugin_gets_a_warning_to_run_oxide_init(
     warnings: list[str], tmp_path: Path, name: str, project: str, warned: bool
 ) -> None:
     (tmp_path / name).write_text(project)
@@ -53,7 +53,7 @@ def test_a_project_without_the_plugin_is_told_what_to_run(
     [(MANAGED, 1, True), (MANAGED, 2, False), ("name: x\nruntime: python\n", 1, False)],
     ids=["by Pulumi", "by both", "by the user"],
 )
-def test_the_engine_sees_only_an_environment_that_the_user_has_activated(
+def test_a_virtualenv_that_only_pulumi_activates_gets_the_plugin_warning(
     warnings, monkeypatch, tmp_path, project, activations, warned
 ):
     monkeypatch.setenv("PATH", f"{tmp_path}/.venv/bin:" * activations + "/nowhere")

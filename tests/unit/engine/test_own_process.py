@@ -19,7 +19,7 @@ from tests.support.recording import record
     "build", [compose, lambda: oxide.Cluster("c", {"admin_cidrs": ["203.0.113.7"]})]
 )
 @pytest.mark.usefixtures("offline")
-def test_a_cluster_handles_the_signal_only_in_a_process_that_pulumi_started(
+def test_a_cluster_handles_sigint_only_in_a_process_that_pulumi_started(
     build, owns_process, monkeypatch
 ):
     handled = []
@@ -33,20 +33,20 @@ def test_a_cluster_handles_the_signal_only_in_a_process_that_pulumi_started(
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("first", "code"), [("", 32), ("signal.signal(signal.SIGINT, lambda *_: sys.exit(7))", 7)]
+    ("setup_line", "code"), [("", 32), ("signal.signal(signal.SIGINT, lambda *_: sys.exit(7))", 7)]
 )
-def test_load_config_handles_the_signal_unless_the_program_does(tmp_path, first, code):
+def test_load_config_handles_sigint_unless_the_program_does(tmp_path, setup_line, code):
     host = tmp_path / "pulumi-language-python-exec"
     lines = [
         "import signal, sys",
         f"sys.path.insert(0, {str(ROOT)!r})",
         "import oxide_components as oxide",
-        first,
+        setup_line,
         "oxide.load_config()",
         "signal.raise_signal(signal.SIGINT)",
     ]
     host.write_text("\n".join(lines))
 
-    done = subprocess.run([sys.executable, host], capture_output=True, text=True)
+    process = subprocess.run([sys.executable, host], capture_output=True, text=True)
 
-    assert (done.returncode, done.stderr) == (code, "")
+    assert (process.returncode, process.stderr) == (code, "")

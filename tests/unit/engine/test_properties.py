@@ -18,7 +18,7 @@ class Busy(dict):
             yield item
 
 
-def test_the_data_that_threads_share_is_not_read() -> None:
+def test_dumping_properties_does_not_read_data_shared_by_threads() -> None:
     """Regression: creating 100 nodes failed with "dictionary changed size during iteration"."""
     run = Run()
     run.shared(Busy, "demo")["node"] = "id"

@@ -7,7 +7,7 @@ from oxide_components.engine.refused_destroy import explain_protection
 from oxide_components.engine.wording import worded
 from tests.support.engine_command import set_engine_command
 
-TERMINAL = 120
+TERMINAL_WIDTH = 120
 
 
 def _advice(monkeypatch, command, form="stack"):
@@ -30,7 +30,7 @@ def _advice(monkeypatch, command, form="stack"):
 def test_a_destroy_of_everything_gets_advice_that_starts_with_the_fix(
     monkeypatch, command: list[str]
 ) -> None:
-    assert _advice(monkeypatch, command).index("pulumi up`") < TERMINAL // 2
+    assert _advice(monkeypatch, command).index("pulumi up`") < TERMINAL_WIDTH // 2
 
 
 @pytest.mark.parametrize(
@@ -49,7 +49,9 @@ def test_a_destroy_of_everything_gets_advice_that_starts_with_the_fix(
         [],
     ],
 )
-def test_no_other_command_explains_how_to_destroy(monkeypatch, command: list[str]) -> None:
+def test_only_a_full_destroy_gets_deletion_protection_advice(
+    monkeypatch, command: list[str]
+) -> None:
     assert not _advice(monkeypatch, command)
 
 
@@ -57,7 +59,7 @@ def test_no_other_command_explains_how_to_destroy(monkeypatch, command: list[str
     ("form", "argument"),
     [("composed", "ControlPlane.deletion_protection"), ("schema", "deletionProtection")],
 )
-def test_a_program_that_reads_no_settings_is_told_its_argument(monkeypatch, form, argument):
+def test_destroy_advice_for_a_custom_program_names_its_argument(monkeypatch, form, argument):
     advice = _advice(monkeypatch, ["pulumi", "destroy"], form)
 
     assert advice.startswith(f"set {argument} to false")

@@ -81,7 +81,7 @@ def test_an_exception_of_the_program_keeps_its_traceback_and_its_limit(monkeypat
     assert sys.tracebacklimit == 500
 
 
-def test_the_process_of_an_inline_program_never_gets_a_limit():
+def test_an_inline_program_never_gets_a_traceback_limit():
     limits = set()
 
     def observe(_):

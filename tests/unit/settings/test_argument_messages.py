@@ -102,10 +102,18 @@ def test_no_problem_names_a_setting_or_a_config_command() -> None:
     problems: list[Problem] = []
     for bad in BAD:
         with suppress(ConfigError):
-            ClusterConfig.parse(raw(bad.values), told=lambda one: problems.append(one) or one)
+            ClusterConfig.parse(
+                raw(bad.values), told=lambda problem: problems.append(problem) or problem
+            )
     keys = [key for key in SETTINGS_BY_KEY if not key.islower() and key != "controlPlanes"]
-    wrong = re.compile(rf"pulumi config|(?<![\w.])({'|'.join(keys)})\b")
-    reworded = [for_program(one, form) for one in problems for form in ("cluster", "composed")]
+    stack_wording = re.compile(rf"pulumi config|(?<![\w.])({'|'.join(keys)})\b")
+    reworded = [
+        for_program(problem, form) for problem in problems for form in ("cluster", "composed")
+    ]
 
     assert len(problems) > 300
-    assert [one.text() for one in reworded if wrong.search(f"{one.reason}; {one.fix}")] == []
+    assert [
+        problem.text()
+        for problem in reworded
+        if stack_wording.search(f"{problem.reason}; {problem.fix}")
+    ] == []

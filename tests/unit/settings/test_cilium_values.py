@@ -28,41 +28,45 @@ def values(**keys: Any) -> dict[str, Any]:
 
 
 def test_cilium_reaches_the_api_through_kubeprism_and_replaces_kube_proxy() -> None:
-    made = values()
-    assert made["kubeProxyReplacement"] is True
-    assert (made["k8sServiceHost"], made["k8sServicePort"]) == ("localhost", 7445)
+    helm_values = values()
+    assert helm_values["kubeProxyReplacement"] is True
+    assert (helm_values["k8sServiceHost"], helm_values["k8sServicePort"]) == ("localhost", 7445)
     assert (ports.KUBEPRISM_HOST, ports.KUBEPRISM_PORT) == ("localhost", 7445)
 
 
 def test_values_fit_talos_and_hetzner() -> None:
-    made = values()
-    assert made["ipam"]["mode"] == "kubernetes"
-    assert (made["routingMode"], made["tunnelProtocol"], made["MTU"]) == ("tunnel", "vxlan", 1450)
-    assert made["loadBalancer"]["acceleration"] == "best-effort"
-    assert made["cgroup"] == {"autoMount": {"enabled": False}, "hostRoot": "/sys/fs/cgroup"}
-    assert "SYS_MODULE" not in made["securityContext"]["capabilities"]["ciliumAgent"]
-    assert made["nodeIPAM"]["enabled"] is False
-    assert made["gatewayAPI"]["enabled"] is False
-    assert made["rollOutCiliumPods"] is True
+    helm_values = values()
+    assert helm_values["ipam"]["mode"] == "kubernetes"
+    assert (helm_values["routingMode"], helm_values["tunnelProtocol"], helm_values["MTU"]) == (
+        "tunnel",
+        "vxlan",
+        1450,
+    )
+    assert helm_values["loadBalancer"]["acceleration"] == "best-effort"
+    assert helm_values["cgroup"] == {"autoMount": {"enabled": False}, "hostRoot": "/sys/fs/cgroup"}
+    assert "SYS_MODULE" not in helm_values["securityContext"]["capabilities"]["ciliumAgent"]
+    assert helm_values["nodeIPAM"]["enabled"] is False
+    assert helm_values["gatewayAPI"]["enabled"] is False
+    assert helm_values["rollOutCiliumPods"] is True
 
 
 @pytest.mark.parametrize("encryption", ["wireguard", "ipsec"])
 def test_encrypted_clusters_do_not_forward_with_xdp(encryption: Any) -> None:
-    made = values(modes=CiliumModes(encryption=encryption))
-    assert made["loadBalancer"]["acceleration"] == "disabled"
+    helm_values = values(modes=CiliumModes(encryption=encryption))
+    assert helm_values["loadBalancer"]["acceleration"] == "disabled"
 
 
 @pytest.mark.parametrize(
-    "given",
+    "user_values",
     [
         {"loadBalancer": {"acceleration": "native"}},
         {"extraConfig": {"bpf-lb-acceleration": "best-effort"}},
         {"loadBalancer": {"mode": "dsr"}},
     ],
 )
-def test_a_value_that_bypasses_the_encryption_gets_a_warning(given: dict[str, Any]) -> None:
+def test_a_value_that_bypasses_the_encryption_gets_a_warning(user_values: dict[str, Any]) -> None:
     native = {"network.cidr": "10.0.0.0/16", "addons.cloudController": True}
-    plain = {**native, "cilium.routingMode": "native", "cilium.values": given}
+    plain = {**native, "cilium.routingMode": "native", "cilium.values": user_values}
 
     (warning,) = ClusterConfig.parse(raw({**plain, "cilium.encryption": "wireguard"})).warnings
 
@@ -76,8 +80,8 @@ def test_a_value_that_bypasses_the_encryption_gets_a_warning(given: dict[str, An
 def test_the_operator_has_two_replicas_where_two_nodes_can_run_it(
     control_planes: int, workers: int, replicas: int
 ) -> None:
-    made = values(control_plane_count=control_planes, worker_count=workers)
-    assert made["operator"]["replicas"] == replicas
+    helm_values = values(control_plane_count=control_planes, worker_count=workers)
+    assert helm_values["operator"]["replicas"] == replicas
 
 
 @pytest.mark.parametrize(
@@ -93,21 +97,23 @@ def test_oxides_own_values_have_no_problem(modes: CiliumModes) -> None:
     assert list(weaknesses("cilium", values(modes=modes))) == []
 
 
-def test_what_oxide_disables_may_be_off_in_another_form() -> None:
+def test_zero_is_accepted_for_a_value_that_oxide_disables() -> None:
     off = {"autoDirectNodeRoutes": 0, "cgroup": {"autoMount": {"enabled": 0}}}
     assert list(contradictions(off, CiliumModes())) == []
 
 
-def test_stricter_policies_are_the_users_choice() -> None:
+def test_stricter_policy_enforcement_is_accepted() -> None:
     strict = {"policyEnforcementMode": "always", "policyAuditMode": False, "MTU": 1400}
     assert list(weaknesses("cilium", {**strict, "extraConfig": {"enable-policy": "always"}})) == []
 
 
 def test_user_values_are_merged_last_and_deep() -> None:
-    made = values(user_values={"hubble": {"ui": {"enabled": True}}, "bpf": {"masquerade": False}})
-    assert made["hubble"]["ui"]["enabled"] is True
-    assert made["hubble"]["enabled"] is True
-    assert made["bpf"] == {"masquerade": False}
+    helm_values = values(
+        user_values={"hubble": {"ui": {"enabled": True}}, "bpf": {"masquerade": False}}
+    )
+    assert helm_values["hubble"]["ui"]["enabled"] is True
+    assert helm_values["hubble"]["enabled"] is True
+    assert helm_values["bpf"] == {"masquerade": False}
 
 
 @pytest.mark.parametrize(
@@ -123,8 +129,8 @@ def test_user_values_are_merged_last_and_deep() -> None:
 def test_certificates_between_hubbles_parts_are_renewed(
     hubble: Any, version: str, method: str | None
 ) -> None:
-    made = values(modes=CiliumModes(hubble=hubble), version=version)
-    assert made["hubble"].get("tls", {}).get("auto", {}).get("method") == method
+    helm_values = values(modes=CiliumModes(hubble=hubble), version=version)
+    assert helm_values["hubble"].get("tls", {}).get("auto", {}).get("method") == method
 
 
 trees = st.recursive(
@@ -136,11 +142,11 @@ mappings = st.dictionaries(st.sampled_from("abc"), trees, max_size=3)
 
 
 @given(mappings, mappings)
-def test_merging_keeps_what_the_user_says_and_changes_no_input(
-    base: dict[str, Any], over: dict[str, Any]
+def test_merging_is_idempotent_keeps_all_keys_and_mutates_no_input(
+    base: dict[str, Any], overrides: dict[str, Any]
 ) -> None:
-    before = repr((base, over))
-    merged = merge(base, over)
-    assert merge(merged, over) == merged
-    assert set(merged) == set(base) | set(over)
-    assert repr((base, over)) == before
+    before = repr((base, overrides))
+    merged = merge(base, overrides)
+    assert merge(merged, overrides) == merged
+    assert set(merged) == set(base) | set(overrides)
+    assert repr((base, overrides)) == before

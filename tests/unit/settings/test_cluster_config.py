@@ -26,7 +26,7 @@ def parse(**values: Any) -> ClusterConfig:
     return ClusterConfig.parse(raw(values))
 
 
-def test_a_stack_without_any_setting_is_a_cluster_of_three_and_two() -> None:
+def test_the_default_cluster_has_three_control_planes_and_two_workers() -> None:
     config = ClusterConfig.parse({}, stack="prod")
 
     assert config.cluster_name == "prod"
@@ -45,7 +45,7 @@ def test_a_stack_without_any_setting_is_a_cluster_of_three_and_two() -> None:
     assert config.warnings == ()
 
 
-def test_empty_texts_are_not_set() -> None:
+def test_an_empty_string_counts_as_unset() -> None:
     """
     Pulumi.yaml gives optional strings an empty default, because a key without a default is
     required.
@@ -57,12 +57,12 @@ def test_empty_texts_are_not_set() -> None:
 def test_defaults_of_the_project_file_are_the_defaults_of_the_program() -> None:
     declared = yaml.safe_load((ROOT / "Pulumi.yaml").read_text())["config"]
     defaults = {
-        key: str(item["default"]).lower()
-        if isinstance(item["default"], bool)
-        else str(item["default"])
-        if isinstance(item["default"], (str, int))
-        else json.dumps(item["default"])
-        for key, item in declared.items()
+        key: str(declaration["default"]).lower()
+        if isinstance(declaration["default"], bool)
+        else str(declaration["default"])
+        if isinstance(declaration["default"], (str, int))
+        else json.dumps(declaration["default"])
+        for key, declaration in declared.items()
     }
     assert ClusterConfig.parse(defaults) == ClusterConfig.parse({})
 
@@ -81,7 +81,7 @@ def test_the_default_pool_stays_in_place_when_it_is_empty() -> None:
     assert config.worker_count == 2
 
 
-def test_a_pool_takes_the_default_machine_and_place_unless_it_names_others() -> None:
+def test_a_pool_inherits_server_type_and_location_unless_it_sets_them() -> None:
     config = parse(
         location="fsn1",
         workerServerType="cx43",
@@ -92,7 +92,7 @@ def test_a_pool_takes_the_default_machine_and_place_unless_it_names_others() -> 
     assert (b.server_type, b.location, b.architecture) == ("cax21", "hel1", "arm")
 
 
-def test_pools_are_of_the_first_generation_until_the_stack_raises_it() -> None:
+def test_a_pools_generation_defaults_to_one() -> None:
     config = parse(
         rollout__workersGeneration=2,
         workerPools=[
@@ -109,7 +109,7 @@ def test_pools_are_of_the_first_generation_until_the_stack_raises_it() -> None:
     ]
 
 
-def test_one_node_is_changed_at_a_time_and_none_is_skipped_unless_the_stack_says_so() -> None:
+def test_a_rollout_defaults_to_one_node_at_a_time_and_skips_none() -> None:
     config = parse()
     assert (
         config.rollout.max_unavailable,
@@ -126,7 +126,7 @@ def test_one_node_is_changed_at_a_time_and_none_is_skipped_unless_the_stack_says
     assert config.rollout.skip_nodes == ("oxide-worker-2", "oxide-cp-3", "oxide-db-g2-1")
 
 
-def test_upgrades_go_everywhere_and_leave_a_snapshot_unless_the_stack_says_otherwise(
+def test_upgrades_default_to_no_canary_and_a_local_snapshot(
     tmp_path: Path,
 ) -> None:
     config = parse()
@@ -148,7 +148,9 @@ def test_upgrades_go_everywhere_and_leave_a_snapshot_unless_the_stack_says_other
     assert (config.backup.directory, config.backup.restore_from) == ("", str(snapshot))
 
 
-def test_a_tilde_is_the_operators_home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_tilde_expands_to_the_home_directory(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("HOME", str(tmp_path))
     assert parse(backup__directory="~/snaps").backup.directory == f"{tmp_path}/snaps"
     (tmp_path / "gateway.yaml").touch()
@@ -178,14 +180,14 @@ def test_a_tilde_is_the_operators_home(tmp_path: Path, monkeypatch: pytest.Monke
         ("http://127.0.0.1:9000", "us-east-1"),
     ],
 )
-def test_a_bucket_needs_an_endpoint_and_a_name(endpoint: str, region: str) -> None:
+def test_a_buckets_region_is_derived_from_its_endpoint(endpoint: str, region: str) -> None:
     assert parse().backup.bucket is None
     assert parse(backup__bucket={}).backup.bucket is None
     config = parse(backup__bucket={"endpoint": endpoint, "bucket": "etcd"})
     assert (bucket_of(config.backup.bucket) or {})["region"] == region
 
 
-def test_a_bucket_may_bring_its_credentials() -> None:
+def test_a_bucket_accepts_credentials_region_and_prefix() -> None:
     values = {
         "endpoint": "https://fsn1.your-objectstorage.com",
         "bucket": "etcd",
@@ -238,12 +240,12 @@ def test_a_patch_may_hold_several_documents() -> None:
 @pytest.mark.parametrize(
     "chart", ["./charts/cilium", "/charts/cilium", "oci://registry.example.com/cilium"]
 )
-def test_a_chart_that_names_its_place_has_no_repository(chart: str) -> None:
+def test_a_local_or_oci_chart_has_no_repository(chart: str) -> None:
     config = parse(cilium__chart=chart)
     assert (config.cilium.chart, config.cilium.address) == (chart, None)
 
 
-def test_nodes_are_public_and_the_api_has_no_load_balancer_unless_the_stack_says_so() -> None:
+def test_by_default_nodes_are_public_and_the_api_has_no_load_balancer() -> None:
     config = parse()
     assert (config.network.public_nodes, config.api.load_balancer) == ("all", "none")
     assert config.network.public_control_planes
@@ -256,7 +258,7 @@ def test_nodes_are_public_and_the_api_has_no_load_balancer_unless_the_stack_says
     )
 
 
-def test_a_private_cluster_has_no_public_workers_and_looks_for_no_administrator() -> None:
+def test_a_private_cluster_has_no_public_nodes_and_no_admin_ip_lookup() -> None:
     # The defaults as the project file passes them.
     declared = {"firewall.rules": [], "firewall.workerPorts": [80, 443], "network.rdns": ""}
     config = parse(network__publicNodes="none", network__natGateway="10.0.2.2", **declared)
@@ -283,7 +285,7 @@ def test_workers_alone_can_be_private_in_an_existing_network_that_has_a_route() 
         (0, [8080]),
     ],
 )
-def test_private_workers_are_no_reason_against_ports_that_are_not_theirs(
+def test_private_workers_allow_default_and_control_plane_firewall_ports(
     workers: int, ports: list[int]
 ) -> None:
     rule = {"protocol": "tcp", "port": "22", "sourceCidrs": ["203.0.113.7/32"]}
@@ -297,7 +299,7 @@ def test_private_workers_are_no_reason_against_ports_that_are_not_theirs(
     assert config.firewall.worker_ports == tuple(ports)
 
 
-def test_firewall_rules_of_the_user_have_defaults_and_one_form() -> None:
+def test_user_firewall_rules_get_defaults_and_are_normalized() -> None:
     config = parse(
         firewall__rules=[
             {"protocol": "tcp", "port": 8443, "sourceCidrs": ["203.0.113.7", "203.0.113.7/32"]},
@@ -329,11 +331,11 @@ def test_admin_ranges_are_normalised_sorted_and_listed_once() -> None:
     assert config.admin_cidrs == ("198.51.100.0/24", "203.0.113.7/32", "2001:db8::/64")
 
 
-def test_the_internet_is_allowed_only_on_demand() -> None:
+def test_allow_public_permits_the_whole_internet_in_admin_cidrs() -> None:
     assert parse(adminCidrs=["0.0.0.0/0"], api__allowPublic="true").admin_cidrs == ("0.0.0.0/0",)
 
 
-def test_control_planes_stand_where_the_cluster_does_unless_they_have_places_of_their_own() -> None:
+def test_control_plane_locations_default_to_the_clusters_location() -> None:
     assert parse(location="fsn1").control_plane_locations == ("fsn1",)
     config = parse(location="fsn1", controlPlaneLocations=["nbg1", "fsn1", "hel1"])
     assert config.control_plane_locations == ("nbg1", "fsn1", "hel1")
@@ -341,7 +343,7 @@ def test_control_planes_stand_where_the_cluster_does_unless_they_have_places_of_
 
 
 @pytest.mark.parametrize(("count", "warned"), [(1, False), (3, True), (5, True)])
-def test_two_locations_are_no_protection_against_the_loss_of_one(count: int, warned: bool) -> None:
+def test_control_planes_in_two_locations_get_a_quorum_warning(count: int, warned: bool) -> None:
     config = parse(controlPlanes=count, controlPlaneLocations=["nbg1", "fsn1"])
     assert bool(config.warnings) == warned
     assert all(
@@ -349,7 +351,7 @@ def test_two_locations_are_no_protection_against_the_loss_of_one(count: int, war
     )
 
 
-def test_values_that_say_what_the_settings_say_are_no_contradiction() -> None:
+def test_helm_values_that_agree_with_the_settings_are_accepted() -> None:
     config = parse(
         cilium__hubble="ui",
         cilium__egressGateway=True,
@@ -384,7 +386,7 @@ def test_metadata_access_names_namespaces_and_labels() -> None:
     )
 
 
-def test_workers_may_need_another_image_only_if_there_are_any() -> None:
+def test_an_empty_pools_architecture_need_not_match_the_image() -> None:
     assert parse(talos__image=7, workers=0, workerServerType="cax21").talos.image_id == 7
 
 
@@ -402,7 +404,7 @@ def test_workers_may_need_another_image_only_if_there_are_any() -> None:
         ({"adminCidrs": ["192.168.1.0/24"]}, "adminCidrs", "private CIDR"),
     ],
 )
-def test_what_works_but_deserves_attention_is_a_warning(
+def test_a_questionable_network_setting_gets_a_warning(
     values: dict[str, Any], setting: str, reason: str
 ) -> None:
     (warning,) = parse(**values).warnings
@@ -412,7 +414,9 @@ def test_what_works_but_deserves_attention_is_a_warning(
 
 
 TOLERANT: Any = {"tolerations": [{"operator": "Exists"}]}
-OPEN, CLOSED = ({"cluster": {"allowSchedulingOnControlPlanes": one}} for one in (True, False))
+SCHEDULABLE, UNSCHEDULABLE = (
+    {"cluster": {"allowSchedulingOnControlPlanes": allowed}} for allowed in (True, False)
+)
 
 
 @pytest.mark.parametrize(
@@ -437,20 +441,20 @@ OPEN, CLOSED = ({"cluster": {"allowSchedulingOnControlPlanes": one}} for one in 
             "NoSchedule",
             {
                 "cilium.hubble": "relay",
-                "talos.patches.controlPlanes": [OPEN],
+                "talos.patches.controlPlanes": [SCHEDULABLE],
             },
             False,
         ),
-        (0, "NoSchedule", {"talos.patches.all": [CLOSED]}, True),
+        (0, "NoSchedule", {"talos.patches.all": [UNSCHEDULABLE]}, True),
         (
             0,
             "NoSchedule",
-            {"talos.patches.all": [CLOSED], "talos.patches.controlPlanes": [OPEN]},
+            {"talos.patches.all": [UNSCHEDULABLE], "talos.patches.controlPlanes": [SCHEDULABLE]},
             False,
         ),
     ],
 )
-def test_tainted_workers_alone_leave_ordinary_pods_without_a_node(
+def test_a_cluster_with_only_tainted_nodes_gets_a_warning(
     workers: int, effect: str, values: dict[str, Any], warned: bool
 ) -> None:
     taints = [{"key": "gpu", "effect": effect}]
@@ -465,8 +469,8 @@ def test_tainted_workers_alone_leave_ordinary_pods_without_a_node(
     )
 
 
-def test_control_planes_without_workers_that_take_no_pods_leave_them_without_a_node() -> None:
-    patches = {"talos.patches.controlPlanes": [CLOSED]}
+def test_unschedulable_control_planes_without_workers_get_a_warning() -> None:
+    patches = {"talos.patches.controlPlanes": [UNSCHEDULABLE]}
     (warning,) = parse(workers=0, **patches).warnings
     assert warning.startswith("oxide:workers: 0 leaves no node for ordinary pods, because a patch")
 
@@ -474,19 +478,19 @@ def test_control_planes_without_workers_that_take_no_pods_leave_them_without_a_n
     assert parse(workers=0, addons={"metricsServer": True}, **patches).warnings == (warning,)
 
 
-def test_a_taint_that_only_prefers_others_keeps_no_pod_away() -> None:
+def test_prefer_no_schedule_workers_count_as_untainted() -> None:
     taints = [{"key": "spot", "effect": "PreferNoSchedule"}]
     config = parse(workers=1, workerPools=[pool(name="spot", count=2, taints=taints)])
     assert config.untainted_workers == 3
 
 
-def test_kubelets_that_run_fewer_pods_than_a_node_has_addresses_are_no_news() -> None:
+def test_max_pods_that_fits_the_node_cidr_gets_no_warning() -> None:
     patch = {"machine": {"kubelet": {"extraConfig": {"maxPods": 62}}}}
     config = parse(**{"network.nodeCidrMaskSize": 26, "talos.patches.all": [patch]})
     assert config.warnings == ()
 
 
-def test_capacity_is_no_news_below_half() -> None:
+def test_a_pod_cidr_less_than_half_full_gets_no_warning() -> None:
     assert parse(workers=12).warnings == ()
 
 
@@ -504,7 +508,7 @@ def test_secret_patches_and_values_are_accepted_and_remembered() -> None:
     mask=st.integers(24, 25),
     ports=st.lists(st.integers(7000, 9000), unique=True, max_size=48),
 )
-def test_values_survive_the_way_through_text(
+def test_numbers_and_lists_survive_a_round_trip_through_strings(
     control_planes: int, workers: int, mask: int, ports: list[int]
 ) -> None:
     config = parse(
@@ -520,9 +524,9 @@ def test_values_survive_the_way_through_text(
     assert len(config.address_plan.control_plane_addresses(control_planes)) == control_planes
 
 
-def test_load_reads_what_the_engine_hands_over(monkeypatch: pytest.MonkeyPatch) -> None:
-    given_values = {"oxide:workers": "5", "oxide:clusterName": "prod", "hcloud:token": "hush"}
-    monkeypatch.setenv("PULUMI_CONFIG", json.dumps(given_values))
+def test_load_reads_pulumi_config_from_the_environment(monkeypatch: pytest.MonkeyPatch) -> None:
+    stack_config = {"oxide:workers": "5", "oxide:clusterName": "prod", "hcloud:token": "hush"}
+    monkeypatch.setenv("PULUMI_CONFIG", json.dumps(stack_config))
     monkeypatch.setenv("PULUMI_CONFIG_SECRET_KEYS", json.dumps(["hcloud:token"]))
 
     config = ClusterConfig.load(pulumi.Config("oxide"))
@@ -531,7 +535,7 @@ def test_load_reads_what_the_engine_hands_over(monkeypatch: pytest.MonkeyPatch) 
     assert config.secret_keys == frozenset()
 
 
-def test_a_host_that_says_null_for_no_settings_is_understood(
+def test_load_accepts_a_null_pulumi_config(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv("PULUMI_CONFIG", "null")
@@ -541,7 +545,7 @@ def test_a_host_that_says_null_for_no_settings_is_understood(
     assert ClusterConfig.load(pulumi.Config("oxide")).cluster_name == "prod"
 
 
-def test_load_sees_misspelt_keys_of_the_stack_file(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_load_rejects_a_misspelt_key(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv(
         "PULUMI_CONFIG", json.dumps({"oxide:clusterName": "prod", "oxide:wokers": "5"})
     )
@@ -549,7 +553,7 @@ def test_load_sees_misspelt_keys_of_the_stack_file(monkeypatch: pytest.MonkeyPat
         ClusterConfig.load(pulumi.Config("oxide"))
 
 
-def test_load_rejects_settings_that_are_named_as_in_the_project_oxide(
+def test_load_rejects_the_oxide_prefix_in_a_project_of_another_name(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv("PULUMI_CONFIG", json.dumps({"prod:workers": "3", "oxide:talos": "{}"}))
@@ -557,7 +561,9 @@ def test_load_rejects_settings_that_are_named_as_in_the_project_oxide(
         ClusterConfig.load(pulumi.Config("prod"))
 
 
-def test_load_sees_secrets_in_plain_settings(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_load_rejects_a_secret_cluster_name_without_showing_it(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setenv("PULUMI_CONFIG", json.dumps({"oxide:clusterName": "hush"}))
     monkeypatch.setenv("PULUMI_CONFIG_SECRET_KEYS", json.dumps(["oxide:clusterName"]))
     with pytest.raises(ConfigError) as raised:
@@ -565,7 +571,7 @@ def test_load_sees_secrets_in_plain_settings(monkeypatch: pytest.MonkeyPatch) ->
     assert "hush" not in str(raised.value)
 
 
-def test_a_stack_name_that_is_no_host_name_asks_for_a_cluster_name() -> None:
+def test_a_stack_name_that_is_not_a_hostname_requires_a_cluster_name() -> None:
     with pytest.raises(ConfigError, match=r"oxide:clusterName: My_Stack .* set clusterName"):
         ClusterConfig.parse({}, stack="My_Stack")
 
@@ -579,7 +585,7 @@ def test_a_stack_name_that_is_no_host_name_asks_for_a_cluster_name() -> None:
         ("10.0.2.2", ""),
     ],
 )
-def test_a_nat_gateway_whose_address_may_become_another_owners_is_warned_of(
+def test_a_nat_gateway_in_the_worker_pod_or_service_cidr_gets_a_warning(
     address: str, danger: str
 ) -> None:
     """A running cluster needs it during a migration, and its CIDRs are immutable."""
@@ -591,5 +597,5 @@ def test_a_nat_gateway_whose_address_may_become_another_owners_is_warned_of(
         addons={"cloudController": True},
     )
 
-    said = [line for line in config.warnings if "network.natGateway" in line]
-    assert [danger in line for line in said] == ([True] if danger else [])
+    warnings = [line for line in config.warnings if "network.natGateway" in line]
+    assert [danger in line for line in warnings] == ([True] if danger else [])

@@ -26,10 +26,10 @@ def test_a_bad_setting_is_one_short_line_with_key_value_reason_and_fix(bad: Bad)
         if bad.setting in line.split(": ", 1)[0] or line.startswith(f"oxide:{bad.setting}: ")
     ]
     assert lines, raised.value.problems
-    told, semicolon, fix = lines[0].partition("; ")
+    description, semicolon, fix = lines[0].partition("; ")
     assert lines[0].startswith("oxide:")
-    assert bad.value in told
-    assert bad.reason in told
+    assert bad.value in description
+    assert bad.reason in description
     assert semicolon
     assert bad.fix in fix
 
@@ -91,11 +91,11 @@ def test_all_mistakes_of_a_stack_are_reported_together() -> None:
     assert {line.split(":")[1] for line in problems} == set(values)
 
 
-def test_firewall_rules_after_a_wrong_one_keep_their_places() -> None:
-    everybody = {"port": "6443", "sourceCidrs": ["::/0"]}
-    twice = {"port": "9000"}
+def test_firewall_rules_after_an_invalid_one_keep_their_indexes() -> None:
+    public_rule = {"port": "6443", "sourceCidrs": ["::/0"]}
+    duplicate_rule = {"port": "9000"}
 
-    problems = _problems(rules({"port": None}, everybody, twice, twice))
+    problems = _problems(rules({"port": None}, public_rule, duplicate_rule, duplicate_rule))
 
     assert [line.split(": ")[0] for line in problems] == [
         "oxide:firewall.rules[0].port",
@@ -113,7 +113,7 @@ def test_a_secret_key_is_shown_nowhere_however_it_is_written() -> None:
             assert "4711" not in str(problems)
 
 
-def test_what_is_missing_is_no_secret() -> None:
+def test_a_missing_value_in_a_secret_setting_is_not_masked() -> None:
     pools = [{"name": "a", "count": 1, "taints": [{"key": "a"}]}]
 
     (problem,) = _problems({"workerPools": pools}, secret_keys=["workerPools"])
@@ -122,7 +122,7 @@ def test_what_is_missing_is_no_secret() -> None:
 
 
 @pytest.mark.parametrize(
-    ("key", "value", "said"),
+    ("key", "value", "expected"),
     [
         (
             "cilium.version",
@@ -145,15 +145,15 @@ def test_what_is_missing_is_no_secret() -> None:
     ],
 )
 def test_a_key_in_the_wrong_place_comes_with_the_command_for_the_right_one(
-    key: str, value: str, said: str
+    key: str, value: str, expected: str
 ) -> None:
     with pytest.raises(ConfigError) as raised:
         ClusterConfig.parse({key: value})
-    assert raised.value.problems == (said,)
+    assert raised.value.problems == (expected,)
 
 
 @pytest.mark.parametrize(
-    ("key", "place"),
+    ("key", "path"),
     [
         ("nodeTimeout", "rollout.nodeTimeout"),
         ("apiLoadBalancer", "api.loadBalancer"),
@@ -164,12 +164,12 @@ def test_a_key_in_the_wrong_place_comes_with_the_command_for_the_right_one(
         ("hubble", "cilium.hubble"),
     ],
 )
-def test_a_flat_name_of_what_stands_in_an_object_leads_there(key: str, place: str) -> None:
-    with pytest.raises(ConfigError, match=rf"did you mean {re.escape(place)}\?"):
+def test_a_flat_key_gets_its_nested_path_as_a_suggestion(key: str, path: str) -> None:
+    with pytest.raises(ConfigError, match=rf"did you mean {re.escape(path)}\?"):
         ClusterConfig.parse({key: "x"})
 
 
-def test_a_fix_with_one_right_value_is_a_whole_command() -> None:
+def test_a_partial_version_gets_a_command_with_the_full_version() -> None:
     # YAML has parsed 1.20 as a number and dropped the zero.
     (problem,) = _problems({"cilium.version": 1.2})
     assert problem == (
@@ -208,7 +208,7 @@ def test_messages_never_show_values_that_the_stack_stores_encrypted(values: dict
     assert "hush" not in "".join(problems).lower()
 
 
-def test_a_schedule_needs_keys_that_the_cluster_can_have() -> None:
+def test_a_backup_schedule_requires_bucket_credentials_and_an_age_key() -> None:
     values = {**bucket(), "backup.schedule": "0 3 * * *"}
 
     credentials, encryption = _problems(values)
@@ -242,18 +242,18 @@ def _problems(values: dict[str, Any], secret_keys: list[str] | None = None) -> t
         ("all", "machine: {kubelet: {extraArgs: {register-node: true}}}"),
     ],
 )
-def test_a_patch_that_a_node_can_take_is_accepted(place: str, text: str) -> None:
+def test_permitted_label_taint_and_install_patches_are_accepted(place: str, text: str) -> None:
     assert ClusterConfig.parse(raw({f"talos.patches.{place}": [text]}))
 
 
-def test_a_long_patch_counts_as_hetzner_gets_it() -> None:
+def test_the_patch_size_limit_applies_after_compression() -> None:
     """Oxide compresses oversized user data, and most patch files shrink to a third."""
     certificates = NOISE[:18_000]
     for content in ("x" * 20_000, "server=1.example.com\n" * 10_000, certificates):
         ClusterConfig.parse(raw(patch({"machine": {"files": [{"content": content}]}})))
 
 
-def test_a_patch_with_host_names_of_the_wrong_type_is_no_crash() -> None:
+def test_a_patch_with_hostnames_of_the_wrong_type_does_not_crash() -> None:
     text = "apiVersion: v1alpha1\nkind: StaticHostConfig\nname: 1.2.3.4\nhostnames: 5"
 
     assert ClusterConfig.parse(raw({**patch(text)})).talos.patches.all == (text,)

@@ -121,34 +121,36 @@ def test_any_stack_ends_in_a_configuration_or_one_clean_error(stack: dict[str, A
 
 
 def _with_each_value_broken(
-    whole: dict[str, Any], part: Any, path: str = ""
+    stack: dict[str, Any], part: Any, path: str = ""
 ) -> Iterator[tuple[str, dict[str, Any]]]:
     """
     For each scalar below `part`, yield its path and a copy of the stack in which only it is
     invalid.
     """
     for key, value in [*(part.items() if isinstance(part, dict) else enumerate(part))]:
-        place = f"{path}[{key}]" if isinstance(part, list) else inside(path, key)
+        value_path = f"{path}[{key}]" if isinstance(part, list) else inside(path, key)
         if isinstance(value, dict | list):
-            yield from _with_each_value_broken(whole, value, place)
+            yield from _with_each_value_broken(stack, value, value_path)
         else:
             part[key] = [[1], [2]]
-            yield place, json.loads(json.dumps(whole))
+            yield value_path, json.loads(json.dumps(stack))
             part[key] = value
 
 
-def test_one_value_that_cannot_be_read_is_one_problem() -> None:
+def test_one_invalid_value_causes_no_errors_for_other_settings() -> None:
     """Checks that need the value are skipped, and all others run."""
     stack = {key.removeprefix("prod:"): value for key, value in EXAMPLE["config"].items()}
     assert error_of(raw(stack)) is None
     for path, broken in _with_each_value_broken(stack, stack):
         error = error_of(raw(broken))
         if error is not None:
-            assert {one.split(": ")[0] for one in error.problems} == {f"oxide:{path}"}, error
+            assert {problem.split(": ")[0] for problem in error.problems} == {f"oxide:{path}"}, (
+                error
+            )
 
 
 @pytest.mark.slow
-def test_many_wrong_values_are_told_soon() -> None:
+def test_thousands_of_invalid_values_are_reported_quickly() -> None:
     begin = time.thread_time()
     error = error_of(raw({"adminCidrs": [f"office-{number}" for number in range(8000)]}))
 
@@ -158,7 +160,13 @@ def test_many_wrong_values_are_told_soon() -> None:
     assert time.thread_time() - begin < 4
 
 
-MARKS = [*"_.-+eExX:/%,;#&*'\"@\0 \t[]{}09\u00b2\u0665\uff15\u200b", "__", "nan", "inf", "9" * 5000]
+STRAY_CHARACTERS = [
+    *"_.-+eExX:/%,;#&*'\"@\0 \t[]{}09\u00b2\u0665\uff15\u200b",
+    "__",
+    "nan",
+    "inf",
+    "9" * 5000,
+]
 """Characters that number, address and YAML parsers treat differently."""
 
 
@@ -180,16 +188,16 @@ MARKS = [*"_.-+eExX:/%,;#&*'\"@\0 \t[]{}09\u00b2\u0665\uff15\u200b", "__", "nan"
             ("backup.schedule", "0 3 * * 1-5"),
         ]
     ),
-    st.lists(st.tuples(st.floats(0, 1), st.sampled_from(MARKS)), min_size=1, max_size=3),
+    st.lists(st.tuples(st.floats(0, 1), st.sampled_from(STRAY_CHARACTERS)), min_size=1, max_size=3),
 )
 @example(("workers", "5"), [(1.0, "_")])
-def test_a_slip_of_the_fingers_ends_the_same_way(
-    setting: tuple[str, str], slips: list[tuple[float, str]]
+def test_stray_characters_in_a_value_never_crash_the_parser(
+    setting: tuple[str, str], typos: list[tuple[float, str]]
 ) -> None:
     key, text = setting
-    for place, mark in slips:
-        index = round(place * len(text))
-        text = text[:index] + mark + text[index:]
+    for position, character in typos:
+        index = round(position * len(text))
+        text = text[:index] + character + text[index:]
     group, _, name = key.partition(".")
     error = error_of({group: json.dumps({name: text}) if name else text})
     assert error is None or all("; " in problem for problem in error.problems)
@@ -199,7 +207,7 @@ def test_a_slip_of_the_fingers_ends_the_same_way(
     "key", [key for key, s in SETTINGS_BY_KEY.items() if s.kind in ("array", "object")]
 )
 @pytest.mark.parametrize("depth", [95, 5_000])
-def test_deep_structures_end_the_same_way(key: str, depth: int) -> None:
+def test_deeply_nested_values_never_crash_the_parser(key: str, depth: int) -> None:
     for text in (
         "[" * depth + "]" * depth,
         '{"machine":' * depth + "1" + "}" * depth,
@@ -230,7 +238,9 @@ def test_no_two_servers_share_a_name(workers: int, pools: dict[str, int]) -> Non
 
 
 @given(st.sampled_from([*OWNED_PATHS, *SECRET_PATHS]), st.integers(1, 9), st.booleans())
-def test_no_patch_reaches_what_oxide_owns(path: str, depth: int, delete: bool) -> None:
+def test_a_patch_cannot_set_or_delete_a_path_that_oxide_owns(
+    path: str, depth: int, delete: bool
+) -> None:
     """Whether a patch sets an owned path or deletes something above it."""
     parts = path.split(".")
     kept = parts[: min(depth, len(parts))] if delete else parts

@@ -65,7 +65,7 @@ def root(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", STACKS)
-def test_a_correct_stack_is_accepted_and_then_silent(name: str, root: str) -> None:
+def test_a_correct_stack_previews_without_warnings_once_applied(name: str, root: str) -> None:
     stack = Stack(name, root)
 
     stack.up()

@@ -42,7 +42,7 @@ def _control_plane(cloud: Client, server_type: str) -> Any:
     """Create the only node of a cluster, and return its network."""
     subnet = NetworkSubnet("10.0.1.0/24", "cloud", "eu-central")
     network = cloud.networks.create("oxide", "10.0.0.0/21", subnets=[subnet])
-    made = cloud.servers.create(
+    response = cloud.servers.create(
         "oxide-cp-1",
         ServerType(name=server_type),
         Image(name="debian-13"),
@@ -50,7 +50,7 @@ def _control_plane(cloud: Client, server_type: str) -> Any:
         networks=[network],
         labels={"cluster": "oxide", "pool": "cp", "index": "1"},
     )
-    finish(made.action, *made.next_actions)
+    finish(response.action, *response.next_actions)
     return network
 
 
@@ -92,12 +92,12 @@ def test_the_cost_follows_the_settings(parse: Parse, values: dict[str, Any], tot
     assert f"cluster: {total} EUR" in parse(values).cost
 
 
-def test_the_announcement_says_when_a_fallback_type_is_used(parse: Parse) -> None:
+def test_the_cost_message_names_the_fallback_type(parse: Parse) -> None:
     cost = parse({"fallbackServerTypes": ["cpx32"]}).cost
     assert cost.startswith("new servers: 5 cx33 (if refused: cpx32). ")
 
 
-def test_a_node_on_a_fallback_type_costs_that_until_the_type_is_unlisted(
+def test_a_node_is_priced_at_its_fallback_type_while_that_type_is_listed(
     root: str, parse: Parse
 ) -> None:
     _control_plane(client(root), "cpx32")
@@ -131,7 +131,7 @@ def test_a_plan_counts_the_volumes_and_load_balancers_of_this_cluster(
     assert config.cost == ""
 
 
-def test_cost_and_quota_end_at_the_autoscalers_node_limit(parse: Parse) -> None:
+def test_cost_and_quota_are_capped_at_the_autoscalers_node_limit(parse: Parse) -> None:
     pools = [{"name": name, "autoscale": {"max": 25}} for name in ("a", "b")]
 
     cost = parse({"workerPools": pools, "addons.cloudController": True}).cost

@@ -14,7 +14,7 @@ def file(tmp_path: Path) -> Path:
 
 
 @pytest.mark.parametrize("pages", [2, 300])
-def test_a_whole_snapshot_has_no_problem(file: Path, pages: int) -> None:
+def test_a_complete_snapshot_is_accepted(file: Path, pages: int) -> None:
     file.write_bytes(etcd_snapshot(pages))
 
     assert snapshot_problem(str(file)) == ""
@@ -42,13 +42,15 @@ def test_a_copied_data_file_serves_as_a_snapshot(file: Path) -> None:
         ),
     ],
 )
-def test_anything_else_is_told_apart(file: Path, content: bytes, problem: str) -> None:
+def test_an_invalid_snapshot_is_rejected_with_the_cause(
+    file: Path, content: bytes, problem: str
+) -> None:
     file.write_bytes(content)
 
     assert snapshot_problem(str(file)) == problem
 
 
-def test_what_cannot_be_read_is_no_snapshot(tmp_path: Path) -> None:
+def test_a_directory_or_missing_file_is_rejected_as_a_snapshot(tmp_path: Path) -> None:
     assert snapshot_problem(str(tmp_path)) == "is not a file"
     assert snapshot_problem(str(tmp_path / "lost.db")) == (
         "cannot be read: no such file or directory"

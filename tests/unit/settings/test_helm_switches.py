@@ -54,7 +54,7 @@ def _errors(settings: dict[str, Any], **options: Any) -> tuple[str, ...]:
     return raised.value.problems
 
 
-def _after_one_round(settings: dict[str, Any]) -> ClusterConfig:
+def _after_suggested_fixes(settings: dict[str, Any]) -> ClusterConfig:
     """Follow the command of each error, or remove the value if the error has no command."""
     corrected = dict(settings)
     for error in _errors(settings):
@@ -76,10 +76,12 @@ def test_a_helm_value_selects_a_setting_that_is_not_set(values, key, mode, _othe
 
 
 @pytest.mark.parametrize(("values", "key", "mode", "other"), CHOICES)
-def test_a_disagreement_is_rejected_with_a_command_that_ends_it(values, key, mode, other):
+def test_a_value_that_contradicts_its_setting_is_rejected_with_a_working_fix(
+    values, key, mode, other
+):
     settings = {"addons.cloudController": True, "cilium.values": values, f"cilium.{key}": other}
 
-    assert getattr(_after_one_round(settings).cilium, name_of(key)) == mode
+    assert getattr(_after_suggested_fixes(settings).cilium, name_of(key)) == mode
 
 
 @pytest.mark.parametrize(("_values", "key", "mode", "_other"), CHOICES)
@@ -101,7 +103,7 @@ def test_a_value_that_agrees_with_a_setting_does_not_lower_it():
 
 @pytest.mark.parametrize("pod_cidr", ["10.0.16.0/20", "10.0.128.0/17", "10.244.0.0/16"])
 @pytest.mark.parametrize("setting", [{}, {"cilium.routingMode": "tunnel"}])
-def test_values_from_a_home_network_need_one_round(pod_cidr, setting):
+def test_values_from_a_home_network_are_valid_after_one_round_of_fixes(pod_cidr, setting):
     values = {
         "cilium.values.routingMode": "native",
         "cilium.values.autoDirectNodeRoutes": True,
@@ -109,14 +111,14 @@ def test_values_from_a_home_network_need_one_round(pod_cidr, setting):
         "cilium.values.loadBalancer.mode": "dsr",
     }
 
-    config = _after_one_round({"podCidr": pod_cidr, **setting, **values})
+    config = _after_suggested_fixes({"podCidr": pod_cidr, **setting, **values})
 
     assert config.cilium.values == {"routingMode": "native", "loadBalancer": {"mode": "dsr"}}
     assert config.warnings == ()
 
 
 def test_the_pod_routes_of_the_cloud_controller_select_native_routing():
-    assert _after_one_round({ROUTES: "true"}).cilium.routing_mode == "native"
+    assert _after_suggested_fixes({ROUTES: "true"}).cilium.routing_mode == "native"
 
 
 def test_direct_routes_that_skip_the_gateway_are_accepted_with_native_routing():

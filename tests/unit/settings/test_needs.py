@@ -1,4 +1,4 @@
-"""What goes away at Hetzner blocks only the updates that newly need it."""
+"""An offering that Hetzner withdraws blocks only the updates that newly need it."""
 
 import re
 from collections.abc import Iterator
@@ -33,7 +33,7 @@ AUTOSCALED = {"workerPools": [BURST], "addons.cloudController": True}
 FIREWALL = {"adminCidrs": ["192.0.3.7/32"]}
 FALLBACK = {"fallbackServerTypes": ["cpx32"]}
 
-for_each_end = pytest.mark.parametrize("end", ["retired", "removed_type"])
+for_each_withdrawal = pytest.mark.parametrize("withdrawal", ["retired", "removed_type"])
 
 
 class Stack:
@@ -45,7 +45,7 @@ class Stack:
         self._root = root
         self._applied: dict[str, Any] = {"controlPlanes": 1}
 
-    def end(self, kind: str, server_types: str) -> None:
+    def withdraw(self, kind: str, server_types: str) -> None:
         fault = {"kind": kind, "server_type": server_types}
         assert ask("POST", f"{self._root}/_lab/faults", fault)[0] == 201
 
@@ -92,15 +92,15 @@ def restore(tmp_path: Path) -> dict[str, str]:
     return {"backup.restoreFrom": str(tmp_path / "etcd.db")}
 
 
-@for_each_end
+@for_each_withdrawal
 @pytest.mark.parametrize("has_history", [True, False])
-def test_ended_types_block_no_emergency(
-    stack: Stack, end: str, restore: dict[str, str], *, has_history: bool
+def test_withdrawn_server_types_block_a_scale_up_but_no_urgent_change(
+    stack: Stack, withdrawal: str, restore: dict[str, str], *, has_history: bool
 ) -> None:
     stack.create(AUTOSCALED | FALLBACK)
     if not has_history:
         stack.state = ValidatedProps()
-    stack.end(end, "cx33,cx43,cpx32")
+    stack.withdraw(withdrawal, "cx33,cx43,cpx32")
 
     for change in (FIREWALL, {"workers": 1}, {"deletionProtection": False}, restore):
         warned = [line.split()[1] for line in stack.preview(change).warnings]
@@ -108,10 +108,12 @@ def test_ended_types_block_no_emergency(
     assert "cx33" in stack.refusal({"workers": 3})
 
 
-@for_each_end
-def test_a_new_server_is_refused_with_a_fix_that_works(stack: Stack, end: str) -> None:
+@for_each_withdrawal
+def test_a_new_server_of_a_withdrawn_type_is_refused_with_a_working_fix(
+    stack: Stack, withdrawal: str
+) -> None:
     stack.create({})
-    stack.end(end, "cx*")
+    stack.withdraw(withdrawal, "cx*")
 
     fallback = re.findall(r"'fallbackServerTypes\[0\]' (\w+)`", stack.refusal({"workers": 3}))
 
@@ -119,12 +121,12 @@ def test_a_new_server_is_refused_with_a_fix_that_works(stack: Stack, end: str) -
     assert "1 cpx32" in stack.preview({"workers": 3, "fallbackServerTypes": fallback}).cost
 
 
-@for_each_end
-def test_a_lost_server_blocks_only_its_restore(
-    stack: Stack, end: str, restore: dict[str, str]
+@for_each_withdrawal
+def test_a_lost_server_of_a_withdrawn_type_blocks_only_its_restore(
+    stack: Stack, withdrawal: str, restore: dict[str, str]
 ) -> None:
     stack.create({})
-    stack.end(end, "cx33")
+    stack.withdraw(withdrawal, "cx33")
     stack.lose("demo-cp-1")
 
     assert stack.preview(FIREWALL).warnings
@@ -132,11 +134,11 @@ def test_a_lost_server_blocks_only_its_restore(
     assert stack.preview(restore | FALLBACK).backup.restore_from
 
 
-@for_each_end
+@for_each_withdrawal
 def test_a_restore_into_a_new_stack_needs_only_the_servers_that_it_orders(
-    stack: Stack, end: str, restore: dict[str, str]
+    stack: Stack, withdrawal: str, restore: dict[str, str]
 ) -> None:
-    stack.end(end, "cx33,cx43")
+    stack.withdraw(withdrawal, "cx33,cx43")
 
     assert "cx33" in stack.refusal(restore)
     assert "cx43" in stack.refusal(AUTOSCALED | FALLBACK)
@@ -145,7 +147,7 @@ def test_a_restore_into_a_new_stack_needs_only_the_servers_that_it_orders(
 
 def test_a_new_value_that_cannot_work_is_still_refused(stack: Stack) -> None:
     stack.create(AUTOSCALED | FALLBACK)
-    stack.end("retired", "cx43")
+    stack.withdraw("retired", "cx43")
 
     for value, change in {
         "cx34": {"workerPools": [BURST | {"serverType": "cx34"}]},
@@ -188,19 +190,21 @@ def test_the_owner_of_a_network_may_extend_it(stack: Stack) -> None:
     assert stack.preview(FIREWALL).warnings == ()
 
 
-def _held_by(config: ClusterConfig, mocks: testing.Mocks | None = None) -> str:
+def _hold_reason(config: ClusterConfig, mocks: testing.Mocks | None = None) -> str:
     program = testing.run(lambda: Cluster("cluster", config), mocks=mocks)
     return program.of_type("oxide:index:AutoscaledPool")[0].inputs["held"]
 
 
 def test_autoscaled_nodes_are_kept_while_nothing_can_replace_them(stack: Stack) -> None:
     stack.create(AUTOSCALED)
-    stack.end("retired", "cx43")
+    stack.withdraw("retired", "cx43")
 
-    assert _held_by(stack.preview({})) == "cx43 cannot be ordered"
-    assert _held_by(stack.preview({"fallbackServerTypes": ["cpx42"]})) == ""
-    stack.end("removed_type", "cx43")
-    assert _held_by(stack.preview({"fallbackServerTypes": ["cpx42"]})) == "cx43 cannot be ordered"
+    assert _hold_reason(stack.preview({})) == "cx43 cannot be ordered"
+    assert _hold_reason(stack.preview({"fallbackServerTypes": ["cpx42"]})) == ""
+    stack.withdraw("removed_type", "cx43")
+    assert (
+        _hold_reason(stack.preview({"fallbackServerTypes": ["cpx42"]})) == "cx43 cannot be ordered"
+    )
 
 
 def test_a_deleted_image_blocks_only_new_servers(stack: Stack) -> None:
@@ -208,7 +212,7 @@ def test_a_deleted_image_blocks_only_new_servers(stack: Stack) -> None:
     stack.create(AUTOSCALED | {"talos.image": str(image.id)})
     image.delete()
 
-    assert _held_by(stack.preview(FIREWALL)) == "talos.image is missing"
+    assert _hold_reason(stack.preview(FIREWALL)) == "talos.image is missing"
     assert "is not an image" in stack.refusal({"workers": 3})
 
 
@@ -217,6 +221,6 @@ def test_a_selector_without_an_image_blocks_only_new_servers(stack: Stack) -> No
     stack.create(AUTOSCALED | {"talos.image": "os=talos"})
     no_images = testing.Mocks({"hcloud:index/getImages:getImages": {"images": []}})
 
-    assert _held_by(stack.preview(FIREWALL), no_images) == "talos.image is missing"
+    assert _hold_reason(stack.preview(FIREWALL), no_images) == "talos.image is missing"
     with pytest.raises(pulumi.RunError, match="no Talos image for cx"):
-        _held_by(stack.preview({"workers": 3}), no_images)
+        _hold_reason(stack.preview({"workers": 3}), no_images)

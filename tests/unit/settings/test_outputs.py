@@ -43,33 +43,42 @@ SOURCES: dict[str, Callable[[Any], Any]] = {
 }
 
 
-def _with_every_type(whole: Callable[[Any], Any], part: Callable[[Any], Any]) -> dict[str, Any]:
-    def values(given: list[Any]) -> dict[str, Any]:
-        return {f"key-{index:02}": part(value) for index, value in enumerate(given)}
+def _with_every_type(
+    wrap_whole: Callable[[Any], Any], wrap_part: Callable[[Any], Any]
+) -> dict[str, Any]:
+    def values(literals: list[Any]) -> dict[str, Any]:
+        return {f"key-{index:02}": wrap_part(value) for index, value in enumerate(literals)}
 
     def pool() -> dict[str, Any]:
-        labels = [one for one in SCALARS if one != -3]
-        return {"labels": whole(values(labels)), "annotations": whole(values(SCALARS))}
+        labels = [scalar for scalar in SCALARS if scalar != -3]
+        return {"labels": wrap_whole(values(labels)), "annotations": wrap_whole(values(SCALARS))}
 
     kubelet = {"extraConfig": values([*SCALARS, *STRUCTURES])}
     return {
         "control_planes": 1,
         "workers": 0,
         "admin_cidrs": ["203.0.113.7"],
-        "talos": {"patches": {"all": [whole({"machine": {"kubelet": kubelet}})]}},
+        "talos": {"patches": {"all": [wrap_whole({"machine": {"kubelet": kubelet}})]}},
         "worker_pools": [
             {"name": "db", "count": 1, **pool()},
             {"name": "auto", "autoscale": {"max": 2}, **pool()},
         ],
-        "cilium": {"values": whole({"extra": values([*SCALARS, *STRUCTURES])})},
+        "cilium": {"values": wrap_whole({"extra": values([*SCALARS, *STRUCTURES])})},
         "addons": {"cloud_controller": True},
     }
 
 
-def _texts(recorder: Recorder, without: str = "") -> dict[str, str]:
+def _json_inputs(recorder: Recorder, without: str = "") -> dict[str, str]:
     """Return the inputs as JSON, which tells `True` from 1."""
-    own = [one for one in recorder.registrations if "StackReference" not in one.type]
-    return {one.urn: json.dumps(one.inputs | {without: None}, sort_keys=True) for one in own}
+    registrations = [
+        registration
+        for registration in recorder.registrations
+        if "StackReference" not in registration.type
+    ]
+    return {
+        registration.urn: json.dumps(registration.inputs | {without: None}, sort_keys=True)
+        for registration in registrations
+    }
 
 
 def _plain(value: Any) -> Any:
@@ -83,19 +92,19 @@ def test_each_type_gives_the_same_inputs_as_its_literal(source: str, is_whole: b
     wraps = (SOURCES[source], _plain) if is_whole else (_plain, SOURCES[source])
     # The profiles record which patches are secret.
     without = "node_profiles" if "secret" in source else ""
-    literal = _texts(cluster(lambda: _with_every_type(_plain, _plain)), without)
+    literal = _json_inputs(cluster(lambda: _with_every_type(_plain, _plain)), without)
 
-    assert _texts(cluster(lambda: _with_every_type(*wraps)), without) == literal
+    assert _json_inputs(cluster(lambda: _with_every_type(*wraps)), without) == literal
 
 
 def test_a_number_from_another_stack_is_an_id_or_a_label() -> None:
     def args(wrap: Callable[[Any], Any]) -> dict[str, Any]:
-        given = {"network": {"id": wrap(12)}, "talos": {"image": wrap(345)}}
-        return {**given, "control_planes": 1, "workers": 0, "hetzner_labels": {"team": wrap(7)}}
+        ids = {"network": {"id": wrap(12)}, "talos": {"image": wrap(345)}}
+        return {**ids, "control_planes": 1, "workers": 0, "hetzner_labels": {"team": wrap(7)}}
 
-    literal = _texts(cluster(lambda: args(_plain)))
+    literal = _json_inputs(cluster(lambda: args(_plain)))
 
-    assert _texts(cluster(lambda: args(from_another_stack))) == literal
+    assert _json_inputs(cluster(lambda: args(from_another_stack))) == literal
 
 
 def test_none_inside_an_output_is_the_same_as_in_a_literal() -> None:
@@ -116,13 +125,13 @@ def test_one_secret_among_plain_outputs_makes_the_setting_secret(first: str) -> 
 
     def values_are_secret() -> None:
         config = oxide.ClusterConfig.of("c", args())
-        found.append(config.worker_pools[0].given("annotations").value)
+        annotations.append(config.worker_pools[0].given("annotations").value)
 
-    found: list[pulumi.Output[Any]] = []
+    annotations: list[pulumi.Output[Any]] = []
     record(values_are_secret)
     lines, _ = program_failure(lambda: oxide.Cluster("c", {"hetzner_labels": mixed()}))
 
-    assert resolve(found[0]) == ({"secret": PLANTED, "plain": "shown"}, True)
+    assert resolve(annotations[0]) == ({"secret": PLANTED, "plain": "shown"}, True)
     assert "hetzner_labels: [secret] cannot be kept secret" in lines[1]
 
 
@@ -144,8 +153,8 @@ def _skip(monkeypatch: pytest.MonkeyPatch, *, as_unknown: bool) -> None:
 
 def _from_source() -> dict[str, Any]:
     device = hcloud.Volume("source", size=10).linux_device
-    given = everything(lambda value: device.apply(lambda _: value))
-    return {**given, "network": {}}
+    args = everything(lambda value: device.apply(lambda _: value))
+    return {**args, "network": {}}
 
 
 @pytest.mark.parametrize("as_unknown", [True, False], ids=["unknown", "None"])
@@ -153,14 +162,24 @@ def test_each_resource_that_needs_a_skipped_source_depends_on_it(
     as_unknown: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The engine rejects a target that depends on a skipped resource."""
-    complete = _texts(cluster(_from_source))
+    complete = _json_inputs(cluster(_from_source))
     _skip(monkeypatch, as_unknown=as_unknown)
     skipped = cluster(_from_source)
 
-    texts = _texts(skipped)
-    differing = [one for one in skipped.registrations if texts[one.urn] != complete[one.urn]]
-    assert {one.type.rpartition(":")[2] for one in differing} >= {"Server", "NodeConfig", "Release"}
-    assert [one.name for one in differing if "source" not in one.dependencies] == []
+    texts = _json_inputs(skipped)
+    differing = [
+        registration
+        for registration in skipped.registrations
+        if texts[registration.urn] != complete[registration.urn]
+    ]
+    assert {registration.type.rpartition(":")[2] for registration in differing} >= {
+        "Server",
+        "NodeConfig",
+        "Release",
+    }
+    assert [
+        registration.name for registration in differing if "source" not in registration.dependencies
+    ] == []
     for provider in skipped.of_type("pulumi:providers:kubernetes"):
         assert "source" not in provider.dependencies
 
@@ -172,13 +191,13 @@ def test_one_unknown_among_known_outputs_makes_the_setting_unknown(
         mixed = {"known": output("a"), "unknown": hcloud.Volume("source", size=10).linux_device}
         pool = {"name": "db", "count": 1, "annotations": mixed}
         config = oxide.ClusterConfig.of("c", {"worker_pools": [pool]})
-        found.append(config.worker_pools[0].given("annotations").value)
+        annotations.append(config.worker_pools[0].given("annotations").value)
 
-    found: list[pulumi.Output[Any]] = []
+    annotations: list[pulumi.Output[Any]] = []
     _skip(monkeypatch, as_unknown=True)
     record(program)
 
-    assert resolve(output(found[0].is_known()))[0] is False
+    assert resolve(output(annotations[0].is_known()))[0] is False
 
 
 @pytest.mark.slow
@@ -189,14 +208,14 @@ def test_a_skipped_source_leaves_usable_outputs_and_a_join_that_pools_reject(
     _skip(monkeypatch, as_unknown=as_unknown)
     clusters: list[oxide.Cluster] = []
     record(lambda: clusters.append(oxide.Cluster("c", _from_source())))
-    outputs = {name: output(one) for name, one in clusters[0].outputs.items()}
+    outputs = {name: output(value) for name, value in clusters[0].outputs.items()}
     join, _ = resolve(outputs["join"])
 
     lines, created = program_failure(
         lambda: oxide.WorkerPool("batch", {"join": output(join), "count": 1})
     )
 
-    assert all(resolve(output(one.is_known()))[0] for one in outputs.values())
+    assert all(resolve(output(value.is_known()))[0] for value in outputs.values())
     assert "None" not in resolve(outputs["endpoint"])[0]
     assert lines[0].startswith("WorkerPool batch:join: the Output lacks the cluster's workerPools")
     assert created == []
@@ -224,8 +243,8 @@ def test_no_kubernetes_provider_depends_on_a_failed_resource(
         return response
 
     def program() -> None:
-        own = oxide.Cluster("c", _from_source())
-        kubernetes.Provider("own", kubeconfig=own.kubeconfig)
+        failing_cluster = oxide.Cluster("c", _from_source())
+        kubernetes.Provider("own", kubeconfig=failing_cluster.kubeconfig)
 
     monkeypatch.setattr(Recorder, "RegisterResource", register_or_fail)
     lines, _ = program_failure(program)

@@ -28,7 +28,7 @@ def _messages(values: dict[str, Any], *, is_running: bool) -> tuple[str, ...]:
         return error.problems
 
 
-def test_the_declaration_marks_what_the_identity_refuses_to_change() -> None:
+def test_permanent_settings_match_the_immutable_fields_of_the_identity() -> None:
     fixed = {field.metadata.get(SETTING, "").partition(" ")[0] for field in fields(IdentityProps)}
 
     # Only the zone of the location is fixed.

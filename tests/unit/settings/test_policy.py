@@ -24,7 +24,9 @@ def outcome(problem, history):
         (ATTENTION, "warns", "warns", "warns"),
     ],
 )
-def test_the_level_and_the_history_decide(level, new, unchanged, unknown):
+def test_level_and_history_decide_between_error_warning_and_no_message(
+    level, new, unchanged, unknown
+):
     problem = replace(PROBLEM, level=level)
 
     assert outcome(problem, ()) == new

@@ -11,15 +11,14 @@ import pytest
 from hcloud import APIException, Client
 from requests import RequestException
 
-from oxide_components.clients.hetzner import api
-from oxide_components.clients.hetzner import client as module
+from oxide_components.clients.hetzner import api, client
 from oxide_components.clients.hetzner.client import hetzner_client
 from tests.support.serving import serving
 
 TOKEN = "planted"
 
 
-class Hetzner:
+class FakeHetzner:
     """Returns its responses in order, and then repeats the last one."""
 
     def __init__(self, *answers: tuple[int, Any]) -> None:
@@ -35,7 +34,7 @@ class Hetzner:
 
 
 @contextmanager
-def asked(hetzner: Hetzner, token: str = TOKEN, **options: Any) -> Iterator[Client]:
+def client_for(hetzner: FakeHetzner, token: str = TOKEN, **options: Any) -> Iterator[Client]:
     """A client of a loopback server with these responses."""
 
     class Handler(BaseHTTPRequestHandler):
@@ -57,7 +56,7 @@ def asked(hetzner: Hetzner, token: str = TOKEN, **options: Any) -> Iterator[Clie
         yield hetzner_client(token, f"http://127.0.0.1:{server.server_port}", **options)
 
 
-def refused(code: str) -> dict[str, Any]:
+def error_body(code: str) -> dict[str, Any]:
     return {"error": {"code": code, "message": "planted"}}
 
 
@@ -65,8 +64,8 @@ LOCATIONS = {"locations": []}
 
 
 @pytest.fixture(autouse=True)
-def _quick(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(module, "_FIRST_PAUSE", 0.01)
+def _short_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(client, "_FIRST_PAUSE", 0.01)
 
 
 @pytest.mark.parametrize(
@@ -74,83 +73,86 @@ def _quick(monkeypatch: pytest.MonkeyPatch) -> None:
     [
         (502, b"<html>bad gateway</html>"),
         (503, b""),
-        (500, refused("server_error")),
-        (502, refused("bad_gateway")),
-        (429, refused("rate_limit_exceeded")),
-        (423, refused("locked")),
-        (409, refused("conflict")),
-        (503, refused("maintenance")),
-        (500, refused("a code of tomorrow")),
-        (422, refused("service_error")),
+        (500, error_body("server_error")),
+        (502, error_body("bad_gateway")),
+        (429, error_body("rate_limit_exceeded")),
+        (423, error_body("locked")),
+        (409, error_body("conflict")),
+        (503, error_body("maintenance")),
+        (500, error_body("a code of tomorrow")),
+        (422, error_body("service_error")),
     ],
 )
-def test_what_may_pass_is_asked_again(answer: tuple[int, Any]) -> None:
-    hetzner = Hetzner(answer, answer, (200, LOCATIONS))
-    with asked(hetzner, timeout=5) as client:
-        assert client.locations.get_all() == []
+def test_a_transient_error_is_retried(answer: tuple[int, Any]) -> None:
+    hetzner = FakeHetzner(answer, answer, (200, LOCATIONS))
+    with client_for(hetzner, timeout=5) as cloud:
+        assert cloud.locations.get_all() == []
     assert hetzner.requests == 3
 
 
 @pytest.mark.parametrize(
     "answer",
     [
-        (401, refused("unauthorized")),
-        (403, refused("forbidden")),
-        (404, refused("not_found")),
-        (422, refused("invalid_input")),
-        (403, refused("protected")),
+        (401, error_body("unauthorized")),
+        (403, error_body("forbidden")),
+        (404, error_body("not_found")),
+        (422, error_body("invalid_input")),
+        (403, error_body("protected")),
         (404, b"no JSON"),
-        (422, refused("server_is_load_balancer_target")),
-        (422, refused("must_be_unassigned")),
-        (404, refused("load_balancer_target_not_found")),
-        (422, refused("a code of tomorrow")),
+        (422, error_body("server_is_load_balancer_target")),
+        (422, error_body("must_be_unassigned")),
+        (404, error_body("load_balancer_target_not_found")),
+        (422, error_body("a code of tomorrow")),
     ],
 )
-def test_a_definite_rejection_ends_at_once(answer: tuple[int, Any]) -> None:
-    hetzner = Hetzner(answer)
-    with asked(hetzner, timeout=5) as client, pytest.raises(APIException):
-        client.locations.get_all()
+def test_a_permanent_error_is_not_retried(answer: tuple[int, Any]) -> None:
+    hetzner = FakeHetzner(answer)
+    with client_for(hetzner, timeout=5) as cloud, pytest.raises(APIException):
+        cloud.locations.get_all()
     assert hetzner.requests == 1
 
 
-def test_one_request_ends_with_its_time() -> None:
-    hetzner = Hetzner((503, b""))
+def test_retries_stop_at_the_timeout() -> None:
+    hetzner = FakeHetzner((503, b""))
     begin = time.monotonic()
-    with asked(hetzner, timeout=0.3) as client, pytest.raises(APIException):
-        client.locations.get_all()
+    with client_for(hetzner, timeout=0.3) as cloud, pytest.raises(APIException):
+        cloud.locations.get_all()
     assert time.monotonic() - begin < 1
     assert hetzner.requests > 2
 
 
-def test_a_slow_hetzner_takes_no_more_than_the_time_for_all_requests() -> None:
-    hetzner = Hetzner((200, LOCATIONS))
+def test_an_overall_timeout_covers_all_requests() -> None:
+    hetzner = FakeHetzner((200, LOCATIONS))
     hetzner.seconds = 0.3
     begin = time.monotonic()
-    with asked(hetzner, timeout=0.5, in_all=True) as client:
-        client.locations.get_all()
+    with client_for(hetzner, timeout=0.5, in_all=True) as cloud:
+        cloud.locations.get_all()
         with pytest.raises(RequestException):
-            client.locations.get_all()
+            cloud.locations.get_all()
     assert time.monotonic() - begin < 1.5
 
 
-def test_nothing_waits_after_an_interruption() -> None:
-    hetzner = Hetzner((503, b""))
-    with asked(hetzner, timeout=60, given_up=lambda: True) as client, pytest.raises(APIException):
-        client.locations.get_all()
+def test_no_request_is_retried_after_an_interruption() -> None:
+    hetzner = FakeHetzner((503, b""))
+    with (
+        client_for(hetzner, timeout=60, given_up=lambda: True) as cloud,
+        pytest.raises(APIException),
+    ):
+        cloud.locations.get_all()
     assert hetzner.requests == 1
 
 
 @pytest.mark.parametrize(
     "token", ["planted\r", "planted\n", "planted\u200b", "\u201cplanted\u201d"]
 )
-def test_a_token_that_was_copied_badly_is_rejected_and_not_shown(token: str) -> None:
-    hetzner = Hetzner((200, LOCATIONS))
-    with asked(hetzner, token, timeout=0.1) as client, pytest.raises(module.ERRORS) as raised:
-        client.locations.get_all()
+def test_a_token_with_stray_characters_is_rejected_and_not_shown(token: str) -> None:
+    hetzner = FakeHetzner((200, LOCATIONS))
+    with client_for(hetzner, token, timeout=0.1) as cloud, pytest.raises(client.ERRORS) as raised:
+        cloud.locations.get_all()
 
     assert "planted" not in str(raised.value)
     assert "line break" in str(raised.value)
-    assert module.is_permanent(raised.value)
+    assert client.is_permanent(raised.value)
     assert hetzner.requests == 0
 
 
@@ -158,15 +160,15 @@ def test_a_token_that_was_copied_badly_is_rejected_and_not_shown(token: str) -> 
     ("status", "code", "end"),
     [(401, "unauthorized", "Write token. Nothing was touched"), (503, "unavailable", "again")],
 )
-def test_a_rejected_token_is_not_answered_with_another_run(
+def test_a_retry_is_advised_for_an_outage_but_not_for_a_rejected_token(
     status: int, code: str, end: str
 ) -> None:
-    hetzner = Hetzner((status, {"error": {"code": code, "message": "no"}}))
+    hetzner = FakeHetzner((status, {"error": {"code": code, "message": "no"}}))
     with (
-        asked(hetzner, timeout=5, given_up=lambda: True) as client,
+        client_for(hetzner, timeout=5, given_up=lambda: True) as cloud,
         pytest.raises(api.HetznerError) as raised,
         api.explained("servers"),
     ):
-        client.servers.get_all()
+        cloud.servers.get_all()
 
     assert api.with_retry_advice(raised.value).endswith(end)

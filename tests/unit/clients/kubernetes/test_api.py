@@ -23,61 +23,61 @@ class _Api(KubernetesApi):
 
     def __init__(self, answers: Mapping[str, _Answer]) -> None:
         self.servers = list(answers)
-        self.asked: list[str] = []
+        self.queried: list[str] = []
         self._answers = answers
 
     def request_to(self, server: str, *_arguments: Any, **_options: Any) -> tuple[int, bytes]:
-        self.asked.append(server)
+        self.queried.append(server)
         answer = self._answers[server]
         if isinstance(answer, Exception):
             raise answer
         return answer
 
 
-def test_a_server_that_fails_by_itself_hands_the_request_to_the_next() -> None:
+def test_a_server_error_fails_over_to_the_next_api_server() -> None:
     api = _Api({"one": (500, b"etcdserver: leader changed"), "two": (200, b"{}")})
 
     assert api.request("GET", "/api") == (200, b"{}")
 
 
 @pytest.mark.parametrize("refusal", [404, 409, 429])
-def test_a_rejection_is_an_answer(refusal: int) -> None:
+def test_a_client_error_is_returned_without_failover(refusal: int) -> None:
     api = _Api({"one": (refusal, b""), "two": (200, b"{}")})
 
     assert api.request("GET", "/api") == (refusal, b"")
-    assert api.asked == ["one"]
+    assert api.queried == ["one"]
 
 
-def test_an_error_of_every_server_that_answers_is_the_answer() -> None:
+def test_a_server_error_is_returned_if_the_other_servers_are_unreachable() -> None:
     api = _Api({"one": (500, b"why"), "two": ConnectionRefusedError("refused")})
 
     assert api.request("GET", "/api") == (500, b"why")
 
 
-def test_servers_that_do_not_answer_are_named_with_their_reasons() -> None:
+def test_the_error_lists_each_unreachable_server_with_its_reason() -> None:
     api = _Api({"one": ConnectionRefusedError("refused"), "two": RemoteDisconnected("no response")})
 
     with pytest.raises(ApiUnavailableError, match="one: refused; two: no response"):
         api.request("GET", "/api")
 
 
-def test_a_server_that_timed_out_is_asked_last_by_all_clients_until_it_answers() -> None:
-    def asked(**answers: _Answer) -> list[str]:
+def test_all_clients_try_a_timed_out_server_last_until_it_responds() -> None:
+    def queried_servers(**answers: _Answer) -> list[str]:
         api = _Api(answers)
         assert api.request("GET", "/api") == ok
-        return api.asked
+        return api.queried
 
     ok = (200, b"{}")
-    silent = ConnectTimeoutError("timed out")
+    timeout = ConnectTimeoutError("timed out")
 
-    assert asked(cp1=silent, cp2=ok) == ["cp1", "cp2"]
-    assert asked(cp1=silent, cp2=ok) == ["cp2"]
-    assert asked(cp1=ok, cp2=silent) == ["cp2", "cp1"]
-    assert asked(cp1=ok, cp2=ok) == ["cp1"]
+    assert queried_servers(cp1=timeout, cp2=ok) == ["cp1", "cp2"]
+    assert queried_servers(cp1=timeout, cp2=ok) == ["cp2"]
+    assert queried_servers(cp1=ok, cp2=timeout) == ["cp2", "cp1"]
+    assert queried_servers(cp1=ok, cp2=ok) == ["cp1"]
 
 
 def test_parallel_requests_keep_their_connections_and_accept_compression():
-    together = Barrier(4, timeout=30)
+    barrier = Barrier(4, timeout=30)
     connections = {}
 
     class Handler(BaseHTTPRequestHandler):
@@ -86,7 +86,7 @@ def test_parallel_requests_keep_their_connections_and_accept_compression():
         def do_GET(self):
             connections[self.client_address] = self.headers["Accept-Encoding"]
             if self.path == "/parallel":
-                together.wait()
+                barrier.wait()
             body = gzip.compress(b'{"items": [1]}')
             self.send_response(200)
             self.send_header("Content-Encoding", "gzip")

@@ -22,7 +22,7 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
 
 
 @pytest.fixture(autouse=True)
-def said(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+def messages(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """The progress messages that were shown."""
     texts: list[str] = []
     monkeypatch.setattr(progress, "_log", lambda _urn, text, **_: texts.append(text))
@@ -53,20 +53,20 @@ def _node(name: str, *, ready: bool = True, **spec: Any) -> dict[str, Any]:
 class FakeApi(KubernetesApi):
     """Pods of one node. An evicted pod is gone in the next round, unless a PDB blocks it."""
 
-    def __init__(self, *pods: Any, held: dict[str, str] | None = None) -> None:
+    def __init__(self, *pods: Any, blocked: dict[str, str] | None = None) -> None:
         self.pods = {pod["metadata"]["name"]: pod for pod in pods}
-        self.held = held or {}
+        self.blocked = blocked or {}
         self.successors: list[Any] = []
         self.evicted: list[str] = []
-        self.silent = 0
+        self.timeouts_left = 0
         self.ready = True
         self.volumes: set[str] = set()
         self.attached: list[set[str] | None] = []
         """The node's attached volumes at each poll. None means no response."""
 
     def items(self, path: str) -> list[Any]:
-        if self.silent:
-            self.silent -= 1
+        if self.timeouts_left:
+            self.timeouts_left -= 1
             raise ApiUnavailableError("https://192.0.2.1:6443: timed out")
         assert path == "/api/v1/pods?fieldSelector=spec.nodeName%3Ddemo-worker-1"
         for name in self.evicted:
@@ -83,15 +83,15 @@ class FakeApi(KubernetesApi):
 
     def attached_volumes(self, node: str) -> set[str]:
         assert node == "demo-worker-1"
-        found = self.attached.pop(0) if self.attached else set()
-        if found is None:
+        attached = self.attached.pop(0) if self.attached else set()
+        if attached is None:
             raise ApiUnavailableError("https://192.0.2.1:6443: timed out")
-        return found
+        return attached
 
     def evict(self, namespace: str, pod: str) -> str | None:
         assert namespace == "default"
-        if pod in self.held:
-            return self.held[pod]
+        if pod in self.blocked:
+            return self.blocked[pod]
         self.evicted.append(pod)
         return None
 
@@ -109,7 +109,7 @@ def _drain(api: FakeApi, timeout: float = 5, *, comes_back: bool = False) -> Non
         _pod("job", owner="Job", phase="Failed"),
     ],
 )
-def test_pods_that_belong_to_the_node_or_are_finished_stay(pod: Any) -> None:
+def test_daemonset_mirror_and_finished_pods_are_not_evicted(pod: Any) -> None:
     api = FakeApi(pod)
     _drain(api)
 
@@ -123,16 +123,16 @@ def test_a_pod_without_an_owner_is_evicted() -> None:
     assert is_evictable(pod)
 
 
-def test_a_pod_without_controller_stays_where_its_node_only_restarts() -> None:
-    lone = _pod("lone")
-    del lone["metadata"]["ownerReferences"]
-    api = FakeApi(lone, _pod("web"))
+def test_a_bare_pod_is_not_evicted_for_a_reboot() -> None:
+    bare_pod = _pod("lone")
+    del bare_pod["metadata"]["ownerReferences"]
+    api = FakeApi(bare_pod, _pod("web"))
     _drain(api, comes_back=True)
 
     assert api.evicted == ["web"]
 
 
-def test_every_other_pod_is_evicted_once_and_waited_for() -> None:
+def test_a_drain_evicts_each_pod_once_and_waits_until_it_is_gone() -> None:
     api = FakeApi(_pod("one"), _pod("two"))
     _drain(api)
 
@@ -149,7 +149,7 @@ def test_a_pod_that_is_terminating_is_waited_for_and_not_evicted_again() -> None
     assert api.evicted == []
 
 
-def test_a_pod_that_comes_back_because_it_tolerates_everything_is_evicted_once() -> None:
+def test_a_replacement_pod_that_tolerates_the_cordon_is_not_evicted() -> None:
     tolerant = [{"operator": "Exists"}]
     api = FakeApi({**_pod("operator-1", uid="1"), "spec": {"tolerations": tolerant}})
     api.successors = [{**_pod("operator-2", uid="2"), "spec": {"tolerations": tolerant}}]
@@ -159,7 +159,7 @@ def test_a_pod_that_comes_back_because_it_tolerates_everything_is_evicted_once()
     assert api.evicted == ["operator-1"]
 
 
-def test_a_late_pod_that_does_not_belong_on_a_cordoned_node_is_evicted() -> None:
+def test_a_late_pod_that_does_not_tolerate_the_cordon_is_evicted() -> None:
     api = FakeApi(_pod("one", uid="1"))
     api.successors = [_pod("late", uid="2")]
 
@@ -168,7 +168,7 @@ def test_a_late_pod_that_does_not_belong_on_a_cordoned_node_is_evicted() -> None
     assert api.evicted == ["one", "late"]
 
 
-def test_the_successors_of_a_pod_that_is_pinned_by_node_name_are_not_evicted_for_ever() -> None:
+def test_replacements_of_a_pod_pinned_by_node_name_are_not_evicted_forever() -> None:
     pinned = [_pod(f"pinned-{number}", uid=str(number)) for number in range(1, 50)]
     api = FakeApi(pinned[0])
     api.successors = pinned[:0:-1]
@@ -178,16 +178,18 @@ def test_the_successors_of_a_pod_that_is_pinned_by_node_name_are_not_evicted_for
     assert api.evicted == ["pinned-1", "pinned-2"]
 
 
-def test_a_late_pod_that_a_budget_holds_is_waited_for() -> None:
-    api = FakeApi(_pod("one", uid="1"), held={"late": "budget"})
+def test_a_drain_waits_for_a_late_pod_that_a_pdb_blocks() -> None:
+    api = FakeApi(_pod("one", uid="1"), blocked={"late": "budget"})
     api.successors = [_pod("late", uid="2")]
 
     with pytest.raises(OxideError, match=r"pod default/late \(budget\)"):
         _drain(api)
 
 
-def test_a_pod_that_a_budget_holds_is_named_with_its_budget() -> None:
-    api = FakeApi(_pod("free"), _pod("held"), held={"held": "The disruption budget web needs 3."})
+def test_a_drain_timeout_names_the_blocked_pod_and_its_pdb() -> None:
+    api = FakeApi(
+        _pod("free"), _pod("held"), blocked={"held": "The disruption budget web needs 3."}
+    )
 
     with pytest.raises(OxideError) as caught:
         _drain(api)
@@ -199,11 +201,11 @@ def test_a_pod_that_a_budget_holds_is_named_with_its_budget() -> None:
     )
 
 
-def test_ctrl_c_ends_a_drain_and_the_wait_after_it(
+def test_ctrl_c_interrupts_evictions_and_the_wait_for_volumes(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(progress, "is_interrupted", lambda: True)
-    api = FakeApi(_pod("slow"), held={"slow": "budget"})
+    api = FakeApi(_pod("slow"), blocked={"slow": "budget"})
     with pytest.raises(OxideError, match="interrupted before evicting pod default/slow"):
         _drain(api)
     assert api.evicted == []
@@ -214,24 +216,24 @@ def test_ctrl_c_ends_a_drain_and_the_wait_after_it(
         _drain(api)
 
 
-def test_a_long_list_of_pods_is_cut_and_counted() -> None:
-    held = {f"pod-{number}": "budget" for number in range(9)}
-    api = FakeApi(*(_pod(name) for name in held), held=held)
+def test_a_drain_timeout_truncates_a_long_list_of_pods() -> None:
+    blocked = {f"pod-{number}": "budget" for number in range(9)}
+    api = FakeApi(*(_pod(name) for name in blocked), blocked=blocked)
 
     with pytest.raises(OxideError, match=r"4 more\. If"):
         _drain(api, timeout=0)
 
 
-def test_an_api_that_is_silent_for_a_while_does_not_end_a_drain(said: list[str]) -> None:
+def test_a_drain_survives_a_short_api_outage(messages: list[str]) -> None:
     api = FakeApi(_pod("one"))
-    api.silent = 2
+    api.timeouts_left = 2
     _drain(api)
 
     assert api.pods == {}
-    assert said[0] == "waiting for the drain"
+    assert messages[0] == "waiting for the drain"
 
 
-def test_volumes_of_the_pods_are_detached_before_a_drain_has_ended(said: list[str]) -> None:
+def test_a_drain_waits_for_the_volumes_of_evicted_pods_to_detach(messages: list[str]) -> None:
     api = FakeApi(_pod("one"))
     api.volumes = {"pv-1", "pv-2"}
     # The volume of a pod that stays is never detached.
@@ -239,10 +241,10 @@ def test_volumes_of_the_pods_are_detached_before_a_drain_has_ended(said: list[st
     _drain(api)
 
     assert api.attached == [{"pv-9"}]
-    assert said[-2:] == [f"waiting for {left} volumes to be detached" for left in (2, 1)]
+    assert messages[-2:] == [f"waiting for {left} volumes to be detached" for left in (2, 1)]
 
 
-def test_an_api_that_does_not_answer_says_nothing_about_volumes() -> None:
+def test_volumes_do_not_count_as_detached_while_the_api_is_unreachable() -> None:
     api = FakeApi(_pod("one"))
     api.volumes = {"pv-1"}
     api.attached = [None, {"pv-1"}, None, set()]
@@ -251,7 +253,7 @@ def test_an_api_that_does_not_answer_says_nothing_about_volumes() -> None:
     assert api.attached == []
 
 
-def test_a_volume_that_stays_attached_does_not_hold_a_drain_for_ever(clock: Clock) -> None:
+def test_a_volume_that_stays_attached_does_not_block_a_drain_forever(clock: Clock) -> None:
     api = FakeApi(_pod("one"))
     api.volumes = {"pv-1"}
     api.attached = [{"pv-1"}] * 500
@@ -260,17 +262,17 @@ def test_a_volume_that_stays_attached_does_not_hold_a_drain_for_ever(clock: Cloc
     assert VOLUME_TIMEOUT <= clock.now < VOLUME_TIMEOUT + 5
 
 
-def test_pods_that_no_kubelet_ends_any_more_do_not_hold_a_drain(said: list[str]) -> None:
+def test_terminating_pods_on_a_not_ready_node_do_not_block_a_drain(messages: list[str]) -> None:
     stuck = _pod("stuck", uid="u1", deletionTimestamp="now", deletionGracePeriodSeconds=30)
     api = FakeApi(stuck)
     api.ready = False
     _drain(api, timeout=600)
 
-    assert said == ["waiting for the drain: pod default/stuck (is terminating)"]
+    assert messages == ["waiting for the drain: pod default/stuck (is terminating)"]
     assert api.evicted == []
 
 
-def test_pods_that_end_slowly_are_waited_for_where_the_kubelet_lives() -> None:
+def test_a_drain_waits_for_terminating_pods_on_a_ready_node() -> None:
     api = FakeApi(_pod("slow", uid="u1", deletionTimestamp="now", deletionGracePeriodSeconds=30))
 
     with pytest.raises(
@@ -279,7 +281,7 @@ def test_pods_that_end_slowly_are_waited_for_where_the_kubelet_lives() -> None:
         _drain(api, timeout=600)
 
 
-def test_pods_that_are_to_stay_are_not_evicted() -> None:
+def test_exempt_pods_are_not_evicted() -> None:
     api = FakeApi(_pod("one"), _pod("two"))
     drain(api, "demo-worker-1", 60, None, stays=lambda pod: pod["metadata"]["name"] == "two")
 
@@ -290,7 +292,9 @@ def test_pods_that_are_to_stay_are_not_evicted() -> None:
     ("grace_period", "advice"),
     [(30, "`kubectl -n default delete pod db-0 --force`"), (600, "increase rollout.drainTimeout")],
 )
-def test_only_a_pod_past_its_grace_period_is_to_be_deleted_by_force(grace_period, advice) -> None:
+def test_force_deletion_is_advised_only_for_a_pod_past_its_grace_period(
+    grace_period, advice
+) -> None:
     pod = _pod("db-0", deletionTimestamp="2026-01-01", deletionGracePeriodSeconds=grace_period)
 
     with pytest.raises(OxideError, match=advice):

@@ -32,7 +32,7 @@ def _clear(storage: Storage, after: timedelta = timedelta(minutes=1)) -> list[st
     return history_of(storage).clear_for_upgrade(BEGAN + after, TIMEOUT, lambda: None, _applied)
 
 
-def test_a_finished_release_is_left_alone_and_the_next_revision_announced() -> None:
+def test_a_deployed_release_is_only_annotated_with_the_next_revision() -> None:
     storage = Storage("superseded", "deployed", ours=False)
     assert _clear(storage) == []
     assert storage.statuses() == ["superseded", "deployed"]
@@ -40,14 +40,14 @@ def test_a_finished_release_is_left_alone_and_the_next_revision_announced() -> N
     assert last["annotations"] == {NEXT_IS_OURS: "3"}
 
 
-def test_a_killed_upgrade_of_this_stack_becomes_what_the_next_one_starts_from() -> None:
+def test_a_killed_upgrade_of_this_stack_becomes_the_deployed_revision() -> None:
     storage = Storage("deployed", "pending-upgrade")
     assert _clear(storage) == ["revision 2 of cilium was killed (pending-upgrade)"]
     assert storage.statuses() == ["superseded", "deployed"]
     assert storage.manifest(2) == "between kind: Made1\nand kind: Made2\n"
 
 
-def test_a_failed_upgrade_is_what_the_next_one_starts_from() -> None:
+def test_a_failed_upgrade_becomes_the_deployed_revision() -> None:
     storage = Storage("deployed", "failed")
     _clear(storage)
     assert storage.statuses() == ["superseded", "deployed"]
@@ -55,14 +55,14 @@ def test_a_failed_upgrade_is_what_the_next_one_starts_from() -> None:
 
 
 @pytest.mark.parametrize("status", ["pending-install", "failed"])
-def test_where_nothing_was_deployed_a_failed_install_can_be_upgraded(status: str) -> None:
+def test_an_unfinished_first_install_is_marked_failed(status: str) -> None:
     storage = Storage(status)
     _clear(storage, after=timedelta(hours=1))
     assert storage.statuses() == ["failed"]
 
 
 @pytest.mark.parametrize("status", ["pending-upgrade", "pending-rollback"])
-def test_an_operation_of_another_user_is_waited_for_until_it_must_be_dead(status: str) -> None:
+def test_another_users_pending_operation_blocks_an_upgrade_until_the_timeout(status: str) -> None:
     storage = Storage("deployed", status, ours=False)
     with pytest.raises(OxideError, match=r"revision 2.*After 2026-01-01 12:15 UTC"):
         _clear(storage, after=TIMEOUT - timedelta(seconds=1))
@@ -72,7 +72,7 @@ def test_an_operation_of_another_user_is_waited_for_until_it_must_be_dead(status
     assert storage.statuses() == ["superseded", "deployed"]
 
 
-def test_what_a_person_has_begun_after_an_upgrade_of_this_stack_is_still_a_persons() -> None:
+def test_an_older_annotation_does_not_claim_another_users_pending_revision() -> None:
     storage = Storage("superseded", "deployed", "pending-upgrade", ours=False)
     first = storage.secrets["sh.helm.release.v1.cilium.v1"]
     first["metadata"]["annotations"][NEXT_IS_OURS] = "2"
@@ -81,7 +81,7 @@ def test_what_a_person_has_begun_after_an_upgrade_of_this_stack_is_still_a_perso
         _clear(storage)
 
 
-def test_a_secret_that_only_helm_renews_goes_with_its_chart() -> None:
+def test_a_secret_that_only_helm_renews_has_no_keep_policy() -> None:
     storage = Storage("deployed")
     secret = {"metadata": {"resourceVersion": "1", "labels": {}, "annotations": {}}, "data": {}}
     storage.secrets["certs"] = secret
@@ -90,7 +90,7 @@ def test_a_secret_that_only_helm_renews_goes_with_its_chart() -> None:
     assert secret["metadata"]["annotations"]["helm.sh/resource-policy"] is None
 
 
-def test_an_upgrade_that_ends_well_before_it_can_be_ended_stays_deployed() -> None:
+def test_an_upgrade_that_succeeds_before_it_is_killed_stays_deployed() -> None:
     storage = Storage("deployed", "pending-upgrade")
     finished = Storage("superseded", "deployed").secrets
 
@@ -101,7 +101,7 @@ def test_an_upgrade_that_ends_well_before_it_can_be_ended_stays_deployed() -> No
     assert storage.statuses() == ["superseded", "deployed"]
 
 
-def test_what_a_killed_run_left_running_is_ended_before_its_revision_is_touched() -> None:
+def test_orphaned_processes_are_stopped_before_their_revision_is_repaired() -> None:
     storage = Storage("deployed", "pending-upgrade")
     seen: list[list[str]] = []
     history_of(storage).clear_for_upgrade(
@@ -110,22 +110,22 @@ def test_what_a_killed_run_left_running_is_ended_before_its_revision_is_touched(
     assert seen == [["deployed", "pending-upgrade"]]
 
 
-def test_an_operation_that_continues_meanwhile_is_not_overwritten() -> None:
+def test_a_concurrently_modified_revision_is_not_overwritten() -> None:
     storage = Storage("deployed", "pending-upgrade")
     read = storage.items
 
-    def moves_on(path: str) -> list[dict[str, Any]]:
-        found = read(path)
+    def read_then_modify(path: str) -> list[dict[str, Any]]:
+        secrets = read(path)
         for secret in storage.secrets.values():
             secret["metadata"]["resourceVersion"] += "9"
-        return found
+        return secrets
 
-    storage.items = moves_on  # type: ignore[method-assign]
+    storage.items = read_then_modify  # type: ignore[method-assign]
     with pytest.raises(OxideError, match=r"HTTP 409\. Run `pulumi up` again"):
         _clear(storage)
 
 
-def test_an_install_forgets_a_release_that_the_state_does_not_know() -> None:
+def test_an_install_deletes_the_revision_of_an_interrupted_install() -> None:
     storage = Storage("pending-install")
     assert history_of(storage).clear_for_install() == [
         "deleted revision 1 of cilium (pending-install)"

@@ -26,10 +26,10 @@ def test_the_current_context_is_the_first_control_plane_and_each_has_its_own() -
     }
 
 
-def test_the_public_hostname_leads_where_there_is_one() -> None:
-    found = credentials(external_kubeconfig(RAW, "demo", CONTROL_PLANES, "api.example.com"))
+def test_the_public_hostname_is_the_first_server() -> None:
+    parsed = credentials(external_kubeconfig(RAW, "demo", CONTROL_PLANES, "api.example.com"))
 
-    assert found.servers == (
+    assert parsed.servers == (
         "https://api.example.com:6443",
         "https://192.0.2.1:6443",
         "https://192.0.2.2:6443",
@@ -37,14 +37,14 @@ def test_the_public_hostname_leads_where_there_is_one() -> None:
 
 
 def test_credentials_never_show_the_key() -> None:
-    found = credentials(external_kubeconfig(RAW, "demo", CONTROL_PLANES, None))
+    parsed = credentials(external_kubeconfig(RAW, "demo", CONTROL_PLANES, None))
 
-    assert found.client_key == b"key"
-    assert "key'" not in repr(found).replace("client_key", "")
+    assert parsed.client_key == b"key"
+    assert "key'" not in repr(parsed).replace("client_key", "")
 
 
 @pytest.mark.parametrize("text", ["", "{", "clusters: []", "users: [{name: u, user: {token: t}}]"])
-def test_what_is_no_kubeconfig_is_rejected_without_quoting_it(text: str) -> None:
+def test_an_invalid_kubeconfig_is_rejected_without_quoting_it(text: str) -> None:
     for read in (credentials, lambda raw: external_kubeconfig(raw, "demo", CONTROL_PLANES, None)):
         with pytest.raises(OxideError, match="not a kubeconfig") as caught:
             read(text)

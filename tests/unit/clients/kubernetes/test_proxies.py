@@ -27,13 +27,13 @@ def test_connections_are_direct_without_a_proxy() -> None:
     assert _proxy() == (None, None, None)
 
 
-def test_a_bastion_carries_them_and_gets_its_credentials(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_https_proxy_is_used_with_its_credentials(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HTTPS_PROXY", "http://me:s%40cret@bastion.example.com:3128")
 
     assert _proxy() == ("bastion.example.com", 3128, "Basic bWU6c0BjcmV0")
 
 
-def test_exceptions_of_the_environment_are_direct(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_hosts_in_no_proxy_are_reached_directly(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HTTPS_PROXY", "bastion.example.com")
     monkeypatch.setenv("NO_PROXY", "localhost,192.0.2.1,10.1.0.0/16")
 

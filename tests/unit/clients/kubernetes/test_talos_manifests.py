@@ -14,7 +14,7 @@ class _Api(KubernetesApi):
     """A cluster whose ConfigMap `coredns` has these field managers, and that has no Deployment."""
 
     def __init__(self, managers: dict[str, Any]) -> None:
-        self._fields = [{"manager": name, "fieldsV1": own} for name, own in managers.items()]
+        self._fields = [{"manager": name, "fieldsV1": fields} for name, fields in managers.items()]
 
     def items(self, path: str) -> list[dict[str, Any]]:
         return [{"metadata": {"managedFields": self._fields}}] if "/configmaps" in path else []
@@ -30,7 +30,7 @@ class _Api(KubernetesApi):
         ({"talos": {"f:metadata": {}}, "kubectl-edit": COREFILE}, True),
     ],
 )
-def test_only_a_field_that_talos_has_lost_is_reported(
+def test_only_a_coredns_field_taken_over_from_talos_gets_a_warning(
     managers: dict[str, Any], warns: bool
 ) -> None:
     assert ("CoreDNS (Corefile)" in (coredns_reset_warning(_Api(managers)) or "")) is warns

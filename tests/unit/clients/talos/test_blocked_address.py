@@ -38,7 +38,7 @@ def test_an_unrelated_failure_is_not_taken_for_a_blocked_address(error: str) -> 
     assert not is_blocked(error)
 
 
-def test_only_a_declared_node_with_a_public_address_is_told_to_change_it() -> None:
+def test_a_new_ip_address_is_advised_only_for_a_declared_public_node() -> None:
     cause, fix = explanation("prod-cp-1", "203.0.113.7")
     assert "blocks its IP address 203.0.113.7" in cause
     assert fix == "run `oxide replace prod-cp-1 --new-address`"

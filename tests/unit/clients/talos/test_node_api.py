@@ -11,7 +11,7 @@ from oxide_components.clients.talos.talosctl import TalosError
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.engine.properties import load
 
-WAYS = [
+ENDPOINTS = [
     {"name": f"demo-cp-{i}", "private_address": f"10.0.0.1{i}", "public_address": f"192.0.2.{i}"}
     for i in (1, 2, 3)
 ]
@@ -22,13 +22,13 @@ class _Talosctl:
 
     def __init__(self, **answers: str | TalosError) -> None:
         self.answers: dict[str, str | TalosError] = {"version": "Server:\n", **answers}
-        self.dead: set[str] = set()
+        self.unreachable: set[str] = set()
         self.calls: list[tuple[str, str]] = []
 
     def run(self, *args: str, node: str, endpoint: str, timeout: float = 30) -> str:
         assert node == "10.0.0.12"
         self.calls.append((args[0], endpoint))
-        if endpoint in self.dead:
+        if endpoint in self.unreachable:
             raise TalosError(f"talosctl {args[0]} on {node}: no route to host")
         answer = self.answers[args[0]]
         if isinstance(answer, TalosError):
@@ -42,27 +42,29 @@ class _Talosctl:
 
 def _machine(talosctl: _Talosctl) -> TalosNode:
     fake: Any = talosctl
-    return TalosNode(fake, "demo-cp-2", "10.0.0.12", [load(Endpoint, way) for way in WAYS])
+    return TalosNode(
+        fake, "demo-cp-2", "10.0.0.12", [load(Endpoint, endpoint) for endpoint in ENDPOINTS]
+    )
 
 
-def test_a_control_plane_is_reached_through_the_others_which_stay_while_it_restarts() -> None:
+def test_a_control_plane_is_rebooted_through_another_control_plane() -> None:
     talosctl = _Talosctl(reboot="")
     _machine(talosctl).reboot()
 
     assert talosctl.calls == [("version", "192.0.2.1"), ("reboot", "192.0.2.1")]
 
 
-def test_a_way_that_is_closed_is_left_for_the_next_and_itself_is_the_last() -> None:
+def test_endpoint_failover_tries_the_node_itself_last() -> None:
     talosctl = _Talosctl()
-    talosctl.dead = {"192.0.2.1", "192.0.2.3"}
+    talosctl.unreachable = {"192.0.2.1", "192.0.2.3"}
 
     assert _machine(talosctl).silent_reason() is None
     assert [endpoint for _, endpoint in talosctl.calls] == ["192.0.2.1", "192.0.2.3", "192.0.2.2"]
 
 
-def test_a_silent_control_plane_is_waited_for_only_once() -> None:
+def test_an_unreachable_endpoint_is_tried_only_once() -> None:
     talosctl = _Talosctl()
-    talosctl.dead = {"192.0.2.1"}
+    talosctl.unreachable = {"192.0.2.1"}
     machine = _machine(talosctl)
     for _ in range(2):
         machine.ask("version")
@@ -70,15 +72,15 @@ def test_a_silent_control_plane_is_waited_for_only_once() -> None:
     assert [endpoint for _, endpoint in talosctl.calls] == ["192.0.2.1", "192.0.2.3", "192.0.2.3"]
 
 
-def test_an_unreachable_node_says_why() -> None:
+def test_an_unreachable_node_is_reported_with_the_connection_error() -> None:
     talosctl = _Talosctl()
-    talosctl.dead = {way["public_address"] for way in WAYS}
+    talosctl.unreachable = {endpoint["public_address"] for endpoint in ENDPOINTS}
 
     assert "no route to host" in str(_machine(talosctl).silent_reason())
 
 
 @pytest.mark.parametrize("answer", ["", "{[planted-value", "- a\n- b\n", "metadata: {}\n"])
-def test_an_answer_that_is_no_config_fails_without_being_quoted(answer: str) -> None:
+def test_an_invalid_config_response_fails_without_being_quoted(answer: str) -> None:
     with pytest.raises(TalosError, match="demo-cp-2 did not return a machine config") as e:
         _machine(_Talosctl(get=answer)).config()
 
@@ -93,7 +95,7 @@ def test_an_answer_that_is_no_config_fails_without_being_quoted(answer: str) -> 
         "rpc error: code = InvalidArgument desc = refused: unknown keys found during decoding:\nkey: planted-value",
     ],
 )
-def test_a_rejection_is_told_without_the_config_that_follows_it(output: str) -> None:
+def test_an_apply_error_omits_the_config_that_talos_quotes(output: str) -> None:
     error = TalosError("talosctl apply-config on 10.0.0.12: planted-value", output)
 
     with pytest.raises(TalosError, match="refused") as caught:
@@ -104,7 +106,7 @@ def test_a_rejection_is_told_without_the_config_that_follows_it(output: str) -> 
     assert caught.value.__suppress_context__
 
 
-def test_every_reason_of_a_rejection_is_told_in_one_line() -> None:
+def test_an_apply_error_lists_all_reasons_on_one_line() -> None:
     output = "rpc error: code = InvalidArgument desc = 2 errors occurred:\n\t* one\n\t* two\n"
     error = TalosError("talosctl apply-config on 10.0.0.12: * two", output)
 
@@ -121,7 +123,7 @@ def test_a_config_that_needs_a_reboot_is_no_failure_unless_it_is_staged() -> Non
         machine.apply("config", staged=True)
 
 
-def test_a_rejected_reboot_is_a_failure_and_a_lost_answer_is_none() -> None:
+def test_a_reboot_fails_if_denied_but_not_if_the_connection_drops() -> None:
     lost = TalosError("talosctl reboot on 10.0.0.12: rpc error: code = Unavailable desc = EOF")
     _machine(_Talosctl(reboot=lost)).reboot()
 

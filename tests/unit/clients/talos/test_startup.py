@@ -76,7 +76,7 @@ def _obstacle(talosctl: Talosctl, *, is_control_plane: bool = True) -> str:
     return startup_obstacle(node, is_control_plane=is_control_plane)
 
 
-def test_an_etcd_that_waits_gives_its_event_in_place_of_a_missing_file(talos: Answers) -> None:
+def test_a_waiting_etcd_is_reported_with_its_event_and_not_a_missing_file(talos: Answers) -> None:
     talosctl = talos({"etcd status": NO_CERTIFICATE, "service etcd": NO_TIME})
 
     assert etcd.unhealthy_reasons(talosctl, [NODE]) == [
@@ -91,7 +91,7 @@ def test_the_error_of_a_running_etcd_is_kept(talos: Answers) -> None:
     assert reason.endswith("no leader")
 
 
-def test_a_kubelet_that_waits_gives_its_event(talos: Answers) -> None:
+def test_a_waiting_kubelet_is_reported_with_its_event(talos: Answers) -> None:
     obstacle = _obstacle(talos({"service kubelet": NO_TIME}), is_control_plane=False)
 
     assert obstacle == "kubelet is not running on demo-cp-1 (Waiting: Waiting for time sync)"
@@ -124,19 +124,19 @@ def test_an_event_is_shown_without_quoted_text_if_the_config_cannot_be_read(talo
     assert obstacle.endswith(f'run pre stage: failed to pull "{IMAGE}": Head [secret])')
 
 
-def test_an_api_server_that_exits_gives_its_error_without_values(talos: Answers) -> None:
+def test_a_crashing_api_server_is_reported_with_its_redacted_error(talos: Answers) -> None:
     assert _obstacle(talos(CRASHING)) == (
         'kube-apiserver exits on demo-cp-1: "command failed" '
         'err="invalid value [secret] for --oidc-client-id"'
     )
 
 
-def test_a_running_or_unreachable_node_gives_no_cause(talos: Answers) -> None:
+def test_a_running_or_unreachable_node_has_no_startup_obstacle(talos: Answers) -> None:
     assert _obstacle(talos({**CRASHING, "containers": containers("CONTAINER_RUNNING")})) == ""
     assert _obstacle(talos({})) == ""
 
 
-def test_the_wait_for_a_new_api_ends_with_the_cause(
+def test_an_api_startup_timeout_includes_the_cause(
     talos: Answers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     class Refusing:

@@ -20,19 +20,21 @@ NODE = Endpoint(name="demo-cp-1", private_address="10.0.0.11", public_address="1
 
 
 @pytest.fixture
-def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[..., Talosctl]]:
+def fake_talosctl(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> Iterator[Callable[..., Talosctl]]:
     """A talosctl that does what a Python script says, with the command in `words`."""
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
     monkeypatch.setattr(progress, "_interrupted", threading.Event())
-    with Talosctl("context: demo") as ready:
+    with Talosctl("context: demo") as client:
 
-        def does(script: str) -> Talosctl:
+        def with_script(script: str) -> Talosctl:
             begin = f"#!{sys.executable} -IS\nimport sys, time\n"
             words = 'words = " ".join(a for a in sys.argv[1:] if not a.startswith("--"))\n'
             (tmp_path / "talosctl").write_text(f"{begin}{words}{script}\n")
-            return ready
+            return client
 
-        yield does
+        yield with_script
 
 
 @pytest.fixture(autouse=True)
@@ -41,19 +43,19 @@ def _on_path(tmp_path: Path) -> None:
     (tmp_path / "talosctl").chmod(0o700)
 
 
-@pytest.mark.parametrize("shown", [None, lambda _line: None], ids=["silent", "followed"])
+@pytest.mark.parametrize("on_progress", [None, lambda _line: None], ids=["silent", "followed"])
 def test_ctrl_c_ends_a_call_that_takes_minutes(
-    run: Callable[..., Talosctl],
+    fake_talosctl: Callable[..., Talosctl],
     monkeypatch: pytest.MonkeyPatch,
-    shown: Callable[[str], None] | None,
+    on_progress: Callable[[str], None] | None,
 ) -> None:
     monkeypatch.setattr(talosctl, "INTERRUPT_GRACE", 0.2)
     threading.Timer(0.5, progress.interrupt).start()
     begin = time.monotonic()
 
     with pytest.raises(OxideError, match=r"^talosctl upgrade on 10\.0\.0\.11: interrupted$") as e:
-        run("time.sleep(60)").run(
-            "upgrade", node="10.0.0.11", endpoint="192.0.2.1", timeout=1800, progress=shown
+        fake_talosctl("time.sleep(60)").run(
+            "upgrade", node="10.0.0.11", endpoint="192.0.2.1", timeout=1800, progress=on_progress
         )
 
     assert time.monotonic() - begin < 10
@@ -61,20 +63,22 @@ def test_ctrl_c_ends_a_call_that_takes_minutes(
     assert not isinstance(e.value, TalosError)
 
 
-def test_a_short_call_ends_by_itself_after_ctrl_c(run: Callable[..., Talosctl]) -> None:
+def test_a_short_call_completes_after_ctrl_c(fake_talosctl: Callable[..., Talosctl]) -> None:
     progress.interrupt()
-    answer = run('time.sleep(0.7); print("done")').run("apply-config", node="a", endpoint="b")
+    answer = fake_talosctl('time.sleep(0.7); print("done")').run(
+        "apply-config", node="a", endpoint="b"
+    )
 
     assert answer == "done\n"
 
 
-def test_a_call_without_an_answer_is_told_from_a_rejection(run: Callable[..., Talosctl]) -> None:
+def test_a_timeout_raises_no_answer_error(fake_talosctl: Callable[..., Talosctl]) -> None:
     with pytest.raises(NoAnswerError, match="no answer within 0 s"):
-        run("time.sleep(60)").run("version", node="a", endpoint="b", timeout=0.1)
+        fake_talosctl("time.sleep(60)").run("version", node="a", endpoint="b", timeout=0.1)
 
 
 @pytest.mark.parametrize(
-    ("said", "told"),
+    ("stderr", "expected"),
     [
         ("error from node 10.0.0.11: rpc error: refused", "rpc error: refused"),
         ("error executing reset on node 10.0.0.11: rpc error: refused", "rpc error: refused"),
@@ -82,52 +86,56 @@ def test_a_call_without_an_answer_is_told_from_a_rejection(run: Callable[..., Ta
         ("dial tcp 10.0.0.11:50000: no route", "dial tcp 10.0.0.11:50000: no route"),
     ],
 )
-def test_a_failure_names_its_node_once(run: Callable[..., Talosctl], said: str, told: str) -> None:
+def test_a_failure_names_its_node_once(
+    fake_talosctl: Callable[..., Talosctl], stderr: str, expected: str
+) -> None:
     with pytest.raises(TalosError) as caught:
-        run(f"sys.exit({said!r})").run("reset", node="10.0.0.11", endpoint="192.0.2.1")
+        fake_talosctl(f"sys.exit({stderr!r})").run("reset", node="10.0.0.11", endpoint="192.0.2.1")
 
-    assert str(caught.value) == f"talosctl reset on 10.0.0.11: {told}"
+    assert str(caught.value) == f"talosctl reset on 10.0.0.11: {expected}"
 
 
 @pytest.mark.parametrize(
-    "said",
+    "stderr",
     [
         "error applying new configuration: rpc error: a label is refused",
         # From talosctl 1.14 on.
         "10.0.0.11: error applying configuration: rpc error: a label is refused",
     ],
 )
-def test_a_rejected_config_names_its_node_once(run: Callable[..., Talosctl], said: str) -> None:
-    refuses = run(f'if "apply-config" in words: sys.exit({said!r})')
+def test_a_rejected_config_names_its_node_once(
+    fake_talosctl: Callable[..., Talosctl], stderr: str
+) -> None:
+    client = fake_talosctl(f'if "apply-config" in words: sys.exit({stderr!r})')
     with pytest.raises(TalosError) as caught:
-        TalosNode(refuses, NODE.name, NODE.private_address, [NODE]).apply("a: 1")
+        TalosNode(client, NODE.name, NODE.private_address, [NODE]).apply("a: 1")
 
-    told = "talosctl apply-config on 10.0.0.11: rpc error: a label is refused"
-    assert str(caught.value) == told
+    expected = "talosctl apply-config on 10.0.0.11: rpc error: a label is refused"
+    assert str(caught.value) == expected
 
 
-def test_where_etcd_does_not_run_its_service_tells_instead_of_a_long_silence(
-    run: Callable[..., Talosctl], monkeypatch: pytest.MonkeyPatch
+def test_a_stopped_etcd_fails_fast_with_its_service_state(
+    fake_talosctl: Callable[..., Talosctl], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(etcd, "_USUAL_TIME", 0.3)
     service = "NODE     10.0.0.11\nID       etcd\nSTATE    Finished\nHEALTH   ?\nEVENTS   [Finished]: Service finished successfully (5s ago)\n"
-    ended = run(f'time.sleep(60) if "members" in words else print({service!r})')
+    client = fake_talosctl(f'time.sleep(60) if "members" in words else print({service!r})')
     begin = time.monotonic()
 
     with pytest.raises(
         TalosError, match=r"etcd is not running on demo-cp-1 \(Finished: Service fin"
     ):
-        etcd.members(ended, NODE)
+        etcd.members(client, NODE)
 
     assert time.monotonic() - begin < 5
 
 
-def test_a_slow_etcd_gets_its_time(
-    run: Callable[..., Talosctl], monkeypatch: pytest.MonkeyPatch
+def test_a_slow_but_running_etcd_is_waited_for(
+    fake_talosctl: Callable[..., Talosctl], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(etcd, "_USUAL_TIME", 0.3)
     table = "NODE        MEMBER   ERRORS\n10.0.0.11   1        \n"
-    slow = run(
+    slow = fake_talosctl(
         f'time.sleep(0 if "service" in words else 1); print("STATE  Running" if "service" in words else {table!r})'
     )
 

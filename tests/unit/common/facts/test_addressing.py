@@ -50,7 +50,7 @@ def plans(draw: st.DrawFn) -> AddressPlan:
 
 
 @st.composite
-def possible_plans(draw: st.DrawFn) -> AddressPlan:
+def valid_plans(draw: st.DrawFn) -> AddressPlan:
     """Plans cut out of one /12 so that nothing overlaps."""
     base = draw(networks(8, 12))
     nets, pods, services, _ = base.subnets(prefixlen_diff=2)
@@ -68,7 +68,7 @@ def possible_plans(draw: st.DrawFn) -> AddressPlan:
     )
 
 
-def test_the_documented_addresses() -> None:
+def test_the_default_plan_has_the_documented_addresses() -> None:
     default = plan()
     assert default.gateway == IPv4Address("10.0.0.1")
     assert default.control_plane_addresses(3) == tuple(
@@ -84,7 +84,7 @@ def test_the_documented_addresses() -> None:
 @pytest.mark.parametrize(
     ("workers", "problems", "warnings"), [(12, 0, 0), (13, 0, 1), (29, 0, 1), (30, 1, 0)]
 )
-def test_pod_room_is_warned_of_from_half_and_rejected_beyond(
+def test_a_half_full_pod_cidr_warns_and_an_overfull_one_is_rejected(
     workers: int, problems: int, warnings: int
 ) -> None:
     default = plan()
@@ -96,7 +96,7 @@ def test_the_gateway_takes_an_address_from_the_subnet_it_falls_into() -> None:
     assert plan(control_subnet="10.0.1.0/24", worker_subnet="10.0.0.0/24").worker_capacity == 253
 
 
-@given(possible_plans(), st.integers(1, 9), st.integers(0, 91))
+@given(valid_plans(), st.integers(1, 9), st.integers(0, 91))
 def test_disjoint_ranges_have_no_problem(
     plan: AddressPlan, control_planes: int, workers: int
 ) -> None:
@@ -104,7 +104,7 @@ def test_disjoint_ranges_have_no_problem(
 
 
 @given(plans(), st.integers(1, 9), st.integers(0, 100))
-def test_a_plan_without_problems_keeps_every_promise(
+def test_a_valid_plan_has_distinct_addresses_disjoint_cidrs_and_capacity(
     plan: AddressPlan, control_planes: int, workers: int
 ) -> None:
     if range_problems(plan, control_planes=control_planes, workers=workers):
@@ -150,13 +150,16 @@ def test_a_smaller_cluster_never_has_more_problems(
 
 
 @given(networks(16, 28), st.integers(1, 50))
-def test_control_plane_addresses_follow_each_other(subnet: IPv4Network, count: int) -> None:
+def test_control_plane_addresses_are_consecutive(subnet: IPv4Network, count: int) -> None:
     addresses = plan(control_subnet=subnet).control_plane_addresses(count)
     assert addresses[0] == subnet.network_address + 11
     assert all(b == a + 1 for a, b in pairwise(addresses))
 
 
 @given(plans())
-def test_problems_and_warnings_are_complete_sentences(plan: AddressPlan) -> None:
-    found = [*range_problems(plan, control_planes=3, workers=10), *range_warnings(plan, nodes=13)]
-    assert all(p.setting and p.value and p.reason and p.fix for p in found)
+def test_problems_and_warnings_have_a_setting_value_reason_and_fix(plan: AddressPlan) -> None:
+    problems = [
+        *range_problems(plan, control_planes=3, workers=10),
+        *range_warnings(plan, nodes=13),
+    ]
+    assert all(p.setting and p.value and p.reason and p.fix for p in problems)

@@ -35,11 +35,11 @@ def test_workers_open_the_talos_api_to_administrators_and_ingress_to_the_interne
     assert all(r.direction == "in" and r.description for r in rules)
 
 
-def test_control_planes_that_take_pods_open_the_apis_and_ingress() -> None:
+def test_schedulable_control_planes_open_the_apis_and_ingress() -> None:
     assert [r.port for r in rules_for("controlPlane", ADMINS, [80])] == ["6443", "50000", "80"]
 
 
-def test_more_rules_than_a_firewall_takes_are_rejected() -> None:
+def test_more_than_50_firewall_rules_are_rejected() -> None:
     assert not list(too_many("worker", rules_for("worker", ADMINS, range(1, 50))))
     (problem,) = too_many("worker", rules_for("worker", ADMINS, range(1, 51)))
     assert problem.value == "51 rules"
@@ -57,21 +57,21 @@ cidrs = st.lists(
 
 
 @given(cidrs)
-def test_the_order_and_repetition_of_ranges_change_nothing(given_cidrs: list[str]) -> None:
+def test_the_order_and_repetition_of_ranges_change_nothing(admin_cidrs: list[str]) -> None:
     """Otherwise a reordered setting would show up as a firewall change."""
-    expected = rules_for("worker", given_cidrs, [80, 443])
-    assert rules_for("worker", [*reversed(given_cidrs), *given_cidrs], [443, 80, 80]) == expected
-    assert normalise(normalise(given_cidrs)) == normalise(given_cidrs)
+    expected = rules_for("worker", admin_cidrs, [80, 443])
+    assert rules_for("worker", [*reversed(admin_cidrs), *admin_cidrs], [443, 80, 80]) == expected
+    assert normalise(normalise(admin_cidrs)) == normalise(admin_cidrs)
 
 
 @given(cidrs)
-def test_the_cluster_ports_are_never_open_to_the_internet(given_cidrs: list[str]) -> None:
+def test_the_cluster_ports_are_never_open_to_the_internet(admin_cidrs: list[str]) -> None:
     for rule in (
-        *rules_for("controlPlane", given_cidrs),
-        *rules_for("worker", given_cidrs, [80, 443]),
+        *rules_for("controlPlane", admin_cidrs),
+        *rules_for("worker", admin_cidrs, [80, 443]),
     ):
         if int(rule.port) in CLUSTER_PORTS:
-            assert rule.source_ips == normalise(given_cidrs)
+            assert rule.source_ips == normalise(admin_cidrs)
 
 
 @pytest.mark.parametrize(

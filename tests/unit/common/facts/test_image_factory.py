@@ -13,7 +13,7 @@ TOOLS = "siderolabs/util-linux-tools"
 
 
 @pytest.mark.parametrize(
-    ("extensions", "known"),
+    ("extensions", "factory_id"),
     [
         ([], "376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba"),
         (
@@ -24,13 +24,15 @@ TOOLS = "siderolabs/util-linux-tools"
         ([TOOLS, ISCSI, TOOLS], "613e1592b2da41ae5e265e8789429f22e121aab91cb4deb6bc3c0b6262961245"),
     ],
 )
-def test_extensions_give_the_id_that_the_factory_gives(extensions: list[str], known: str) -> None:
+def test_the_computed_schematic_id_matches_the_image_factory(
+    extensions: list[str], factory_id: str
+) -> None:
     config = ClusterConfig.parse(raw({"talos.extensions": extensions}))
 
-    assert config.talos.schematic_id == schematic_id(schematic_of(extensions)) == known
+    assert config.talos.schematic_id == schematic_id(schematic_of(extensions)) == factory_id
 
 
-def test_a_schematic_that_is_set_is_taken() -> None:
+def test_an_explicit_schematic_id_is_used() -> None:
     assert ClusterConfig.parse(raw({"talos.schematicId": "a" * 64})).talos.schematic_id == "a" * 64
 
 
@@ -48,7 +50,7 @@ def _source(*extensions: str, schematic: str) -> TalosSource:
     )
 
 
-def test_the_factory_is_told_a_schematic_before_its_image_is_asked_for() -> None:
+def test_a_schematic_is_registered_before_its_image_is_downloaded() -> None:
     schematic = schematic_id(schematic_of([ISCSI]))
     disk = {}
 

@@ -32,12 +32,12 @@ def test_there_are_as_many_groups_as_the_last_server_needs(servers: int) -> None
     assert all(groups.count(group) <= 10 for group in set(groups))
 
 
-def test_autoscaled_pools_with_names_that_look_alike_are_kept_apart() -> None:
+def test_similar_cluster_and_pool_names_give_distinct_node_groups() -> None:
     assert naming.node_group("a", "b-c") != naming.node_group("a-b", "c")
     assert naming.node_group("prod", "batch").startswith("prod-batch-")
 
 
-def test_no_servers_need_no_group() -> None:
+def test_an_empty_pool_needs_no_placement_group() -> None:
     assert naming.group_count(0) == 0
 
 
@@ -53,12 +53,12 @@ def test_labels_of_a_server_and_of_shared_objects() -> None:
 
 
 @pytest.mark.parametrize("name", ["a", "a1", "a-b", "1a", "a" * 63])
-def test_host_names(name: str) -> None:
+def test_valid_dns_labels_are_accepted(name: str) -> None:
     assert naming.is_dns_label(name)
 
 
 @pytest.mark.parametrize("name", ["", "A", "a_b", "-a", "a-", "a.b", "a" * 64, "ä", "a\n"])
-def test_other_texts_are_no_host_names(name: str) -> None:
+def test_invalid_dns_labels_are_rejected(name: str) -> None:
     assert not naming.is_dns_label(name)
 
 
@@ -72,5 +72,5 @@ def test_other_texts_are_no_host_names(name: str) -> None:
         ("a.b:1", False),
     ],
 )
-def test_dns_names_have_two_labels_and_are_no_addresses(name: str, valid: bool) -> None:
+def test_a_dns_name_needs_two_labels_and_is_not_an_ip_address(name: str, valid: bool) -> None:
     assert naming.is_dns_name(name) is valid

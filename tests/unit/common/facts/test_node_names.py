@@ -19,6 +19,6 @@ from oxide_components.common.facts import naming
 def test_labels_name_the_node_of_a_renamed_server(
     server: str, labels: dict[str, int], node: str
 ) -> None:
-    found = naming.labels("demo", role=naming.ROLE_WORKER, pool="worker", **labels)
+    server_labels = naming.labels("demo", role=naming.ROLE_WORKER, pool="worker", **labels)
 
-    assert naming.node_name(server, found) == node
+    assert naming.node_name(server, server_labels) == node

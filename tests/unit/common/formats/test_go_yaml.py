@@ -22,25 +22,25 @@ texts = st.one_of(
 
 @pytest.mark.slow
 @given(st.lists(texts, max_size=20))
-def test_a_string_is_read_as_the_same_string(found: list[str]) -> None:
-    written = go_yaml.dump({"values": found, "keys": dict.fromkeys(found, 1)})
+def test_strings_survive_a_yaml_round_trip(strings: list[str]) -> None:
+    written = go_yaml.dump({"values": strings, "keys": dict.fromkeys(strings, 1)})
 
     for node in yaml.compose(written, go_yaml._Loader).value[0][1].value:
         assert node.tag == "tag:yaml.org,2002:str"
     for load in (go_yaml.load, yaml.safe_load):
-        assert load(written) == {"values": found, "keys": dict.fromkeys(found, 1)}
+        assert load(written) == {"values": strings, "keys": dict.fromkeys(strings, 1)}
 
 
 @pytest.mark.parametrize("text", ["y", "n", "Y", "N"])
-def test_kubernetes_reads_no_switch_for_a_letter(text: str) -> None:
+def test_y_and_n_are_quoted_so_kubernetes_does_not_read_booleans(text: str) -> None:
     """Its parser reads the unquoted letter as a boolean, unlike PyYAML's loaders."""
     assert go_yaml.dump({"a": text}) == f"a: '{text}'\n"
 
 
 @pytest.mark.parametrize(
-    "file", sorted(GOLDEN.glob("machine-config-*.yaml")), ids=lambda one: one.stem
+    "file", sorted(GOLDEN.glob("machine-config-*.yaml")), ids=lambda file: file.stem
 )
-def test_what_was_read_rightly_is_written_as_before(file: Path) -> None:
+def test_golden_machine_configs_are_dumped_as_pyyaml_dumps_them(file: Path) -> None:
     """Released stacks have such strings in their state."""
     documents = go_yaml.load_all(file.read_text())
 
@@ -57,11 +57,11 @@ def test_what_was_read_rightly_is_written_as_before(file: Path) -> None:
         *((f"0x{'f' * 17}", f"0x{'f' * 17}"), ("1e999", "1e999")),
     ],
 )
-def test_plain_texts_are_read_as_talos_reads_them(text: str, value: object) -> None:
+def test_unquoted_scalars_are_parsed_as_talos_parses_them(text: str, value: object) -> None:
     assert (go_yaml.load(text), type(go_yaml.load(text))) == (value, type(value))
 
 
 @pytest.mark.parametrize("text", ["a: [", "a: !!int x", "\x00", "a\n---\nb", "[" * 5000])
-def test_what_is_no_yaml_raises_one_kind_of_error(text: str) -> None:
+def test_invalid_yaml_always_raises_yaml_error(text: str) -> None:
     with pytest.raises(go_yaml.YAMLError):
         go_yaml.load(text)

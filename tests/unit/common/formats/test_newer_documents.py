@@ -79,11 +79,11 @@ def test_newer_keys_and_values_are_recognized(fields: dict[str, Any], parts: lis
 
 @pytest.mark.parametrize("is_text", [True, False])
 def test_a_secret_patch_is_never_printed(is_text: bool) -> None:
-    given = document("KubeletConfig", extraArgs={"planted-key": "a", "cert-dir": "planted"})
+    patch = document("KubeletConfig", extraArgs={"planted-key": "a", "cert-dir": "planted"})
     file = StackFile(mappings=set() if is_text else {"talos.patches.all[0]"})
 
     (line,) = problems(
-        patches(go_yaml.dump(given) if is_text else given), secret_keys=["talos"], file=file
+        patches(go_yaml.dump(patch) if is_text else patch), secret_keys=["talos"], file=file
     )
 
     assert "planted" not in line
@@ -91,7 +91,7 @@ def test_a_secret_patch_is_never_printed(is_text: bool) -> None:
 
 
 @pytest.mark.parametrize(
-    ("given", "message"),
+    ("patch", "message"),
     [
         (document("KubeletConfig", image="kubelet:v1"), "use kubernetesVersion"),
         (document("KubeletConfig", extraArgs={"node-labels": "k8s.io/c=d"}), "k8s.io"),
@@ -107,14 +107,16 @@ def test_a_secret_patch_is_never_printed(is_text: bool) -> None:
         (document("SysctlConfig", params={"vm": {"swappiness": "1"}}), 'params["vm.swappiness"]'),
     ],
 )
-def test_the_guards_cover_the_new_kinds(given: dict[str, Any], message: str) -> None:
-    (line,) = problems(patches(given))
+def test_unsafe_fields_of_talos_1_14_documents_are_rejected(
+    patch: dict[str, Any], message: str
+) -> None:
+    (line,) = problems(patches(patch))
 
     assert message in line
     assert "planted" not in line
 
 
-def test_talos_1_13_gets_no_newer_document() -> None:
+def test_a_talos_1_14_document_is_rejected_on_talos_1_13() -> None:
     assert problems(patches(SYSCTLS)) == ()
     assert problems(patches(SYSCTLS) | OLDER_TALOS) == (
         "oxide:talos.patches.all[0] kind: SysctlConfig needs Talos 1.14 or newer, and talosVersion "
@@ -144,9 +146,11 @@ def test_workload_isolation_with_iscsi_gets_a_warning() -> None:
 
 
 def test_disk_encryption_comes_from_the_setting_or_from_a_patch() -> None:
-    own = document("VolumeConfig", name="EPHEMERAL", encryption={"keys": [{"slot": 1, "kms": {}}]})
+    volume = document(
+        "VolumeConfig", name="EPHEMERAL", encryption={"keys": [{"slot": 1, "kms": {}}]}
+    )
 
-    (line,) = problems(patches(own) | {"talos.diskEncryption": True})
+    (line,) = problems(patches(volume) | {"talos.diskEncryption": True})
 
     assert line.endswith("`pulumi config set --path 'talos.diskEncryption' false`")
-    assert problems(patches(own) | {"talos.diskEncryption": False}) == ()
+    assert problems(patches(volume) | {"talos.diskEncryption": False}) == ()

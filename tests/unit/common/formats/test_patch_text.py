@@ -14,7 +14,7 @@ from oxide_components.settings.checks.machine_config_patches import (
 )
 
 PATCH = 'machine:\n  sysctls:\n    a: "1"\n  certSANs:\n    - b.example.com\n    - c.example.com\n'
-MEANT = go_yaml.load_all(PATCH)
+DOCUMENTS = go_yaml.load_all(PATCH)
 
 
 @pytest.mark.parametrize(
@@ -32,20 +32,20 @@ MEANT = go_yaml.load_all(PATCH)
         # As `pulumi config set` stores a file in UTF-16.
         "\ufffd\ufffd" + "".join(f"{letter}\0" for letter in PATCH),
         f"```yaml\n{PATCH}```\n",
-        json.dumps(MEANT[0], indent="\t"),
+        json.dumps(DOCUMENTS[0], indent="\t"),
         "---\n" + PATCH + "...\n",
     ],
 )
-def test_what_can_only_mean_one_thing_means_that(saved: str) -> None:
+def test_a_patch_with_mangled_whitespace_or_encoding_is_repaired(saved: str) -> None:
     text = patch_text(saved)
 
     assert text is not None
-    assert go_yaml.load_all(text) == MEANT
+    assert go_yaml.load_all(text) == DOCUMENTS
     assert patch_problems(text, "demo") == list(ineffective_patch(text, worker=True)) == []
 
 
 @pytest.mark.parametrize(
-    ("value", "meant"),
+    ("value", "expected"),
     [
         ("2026-12-20", "2026-12-20"),
         ("2026-1-5 # since", "2026-1-5"),
@@ -53,11 +53,11 @@ def test_what_can_only_mean_one_thing_means_that(saved: str) -> None:
         ("M\u00fcnchen", "M\u00fcnchen"),
     ],
 )
-def test_a_date_is_the_text_that_it_looks_like(value: str, meant: str) -> None:
+def test_an_unquoted_date_stays_a_string(value: str, expected: str) -> None:
     """Talos rejects an unquoted date in a string field."""
     text = patch_text(f"machine:\n  nodeLabels:\n    \u00e4: \u00e4\n    a: {value}\n") or ""
 
-    assert go_yaml.load(text)["machine"]["nodeLabels"]["a"] == meant
+    assert go_yaml.load(text)["machine"]["nodeLabels"]["a"] == expected
     assert patch_problems(text, "demo") == []
 
 
@@ -74,7 +74,7 @@ def test_escapes_of_json_that_yaml_lacks_are_read() -> None:
         'machine:\n  nodeAnnotations:\n    a: see:\u00a0b\n    b: "\u00a0"\n    c: 1.10 # \t\n',
     ],
 )
-def test_blanks_that_are_part_of_a_string_stay(text: str) -> None:
+def test_whitespace_inside_a_string_is_preserved(text: str) -> None:
     assert patch_text(text) == text
     assert patch_problems(text, "demo") == []
 
@@ -91,12 +91,14 @@ def test_blanks_that_are_part_of_a_string_stay(text: str) -> None:
         (PATCH.replace('"1"', "!hush"), "line 3", "is not YAML"),
         (PATCH.replace('"1"', "!!int hush"), "the text", "is not YAML"),
         ("machine: [hush", "line 1", "is not YAML"),
-        ("// hush\n" + json.dumps(MEANT[0]), "line 2", "is not YAML"),
+        ("// hush\n" + json.dumps(DOCUMENTS[0]), "line 2", "is not YAML"),
         ("hush", "the text", "is not a patch"),
         ('[{"op": "add", "path": "/machine/token", "value": "hush"}]', "the text", "JSON patch"),
     ],
 )
-def test_what_talos_rejects_is_rejected_with_the_cause(text: str, line: str, reason: str) -> None:
+def test_a_malformed_patch_is_rejected_with_line_and_cause(
+    text: str, line: str, reason: str
+) -> None:
     (problem,) = patch_problems(text, "demo")
 
     assert problem.value == line
@@ -114,11 +116,11 @@ def test_what_talos_rejects_is_rejected_with_the_cause(text: str, line: str, rea
         ("M\u00c3\u00bcnchen", "wrong encoding"),
     ],
 )
-def test_what_talos_takes_and_no_user_means_is_told(value: str, reason: str) -> None:
+def test_typographic_quotes_and_garbled_characters_only_warn(value: str, reason: str) -> None:
     """Existing clusters may have it, so it does not make the patch invalid."""
     text = PATCH.replace('"1"', value)
-    (found,) = ineffective_patch(text, worker=True)
+    (warning,) = ineffective_patch(text, worker=True)
 
     assert patch_problems(text, "demo") == []
-    assert found.value == "line 3"
-    assert reason in found.reason
+    assert warning.value == "line 3"
+    assert reason in warning.reason

@@ -21,7 +21,7 @@ def _problems(values: dict[str, Any]) -> tuple[str, ...]:
 
 
 @pytest.mark.parametrize(
-    ("patch", "said"),
+    ("patch", "expected"),
     [
         (AUTH.format("{password: !hush }"), "line 5 is not YAML: a value begins with !"),
         (AUTH.format("{password: *hush }"), "line 5 is not YAML: a value begins with !"),
@@ -40,7 +40,7 @@ def _problems(values: dict[str, Any]) -> tuple[str, ...]:
     ],
 )
 @pytest.mark.parametrize("entry", ["talos.patches.all[1]", "workerPools[0].configPatches[1]"])
-def test_a_problem_names_entry_and_line_and_no_text(entry: str, patch: str, said: str) -> None:
+def test_a_problem_names_entry_and_line_and_no_text(entry: str, patch: str, expected: str) -> None:
     values: dict[str, Any] = {"workerPools": [pool(configPatches=[HARMLESS, patch])]}
     if entry.startswith("talos"):
         values = {"talos.patches.all": [HARMLESS, patch]}
@@ -48,7 +48,7 @@ def test_a_problem_names_entry_and_line_and_no_text(entry: str, patch: str, said
     (problem,) = _problems(values)
 
     assert problem.startswith(f"oxide:{entry}")
-    assert said in problem
+    assert expected in problem
     assert "hush" not in problem
 
 
@@ -67,7 +67,7 @@ def test_a_key_that_may_be_part_of_a_secret_is_not_shown(values: dict[str, Any])
 
 
 @pytest.mark.parametrize(
-    ("value", "message", "said"),
+    ("value", "message", "expected"),
     [
         (
             "{password: a, hush: b}",
@@ -86,13 +86,15 @@ def test_a_key_that_may_be_part_of_a_secret_is_not_shown(values: dict[str, Any])
         ),
     ],
 )
-def test_talos_message_is_replaced_for_a_secret_patch(value: str, message: str, said: str) -> None:
+def test_talos_message_is_replaced_for_a_secret_patch(
+    value: str, message: str, expected: str
+) -> None:
     values = raw({"talos.patches.all": [HARMLESS, AUTH.format(value)]})
     patches = ClusterConfig.parse(values, secret_keys=["talos"]).talos.patches.all
 
     reason = talos_reason(message, patches)
 
-    assert reason.startswith(f"talos.patches.all[1] line 5 (a secret, not shown) {said}")
+    assert reason.startswith(f"talos.patches.all[1] line 5 (a secret, not shown) {expected}")
     assert "hush" not in reason
 
 

@@ -23,14 +23,14 @@ PATCH = {"talos.patches.all": [{"machine": {}}]}
 
 def put(values: Any, path: str, value: object) -> None:
     """Set a value at a path, as Pulumi does."""
-    *above, last = re.findall(r'\["(.*?)"\]|\[(\d+)\]|([^.\[]+)', path)
-    for quoted, index, name in above:
+    *parents, last = re.findall(r'\["(.*?)"\]|\[(\d+)\]|([^.\[]+)', path)
+    for quoted, index, name in parents:
         values = values[int(index)] if index else values.setdefault(quoted or name, {})
     values[last[0] or last[2]] = value
 
 
 @pytest.mark.parametrize(
-    ("above", "key", "value", "others"),
+    ("parent", "key", "value", "others"),
     [
         ("workerPools[0].labels", "example.com/disk", "ssd", POOL),
         ("workerPools[0].annotations", "a.example.com/b.c", "d e", POOL),
@@ -54,23 +54,23 @@ def put(values: Any, path: str, value: object) -> None:
     ],
 )
 def test_a_key_that_was_split_comes_with_the_commands_that_set_it(
-    above: str, key: str, value: object, others: Mapping[str, Any]
+    parent: str, key: str, value: object, others: Mapping[str, Any]
 ) -> None:
     stack: dict[str, Any] = {}
-    for path, one in others.items():
-        put(stack, path, deepcopy(one))
-    put(stack, f"{above}.{key}", value)
+    for path, other_value in others.items():
+        put(stack, path, deepcopy(other_value))
+    put(stack, f"{parent}.{key}", value)
 
     with pytest.raises(ConfigError) as raised:
         ClusterConfig.parse(raw(stack))
 
     (problem,) = raised.value.problems
     first = key.partition(".")[0]
-    whole = f'{above}["{key}"]'
-    assert problem.startswith(f"oxide:{above}.{first}: ")
-    assert f'a key with dots needs quotes: {above.rpartition(".")[2]}["{key}"]: ' in problem
-    assert f"`pulumi config rm --path '{above}.{first}'`, then " in problem
-    assert f"`pulumi config set --path '{whole}' " in problem
+    quoted_path = f'{parent}["{key}"]'
+    assert problem.startswith(f"oxide:{parent}.{first}: ")
+    assert f'a key with dots needs quotes: {parent.rpartition(".")[2]}["{key}"]: ' in problem
+    assert f"`pulumi config rm --path '{parent}.{first}'`, then " in problem
+    assert f"`pulumi config set --path '{quoted_path}' " in problem
 
 
 def test_the_split_host_of_a_registry_is_reported_as_one_key() -> None:
@@ -82,7 +82,7 @@ def test_the_split_host_of_a_registry_is_reported_as_one_key() -> None:
     assert problem.fix.endswith('mirrors["docker.io"]')
 
 
-def test_a_cluster_that_runs_with_a_split_helm_value_is_warned() -> None:
+def test_a_split_helm_value_only_warns_on_an_existing_cluster() -> None:
     """Charts render such a value as some string, and nothing fails."""
     from oxide_components.settings.checks.addons import addon_problems
     from oxide_components.settings.parsing.reader import Reader
@@ -93,7 +93,7 @@ def test_a_cluster_that_runs_with_a_split_helm_value_is_warned() -> None:
 
     refused, warnings = reader.problems(may_exist=True)
     assert not refused
-    assert [one.setting for one in warnings] == ["cilium.values.podLabels.example"]
+    assert [warning.setting for warning in warnings] == ["cilium.values.podLabels.example"]
 
 
 @pytest.mark.parametrize(
@@ -109,5 +109,5 @@ def test_a_cluster_that_runs_with_a_split_helm_value_is_warned() -> None:
         },
     ],
 )
-def test_whole_keys_are_left_alone(values: Mapping[str, Any]) -> None:
+def test_intact_keys_are_not_reported_as_split(values: Mapping[str, Any]) -> None:
     assert not list(split_keys("", values))

@@ -41,10 +41,10 @@ def exemptions(namespaces: Any) -> dict[str, Any]:
 
 @pytest.mark.parametrize(("new", "old"), TRANSLATED)
 def test_a_document_is_accepted_like_its_old_form(new: Any, old: Any) -> None:
-    of_new = ClusterConfig.parse(raw(patches(new, place="controlPlanes")))
-    of_old = ClusterConfig.parse(raw(patches(old, place="controlPlanes")))
+    new_config = ClusterConfig.parse(raw(patches(new, place="controlPlanes")))
+    old_config = ClusterConfig.parse(raw(patches(old, place="controlPlanes")))
 
-    assert len(of_new.warnings) == len(of_old.warnings)
+    assert len(new_config.warnings) == len(old_config.warnings)
 
 
 @pytest.mark.parametrize(
@@ -179,13 +179,13 @@ def test_kube_system_is_exempt_exactly_once() -> None:
 
 def test_a_document_may_delete_the_label_that_oxide_has_deleted() -> None:
     labels = {NOT_A_LOAD_BALANCER_TARGET: DELETE}
-    own = {"machine": {"nodeLabels": labels}}
+    oxide_patch = {"machine": {"nodeLabels": labels}}
 
-    assert translated(document("KubeNodeConfig", labels=labels)) == [own]
-    assert translated(own, document("KubeNodeConfig", labels=labels)) == [own]
+    assert translated(document("KubeNodeConfig", labels=labels)) == [oxide_patch]
+    assert translated(oxide_patch, document("KubeNodeConfig", labels=labels)) == [oxide_patch]
 
 
-def test_a_document_of_control_planes_is_rejected_only_if_none_gets_it() -> None:
+def test_a_control_plane_document_is_rejected_only_in_worker_patches() -> None:
     access = document("KubeTalosAPIAccessConfig", allowedRoles=["os:reader"])
 
     assert messages(patches(access)) == ()
@@ -221,15 +221,15 @@ def test_the_translation_of_a_secret_document_is_masked() -> None:
 
 def test_the_nodes_of_a_pool_share_one_translation() -> None:
     patch = go_yaml.dump(document("KubeletConfig", config={"maxPods": 90}))
-    own = [
+    node_patches = [
         go_yaml.dump_all([{"machine": {}}, document("HostnameConfig", hostname=name)])
         for name in "ab"
     ]
 
-    first = translated_patches([own[0], patch])
-    second = translated_patches([own[1], patch])
+    first = translated_patches([node_patches[0], patch])
+    second = translated_patches([node_patches[1], patch])
 
-    assert [first[0], second[0]] == own
+    assert [first[0], second[0]] == node_patches
     assert first[1] is second[1]
 
 

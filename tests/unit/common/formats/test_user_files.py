@@ -79,7 +79,7 @@ SAVED = {
 
 
 @pytest.mark.parametrize("save", SAVED.values(), ids=SAVED)
-def test_both_files_are_read_however_they_were_saved(file: Path, save: Any) -> None:
+def test_key_and_secrets_files_are_read_with_any_bom_or_line_ending(file: Path, save: Any) -> None:
     file.write_bytes(save(KEY_FILE))
     assert list(map(str, private_keys(str(file)))) == [PRIVATE]
 
@@ -102,13 +102,13 @@ def test_both_files_are_read_however_they_were_saved(file: Path, save: Any) -> N
     ],
     ids=lambda _: "",
 )
-def test_a_key_is_found_in_whatever_is_around_it(file: Path, text: str) -> None:
+def test_an_age_key_is_extracted_from_surrounding_text(file: Path, text: str) -> None:
     file.write_text(text)
 
     assert list(map(str, private_keys(str(file)))) == [PRIVATE]
 
 
-def test_other_letters_beside_a_key_are_no_problem(file: Path) -> None:
+def test_a_key_file_with_a_non_utf8_comment_is_accepted(file: Path) -> None:
     file.write_bytes(f"# Schl\u00fcssel\n{PRIVATE}".encode("cp1252"))
 
     assert key_file_problem(str(file)) is None
@@ -131,34 +131,36 @@ def test_other_letters_beside_a_key_are_no_problem(file: Path) -> None:
     ],
     ids=lambda _: "",
 )
-def test_what_holds_no_key_is_rejected_with_the_cause(file: Path, text: str, reason: str) -> None:
+def test_a_file_without_an_age_key_is_rejected_with_the_cause(
+    file: Path, text: str, reason: str
+) -> None:
     file.write_text(text)
-    found, _ = key_file_problem(str(file)) or ("", "")
+    problem, _ = key_file_problem(str(file)) or ("", "")
 
-    assert reason in found
-    assert not re.search("hush|SECRET-KEY-1", found, re.I)
+    assert reason in problem
+    assert not re.search("hush|SECRET-KEY-1", problem, re.I)
 
 
 @pytest.mark.parametrize(
     "text", [PUBLIC, PUBLIC.upper(), f" {PUBLIC}\n", f"# public key: {PUBLIC}"], ids=lambda _: ""
 )
-def test_a_public_key_is_read_as_it_was_copied(text: str) -> None:
+def test_a_pasted_public_key_is_normalized(text: str) -> None:
     assert public_key(text) == PUBLIC
 
 
 @pytest.mark.parametrize(
     "text", [PRIVATE, KEY_FILE, PUBLIC[:-1], f"{PUBLIC} {PUBLIC}", "", 5], ids=lambda _: ""
 )
-def test_what_is_no_public_key_is_none_and_a_private_one_is_never_shown(text: object) -> None:
+def test_an_invalid_public_key_is_rejected_and_a_private_key_is_never_shown(text: object) -> None:
     assert public_key(text) is None
     assert "SECRET-KEY-1" not in show(text)
 
 
 def _with(path: str, value: object) -> str:
     changed = go_yaml.load(SECRETS_FILE)
-    *above, last = path.split(".")
+    *parents, last = path.split(".")
     inner = changed
-    for key in above:
+    for key in parents:
         inner = inner[key]
     inner[last] = value
     return go_yaml.dump(changed)
@@ -192,7 +194,7 @@ def _with(path: str, value: object) -> str:
     # The files hold keys that differ from process to process.
     ids=lambda text: text[:24],
 )
-def test_what_holds_no_machine_secrets_is_rejected_with_the_cause(
+def test_an_invalid_secrets_file_is_rejected_with_the_cause(
     file: Path, text: str, reason: str
 ) -> None:
     """The Talos provider would fail midway, with a panic if a certificate is missing."""
@@ -226,7 +228,9 @@ def test_an_encoding_that_talos_does_not_read_is_named(file: Path, encoding: str
         "file:///home/x/a b/k",
     ],
 )
-def test_a_path_is_what_a_shell_makes_of_it(monkeypatch: pytest.MonkeyPatch, text: str) -> None:
+def test_a_path_is_unquoted_and_expanded_as_in_a_shell(
+    monkeypatch: pytest.MonkeyPatch, text: str
+) -> None:
     monkeypatch.setenv("HOME", "/home/x")
 
     assert whole_path(text) == "/home/x/a b/k"
@@ -246,12 +250,12 @@ BUCKET = SnapshotBucket(endpoint="https://fsn1.your-objectstorage.com", bucket="
         "https://my-backups.fsn1.your-objectstorage.com/prod/latest?X-Amz-Signature=hush",
     ],
 )
-def test_an_address_in_the_storage_is_read_as_it_was_copied(text: str) -> None:
+def test_a_pasted_bucket_url_is_normalized_to_an_s3_url(text: str) -> None:
     assert snapshot_source(text, BUCKET) == "s3://my-backups/prod/latest"
 
 
 @pytest.mark.parametrize(
     "text", ["./etcd.db", "https://example.com/etcd.db", "https://[/etcd.db", "s3://other/a/"]
 )
-def test_other_places_stay(text: str) -> None:
+def test_a_snapshot_source_outside_the_bucket_is_unchanged(text: str) -> None:
     assert snapshot_source(text, BUCKET) == text

@@ -19,16 +19,18 @@ def _levels(count: int, entry: str) -> str:
     return "\n".join(["l0: &l0 {a: b}", *lines])
 
 
-TEN = ", ".join("*" * 10)
+TEN_ALIASES = ", ".join("*" * 10)
 TOO_LARGE = "is larger than 1 MiB with its aliases"
 TOO_DEEP = "is nested more than 100 levels"
-BEYOND = pytest.mark.parametrize(
+BEYOND_LIMITS = pytest.mark.parametrize(
     ("text", "reason"),
     [
-        pytest.param(_levels(12, f"[{TEN}]"), TOO_LARGE, id="aliases"),
-        pytest.param(_levels(12, f"{{<<: [{TEN}]}}"), TOO_LARGE, id="merges"),
+        pytest.param(_levels(12, f"[{TEN_ALIASES}]"), TOO_LARGE, id="aliases"),
+        pytest.param(_levels(12, f"{{<<: [{TEN_ALIASES}]}}"), TOO_LARGE, id="merges"),
         pytest.param(f"a: &a {'x' * 20000}\nb: [{'*a, ' * 99}]", TOO_LARGE, id="long value"),
-        pytest.param("\n---\n".join([_levels(4, f"[{TEN}]")] * 20), TOO_LARGE, id="documents"),
+        pytest.param(
+            "\n---\n".join([_levels(4, f"[{TEN_ALIASES}]")] * 20), TOO_LARGE, id="documents"
+        ),
         pytest.param("machine: &a {b: *a}", "has an alias that contains itself", id="cycle"),
         pytest.param(_levels(150, "[*]"), TOO_DEEP, id="deep aliases"),
         pytest.param("a: " + "[" * 500, TOO_DEEP, id="deep"),
@@ -42,7 +44,7 @@ def _problems(values: dict[str, Any]) -> tuple[str, ...]:
     return raised.value.problems
 
 
-@BEYOND
+@BEYOND_LIMITS
 @pytest.mark.parametrize("key", ["talos.patches.all", "cilium.values", "addons", "workerPools"])
 def test_a_setting_beyond_a_limit_is_rejected_quickly(key: str, text: str, reason: str) -> None:
     began = time.process_time()
@@ -54,7 +56,7 @@ def test_a_setting_beyond_a_limit_is_rejected_quickly(key: str, text: str, reaso
     assert time.process_time() - began < 1
 
 
-@BEYOND
+@BEYOND_LIMITS
 def test_a_file_beyond_a_limit_is_rejected(text: str, reason: str, tmp_path: Path) -> None:
     file = tmp_path / "file.yaml"
     file.write_text(text)
@@ -99,13 +101,13 @@ def test_a_kubeconfig_is_not_taken_for_a_talosconfig(tmp_path: Path) -> None:
 def test_thousands_of_labels_are_rejected() -> None:
     labels = {f"l{number}": "a" for number in range(3000)}
 
-    (of_pool,) = _problems({"workerPools": [pool(labels=labels)]})
-    (of_patch,) = _problems({"talos.patches.all": [{"machine": {"nodeLabels": labels}}]})
+    (pool_error,) = _problems({"workerPools": [pool(labels=labels)]})
+    (patch_error,) = _problems({"talos.patches.all": [{"machine": {"nodeLabels": labels}}]})
 
-    assert "workerPools[0].labels: 3000 keys is more than the limit of 1000" in of_pool
-    assert "more than 1000 keys" in of_patch
+    assert "workerPools[0].labels: 3000 keys is more than the limit of 1000" in pool_error
+    assert "more than 1000 keys" in patch_error
 
 
-def test_a_program_cannot_give_a_larger_setting() -> None:
+def test_a_programs_setting_over_1_mib_is_rejected() -> None:
     with pytest.raises(ConfigError, match="is larger than 1 MiB"):
         ClusterConfig.parse({"cilium": {"values": {"a": [["x" * 100] * 200] * 200}}})

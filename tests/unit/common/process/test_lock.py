@@ -41,7 +41,7 @@ def holder() -> Iterator[IO[str]]:
         process.kill()
 
 
-def test_a_process_waits_for_the_other_and_may_hold_the_lock_several_times(holder: IO[str]) -> None:
+def test_the_lock_waits_for_another_process_and_is_reentrant(holder: IO[str]) -> None:
     ended = threading.Event()
 
     def end() -> None:
@@ -54,7 +54,7 @@ def test_a_process_waits_for_the_other_and_may_hold_the_lock_several_times(holde
             assert ended.is_set()
 
 
-def test_who_waits_for_one_cluster_holds_up_no_change_of_another(holder: IO[str]) -> None:
+def test_waiting_for_one_clusters_lock_does_not_block_another_cluster(holder: IO[str]) -> None:
     waits = threading.Event()
     ended = threading.Event()
 
@@ -67,7 +67,7 @@ def test_who_waits_for_one_cluster_holds_up_no_change_of_another(holder: IO[str]
             waits.wait()
         ended.set()
 
-    threads = [threading.Thread(target=one) for one in (work, wait)]
+    threads = [threading.Thread(target=target) for target in (work, wait)]
     for thread in threads:
         thread.start()
     # Use a delay: there is no signal that the second thread has started to wait for the other
@@ -109,9 +109,11 @@ def test_clusters_of_one_name_in_two_networks_do_not_wait_for_each_other(
     monkeypatch.setattr(cluster_access, "cluster_lock", lambda key: nullcontext(keys.add(key)))
     monkeypatch.setattr(cluster_access, "Talosctl", nullcontext)
     for address, authority in zip(addresses, authorities, strict=True):
-        way = Endpoint(name="prod-cp-1", private_address="10.0.0.11", public_address=address)
+        endpoint = Endpoint(name="prod-cp-1", private_address="10.0.0.11", public_address=address)
         talosconfig = f"contexts:\n  prod:\n    ca: {authority}\n"
-        access = ClusterAccess(cluster_name="prod", control_planes=[way], talosconfig=talosconfig)
+        access = ClusterAccess(
+            cluster_name="prod", control_planes=[endpoint], talosconfig=talosconfig
+        )
         with access.locked():
             pass
 
@@ -136,7 +138,7 @@ for _ in range(2):
 """
 
 
-def test_a_process_whose_threads_overlap_lets_a_waiting_one_in(
+def test_overlapping_threads_do_not_starve_a_waiting_process(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(lock, "LOCK_TIMEOUT", 10.0)
@@ -150,13 +152,13 @@ def test_a_process_whose_threads_overlap_lets_a_waiting_one_in(
             process.kill()
 
 
-def test_a_holder_that_waits_for_the_users_conditions_is_not_taken_for_hung(
+def test_a_lock_holders_heartbeat_prevents_the_timeout(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(lock, "LOCK_TIMEOUT", 0.5)
-    waits = "for _ in range(15): time.sleep(0.1); keep_others_waiting()"
+    wait_loop = "for _ in range(15): time.sleep(0.1); keep_others_waiting()"
     script = f"import time; from {lock.__name__} import keep_others_waiting{HOLD}"
-    command = [sys.executable, "-c", script.replace("input()", waits)]
+    command = [sys.executable, "-c", script.replace("input()", wait_loop)]
     with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
         assert process.stdout is not None
         assert process.stdout.readline() == b"held\n"

@@ -24,7 +24,7 @@ LISTING = """\
 """
 
 
-def test_plugins_are_told_by_name_and_engine() -> None:
+def test_plugins_are_identified_by_name_and_engine_address() -> None:
     assert plugins(LISTING) == [
         Plugin(101, "pulumi-resource-hcloud", ("127.0.0.1", 40001)),
         Plugin(102, "oxide_components.plugin", ("127.0.0.1", 40001)),
@@ -80,7 +80,7 @@ def test_a_plugin_of_a_running_engine_is_left_alone(
         assert plugin.poll() is None
 
 
-def test_a_plugin_whose_engine_is_gone_is_ended(
+def test_a_plugin_whose_engine_is_gone_is_terminated(
     plugin: subprocess.Popen[bytes], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with socket.create_server(("127.0.0.1", 0)) as engine:
@@ -92,7 +92,7 @@ def test_a_plugin_whose_engine_is_gone_is_ended(
     assert plugin.wait(timeout=5) != 0
 
 
-def test_the_children_of_a_plugin_are_ended_with_it(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_children_of_a_plugin_are_terminated_with_it(monkeypatch: pytest.MonkeyPatch) -> None:
     with socket.create_server(("127.0.0.1", 0)) as engine:
         port = engine.getsockname()[1]
     command = ["sh", "-c", "sleep 60 & echo started; wait"]
@@ -127,7 +127,7 @@ def start_orphan(monkeypatch):
 
 
 @pytest.mark.parametrize("proc", ["/proc", "/no-proc"])
-def test_only_the_orphans_of_this_project_are_ended(start_orphan, project, monkeypatch, proc):
+def test_only_the_orphans_of_this_project_are_terminated(start_orphan, project, monkeypatch, proc):
     if proc != "/proc" and not shutil.which("lsof"):
         pytest.skip("needs lsof")
     monkeypatch.setattr(process_table, "_PROC", project / proc)

@@ -19,7 +19,7 @@ from oxide_components.common.process.private_files import (
 
 
 @pytest.fixture
-def temporary(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def temp_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """An empty temporary directory, and a talosctl that prints the files that it is given."""
     script = (
         '#!/bin/sh\nfor one; do case $one in --talosconfig=*|--file=*) cat "${one#*=}";; esac; done'
@@ -55,68 +55,70 @@ with scratch_directory() as directory:
 
 
 @pytest.mark.skipif(not hasattr(os, "memfd_create"), reason="this Python has no memfd_create")
-def test_talos_credentials_never_have_a_name(temporary: Path) -> None:
+def test_talos_credentials_are_not_written_to_the_temp_directory(temp_directory: Path) -> None:
     block = """
 from oxide_components.clients.talos.talosctl import Talosctl
 with Talosctl("hush") as talosctl, talosctl.file("hush"):"""
 
     with killed_in(block):
-        assert list(temporary.iterdir()) == []
+        assert list(temp_directory.iterdir()) == []
 
 
 @pytest.mark.parametrize("has_memory_files", [True, False])
 def test_each_call_of_talosctl_reads_the_whole_files(
-    temporary: Path, monkeypatch: pytest.MonkeyPatch, has_memory_files: bool
+    temp_directory: Path, monkeypatch: pytest.MonkeyPatch, has_memory_files: bool
 ) -> None:
     if not has_memory_files:
         monkeypatch.delattr(os, "memfd_create", raising=False)
 
     with Talosctl("credentials ") as talosctl, talosctl.file("config") as file:
         for _ in range(2):
-            said = talosctl.run("apply-config", f"--file={file}", node="a", endpoint="b")
-            assert said == "credentials config"
+            output = talosctl.run("apply-config", f"--file={file}", node="a", endpoint="b")
+            assert output == "credentials config"
         assert file.stat().st_mode & 0o077 == 0
 
-    assert list(temporary.iterdir()) == []
+    assert list(temp_directory.iterdir()) == []
 
 
-def test_a_private_file_ends_with_its_block() -> None:
+def test_a_private_file_is_deleted_when_its_context_exits() -> None:
     with private_file(b"hush") as file:
         assert file.read_bytes() == b"hush"
 
     assert not file.exists()
 
 
-def test_a_scratch_directory_is_deleted_once_its_process_is_dead(temporary: Path) -> None:
-    own = temporary / ".oxide-settings"
-    own.mkdir()
-    (own / "notes").write_text("not Oxide's")
+def test_a_scratch_directory_is_deleted_once_its_process_is_dead(temp_directory: Path) -> None:
+    user_directory = temp_directory / ".oxide-settings"
+    user_directory.mkdir()
+    (user_directory / "notes").write_text("not Oxide's")
 
     with killed_in(SNAPSHOT):
         assert remove_abandoned() == []
-        assert len(list(temporary.glob("*/etcd.db"))) == 1
+        assert len(list(temp_directory.glob("*/etcd.db"))) == 1
     with scratch_directory():
         pass
 
-    assert list(temporary.iterdir()) == [own]
+    assert list(temp_directory.iterdir()) == [user_directory]
 
 
-def test_recover_deletes_what_killed_runs_of_this_stack_have_left(
-    temporary: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+def test_recover_deletes_the_temp_files_of_this_stacks_killed_runs(
+    temp_directory: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
     (kept := tmp_path / "kept").mkdir()
     (kept / "prod.db").write_text("a finished snapshot")
     for name, authority in (("oxide-abcd1234", "b3duIENB"), ("oxide-efgh5678", "b3RoZXIgQ0E=")):
-        (temporary / name).mkdir()
-        (temporary / name / "talosconfig").write_text(f"contexts:\n  a:\n    ca: {authority}\n")
+        (temp_directory / name).mkdir()
+        (temp_directory / name / "talosconfig").write_text(
+            f"contexts:\n  a:\n    ca: {authority}\n"
+        )
     for name in ("kubeconfig1234567890", "kubeconfig"):
-        (temporary / name).write_text("certificate-authority-data: b3duIENB")
+        (temp_directory / name).write_text("certificate-authority-data: b3duIENB")
     with killed_in(SNAPSHOT), killed_in(SNAPSHOT.replace("directory()", f"directory('{kept}')")):
         pass
     inputs = {"etcd_snapshot_directory": "kept", "talosconfig": "ca: b3duIENB"}
 
     remove_leftovers({"deployment": {"resources": [{"inputs": inputs}]}})
 
-    assert {one.name for one in temporary.iterdir()} == {"oxide-efgh5678", "kubeconfig"}
-    assert [one.name for one in kept.iterdir()] == ["prod.db"]
+    assert {path.name for path in temp_directory.iterdir()} == {"oxide-efgh5678", "kubeconfig"}
+    assert [path.name for path in kept.iterdir()] == ["prod.db"]

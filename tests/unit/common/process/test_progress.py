@@ -37,7 +37,7 @@ def shown(monkeypatch):
     return messages
 
 
-def test_a_wait_begins_with_its_subject(shown):
+def test_a_wait_logs_its_subject_and_reason_once(shown):
     reasons = iter(["it is not Ready", "it is not Ready", None])
     progress.wait_until("cp-1", "urn", 60, lambda: next(reasons))
 
@@ -60,7 +60,7 @@ def _api_reason(answer):
         ([(500, b"[-]etcd failed")], "HTTP 500 etcd"),
     ],
 )
-def test_a_failed_request_is_shown_only_when_it_lasts(shown, timeout, shown_after, answer, text):
+def test_a_request_error_is_shown_only_if_it_persists(shown, timeout, shown_after, answer, text):
     with pytest.raises(progress.WaitTimeoutError) as caught:
         progress.wait_until("cp-1", "urn", timeout, lambda: _api_reason(answer), interval=10)
 

@@ -41,7 +41,7 @@ IN_NETWORK = {
 
 
 @dataclass(frozen=True, kw_only=True)
-class _Offering(Hetzner):
+class _FakeHetzner(Hetzner):
     token: str = "planted"
     catalogue: Catalogue | Exception = OFFERS
 
@@ -53,7 +53,7 @@ class _Offering(Hetzner):
 
 
 def _config(values: Mapping[str, Any], catalogue: Catalogue | Exception = OFFERS) -> ClusterConfig:
-    return ClusterConfig.parse(raw(dict(values)), hetzner=_Offering(catalogue=catalogue))
+    return ClusterConfig.parse(raw(dict(values)), hetzner=_FakeHetzner(catalogue=catalogue))
 
 
 def _problems(values: Mapping[str, Any], catalogue: Catalogue = OFFERS) -> tuple[str, ...]:
@@ -63,7 +63,7 @@ def _problems(values: Mapping[str, Any], catalogue: Catalogue = OFFERS) -> tuple
 
 
 @pytest.mark.parametrize(
-    ("values", "said"),
+    ("values", "expected"),
     [
         (
             {"controlPlaneServerType": "cx99"},
@@ -112,8 +112,10 @@ def _problems(values: Mapping[str, Any], catalogue: Catalogue = OFFERS) -> tuple
         ),
     ],
 )
-def test_what_hetzner_does_not_have_is_one_problem(values: dict[str, Any], said: str) -> None:
-    assert _problems(values) == (said,)
+def test_an_unavailable_type_location_or_network_gives_one_error(
+    values: dict[str, Any], expected: str
+) -> None:
+    assert _problems(values) == (expected,)
 
 
 @pytest.mark.parametrize("typed", ["cx32", "cx99", "cpx99", "cax99", "ccx99"])
@@ -131,9 +133,9 @@ def test_the_fix_names_types_of_the_same_kind_and_the_cheap_ones(typed: str) -> 
         {"workerServerType": typed}, replace(OFFERS, server_types=types, prices=prices)
     )
 
-    named = problem.partition("nbg1 has: ")[2].split(", ")
-    assert named[0].rstrip("0123456789") == typed.rstrip("0123456789")
-    assert {"cx23", "cx33"} <= set(named)
+    suggested = problem.partition("nbg1 has: ")[2].split(", ")
+    assert suggested[0].rstrip("0123456789") == typed.rstrip("0123456789")
+    assert {"cx23", "cx33"} <= set(suggested)
 
 
 STOCK = replace(
@@ -160,7 +162,7 @@ def test_a_type_that_is_listed_as_unavailable_gets_a_warning_with_a_fix_that_wor
     assert not _config({"fallbackServerTypes": ["cpx32"]}, STOCK).warnings
 
 
-def test_the_stock_list_hides_no_type_from_a_suggestion() -> None:
+def test_a_sold_out_type_is_still_suggested_for_a_typo() -> None:
     (problem,) = _problems({"workerServerType": "cx34"}, STOCK)
     assert "cx33" in problem
 
@@ -203,9 +205,7 @@ def test_a_type_that_is_too_small_is_named_with_its_size() -> None:
         (["nbg1", "fsn1", "new1"], "later"),
     ],
 )
-def test_a_location_without_any_stock_has_no_type_to_propose(
-    locations: list[str], fix: str
-) -> None:
+def test_no_type_is_suggested_in_a_sold_out_location(locations: list[str], fix: str) -> None:
     empty = {(name, location) for name in OFFERS.server_types for location in locations}
     (warning,) = _config({}, replace(OFFERS, sold_out=empty)).warnings
     assert warning.endswith(f"if Hetzner refuses one, try again {fix}")
@@ -220,7 +220,7 @@ def test_the_fix_extends_the_list_that_the_pool_uses() -> None:
 
 
 @pytest.mark.parametrize(
-    ("values", "said"),
+    ("values", "expected"),
     [
         ({"fallbackServerTypes": ["cpx99"]}, "fallbackServerTypes[0]: cpx99 does not exist"),
         (
@@ -234,21 +234,26 @@ def test_the_fix_extends_the_list_that_the_pool_uses() -> None:
     ],
 )
 def test_a_fallback_type_that_no_node_can_get_is_rejected(
-    values: dict[str, Any], said: str
+    values: dict[str, Any], expected: str
 ) -> None:
     (problem,) = _problems(values, STOCK)
-    assert said in problem
+    assert expected in problem
 
 
 def test_each_pool_takes_the_listed_types_of_its_architecture_or_its_own_list() -> None:
     pools = [pool(serverType="cax21"), pool(name="b", fallbackServerTypes=[]), pool(name="c")]
     config = _config({"fallbackServerTypes": ["cpx32", "cx33"], "workerPools": pools}, STOCK)
     assert config.control_plane_fallback_types == ("cpx32",)
-    assert [one.fallback_types for one in config.pools] == [("cpx32",), (), (), ("cpx32",)]
+    assert [worker_pool.fallback_types for worker_pool in config.pools] == [
+        ("cpx32",),
+        (),
+        (),
+        ("cpx32",),
+    ]
 
 
 @pytest.mark.parametrize(
-    ("values", "said"),
+    ("values", "expected"),
     [
         ({"fallbackServerTypes": ["cpx31"]}, "cpx31 cannot be ordered in nbg1"),
         (
@@ -257,14 +262,14 @@ def test_each_pool_takes_the_listed_types_of_its_architecture_or_its_own_list() 
         ),
     ],
 )
-def test_a_fallback_type_that_has_lost_its_use_gets_a_warning(
-    values: dict[str, Any], said: str
+def test_a_retired_or_outgrown_fallback_type_gets_a_warning(
+    values: dict[str, Any], expected: str
 ) -> None:
     running = replace(STOCK, types_in_use={"oxide-cp-1": "cpx32"})
-    assert any(said in warning for warning in _config(values, running).warnings)
+    assert any(expected in warning for warning in _config(values, running).warnings)
 
 
-def test_a_sold_out_type_stops_no_other_change_of_a_cluster_that_lives() -> None:
+def test_a_sold_out_type_only_warns_on_an_existing_cluster() -> None:
     """The workers have the same type as the existing control planes."""
     names = frozenset({"oxide-cp-1", "oxide-cp-2", "oxide-cp-3", "oxide-worker-1"})
     offers = replace(OFFERS, servers=names, sold_out=frozenset({("cx33", "nbg1")}))
@@ -284,18 +289,22 @@ def test_a_sold_out_type_stops_no_other_change_of_a_cluster_that_lives() -> None
         ({"workers": 2, "workerPools": [pool()]}, "use one that nbg1 has: cpx41, or fsn1 or new1,"),
     ],
 )
-def test_no_fix_restarts_the_nodes_that_there_are(values: dict[str, Any], fix: str) -> None:
-    names = {f"oxide-{one}" for one in ("cp-1", "cp-2", "cp-3", "worker-1", "worker-2")}
-    living = replace(OFFERS, servers=frozenset(names), sold_out=frozenset({("cx33", "nbg1")}))
+def test_the_fix_for_a_sold_out_type_avoids_or_mentions_node_restarts(
+    values: dict[str, Any], fix: str
+) -> None:
+    names = {f"oxide-{suffix}" for suffix in ("cp-1", "cp-2", "cp-3", "worker-1", "worker-2")}
+    offers = replace(OFFERS, servers=frozenset(names), sold_out=frozenset({("cx33", "nbg1")}))
     # No fallback type is suitable.
-    living = replace(living, memory={"cx33": 8, "cpx41": 4})
-    living = replace(living, types_in_use=dict.fromkeys(names, "cx33"))
-    (warning,) = [one for one in _config(values, living).warnings if "listed as unavailable" in one]
+    offers = replace(offers, memory={"cx33": 8, "cpx41": 4})
+    offers = replace(offers, types_in_use=dict.fromkeys(names, "cx33"))
+    (warning,) = [
+        text for text in _config(values, offers).warnings if "listed as unavailable" in text
+    ]
     assert "try again later, or " in warning
     assert fix in warning
 
 
-def test_a_location_that_this_release_does_not_know_has_the_zone_that_hetzner_says() -> None:
+def test_a_new_location_gets_its_network_zone_from_hetzner() -> None:
     """Hetzner adds locations more often than Oxide is released."""
     config = _config({"location": "new1"})
     assert (config.location, config.network_zone) == ("new1", "eu-central")
@@ -309,7 +318,7 @@ def test_an_unknown_type_is_reported_beside_an_unknown_location() -> None:
     ]
 
 
-def test_all_problems_come_together_whatever_they_were_found_by() -> None:
+def test_parsing_and_catalogue_errors_are_reported_together() -> None:
     problems = _problems({"controlPlanes": 2, "controlPlaneServerType": "cx99", "typo": "x"})
     assert {line.split(":")[1] for line in problems} == {
         "controlPlanes",
@@ -318,7 +327,7 @@ def test_all_problems_come_together_whatever_they_were_found_by() -> None:
     }
 
 
-def test_what_hetzner_or_the_network_would_reject_later_is_rejected_at_once() -> None:
+def test_hetzner_limits_and_network_conflicts_are_reported_in_one_error() -> None:
     """All the problems are in one configuration, so the preview reports them in one error."""
     rule = {"protocol": "tcp", "sourceCidrs": ["203.0.113.7/32"]}
     problems = _problems(
@@ -337,7 +346,7 @@ def test_what_hetzner_or_the_network_would_reject_later_is_rejected_at_once() ->
         }
     )
 
-    said = {
+    expected = {
         "oxide:adminCidrs: 0.0.0.0/0": "the whole internet",
         "oxide:api.loadBalancer: public": "exposes the Kubernetes API",
         "oxide:serviceCidr: 10.0.0.0/24": "overlaps",
@@ -348,7 +357,7 @@ def test_what_hetzner_or_the_network_would_reject_later_is_rejected_at_once() ->
         "oxide:controlPlaneServerType: cx99": "does not exist at Hetzner",
         "oxide:firewall.rules: 53 rules": "more than the 50 that a Hetzner firewall allows",
     }
-    for start, reason in said.items():
+    for start, reason in expected.items():
         assert [p for p in problems if p.startswith(start) and reason in p], (start, problems)
 
 
@@ -361,24 +370,24 @@ def test_eleven_servers_of_a_pool_are_split_into_two_placement_groups() -> None:
     assert naming.group_count(11) == 2
 
 
-def test_the_end_of_a_type_is_announced() -> None:
+def test_a_deprecated_server_type_gets_a_warning_with_its_end_date() -> None:
     (warning,) = _config({"workerServerType": "cpx41"}).warnings
     assert f"can be ordered in nbg1 until {FUTURE:%Y-%m-%d} only" in warning
 
 
 @pytest.mark.parametrize(
-    ("code", "way_out"),
+    ("code", "advice"),
     [("unauthorized", "check hcloud:token"), ("rate_limit_exceeded", "wait ten minutes")],
 )
-def test_a_catalogue_that_cannot_be_read_is_a_warning(code: str, way_out: str) -> None:
+def test_a_catalogue_that_cannot_be_read_is_a_warning(code: str, advice: str) -> None:
     (warning,) = _config({}, APIException(code, "planted", None)).warnings
 
     assert "could not be checked" in warning
-    assert f"Hetzner: planted ({code}); {way_out}" in warning
+    assert f"Hetzner: planted ({code}); {advice}" in warning
 
 
 @pytest.mark.parametrize(
-    ("network", "values", "said"),
+    ("network", "values", "expected"),
     [
         (
             replace(NETWORK, range=IPv4Network("10.0.0.0/17")),
@@ -403,28 +412,35 @@ def test_a_catalogue_that_cannot_be_read_is_a_warning(code: str, way_out: str) -
     ],
 )
 def test_an_existing_network_that_does_not_fit_is_rejected(
-    network: ExistingNetwork, values: dict[str, Any], said: str
+    network: ExistingNetwork, values: dict[str, Any], expected: str
 ) -> None:
     (problem,) = _problems({**IN_NETWORK, **values}, replace(OFFERS, network=network))
-    assert said in problem
+    assert expected in problem
 
 
-OWN = {IPv4Network("10.0.0.0/24"): "eu-central", IPv4Network("10.0.1.0/24"): "eu-central"}
-FOUNDED = frozenset({"oxide-cp-1"})
+CLUSTER_SUBNETS = {
+    IPv4Network("10.0.0.0/24"): "eu-central",
+    IPv4Network("10.0.1.0/24"): "eu-central",
+}
+EXISTING_SERVERS = frozenset({"oxide-cp-1"})
 
 
-def _in(network: ExistingNetwork, servers: frozenset[str] = frozenset()) -> Catalogue:
+def _catalogue_with(network: ExistingNetwork, servers: frozenset[str] = frozenset()) -> Catalogue:
     return replace(OFFERS, network=network, servers=servers)
 
 
-def test_the_subnets_of_a_cluster_that_has_servers_are_its_own() -> None:
-    config = _config(IN_NETWORK, _in(replace(NETWORK, subnets=OWN), FOUNDED))
+def test_an_existing_cluster_gets_no_warning_about_its_own_subnets() -> None:
+    config = _config(
+        IN_NETWORK, _catalogue_with(replace(NETWORK, subnets=CLUSTER_SUBNETS), EXISTING_SERVERS)
+    )
     assert config.network.id == 7
     assert config.warnings == ()
 
 
-def test_empty_subnets_are_those_of_an_earlier_run_or_another_owners() -> None:
-    warnings = _config(IN_NETWORK, _in(replace(NETWORK, subnets=OWN))).warnings
+def test_existing_empty_subnets_get_a_warning_on_a_new_cluster() -> None:
+    warnings = _config(
+        IN_NETWORK, _catalogue_with(replace(NETWORK, subnets=CLUSTER_SUBNETS))
+    ).warnings
     assert [line.split(" is already a subnet of network 7,")[0] for line in warnings] == [
         "oxide:network.controlPlaneSubnet: 10.0.0.0/24",
         "oxide:network.workerSubnet: 10.0.1.0/24",
@@ -434,14 +450,14 @@ def test_empty_subnets_are_those_of_an_earlier_run_or_another_owners() -> None:
     )
 
 
-def test_a_subnet_in_which_others_live_is_rejected_before_a_run_has_begun() -> None:
+def test_a_new_cluster_rejects_a_subnet_that_is_in_use() -> None:
     occupants = {
         IPv4Address("10.0.1.7"): "web",
         IPv4Address("10.0.1.8"): "balancer",
         IPv4Address("10.0.200.2"): "nat",
     }
-    network = replace(NETWORK, subnets={**NETWORK.subnets, **OWN}, occupants=occupants)
-    assert _problems(IN_NETWORK, _in(network)) == (
+    network = replace(NETWORK, subnets={**NETWORK.subnets, **CLUSTER_SUBNETS}, occupants=occupants)
+    assert _problems(IN_NETWORK, _catalogue_with(network)) == (
         "oxide:network.workerSubnet: 10.0.1.0/24 is a subnet of network 7 that is already used by balancer, web; "
         "choose an unused CIDR in the network",
     )
@@ -463,7 +479,7 @@ ROUTED = replace(
 
 
 @pytest.mark.parametrize(
-    ("network", "said"),
+    ("network", "expected"),
     [
         (
             replace(NETWORK, subnets={IPv4Network("10.0.20.0/24"): "eu-central"}),
@@ -480,54 +496,56 @@ ROUTED = replace(
         ),
     ],
 )
-def test_native_routing_shares_no_range_with_the_rest_of_the_network(
-    network: ExistingNetwork, said: str
+def test_native_routing_rejects_cidrs_that_overlap_a_subnet_or_route(
+    network: ExistingNetwork, expected: str
 ) -> None:
-    assert _problems(NATIVE, _in(network)) == (said,)
+    assert _problems(NATIVE, _catalogue_with(network)) == (expected,)
 
 
-def test_a_running_cluster_is_warned_of_what_was_put_into_its_ranges() -> None:
+def test_a_subnet_inside_the_pod_cidr_only_warns_on_an_existing_cluster() -> None:
     """The CIDRs are immutable. If they were rejected, the cluster could not even be destroyed."""
-    taken = {**OWN, IPv4Network("10.0.20.0/24"): "eu-central"}
-    config = _config(NATIVE, _in(replace(NETWORK, subnets=taken, begun=True), FOUNDED))
+    taken = {**CLUSTER_SUBNETS, IPv4Network("10.0.20.0/24"): "eu-central"}
+    config = _config(
+        NATIVE, _catalogue_with(replace(NETWORK, subnets=taken, begun=True), EXISTING_SERVERS)
+    )
 
     assert config.warnings == (
         "oxide:podCidr: 10.0.16.0/20 overlaps subnet 10.0.20.0/24 of network 7; move that subnet to another CIDR",
     )
 
 
-@pytest.mark.parametrize("servers", [FOUNDED, frozenset[str]()])
-def test_routes_to_the_pods_of_a_cluster_are_its_own_even_when_its_servers_are_lost(
+@pytest.mark.parametrize("servers", [EXISTING_SERVERS, frozenset[str]()])
+def test_a_clusters_pod_routes_are_accepted_even_if_its_servers_are_lost(
     servers: frozenset[str],
 ) -> None:
-    network = replace(ROUTED, subnets=OWN, begun=True)
-    assert _config(NATIVE, _in(network, servers)).network.id == 7
+    network = replace(ROUTED, subnets=CLUSTER_SUBNETS, begun=True)
+    assert _config(NATIVE, _catalogue_with(network, servers)).network.id == 7
 
 
 def test_without_native_routing_routes_are_ignored() -> None:
     routes = {IPv4Network("10.96.3.0/24"): IPv4Address("10.0.200.2")}
-    assert _config(IN_NETWORK, _in(replace(NETWORK, routes=routes))).network.id == 7
+    assert _config(IN_NETWORK, _catalogue_with(replace(NETWORK, routes=routes))).network.id == 7
 
 
 IMAGE = ExistingImage(status="available", architecture="x86")
 
 
 @pytest.mark.parametrize(
-    ("image", "said"),
+    ("image", "expected"),
     [
         (None, "7 is not an image in this Hetzner project; use an ID from `hcloud image list"),
         (replace(IMAGE, status="creating"), "7 is creating, and servers can boot only from an"),
         (replace(IMAGE, architecture="arm"), "7 is an image for arm, but new servers need x86;"),
     ],
 )
-def test_an_image_that_boots_no_new_server_is_rejected(
-    image: ExistingImage | None, said: str
+def test_an_image_that_new_servers_cannot_boot_is_rejected(
+    image: ExistingImage | None, expected: str
 ) -> None:
     (problem,) = _problems({"talos.image": "7"}, replace(OFFERS, image=image))
-    assert f"oxide:talos.image: {said}" in problem
+    assert f"oxide:talos.image: {expected}" in problem
 
 
-def test_servers_that_exist_outlive_their_image() -> None:
+def test_a_missing_image_is_accepted_if_all_servers_exist() -> None:
     assert _config({"talos.image": "7"}, replace(OFFERS, image=IMAGE)).talos.image_id == 7
     names = {*(f"oxide-cp-{n}" for n in (1, 2, 3)), "oxide-worker-1", "oxide-worker-2"}
     assert (
@@ -536,18 +554,18 @@ def test_servers_that_exist_outlive_their_image() -> None:
 
 
 class _Project:
-    """A Hetzner project with one network, as hcloud's client shows it; `asked` counts lists."""
+    """A Hetzner project with one network, as in hcloud's client; `requests` logs list calls."""
 
     def __init__(self, own: bool, groups: bool = False) -> None:
-        self.asked: list[str] = []
+        self.requests: list[str] = []
         link, other = (
             SimpleNamespace(network=SimpleNamespace(id=id_), ip="10.0.1.7") for id_ in (7, 8)
         )
-        mine = self._attached("oxide-cp-1", link, cluster="oxide")
+        control_plane = self._attached("oxide-cp-1", link, cluster="oxide")
         web = self._attached("web", link)
-        away = self._attached("away", other)
+        outsider = self._attached("away", other)
         service = self._attached("a1b2", link, **{"hcloud-ccm/service-uid": "1"})
-        self._servers = [*([mine] if own else []), web, away]
+        self._servers = [*([control_plane] if own else []), web, outsider]
         self._balancers = [self._attached("oxide-api", link, cluster="oxide"), service]
         self.servers = SimpleNamespace(get_all=self._get_servers)
         self.load_balancers = SimpleNamespace(get_all=self._get_balancers)
@@ -567,15 +585,15 @@ class _Project:
         )
 
     def _get_servers(self, label_selector: str = "") -> list[SimpleNamespace]:
-        self.asked.append(f"servers {label_selector}".strip())
-        return [one for one in self._servers if one.labels or not label_selector]
+        self.requests.append(f"servers {label_selector}".strip())
+        return [server for server in self._servers if server.labels or not label_selector]
 
     def _get_groups(self, label_selector: str) -> list[SimpleNamespace]:
-        self.asked.append(f"placement groups {label_selector}")
+        self.requests.append(f"placement groups {label_selector}")
         return self._groups
 
     def _get_balancers(self) -> list[SimpleNamespace]:
-        self.asked.append("load balancers")
+        self.requests.append("load balancers")
         return self._balancers
 
     @staticmethod
@@ -600,12 +618,14 @@ def _use(monkeypatch: pytest.MonkeyPatch, project: _Project) -> None:
     monkeypatch.setattr(catalogue, "look_up_billing", lambda *_: None)
 
 
-def test_what_every_run_asks_is_asked_at_the_same_time(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_servers_locations_and_types_are_fetched_in_parallel(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     project = _Project(own=False)
-    together = Barrier(3, timeout=10)
+    barrier = Barrier(3, timeout=10)
 
     def answer(**_: str) -> list[Any]:
-        together.wait()
+        barrier.wait()
         return []
 
     project.servers = project.locations = project.server_types = SimpleNamespace(get_all=answer)
@@ -622,21 +642,21 @@ def test_what_every_run_asks_is_asked_at_the_same_time(monkeypatch: pytest.Monke
         (9, ExistingImage(status="creating", architecture="arm")),
     ],
 )
-def test_the_image_is_looked_up_where_the_stack_names_one(
+def test_the_image_is_looked_up_if_the_stack_sets_its_id(
     monkeypatch: pytest.MonkeyPatch, image_id: int | None, image: ExistingImage | None
 ) -> None:
     _use(monkeypatch, _Project(own=False))
 
-    found = Hetzner(token="planted").look(
+    offers = Hetzner(token="planted").look(
         Settings(cluster_name="oxide", talos=TalosSettings(image=image_id and str(image_id)))
     )
 
-    assert found is not None
-    assert found.image == image
+    assert offers is not None
+    assert offers.image == image
 
 
 @pytest.mark.parametrize(
-    ("own", "groups", "asked", "occupants"),
+    ("own", "groups", "requests", "occupants"),
     [
         (
             False,
@@ -653,41 +673,41 @@ def test_the_image_is_looked_up_where_the_stack_names_one(
         (True, True, ["servers cluster=oxide"], {}),
     ],
 )
-def test_others_in_the_network_are_looked_up_until_a_run_has_begun(
+def test_other_users_of_the_network_are_looked_up_only_for_a_new_cluster(
     monkeypatch: pytest.MonkeyPatch,
     own: bool,
     groups: bool,
-    asked: list[str],
+    requests: list[str],
     occupants: dict[IPv4Address, str],
 ) -> None:
     project = _Project(own, groups)
     _use(monkeypatch, project)
 
-    found = Hetzner(token="planted").look(
+    offers = Hetzner(token="planted").look(
         Settings(cluster_name="oxide", network=NetworkSettings(id=7))
     )
 
-    assert found is not None
-    assert found.network == ExistingNetwork(
+    assert offers is not None
+    assert offers.network == ExistingNetwork(
         range=IPv4Network("10.0.0.0/16"),
         subnets={IPv4Network("10.0.1.0/24"): "eu-central"},
         routes={IPv4Network("0.0.0.0/0"): IPv4Address("10.0.200.2")},
         occupants=occupants,
         begun=own or groups,
     )
-    assert project.asked == asked
+    assert project.requests == requests
 
 
-BARE = replace(
+WITHOUT_IPV6 = replace(
     OFFERS,
     servers=frozenset({"oxide-cp-1", "oxide-worker-1"}),
     without_ipv6=frozenset({"oxide-cp-1", "oxide-worker-1"}),
 )
 
 
-def test_an_ipv6_network_that_running_servers_do_not_have_is_not_named() -> None:
-    config = _config({"network.rdns": "{name}.example.com"}, BARE)
-    recorded = ValidatedProps(history=first_history(_config({}, BARE)))
+def test_ipv6_rdns_is_rejected_for_existing_servers_without_ipv6() -> None:
+    config = _config({"network.rdns": "{name}.example.com"}, WITHOUT_IPV6)
+    recorded = ValidatedProps(history=first_history(_config({}, WITHOUT_IPV6)))
 
     (problem,) = need_refusals(recorded, ValidatedProps(unmet_needs=unmet_needs(config)))
 
@@ -704,21 +724,23 @@ def test_an_ipv6_network_that_running_servers_do_not_have_is_not_named() -> None
         {"network.rdns": "{name}.example.com", "network.ipv6": "false"},
     ],
 )
-def test_nothing_is_named_where_no_name_is_wanted(values: Mapping[str, Any]) -> None:
-    assert _config(values, BARE).network.rdns == values.get("network.rdns")
+def test_servers_without_ipv6_are_accepted_if_rdns_or_ipv6_is_off(
+    values: Mapping[str, Any],
+) -> None:
+    assert _config(values, WITHOUT_IPV6).network.rdns == values.get("network.rdns")
 
 
-def test_an_existing_cluster_is_warned_about_settings_that_new_ones_are_rejected() -> None:
+def test_a_setting_rejected_for_new_clusters_only_warns_on_an_existing_one() -> None:
     """
     Its last release accepted them. New values are rejected by the resource that knows the cluster's
     state.
     """
     values = {"talos.patches.workers": ["machine: {nodeLabels: {node-role.kubernetes.io/db: ''}}"]}
-    exists = replace(OFFERS, servers=frozenset({"oxide-cp-1"}))
+    with_servers = replace(OFFERS, servers=frozenset({"oxide-cp-1"}))
 
     (refused,) = _problems(values)
-    for found in (exists, APIException(503, "planted", None)):
-        assert refused in _config(values, found).warnings
+    for lookup_result in (with_servers, APIException(503, "planted", None)):
+        assert refused in _config(values, lookup_result).warnings
 
 
 def test_every_order_of_a_type_that_is_listed_as_unavailable_gets_a_warning() -> None:

@@ -65,13 +65,13 @@ def test_a_new_cluster_rejects_values_that_stop_the_agents(
 
 
 @pytest.mark.parametrize(("settings", "values", "start", "_reason"), CONFLICTS)
-def test_the_release_of_a_running_cluster_finds_the_same_values(
+def test_conflicts_are_also_found_in_the_merged_values_of_a_release(
     settings: dict[str, Any], values: dict[str, Any], start: str, _reason: str
 ) -> None:
-    own = own_cilium_values(_parse(settings, {}))
+    oxide_values = own_cilium_values(_parse(settings, {}))
 
-    assert list(weaknesses("cilium", own)) == []
-    (problem,) = weaknesses("cilium", merge(own, values))
+    assert list(weaknesses("cilium", oxide_values)) == []
+    (problem,) = weaknesses("cilium", merge(oxide_values, values))
     assert problem.setting == start.partition(":")[0]
 
 

@@ -25,7 +25,7 @@ def test_a_short_lifetime_is_rejected_unless_a_node_already_has_it(lifetime: str
 
 
 @pytest.mark.parametrize("lifetime", ["1440h", "8760h0m0s", "86400m", "0s", "null"])
-def test_other_lifetimes_are_accepted(lifetime: str) -> None:
+def test_a_long_or_unset_certificate_lifetime_is_accepted(lifetime: str) -> None:
     assert [*user_patch_problems("talos.patches.all", [_patch(lifetime)], "demo")] == []
 
 

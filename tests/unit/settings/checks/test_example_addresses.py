@@ -21,7 +21,7 @@ from tests.support.stack_values import raw
         (["current"], [], False),
     ],
 )
-def test_a_new_cluster_needs_a_real_address(cidrs, servers, warned):
+def test_a_new_cluster_with_only_example_admin_cidrs_gets_a_warning(cidrs, servers, warned):
     hetzner = SimpleNamespace(look=lambda *_: replace(OFFERS, servers=frozenset(servers)))
 
     config = ClusterConfig.parse(raw({"adminCidrs": cidrs}), hetzner=hetzner)

@@ -12,7 +12,7 @@ from oxide_components.settings.checks.hetzner_labels import hetzner_label_proble
 from oxide_components.settings.checks.worker_pools import read_pool
 from oxide_components.settings.cluster_config import ClusterConfig
 
-OWN = [value for name, value in vars(naming).items() if name.startswith("LABEL_")]
+OXIDE_KEYS = [value for name, value in vars(naming).items() if name.startswith("LABEL_")]
 TEXTS = ["a", "A_b.c-1", "a" * 63, "a" * 64, "", "-a", "a.", "a b", "ä", "a\n", "a=b", "a/b/c"]
 PREFIXES = ["example.com/", "Example.com/", "/", "hetzner.cloud/", f"{'a' * 254}/"]
 
@@ -32,7 +32,7 @@ def test_values_follow_hetzners_rules(value: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "key", [*OWN, journal.LABEL, naming.NODE_GROUP_LABEL, "hcloud-ccm/service-uid"]
+    "key", [*OXIDE_KEYS, journal.LABEL, naming.NODE_GROUP_LABEL, "hcloud-ccm/service-uid"]
 )
 def test_oxides_keys_are_rejected_and_the_suggested_key_is_not(key: str) -> None:
     (problem,) = hetzner_label_problems("hetznerLabels", {key: "x"})
@@ -54,9 +54,9 @@ def test_problems_name_the_argument_with_the_key_as_typed() -> None:
     with pytest.raises(ConfigError) as raised:
         ClusterConfig.of("demo", args)
 
-    of_pool, of_cluster = sorted(raised.value.problems, reverse=True)
-    assert 'hetzner_labels.costCenter: "a b" is not a Hetzner label value' in of_cluster
-    assert "worker_pools[0].hetzner_labels.role: role is reserved" in of_pool
+    pool_error, cluster_error = sorted(raised.value.problems, reverse=True)
+    assert 'hetzner_labels.costCenter: "a b" is not a Hetzner label value' in cluster_error
+    assert "worker_pools[0].hetzner_labels.role: role is reserved" in pool_error
 
 
 def test_a_pool_with_join_is_validated() -> None:

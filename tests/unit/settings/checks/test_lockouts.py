@@ -30,7 +30,7 @@ def test_a_port_that_no_public_address_reaches_is_rejected(port, settings):
 
 
 @pytest.mark.parametrize("subnet", ["0.0.0.0/0", "198.51.100.9/32"])
-def test_any_public_address_may_be_the_detected_one(port, subnet):
+def test_a_rule_that_allows_a_public_cidr_gets_no_warning(port, subnet):
     assert _warnings(port, subnet) == []
 
 
@@ -38,7 +38,7 @@ def test_workers_need_no_public_access(port):
     assert _warnings(port, place="workers") == []
 
 
-def test_a_tailnet_gets_a_warning(port):
+def test_a_rule_that_allows_only_a_tailnet_gets_a_warning(port):
     (warning,) = _warnings(port, "100.64.0.0/10")
 
     assert "Oxide connects to the nodes' public IP addresses" in warning

@@ -108,7 +108,7 @@ REJECTED = [
 
 
 @pytest.mark.parametrize(("settings", "start", "text"), REJECTED)
-def test_a_new_cluster_is_rejected_with_one_message(
+def test_a_harmful_patch_or_firewall_rule_gives_a_new_cluster_one_error(
     settings: dict[str, Any], start: str, text: str
 ) -> None:
     with pytest.raises(ConfigError) as raised:

@@ -94,20 +94,22 @@ def warnings(settings: dict[str, Any], *secret_keys: str) -> tuple[str, ...]:
         ),
     ],
 )
-def test_one_warning_names_the_patch(patch: dict[str, Any], effect: str) -> None:
+def test_a_patch_that_disables_a_protection_gets_one_warning(
+    patch: dict[str, Any], effect: str
+) -> None:
     (warning,) = warnings(patches(LABEL, patch, volume("EPHEMERAL"), place="controlPlanes"))
 
     assert f"talos.patches.controlPlanes[1] {patch.get('kind', '')}" in warning
     assert effect in warning
 
 
-def test_the_secret_patch_of_one_pool_is_named() -> None:
+def test_the_warning_names_a_pools_secret_patch() -> None:
     (warning,) = warnings({"workerPools": [pool(configPatches=[NO_ISOLATION])]}, "workerPools")
 
     assert "workerPools[0].configPatches[0]" in warning
 
 
-def test_replacing_the_access_to_talos_stops_the_backups() -> None:
+def test_replacing_talos_api_access_warns_that_snapshots_fail() -> None:
     (warning,) = warnings(patches(NO_ACCESS, access("os:reader", "shop"), place="controlPlanes"))
 
     assert "snapshots fail" in warning
@@ -144,7 +146,7 @@ def test_replacing_the_access_to_talos_stops_the_backups() -> None:
         patches({"machine": {"systemDiskEncryption": DELETE}}),
     ],
 )
-def test_a_patch_that_turns_nothing_off_is_silent(settings: dict[str, Any]) -> None:
+def test_a_patch_that_disables_no_protection_gets_no_warning(settings: dict[str, Any]) -> None:
     assert warnings(settings) == ()
 
 
@@ -176,7 +178,9 @@ def warnings_of_update(before: dict[str, Any], after: dict[str, Any]) -> list[st
         ),
     ],
 )
-def test_an_update_is_judged_by_its_result(setting: str, documents: list[Any]) -> None:
+def test_an_update_warns_only_if_a_protection_ends_up_disabled(
+    setting: str, documents: list[Any]
+) -> None:
     (warning,) = warnings_of_update(patches(*documents, place="workers"), {})
 
     assert f"{setting}: false, together with the changed patches, turns off" in warning

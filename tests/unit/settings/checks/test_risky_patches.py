@@ -16,7 +16,7 @@ ENCRYPTED = {"talos.diskEncryption": True}
 ISOLATED = {"talos.workloadIsolation": True}
 DELETE = {"$patch": "delete"}
 NO_DNS = {"cluster": {"coreDNS": {"disabled": True}}}
-OF_A_PVC = "may also match the volume of a PVC"
+MAY_MATCH_PVC = "may also match the volume of a PVC"
 NO_POD_SECURITY = "disables Pod Security"
 
 
@@ -37,14 +37,14 @@ def enforce(level: str) -> dict[str, Any]:
 @pytest.mark.parametrize(
     ("settings", "text"),
     [
-        (patches(disk("!system_disk")), OF_A_PVC),
-        (patches(disk("system_disk == false && disk.size > 10u * GB")), OF_A_PVC),
-        (patches(disk("disk.dev_path == '/dev/sdb'")), OF_A_PVC),
-        (patches(disk(f"{BY_ID} || disk.transport == 'virtio'")), OF_A_PVC),
-        (patches(disk("!system_disk", "RawVolumeConfig")), OF_A_PVC),
-        (patches(disk("!system_disk", "SwapVolumeConfig")), OF_A_PVC),
-        (patches(disk("!system_disk", "VolumeConfig", name="EPHEMERAL")), OF_A_PVC),
-        ({"workerPools": [pool(configPatches=[disk("!(system_disk)")])]}, OF_A_PVC),
+        (patches(disk("!system_disk")), MAY_MATCH_PVC),
+        (patches(disk("system_disk == false && disk.size > 10u * GB")), MAY_MATCH_PVC),
+        (patches(disk("disk.dev_path == '/dev/sdb'")), MAY_MATCH_PVC),
+        (patches(disk(f"{BY_ID} || disk.transport == 'virtio'")), MAY_MATCH_PVC),
+        (patches(disk("!system_disk", "RawVolumeConfig")), MAY_MATCH_PVC),
+        (patches(disk("!system_disk", "SwapVolumeConfig")), MAY_MATCH_PVC),
+        (patches(disk("!system_disk", "VolumeConfig", name="EPHEMERAL")), MAY_MATCH_PVC),
+        ({"workerPools": [pool(configPatches=[disk("!(system_disk)")])]}, MAY_MATCH_PVC),
         (patches(disk("system_disk")), "which EPHEMERAL fills"),
         (patches(disk("system_disk", "SwapVolumeConfig")), "which EPHEMERAL fills"),
         (patches(disk(BY_ID)) | ENCRYPTED, "with a static or kms key"),
@@ -109,7 +109,7 @@ def test_a_warning_shows_nothing_of_a_secret_patch() -> None:
     assert "hush" not in str(warnings)
 
 
-def test_a_running_cluster_is_not_told_to_enable_coredns_again() -> None:
+def test_the_fix_for_an_existing_cluster_notes_that_coredns_keeps_running() -> None:
     (warning,) = node_problems(ClusterConfig.parse(raw(patches(NO_DNS))))
 
     assert "CoreDNS that already runs stays" in for_running_cluster(warning).fix

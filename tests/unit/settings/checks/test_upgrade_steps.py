@@ -53,7 +53,7 @@ def version(text: str) -> Version:
     return parsed
 
 
-def test_the_defaults_fit_together() -> None:
+def test_the_default_versions_are_compatible() -> None:
     talos = parse_talos(DEFAULT_TALOS_VERSION)
     assert talos is not None
     kubernetes = version(DEFAULT_KUBERNETES_VERSION)
@@ -69,7 +69,7 @@ def minor(text: str) -> Minor:
     return parsed
 
 
-def test_the_table_of_talos_is_that_of_its_own_library() -> None:
+def test_the_compatibility_table_matches_the_talos_library() -> None:
     """
     lab/node/internal/compat compares the file with the library, which may not know the newest minor
     yet.
@@ -125,7 +125,7 @@ def test_versions_survive_parsing(major: int, minor: int, patch: int, suffix: st
 @pytest.mark.parametrize(
     "text", ["", "1", "1.35", "v1.35.4", "1.35.4.1", "1.35.x", "1.35.4-dev", "1.35.4 "]
 )
-def test_other_texts_are_no_versions(text: str) -> None:
+def test_malformed_versions_are_not_parsed(text: str) -> None:
     assert parse(text) is None
 
 
@@ -144,12 +144,12 @@ def test_a_contract_is_never_newer_than_the_provider_can_generate(
         ("1.13", "1.11", "1.13 -> 1.12 -> 1.11"),
     ],
 )
-def test_the_path_between_minors_names_every_stop(current: str, wanted: str, path: str) -> None:
-    here = parse_contract(f"v{current}")
-    there = parse_contract(f"v{wanted}")
-    assert here is not None
-    assert there is not None
-    assert minor_path(here, there) == path
+def test_an_upgrade_path_lists_every_minor_version(current: str, wanted: str, path: str) -> None:
+    start = parse_contract(f"v{current}")
+    target = parse_contract(f"v{wanted}")
+    assert start is not None
+    assert target is not None
+    assert minor_path(start, target) == path
 
 
 kubernetes_minors = st.sampled_from(sorted({m for ms in TALOS_KUBERNETES.values() for m in ms}))
@@ -157,7 +157,7 @@ talos_minors = st.sampled_from([m for m in TALOS_KUBERNETES if m >= MINIMUM_TALO
 patches = st.integers(0, 20)
 
 
-def stops(problem: str) -> list[str]:
+def upgrade_path(problem: str) -> list[str]:
     """The minor versions on the upgrade path that a message advises."""
     path = re.search(
         r" to each of (\d+\.\d+(?: -> \d+\.\d+)+), and run `pulumi up` after each", problem
@@ -167,38 +167,38 @@ def stops(problem: str) -> list[str]:
 
 
 @given(kubernetes_minors, kubernetes_minors, patches, patches)
-def test_kubernetes_moves_within_its_minor_or_one_up_and_is_told_the_path_to_others(
-    here: Minor, there: Minor, old: int, new: int
+def test_kubernetes_cannot_skip_or_downgrade_a_minor_version(
+    start: Minor, target: Minor, old: int, new: int
 ) -> None:
-    problem = kubernetes_step_problem(f"{here}.{old}", f"{there}.{new}")
+    problem = kubernetes_step_problem(f"{start}.{old}", f"{target}.{new}")
 
-    if there < here:
+    if target < start:
         assert problem is not None
-        assert f"cannot be downgraded to {there}.{new}" in problem
-        assert f"stay at {here}" in problem
-    elif there.minor - here.minor <= 1:
+        assert f"cannot be downgraded to {target}.{new}" in problem
+        assert f"stay at {start}" in problem
+    elif target.minor - start.minor <= 1:
         assert problem is None
     else:
         assert problem is not None
-        path = stops(problem)
-        assert (path[0], path[-1]) == (str(here), str(there))
+        path = upgrade_path(problem)
+        assert (path[0], path[-1]) == (str(start), str(target))
         assert not any(
             kubernetes_step_problem(f"{a}.{new}", f"{b}.{old}") for a, b in pairwise(path)
         )
 
 
 @given(talos_minors, talos_minors, patches, patches)
-def test_talos_moves_one_minor_either_way_and_is_told_the_path_to_others(
-    here: Minor, there: Minor, old: int, new: int
+def test_talos_moves_at_most_one_minor_version_up_or_down(
+    start: Minor, target: Minor, old: int, new: int
 ) -> None:
-    problem = talos_step_problem(f"v{here}.{old}", f"v{there}.{new}", runs_etcd=False)
+    problem = talos_step_problem(f"v{start}.{old}", f"v{target}.{new}", runs_etcd=False)
 
-    if abs(there.minor - here.minor) <= 1:
+    if abs(target.minor - start.minor) <= 1:
         assert problem is None
     else:
         assert problem is not None
-        path = stops(problem)
-        assert (path[0], path[-1]) == (str(here), str(there))
+        path = upgrade_path(problem)
+        assert (path[0], path[-1]) == (str(start), str(target))
         assert not any(
             talos_step_problem(f"v{a}.{new}", f"v{b}.{old}", runs_etcd=False)
             for a, b in pairwise(path)
@@ -214,7 +214,7 @@ def test_talos_moves_one_minor_either_way_and_is_told_the_path_to_others(
         (("v1.14.8", "v1.13.0"), False),
     ],
 )
-def test_a_control_plane_whose_etcd_is_too_old_for_the_next_goes_to_a_newer_patch_first(
+def test_a_control_plane_with_an_old_etcd_needs_a_patch_upgrade_first(
     step: tuple[str, str], refused: bool
 ) -> None:
     problem = talos_step_problem(*step)
@@ -227,14 +227,14 @@ def test_a_control_plane_whose_etcd_is_too_old_for_the_next_goes_to_a_newer_patc
         assert talos_step_problem(*step, runs_etcd=False) is None
 
 
-def test_a_talos_version_without_its_v_passes_no_check() -> None:
+def test_a_talos_version_without_the_v_prefix_raises() -> None:
     with pytest.raises(ValueError, match=r"1\.12\.0 is not a version"):
         talos_step_problem("v1.13.13", "1.12.0")
     with pytest.raises(ValueError, match=r"1\.12\.0 is not a version"):
         contract_of("1.12.0")
 
 
-def test_it_is_known_which_etcd_a_talos_brings() -> None:
+def test_every_supported_talos_has_a_known_etcd_version() -> None:
     assert {talos for talos in TALOS_KUBERNETES if talos >= MINIMUM_TALOS} <= set(TALOS_ETCD)
     for minor in TALOS_ETCD.values():
         assert etcd_of(talos_with_etcd(minor) or "") == minor
@@ -265,7 +265,7 @@ def test_every_patch_release_can_upgrade_to_a_talos_with_the_same_etcd(current: 
         ("1.15.0", "1.38.0", "1.21.0", []),
     ],
 )
-def test_unknown_versions_have_the_limits_of_a_successor(
+def test_skew_limits_are_extrapolated_for_unknown_versions(
     talos: str, kubernetes: str, cilium: str, refused: list[str]
 ) -> None:
     problems = skew_problems(parse(talos), parse(kubernetes), parse(cilium), untested=True)
@@ -278,7 +278,7 @@ def test_an_unknown_version_must_fit_the_running_kubernetes() -> None:
     assert "Kubernetes must be upgraded first" in order_problem("1.33.4", "v1.14.9", "1.21.0")
 
 
-def test_installers_take_every_host_that_a_step_of_talos_starts_from() -> None:
+def test_the_talos_installer_supports_every_allowed_upgrade() -> None:
     for target, window in RECORDED.items():
         first, last = map(minor, window["hosts"])
         for host in TALOS_KUBERNETES:
@@ -310,7 +310,7 @@ def test_unknown_minors_are_rejected_with_known_ones_to_use(
 
 
 @pytest.mark.parametrize(
-    ("running", "talos", "cilium", "told"),
+    ("running", "talos", "cilium", "expected"),
     [
         ("1.31.2", "v1.13.9", "1.18.3", None),
         (
@@ -334,14 +334,14 @@ def test_unknown_minors_are_rejected_with_known_ones_to_use(
         ),
     ],
 )
-def test_what_moves_before_kubernetes_fits_the_running_one(
-    running: str, talos: str, cilium: str, told: str | None
+def test_new_talos_and_cilium_versions_must_support_the_running_kubernetes(
+    running: str, talos: str, cilium: str, expected: str | None
 ) -> None:
     problem = order_problem(running, talos, cilium)
-    assert (problem is None) if told is None else (problem is not None and told in problem)
+    assert (problem is None) if expected is None else (problem is not None and expected in problem)
 
 
-def test_rejections_leave_a_way_to_every_newer_kubernetes() -> None:
+def test_every_newer_kubernetes_is_reachable_by_allowed_upgrades() -> None:
     """
     From any compatible set of versions, accepted runs reach every other set whose Kubernetes is not
     older.
@@ -353,7 +353,7 @@ def test_rejections_leave_a_way_to_every_newer_kubernetes() -> None:
         for cilium in CILIUM_KUBERNETES
         if not skew_problems(*(Version(m.major, m.minor, 0) for m in (talos, kubernetes, cilium)))
     ]
-    after = {
+    successors = {
         old: {
             new
             for new in sets
@@ -365,10 +365,10 @@ def test_rejections_leave_a_way_to_every_newer_kubernetes() -> None:
     }
     for start in sets:
         reached = {start}
-        edge = {start}
-        while edge:
-            edge = {new for old in edge for new in after[old]} - reached
-            reached |= edge
+        frontier = {start}
+        while frontier:
+            frontier = {new for old in frontier for new in successors[old]} - reached
+            reached |= frontier
         assert reached == {other for other in sets if other[1] >= start[1]}
 
 
@@ -382,7 +382,7 @@ def test_rejections_leave_a_way_to_every_newer_kubernetes() -> None:
         ("v1.9.9", "v1.13.0", False),
     ],
 )
-def test_talosctl_is_of_the_minor_that_it_brings_or_newer(
+def test_an_outdated_talosctl_is_rejected_with_a_version_to_install(
     client: str, wanted: str, fits: bool
 ) -> None:
     problem = talosctl_problem(client, wanted)
@@ -394,9 +394,7 @@ def test_talosctl_is_of_the_minor_that_it_brings_or_newer(
         assert talosctl_problem(advised, wanted) is None
 
 
-def test_one_minor_beyond_the_tables_needs_a_setting_and_what_talos_rejects_stays_rejected() -> (
-    None
-):
+def test_untested_versions_allows_only_one_minor_beyond_the_tables() -> None:
     newest = max(CILIUM_KUBERNETES)
     beyond = CILIUM_KUBERNETES[newest][-1].successor
     kubernetes = Version(beyond.major, beyond.minor, 0)
@@ -406,8 +404,8 @@ def test_one_minor_beyond_the_tables_needs_a_setting_and_what_talos_rejects_stay
     (problem,) = skew_problems(talos, kubernetes, cilium)
     assert problem.fix.endswith("or set rollout.untestedVersions to true")
     assert skew_problems(talos, kubernetes, cilium, untested=True) == []
-    two = Version(beyond.major, beyond.minor + 1, 0)
-    assert {p.setting for p in skew_problems(talos, two, cilium, untested=True)} == {
+    two_beyond = Version(beyond.major, beyond.minor + 1, 0)
+    assert {p.setting for p in skew_problems(talos, two_beyond, cilium, untested=True)} == {
         "kubernetesVersion",
         "cilium.version",
     }
@@ -419,7 +417,7 @@ def test_one_minor_beyond_the_tables_needs_a_setting_and_what_talos_rejects_stay
 
 
 @pytest.mark.parametrize(
-    ("day", "versions", "said"),
+    ("day", "versions", "expected"),
     [
         (date(2026, 11, 29), ("1.35.4", "1.19.6", "v1.13.9"), None),
         (
@@ -453,18 +451,18 @@ def test_one_minor_beyond_the_tables_needs_a_setting_and_what_talos_rejects_stay
         (date(2027, 6, 1), ("1.99.0", "1.20.5", "v1.13.9"), None),
     ],
 )
-def test_the_end_of_a_kubernetes_is_announced_with_the_commands_of_the_next_step(
-    day: date, versions: tuple[str, str, str], said: str | None
+def test_kubernetes_end_of_life_is_announced_with_upgrade_commands(
+    day: date, versions: tuple[str, str, str], expected: str | None
 ) -> None:
     end = deadline(versions[0], day)
     text = end and f"{end}. {upgrade_advice(versions[::-1], 'kubernetesVersion')}"
 
-    assert (said or "") in (text or "")
-    assert (text is None) == (said is None)
+    assert (expected or "") in (text or "")
+    assert (text is None) == (expected is None)
 
 
 @pytest.mark.parametrize(
-    ("day", "chart", "said"),
+    ("day", "chart", "expected"),
     [
         (date(2027, 7, 28), "2.22.1", None),
         (date(2027, 7, 29), "2.22.1", "ends on 27 Oct 2027"),
@@ -473,14 +471,16 @@ def test_the_end_of_a_kubernetes_is_announced_with_the_commands_of_the_next_step
         (date(2027, 10, 27), "3.0.0", "does not know whether the chart hcloud-csi 3.0.0"),
     ],
 )
-def test_the_end_of_a_csi_driver_is_announced(day: date, chart: str, said: str | None) -> None:
+def test_the_end_of_support_for_a_csi_driver_is_announced(
+    day: date, chart: str, expected: str | None
+) -> None:
     text = volumes_deadline(chart, day)
 
-    assert (text is None) == (said is None)
-    assert (said or "") in (text or "")
+    assert (text is None) == (expected is None)
+    assert (expected or "") in (text or "")
 
 
-def test_a_cluster_hears_of_newer_versions_that_are_tested_together() -> None:
+def test_newer_versions_that_are_tested_together_are_suggested() -> None:
     new = (DEFAULT_TALOS_VERSION, DEFAULT_CILIUM_VERSION, DEFAULT_KUBERNETES_VERSION)
     assert newer_versions(*new) is None
     assert newer_versions("v1.99.0", "1.99.0-rc.1", "1.99.0") is None
@@ -493,14 +493,14 @@ def test_a_cluster_hears_of_newer_versions_that_are_tested_together() -> None:
 
 
 def test_advice_moves_cilium_one_minor_version_at_a_time() -> None:
-    here = DEFAULT_TALOS_VERSION, "1.18.5", "1.33.10"
+    start = DEFAULT_TALOS_VERSION, "1.18.5", "1.33.10"
     next_minor = CILIUM_RELEASES[Minor(1, 19)]
     (problem,) = skew_problems(None, parse("1.34.10"), parse("1.18.5"))
 
-    assert not is_accepted(here, (here[0], "1.20.5", here[2]))
-    assert not is_accepted((here[0], "1.20.5", here[2]), here)
-    assert f"cilium.version {next_minor}" in (newer_versions(*here) or "")
-    assert f"cilium.version {next_minor}" in (upgrade_advice(here, "kubernetesVersion")).replace(
+    assert not is_accepted(start, (start[0], "1.20.5", start[2]))
+    assert not is_accepted((start[0], "1.20.5", start[2]), start)
+    assert f"cilium.version {next_minor}" in (newer_versions(*start) or "")
+    assert f"cilium.version {next_minor}" in (upgrade_advice(start, "kubernetesVersion")).replace(
         "'", ""
     )
     assert f"set cilium.version to {next_minor}" in problem.fix

@@ -150,13 +150,13 @@ def test_each_choice_that_an_error_offers_removes_that_error():
                 remaining = choice.problems()
                 assert problem not in remaining
                 is_range = choice.kubernetes_version != stack.kubernetes_version
-                if is_range and not any("does not know" in one.reason for one in problems):
+                if is_range and not any("does not know" in error.reason for error in problems):
                     assert not remaining or _share_no_kubernetes(stack), (problem, choice)
 
 
 def _share_no_kubernetes(stack):
     minors = (replace(stack, kubernetes_version=f"1.{minor}.1") for minor in range(30, 41))
-    return all(one.problems() for one in minors)
+    return all(candidate.problems() for candidate in minors)
 
 
 def test_assumed_limits_do_not_reject_the_settings_of_a_running_cluster():

@@ -17,53 +17,53 @@ from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support.stack_files import SCHEMA, flagged, stack_file
 from tests.support.stack_values import pool, raw
 
-CIRCLE: list[Any] = []
-CIRCLE.append(CIRCLE)
+CIRCULAR_LIST: list[Any] = []
+CIRCULAR_LIST.append(CIRCULAR_LIST)
 
 RULE = {"protocol": "tcp", "port": "8000-8100", "sourceCidrs": ["203.0.113.0/24"]}
 
 
-def blanks(text: str) -> Iterator[str]:
+def whitespace_variants(text: str) -> Iterator[str]:
     """Variants with the whitespace that copying or piping adds."""
     for blank in (" ", "\t", "\n", "\r\n", "\u00a0", "\u2003", "\u3000", "\u200b", "\ufeff"):
         yield from (blank + text, text + blank)
 
 
-def letters(text: str) -> Iterator[Any]:
+def word_variants(text: str) -> Iterator[Any]:
     """Variants of a word in case, quoting and whitespace."""
-    yield from blanks(text)
+    yield from whitespace_variants(text)
     yield from (text.upper(), text.title(), f"'{text}'", f'"{text}"', f"\u201c{text}\u201d", [text])
 
 
-def words(text: str) -> Iterator[Any]:
+def choice_variants(text: str) -> Iterator[Any]:
     """Spellings of a multi-word choice."""
-    yield from letters(text)
-    for mark in ("-", "_", " "):
-        yield re.sub(r"(?<=[a-z])(?=[A-Z])", mark, text).lower()
+    yield from word_variants(text)
+    for separator in ("-", "_", " "):
+        yield re.sub(r"(?<=[a-z])(?=[A-Z])", separator, text).lower()
 
 
 def numbers(value: int) -> Iterator[Any]:
     yield from (float(value), f"{value}.0", f"+{value}", [value])
-    yield from blanks(str(value))
+    yield from whitespace_variants(str(value))
 
 
 def versions(text: str) -> Iterator[str]:
     number = text.removeprefix("v")
-    for one in (number, f"v{number}", f"V{number}", f"v {number}"):
-        yield from blanks(one)
+    for spelling in (number, f"v{number}", f"V{number}", f"v {number}"):
+        yield from whitespace_variants(spelling)
 
 
 def lists(*values: Any) -> Iterator[Any]:
     texts = list(map(str, values))
-    for mark in (",", ", ", " ", "\n", "\r\n", "; ", "\uff0c"):
-        yield mark.join(texts)
-        yield mark.join(texts) + mark
+    for separator in (",", ", ", " ", "\n", "\r\n", "; ", "\uff0c"):
+        yield separator.join(texts)
+        yield separator.join(texts) + separator
     yield from (texts, [*values, values[0]], str(texts), json.dumps(values), yaml.safe_dump(texts))
     yield "\n".join(f"{text} # office" for text in texts)
 
 
 TYPED: list[tuple[str, Any, Iterator[Any]]] = [
-    ("location", "fsn1", letters("fsn1")),
+    ("location", "fsn1", word_variants("fsn1")),
     ("location", "fsn1", iter(["Falkenstein", "fsn1-dc14", "Falkenstein DC Park 1", "FSN 1"])),
     ("location", "nbg1", iter(["Nuremberg", "N\u00fcrnberg", "nbg1 (Nuremberg)", "nbg1-dc3"])),
     (
@@ -72,9 +72,9 @@ TYPED: list[tuple[str, Any, Iterator[Any]]] = [
         iter(["Nuremberg, Helsinki", ["NBG1", "hel1-dc2"]]),
     ),
     ("workerPools", [pool(location="hel1")], iter([[pool(location="Helsinki")]])),
-    ("controlPlaneServerType", "cax21", letters("cax21")),
+    ("controlPlaneServerType", "cax21", word_variants("cax21")),
     ("workerServerType", "cx43", iter(["CX 43", "cx-43", "cx_43"])),
-    ("api.loadBalancerType", "lb21", letters("lb21")),
+    ("api.loadBalancerType", "lb21", word_variants("lb21")),
     ("talosVersion", "v1.14.7", versions("v1.14.7")),
     ("kubernetesVersion", "1.36.7", versions("1.36.7")),
     ("cilium.version", "1.20.4", versions("1.20.4")),
@@ -86,8 +86,8 @@ TYPED: list[tuple[str, Any, Iterator[Any]]] = [
     ("workers", 5, numbers(5)),
     ("workerPools", [pool(count=3)], iter([[pool(count=form)] for form in numbers(3)])),
     ("rollout.drainTimeout", 600, iter(["10m", "10 min", "600s", "600 seconds", "9m60s"])),
-    ("api.loadBalancer", "private", words("private")),
-    ("network.publicNodes", "controlPlanes", words("controlPlanes")),
+    ("api.loadBalancer", "private", choice_variants("private")),
+    ("network.publicNodes", "controlPlanes", choice_variants("controlPlanes")),
     ("cilium.encryption", "wireguard", iter(["WireGuard", "wire-guard"])),
     ("cilium.hubble", "off", iter([False, "False", "no", "disabled"])),
     ("adminCidrs", ["203.0.113.7/32", "198.51.100.0/24"], lists("203.0.113.7", "198.51.100.0/24")),
@@ -110,9 +110,9 @@ TYPED: list[tuple[str, Any, Iterator[Any]]] = [
             ]
         ),
     ),
-    ("podCidr", "10.0.64.0/18", letters("10.0.64.0/18")),
+    ("podCidr", "10.0.64.0/18", word_variants("10.0.64.0/18")),
     ("podCidr", "10.0.64.0/18", iter(["10.0.64.0 / 18", "10.0.64.0/255.255.192.0"])),
-    ("apiHostname", "api.example.com", letters("api.example.com")),
+    ("apiHostname", "api.example.com", word_variants("api.example.com")),
     ("apiHostname", "api.example.com", iter(["https://api.example.com/", "api.example.com."])),
     ("talos.image", "os=talos,a=b", iter(["os = talos, a==b".replace("==", "="), " os=talos,a=b"])),
     (
@@ -148,35 +148,35 @@ TYPED: list[tuple[str, Any, Iterator[Any]]] = [
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("setting", "clean", "typed"), TYPED, ids=[row[0] for row in TYPED])
-def test_a_clear_meaning_gives_the_same_as_the_clean_form(
-    setting: str, clean: Any, typed: Iterator[Any]
+@pytest.mark.parametrize(("setting", "canonical", "typed"), TYPED, ids=[row[0] for row in TYPED])
+def test_alternative_spellings_parse_like_the_canonical_form(
+    setting: str, canonical: Any, typed: Iterator[Any]
 ) -> None:
     others = {"network.natGateway": "10.0.2.2"} if setting == "network.publicNodes" else {}
 
-    def said(value: Any) -> ClusterConfig:
+    def from_stack(value: Any) -> ClusterConfig:
         assert flagged(SCHEMA, stack_file(setting, value)) == []
         return ClusterConfig.parse(raw({"clusterName": "demo", **others, setting: value}))
 
-    def argued(value: Any) -> ClusterConfig:
+    def from_arguments(value: Any) -> ClusterConfig:
         args: dict[str, Any] = {}
-        for path, one in {**others, setting: value}.items():
-            *above, last = path.split(".")
-            place = args
-            for key in above:
-                place = place.setdefault(key, {})
-            place[last] = one
+        for path, setting_value in {**others, setting: value}.items():
+            *parents, last = path.split(".")
+            group = args
+            for key in parents:
+                group = group.setdefault(key, {})
+            group[last] = setting_value
         return ClusterConfig.of("demo", args, [])
 
-    stack = said(clean)
-    program = argued(clean)
+    stack = from_stack(canonical)
+    program = from_arguments(canonical)
     for form in typed:
-        assert said(form) == stack, form
-        assert argued(form) == program, form
+        assert from_stack(form) == stack, form
+        assert from_arguments(form) == program, form
 
 
 @pytest.mark.parametrize(
-    ("typed", "clean"),
+    ("typed", "canonical"),
     [
         ("@daily", "0 0 * * *"),
         ("@Weekly", "0 0 * * 0"),
@@ -186,14 +186,14 @@ def test_a_clear_meaning_gives_the_same_as_the_clean_form(
         ("0 3 1 JAN ?", "0 3 1 1 *"),
     ],
 )
-def test_a_schedule_is_what_cron_takes_it_for(typed: str, clean: str) -> None:
+def test_a_cron_schedule_is_normalized(typed: str, canonical: str) -> None:
     (problem,) = _problems({"backup.schedule": typed})
     assert "backup.bucket" in problem
-    assert cron_schedule(typed) == clean
+    assert cron_schedule(typed) == canonical
 
 
 @pytest.mark.parametrize(
-    ("values", "setting", "said"),
+    ("values", "setting", "expected"),
     [
         ({"addons": {"csi": None}}, "addons.csi", "is empty, so it"),
         ({"backup.directory": "none"}, "backup.directory", "is used as the name of a directory"),
@@ -214,22 +214,22 @@ def test_a_schedule_is_what_cron_takes_it_for(typed: str, clean: str) -> None:
         ),
     ],
 )
-def test_what_may_mean_something_else_is_a_warning(
-    values: dict[str, Any], setting: str, said: str
+def test_an_ambiguous_value_gets_a_warning(
+    values: dict[str, Any], setting: str, expected: str
 ) -> None:
     (warning,) = ClusterConfig.parse(raw(values)).warnings
     assert warning.startswith(f"oxide:{setting}: ")
-    assert said in warning
+    assert expected in warning
 
 
-def test_a_program_that_hands_over_none_means_off() -> None:
+def test_none_as_an_argument_disables_an_addon() -> None:
     config = ClusterConfig.of("demo", {"addons": {"csi": None}})
     assert config.addons.csi is None
     assert config.warnings == ()
 
 
 @pytest.mark.parametrize(
-    ("given", "clean"),
+    ("args", "canonical"),
     [
         ({"pod_cidr": ip_network("10.0.64.0/18")}, {"podCidr": "10.0.64.0/18"}),
         ({"admin_cidrs": {ip_address("203.0.113.7")}}, {"adminCidrs": ["203.0.113.7/32"]}),
@@ -244,34 +244,34 @@ def test_a_program_that_hands_over_none_means_off() -> None:
         ),
     ],
 )
-def test_an_object_of_a_program_is_the_value_that_it_stands_for(
-    given: dict[str, Any], clean: dict[str, Any]
+def test_python_objects_as_arguments_equal_their_stack_settings(
+    args: dict[str, Any], canonical: dict[str, Any]
 ) -> None:
-    stack = ClusterConfig.parse(raw({"clusterName": "demo", **clean}))
-    assert ClusterConfig.of("demo", given, []) == stack
+    stack = ClusterConfig.parse(raw({"clusterName": "demo", **canonical}))
+    assert ClusterConfig.of("demo", args, []) == stack
 
 
 @pytest.mark.parametrize(
-    ("value", "said"),
+    ("value", "expected"),
     [
         (object(), "contains a value of the unsupported type object"),
         ({(1, 2): 3}, "contains a mapping with a key that is not a string"),
         (10**5000, "contains a circular reference, or a value that is too long"),
-        (CIRCLE, "contains a circular reference, or a value that is too long"),
+        (CIRCULAR_LIST, "contains a circular reference, or a value that is too long"),
     ],
     ids=["object", "key", "number", "circle"],
 )
-def test_an_object_that_stands_for_no_value_is_refused(value: Any, said: str) -> None:
+def test_an_unserializable_argument_is_rejected(value: Any, expected: str) -> None:
     with pytest.raises(ConfigError) as raised:
         ClusterConfig.of("demo", {"admin_cidrs": [value]})
     (problem,) = raised.value.problems
-    assert problem.startswith(f"Cluster demo:admin_cidrs: {said}")
+    assert problem.startswith(f"Cluster demo:admin_cidrs: {expected}")
 
 
 @pytest.mark.parametrize(
     "value", [1.1, 1.5e21, 2**70, "2026-12-20 00:00:00 +0000 UTC"], ids=lambda value: str(value)
 )
-def test_a_label_that_is_no_text_any_more_is_refused(value: Any) -> None:
+def test_a_label_that_yaml_turned_into_a_lossy_number_or_date_is_rejected(value: Any) -> None:
     """A number may have lost a zero or digits, and a date its format."""
     (problem,) = _problems({"workerPools": [pool(labels={"example.com/release": value})]})
     assert problem.startswith('oxide:workerPools[0].labels["example.com/release"]: ')
@@ -299,7 +299,7 @@ def test_annotations_stay_as_they_are_typed() -> None:
     ],
 )
 def test_no_message_shows_a_value_that_may_be_a_secret(values: dict[str, Any], fix: str) -> None:
-    for problems in (_problems(values), _argued(values)):
+    for problems in (_problems(values), _argument_problems(values)):
         assert len(problems) == 1
         assert "hush" not in problems[0]
     assert fix in _problems(values)[0]
@@ -311,7 +311,7 @@ def _problems(values: dict[str, Any]) -> tuple[str, ...]:
     return raised.value.problems
 
 
-def _argued(values: dict[str, Any]) -> tuple[str, ...]:
+def _argument_problems(values: dict[str, Any]) -> tuple[str, ...]:
     with pytest.raises(ConfigError) as raised:
         ClusterConfig.of(
             "demo", {key: json.loads(v) if v[0] in "[{" else v for key, v in raw(values).items()}

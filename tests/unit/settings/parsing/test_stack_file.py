@@ -22,7 +22,7 @@ Load = Callable[..., tuple[str, ...]]
 
 
 @pytest.fixture
-def said(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Load]:
+def messages(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Load]:
     """
     Problems or warnings of the stack `staging` of the project `prod`, from the text of its file.
     """
@@ -35,8 +35,10 @@ def said(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Load]:
     def load(text: str, *secrets: str, file: str = "Pulumi.staging.yaml") -> tuple[str, ...]:
         Path(file).write_bytes(text.encode())
         config = {
-            key if ":" in key else f"prod:{key}": one if isinstance(one, str) else json.dumps(one)
-            for key, one in (go_yaml.load(text).get("config") or {}).items()
+            key if ":" in key else f"prod:{key}": value
+            if isinstance(value, str)
+            else json.dumps(value)
+            for key, value in (go_yaml.load(text).get("config") or {}).items()
         }
         project = Path("Pulumi.yaml")
         declared = go_yaml.load(project.read_text()).get("config", {}) if project.exists() else {}
@@ -45,7 +47,8 @@ def said(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Load]:
         pulumi.runtime.set_all_config(config, list(secrets))
         try:
             return tuple(
-                f"warning: {one}" for one in ClusterConfig.load(pulumi.Config("prod")).warnings
+                f"warning: {warning}"
+                for warning in ClusterConfig.load(pulumi.Config("prod")).warnings
             )
         except ConfigError as error:
             return error.problems
@@ -55,7 +58,7 @@ def said(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Load]:
 
 
 @pytest.mark.parametrize(
-    ("text", "begins", "fix"),
+    ("text", "prefix", "fix"),
     [
         (
             "config: {staging:workers: 5}",
@@ -106,10 +109,12 @@ def said(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Load]:
         ),
     ],
 )
-def test_what_is_ignored_or_changed_is_named(said: Load, text: str, begins: str, fix: str) -> None:
-    (line,) = said(text)
+def test_a_value_that_pulumi_ignores_or_converts_is_reported_with_a_fix(
+    messages: Load, text: str, prefix: str, fix: str
+) -> None:
+    (line,) = messages(text)
 
-    assert line.startswith(begins)
+    assert line.startswith(prefix)
     assert fix in line
 
 
@@ -125,28 +130,28 @@ def test_what_is_ignored_or_changed_is_named(said: Load, text: str, begins: str,
         "encryptionsalt: a\nenvironment: [talos]",
     ],
 )
-def test_what_is_read_as_it_is_meant_gets_no_message(said: Load, text: str) -> None:
-    assert said(text) == ()
+def test_an_unambiguous_stack_file_gets_no_message(messages: Load, text: str) -> None:
+    assert messages(text) == ()
 
 
 @pytest.mark.parametrize(
-    ("text", "begins"),
+    ("text", "prefix"),
     [
         ("config: {staging:workers: 5}", "staging:workers: 5 is ignored"),
         ("prod:workers: 5", "prod:workers: a value is ignored"),
         ("config: {prod:workers: 5, staging:workers: 6}", "warning: staging:workers: 6 is ignored"),
     ],
 )
-def test_an_existing_cluster_is_rejected_only_if_it_would_lose_nodes(
-    said: Load, monkeypatch: pytest.MonkeyPatch, text: str, begins: str
+def test_an_ignored_key_blocks_an_existing_cluster_only_if_it_would_lose_nodes(
+    messages: Load, monkeypatch: pytest.MonkeyPatch, text: str, prefix: str
 ) -> None:
     servers = frozenset(f"staging-worker-{number}" for number in range(1, 6))
     monkeypatch.setenv("HCLOUD_TOKEN", "planted")
     monkeypatch.setattr(Hetzner, "look", lambda *_: replace(OFFERS, servers=servers))
 
-    (line,) = said(text)
+    (line,) = messages(text)
 
-    assert line.startswith(begins)
+    assert line.startswith(prefix)
     lost = "staging-worker-3, staging-worker-4, staging-worker-5 would be deleted"
     assert (lost in line) != line.startswith("warning")
 
@@ -166,44 +171,44 @@ def test_an_existing_cluster_is_rejected_only_if_it_would_lose_nodes(
     ],
 )
 def test_any_other_prefix_gets_a_warning_if_its_keys_look_like_settings(
-    said: Load, keys: str, reported: list[str]
+    messages: Load, keys: str, reported: list[str]
 ) -> None:
-    lines = said(f"config: {{{keys}}}")
+    lines = messages(f"config: {{{keys}}}")
 
     assert sorted(line.split(": ")[:2] for line in lines) == [["warning", key] for key in reported]
 
 
 def test_a_snippet_of_the_manual_is_rejected_in_a_project_of_another_name() -> None:
-    (found,) = misplaced_keys("shop", "live", {"prod:workers": "5"}, (), StackFile())
+    (misplaced,) = misplaced_keys("shop", "live", {"prod:workers": "5"}, (), StackFile())
 
-    assert found.problem.level == ONLY_NEW
-    assert "prod:workers: 5 is ignored" in found.problem.text()
-    assert "rename it to shop:workers" in found.problem.text()
+    assert misplaced.problem.level == ONLY_NEW
+    assert "prod:workers: 5 is ignored" in misplaced.problem.text()
+    assert "rename it to shop:workers" in misplaced.problem.text()
 
 
-def test_the_file_is_found_where_the_project_keeps_it(said: Load) -> None:
+def test_the_stack_file_is_found_in_stack_config_dir(messages: Load) -> None:
     Path("Pulumi.yaml").write_text("stackConfigDir: stacks")
     Path("stacks").mkdir()
 
-    (line,) = said("prod:workers: 5", file="stacks/Pulumi.staging.yml")
+    (line,) = messages("prod:workers: 5", file="stacks/Pulumi.staging.yml")
 
     assert "outside the config section of Pulumi.staging.yml" in line
 
 
-def test_a_misplaced_secret_is_not_shown(said: Load) -> None:
-    (line,) = said("config: {staging:apiHostname: hush.example.com}", "staging:apiHostname")
+def test_a_misplaced_secret_is_not_shown(messages: Load) -> None:
+    (line,) = messages("config: {staging:apiHostname: hush.example.com}", "staging:apiHostname")
 
     assert "hush" not in line
 
 
-def test_a_plain_patch_keeps_its_messages_beside_a_secret(said: Load) -> None:
-    (line,) = said("config: {prod:talos: {patches: {all: [{machin: {}}]}}}", "prod:talos")
+def test_a_plain_patch_keeps_its_messages_beside_a_secret(messages: Load) -> None:
+    (line,) = messages("config: {prod:talos: {patches: {all: [{machin: {}}]}}}", "prod:talos")
 
     assert line.startswith("prod:talos.patches.all[0] machin: ")
 
 
 @pytest.fixture
-def _three_workers(said: Load, monkeypatch: pytest.MonkeyPatch) -> None:
+def _three_workers(messages: Load, monkeypatch: pytest.MonkeyPatch) -> None:
     servers = frozenset(f"staging-worker-{number}" for number in (1, 2, 3))
     monkeypatch.setenv("HCLOUD_TOKEN", "planted")
     monkeypatch.setattr(Hetzner, "look", lambda *_: replace(OFFERS, servers=servers))
@@ -221,25 +226,27 @@ def _three_workers(said: Load, monkeypatch: pytest.MonkeyPatch) -> None:
         "backup:schedule: daily, backup:database: shop",
     ],
 )
-def test_a_users_own_namespace_does_not_disturb_a_scale_down(said: Load, keys: str) -> None:
-    assert said(f"config: {{{keys}}}") == ()
+def test_a_users_own_namespace_does_not_disturb_a_scale_down(messages: Load, keys: str) -> None:
+    assert messages(f"config: {{{keys}}}") == ()
 
 
 @pytest.mark.usefixtures("_three_workers")
 @pytest.mark.parametrize("others", ["", ", prod:deleteVolumes: true"])
-def test_a_renamed_project_keeps_its_nodes_until_it_has_its_own_count(said: Load, others) -> None:
+def test_a_renamed_project_keeps_its_nodes_until_it_has_its_own_count(
+    messages: Load, others
+) -> None:
     Path("Pulumi.yaml").write_text("config: {workers: {default: 2}}")
     keys = f"old:location: nbg1, old:workers: 3{others}"
 
-    errors = said(f"config: {{{keys}}}")
+    errors = messages(f"config: {{{keys}}}")
 
     assert all("staging-worker-3 would be deleted" in error for error in errors)
     assert any("if your program reads it, also set prod:workers" in error for error in errors)
-    assert said(f"config: {{{keys}, prod:workers: 2}}") == ()
+    assert messages(f"config: {{{keys}, prod:workers: 2}}") == ()
 
 
 @pytest.mark.usefixtures("_three_workers")
-def test_a_leftover_key_does_not_block_a_scale_down(said: Load) -> None:
-    (line,) = said("config: {prod:workers: 2, staging:workers: 3}")
+def test_a_leftover_key_does_not_block_a_scale_down(messages: Load) -> None:
+    (line,) = messages("config: {prod:workers: 2, staging:workers: 3}")
 
     assert line.startswith("warning: staging:workers: 3 is ignored")

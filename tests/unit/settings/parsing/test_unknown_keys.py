@@ -11,7 +11,7 @@ from tests.support.stack_values import pool, raw
 
 
 @pytest.mark.parametrize(
-    ("path", "value", "meant"),
+    ("path", "value", "correct_key"),
     [
         ("talos.kubernetes_version", "1.36.8", "kubernetesVersion"),
         ("talos.pod_cidr", "10.0.16.0/20", "podCidr"),
@@ -20,13 +20,13 @@ from tests.support.stack_values import pool, raw
         ("api.hostname", "api.example.com", "apiHostname"),
     ],
 )
-def test_the_error_has_the_commands_that_move_the_value(path, value, meant):
+def test_the_error_has_the_commands_that_move_the_value(path, value, correct_key):
     with pytest.raises(ConfigError) as raised:
         ClusterConfig.parse(raw({path: value}))
 
     (error,) = raised.value.problems
-    assert error.endswith(f"rm --path '{path}'`, then `pulumi config set {meant} {value}`")
-    assert ClusterConfig.parse(raw({path.partition(".")[0]: {}, meant: value}))
+    assert error.endswith(f"rm --path '{path}'`, then `pulumi config set {correct_key} {value}`")
+    assert ClusterConfig.parse(raw({path.partition(".")[0]: {}, correct_key: value}))
 
 
 def test_a_setting_of_the_same_group_takes_precedence():
@@ -62,12 +62,12 @@ def _error(settings):
         ("adminCidr[1]", "203.0.113.7/32"),
     ],
 )
-def test_a_key_that_may_mean_something_else_gets_only_a_question(path, value):
+def test_an_ambiguous_key_gets_a_suggestion_but_no_command(path, value):
     assert re.search(r"; did you mean \S+\?$", _error({path: value}))
 
 
 @pytest.mark.parametrize(
-    ("path", "value", "meant"),
+    ("path", "value", "correct_key"),
     [
         ("wokers", "5", "workers"),
         ("workres", "5", "workers"),
@@ -81,10 +81,10 @@ def test_a_key_that_may_mean_something_else_gets_only_a_question(path, value):
         ("masters", "3", "controlPlanes"),
     ],
 )
-def test_a_typo_or_a_synonym_gets_a_command_that_works(path, value, meant):
+def test_a_typo_or_a_synonym_gets_a_command_that_works(path, value, correct_key):
     *_, key, new_value = shlex.split(_error({path: value}).split("`")[-2])
 
-    assert (key, new_value) == (meant, value)
+    assert (key, new_value) == (correct_key, value)
     assert ClusterConfig.parse(raw({key: new_value})).warnings == ()
 
 
@@ -103,5 +103,5 @@ def test_only_a_token_for_hetzner_is_moved():
         {"workerPools": [pool(labels={"created": "2026-12-20 10:00:00 +0200 +0200"})]},
     ],
 )
-def test_no_command_guesses_what_an_invalid_value_stands_for(settings):
+def test_an_ambiguous_invalid_value_gets_no_config_set_command(settings):
     assert "pulumi config set" not in _error(settings)
