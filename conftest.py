@@ -42,22 +42,22 @@ settings.register_profile(
 )
 settings.load_profile("oxide")
 
-_look_up = socket.getaddrinfo
+_real_getaddrinfo = socket.getaddrinfo
 
 
-def _on_this_machine(host: Any, *args: Any, **options: Any) -> Any:
+def _resolve_loopback_only(host: Any, *args: Any, **options: Any) -> Any:
     """
     Resolve only loopback hosts, so that a test's fake token is never sent to the real Hetzner.
     """
     if host not in (None, "", "localhost", "::1") and not str(host).startswith("127."):
         raise socket.gaierror(socket.EAI_NONAME, f"tests may only connect to loopback, not {host}")
-    return _look_up(host, *args, **options)
+    return _real_getaddrinfo(host, *args, **options)
 
 
-socket.getaddrinfo = _on_this_machine
+socket.getaddrinfo = _resolve_loopback_only
 
 
-LONGEST = """
+SLOWEST_FILES = """
     soak_acceptance soak_rollouts soak_killed_talos_upgrade soak_killed_engine test_upgrades
     test_manual_changes test_autoscaler test_day_two test_node_removal test_addons
     test_composed_cluster test_restore test_rolling_updates test_load_balancer test_output_arguments
@@ -87,7 +87,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @cache
 def _rank(file: Path) -> tuple[int, int]:
-    names = LONGEST.split()
-    place = names.index(file.stem) if file.stem in names else len(names)
+    names = SLOWEST_FILES.split()
+    position = names.index(file.stem) if file.stem in names else len(names)
     # Then the rest of the lab; all others take seconds.
-    return place, ROOT / "tests" / "lab" not in file.parents
+    return position, ROOT / "tests" / "lab" not in file.parents

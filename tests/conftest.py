@@ -15,7 +15,7 @@ shared_loop()
 
 
 @pytest.fixture(autouse=True)
-def _own_run() -> None:
+def _new_pulumi_run() -> None:
     """Each test is a separate run of Pulumi."""
     new_run()
 

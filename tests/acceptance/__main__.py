@@ -43,12 +43,12 @@ def main() -> int:
         offer = Offer(cloud, options)
     except ERRORS as error:
         sys.exit(f"{endpoint}: {error}; HCLOUD_TOKEN must be a token with read and write access")
-    if others := ", ".join(sorted(name for name in before if not name.startswith("image "))):
+    if existing := ", ".join(sorted(name for name in before if not name.startswith("image "))):
         fix = "use the token of an empty project"
         for command in destroy.pending_commands():
             fix += f"\nTo destroy the cluster of an earlier run that has ended:\n\n    {command}"
-        sys.exit(f"the project is not empty: {others}; {fix}")
-    _ask(f"API: {endpoint}\n{offer.text()}")
+        sys.exit(f"the project is not empty: {existing}; {fix}")
+    _confirm(f"API: {endpoint}\n{offer.text()}")
 
     stop = Stop(TIME_LIMIT_HOURS * 3600)
     stop.catch_signals()
@@ -65,7 +65,7 @@ def main() -> int:
     return _run(cloud, recorder, Stock(cloud, offer, stop), destroy.prepare(workspace, before))
 
 
-def _ask(terms: str) -> None:
+def _confirm(terms: str) -> None:
     say(terms)
     if os.environ.get("ACCEPTANCE_YES") != "1":
         say("Continue? [y/N]", end=" ")
@@ -76,7 +76,7 @@ def _ask(terms: str) -> None:
 def _run(cloud: Client, recorder: Recorder, stock: Stock, destroy_command: str) -> int:
     workspace = recorder.workspace
     say(f"If this process is killed, destroy the cluster with:\n\n    {destroy_command}\n")
-    begin = time.monotonic()
+    start = time.monotonic()
     is_complete = False
     is_destroyed = False
     # The failing step has already recorded its error.
@@ -89,13 +89,17 @@ def _run(cloud: Client, recorder: Recorder, stock: Stock, destroy_command: str) 
 
     if not is_destroyed:
         recorder.report.notes.append(f"To finish the destroy, run:\n\n    {destroy_command}")
-    rest = destroy.remains(workspace, cloud)
-    has_passed = is_complete and recorder.report.has_passed and rest == destroy.NOTHING_LEFT
-    took = duration(time.monotonic() - begin)
-    _publish(recorder, f"{'passed' if has_passed else 'FAILED'} after {took}; {rest}")
+    leftover_summary = destroy.describe_leftovers(workspace, cloud)
+    has_passed = (
+        is_complete and recorder.report.has_passed and leftover_summary == destroy.NOTHING_LEFT
+    )
+    elapsed = duration(time.monotonic() - start)
+    _publish(
+        recorder, f"{'passed' if has_passed else 'FAILED'} after {elapsed}; {leftover_summary}"
+    )
     if is_destroyed:
         shutil.rmtree(workspace.directory, ignore_errors=True)
-        if rest != destroy.NOTHING_LEFT:
+        if leftover_summary != destroy.NOTHING_LEFT:
             say("Delete the leftovers in the Hetzner Console.")
     else:
         say(

@@ -58,7 +58,7 @@ def destroy(workspace: Workspace, cloud: Client) -> None:
     delete_trials(cloud)
 
 
-def remains(workspace: Workspace, cloud: Client) -> str:
+def describe_leftovers(workspace: Workspace, cloud: Client) -> str:
     """Describe the objects that the run has added to the project."""
     before = set(json.loads((workspace.directory / _CONTENTS).read_text()))
     try:
@@ -83,11 +83,11 @@ def main(directory: Path) -> None:
             f"{error}\nThe destroy failed. Run this command again, or empty the project in the "
             f"Hetzner Console and delete {directory}"
         )
-    rest = remains(workspace, cloud)
+    leftover_summary = describe_leftovers(workspace, cloud)
     shutil.rmtree(directory)
-    if rest != NOTHING_LEFT:
-        sys.exit(f"{rest}. Delete them in the Hetzner Console")
-    say(rest)
+    if leftover_summary != NOTHING_LEFT:
+        sys.exit(f"{leftover_summary}. Delete them in the Hetzner Console")
+    say(leftover_summary)
 
 
 if __name__ == "__main__":

@@ -49,8 +49,8 @@ class Offer:
         location = options.settings.get("location", "nbg1")
         self._zone = [name for name in ZONES if ZONES[name] == ZONES.get(location)]
         self._locations = [location] if "location" in options.settings else self._zone
-        self._given_types = options.types(*_NODE_TYPE_KEYS)
-        for name in (*self._given_types, *options.later_types):
+        self._configured_types = options.types(*_NODE_TYPE_KEYS)
+        for name in (*self._configured_types, *options.later_types):
             if name not in self._types:
                 raise OxideError(
                     f"{name} is not sold by Hetzner; remove it from ACCEPTANCE_SETTINGS or "
@@ -84,7 +84,7 @@ class Offer:
             "workerServerType": layout.worker_type,
         }
         # A trial reserves nothing, and the last server is ordered about an hour later.
-        if not self._given_types:
+        if not self._configured_types:
             successors = self._catalogue.successors(layout.worker_type, layout.location)
             fallbacks = [name for name in successors if name in self._first_types()]
             for index, name in enumerate(fallbacks):
@@ -105,7 +105,9 @@ class Offer:
 
     def price(self, name: str) -> float:
         """Return the hourly price of a server and its IPv4 address."""
-        address = next(kind for kind in self._pricing["primary_ips"] if kind["type"] == "ipv4")
+        address = next(
+            ip_type for ip_type in self._pricing["primary_ips"] if ip_type["type"] == "ipv4"
+        )
         return self._hourly(self._types[name].prices) + self._hourly(address["prices"])
 
     @property
@@ -157,7 +159,10 @@ class Offer:
         other_hours = hours + changes + 4
         verifications = 4 + changes
         api_balancer = self.options.settings.get("api.loadBalancerType", "lb11").lower()
-        balancers = {kind["name"]: kind["prices"] for kind in self._pricing["load_balancer_types"]}
+        balancers = {
+            balancer["name"]: balancer["prices"]
+            for balancer in self._pricing["load_balancer_types"]
+        }
         # A volume of 10 GB for a day costs more than the run's volumes and snapshots.
         storage = 10 * float(self._pricing["volume"]["price_per_gb_month"]["gross"]) / 30
         return (
@@ -175,7 +180,7 @@ class Offer:
 
     def _node_types(self) -> list[str]:
         names = [name for layout in self.layouts() for name in layout.node_types]
-        return list(dict.fromkeys([*names, *self._given_types]))
+        return list(dict.fromkeys([*names, *self._configured_types]))
 
     def _affordable_types(self) -> list[str]:
         """Return the suitable types by price, up to the cheapest one with dedicated cores."""
@@ -194,14 +199,22 @@ class Offer:
     def _first_types(self) -> list[str]:
         """Arm comes late, because it has only one family. Dedicated cores have their own quota."""
         later = [self._types[name] for name in self.options.later_types]
-        given = [self._types[name] for name in self.options.types(*_NODE_TYPE_KEYS[:2])]
-        architectures = {kind.architecture for kind in later or given} or {"x86", "arm"}
+        configured = [self._types[name] for name in self.options.types(*_NODE_TYPE_KEYS[:2])]
+        architectures = {server_type.architecture for server_type in later or configured} or {
+            "x86",
+            "arm",
+        }
         candidates = [
-            kind
-            for kind in map(self._types.__getitem__, self._affordable_types())
-            if kind.cores <= _NODE_CORES
-            and kind.architecture in architectures
-            and all(kind.disk <= other.disk for other in later)
+            server_type
+            for server_type in map(self._types.__getitem__, self._affordable_types())
+            if server_type.cores <= _NODE_CORES
+            and server_type.architecture in architectures
+            and all(server_type.disk <= other.disk for other in later)
         ]
-        candidates.sort(key=lambda kind: (kind.cpu_type == "dedicated", kind.architecture == "arm"))
-        return [kind.name for kind in candidates]
+        candidates.sort(
+            key=lambda server_type: (
+                server_type.cpu_type == "dedicated",
+                server_type.architecture == "arm",
+            )
+        )
+        return [server_type.name for server_type in candidates]

@@ -44,21 +44,21 @@ class Recorder:
     def step(self, title: str, *, ends_run: bool = True, diagnose: bool = True) -> Iterator[None]:
         """A failure always fails the run. With `ends_run`, it also raises."""
         say(title, end=" ... ")
-        begin = time.monotonic()
+        start = time.monotonic()
         try:
             yield
         except Exception as error:
-            took = duration(time.monotonic() - begin)
-            self.report.steps.append((title, took, "failed"))
+            elapsed = duration(time.monotonic() - start)
+            self.report.steps.append((title, elapsed, "failed"))
             text = self.record_failure(title, error, diagnose=diagnose)
             is_stopped = isinstance(error, StoppedError)
-            say(f"{took}, failed: {text.splitlines()[0] if is_stopped else text}")
+            say(f"{elapsed}, failed: {text.splitlines()[0] if is_stopped else text}")
             if ends_run or is_stopped:
                 raise
         else:
-            took = duration(time.monotonic() - begin)
-            self.report.steps.append((title, took, "done"))
-            say(took)
+            elapsed = duration(time.monotonic() - start)
+            self.report.steps.append((title, elapsed, "done"))
+            say(elapsed)
         finally:
             with suppress(OSError):
                 self.file.write_text(self.text("the run has not finished"))

@@ -53,12 +53,12 @@ class Stock:
             return next((name for name in names if self._order(name, location)), None)
 
     def refusals(self) -> str:
-        locations: dict[tuple[str, str], list[str]] = {}
+        locations_by_refusal: dict[tuple[str, str], list[str]] = {}
         for (name, location), reason in self._refusals.items():
-            locations.setdefault((name, reason), []).append(location)
+            locations_by_refusal.setdefault((name, reason), []).append(location)
         return ", ".join(
-            f"{name} in {'/'.join(places)} ({reason})"
-            for (name, reason), places in locations.items()
+            f"{name} in {'/'.join(locations)} ({reason})"
+            for (name, reason), locations in locations_by_refusal.items()
         )
 
     def _delivers_later_types(self, location: str) -> bool:

@@ -17,8 +17,8 @@ _SOLD_OUT = re.compile(r"resource_unavailable|placement_error|unsupported locati
 
 
 def change_types(cluster: Cluster, stock: Stock) -> None:
-    if given_types := stock.offer.options.later_types:
-        for new_type in given_types:
+    if configured_types := stock.offer.options.later_types:
+        for new_type in configured_types:
             change_type(cluster, new_type)
         return
     for family, same_family in (("the same family", True), ("another family", False)):
@@ -42,18 +42,18 @@ def change_type(cluster: Cluster, new_type: str) -> None:
         if change.old_type == new_type:
             change.answer = "open: the worker already has this type"
             return
-        _try(cluster, change)
+        _try_change(cluster, change)
     if change.has_booted:
         cluster.verify(f"change to {new_type}")
         return
     with recorder.step(f"return to {change.old_type} as Oxide advises"):
-        _go_back(cluster, change)
+        _roll_back(cluster, change)
         _check(cluster, change.old_type)
         change.is_back = True
     cluster.verify(f"return from {new_type}")
 
 
-def _try(cluster: Cluster, change: TypeChange) -> None:
+def _try_change(cluster: Cluster, change: TypeChange) -> None:
     # A node keeps its type while that is a fallback type.
     cluster.run("pulumi", "config", "rm", "fallbackServerTypes")
     kept_type = cluster.cloud.servers.get_by_name(f"{NAME}-cp-1").server_type.name
@@ -75,7 +75,7 @@ def _try(cluster: Cluster, change: TypeChange) -> None:
         change.answer = "yes"
 
 
-def _go_back(cluster: Cluster, change: TypeChange) -> None:
+def _roll_back(cluster: Cluster, change: TypeChange) -> None:
     """Revert the setting. While the update fails, run each repair that its error names, once."""
     worker = _worker(cluster)
     repairs = {

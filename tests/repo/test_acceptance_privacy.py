@@ -58,7 +58,7 @@ def test_secrets_and_addresses_are_hidden(text, public):
     assert Privacy([TOKEN], settings).public(text) == public
 
 
-def test_lookalikes_stay_readable():
+def test_text_that_resembles_a_secret_or_public_ip_is_not_masked():
     text = (
         "2026-12-31T21:59:51Z v1.14.9 10.0.0.11:2379: urn:pulumi:acceptance::oxide::hcloud:index "
         f"factory.talos.dev/hcloud-installer/{'376f' * 16}:v1.14.9 /boot/B/initramfs.xz"
@@ -66,7 +66,7 @@ def test_lookalikes_stay_readable():
     assert Privacy([TOKEN], {}).public(text) == text
 
 
-def test_a_failure_is_in_the_file_before_the_next_step(recorder):
+def test_a_failure_is_written_to_the_report_before_the_next_step(recorder):
     noise = "warning: something else\n" * 300
     with recorder.step("upgrade", ends_run=False):
         raise OxideError(f"{noise}error: wireguard rejects {JOIN_TOKEN} of 203.0.113.7\n{noise}")

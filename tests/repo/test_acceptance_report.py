@@ -26,7 +26,7 @@ def test_changed_and_unknown_hardware_is_not_reported_as_kept() -> None:
     assert "| w | cx43 -> cpx32 | changed: a -> b | unknown: ? -> ? |" in text
 
 
-def test_a_way_back_that_fails_is_at_the_top() -> None:
+def test_a_failed_rollback_is_at_the_top_of_the_report() -> None:
     change = TypeChange("cx43", "cpx22", "NO", has_booted=False, way_back=["pulumi up"])
 
     top = Report("api", type_changes=[change]).text("FAILED").partition("\n## ")[0]

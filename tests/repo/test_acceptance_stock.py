@@ -13,7 +13,7 @@ from hcloud.server_types import ServerType
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, ask, running
 from oxide_components.errors import OxideError
-from tests.acceptance import stock as stock_module
+from tests.acceptance import stock
 from tests.acceptance.offer import TIME_LIMIT_HOURS, Layout, Offer
 from tests.acceptance.project import contents
 from tests.acceptance.settings import Options
@@ -60,11 +60,11 @@ def _sold_out(server_type: str, **fields: Any) -> dict[str, Any]:
         (_sold_out("cx*,cpx*,cax*"), "nbg1", "ccx13"),
     ],
 )
-def test_the_first_delivered_layout_is_chosen(root, fault, location, server_type):
+def test_the_first_server_type_and_location_in_stock_are_chosen(root, fault, location, server_type):
     assert _search(root, fault) == (location, server_type, server_type)
 
 
-def test_the_users_choices_are_kept(root):
+def test_the_configured_location_and_server_type_are_kept(root):
     options = Options({"location": "hel1", "workerServerType": "cpx32"}, ("cpx42",))
 
     layout = _search(root, _sold_out("cx*"), options)
@@ -83,7 +83,7 @@ def test_a_users_type_is_replaced_only_by_the_users_fallback(root):
 
 
 @pytest.mark.parametrize("limit", [{"servers": 4}, {"primary_ips": 8}])
-def test_a_low_quota_shows_before_the_cluster_is_created(root, limit):
+def test_a_low_quota_is_reported_before_the_cluster_is_created(root, limit):
     with pytest.raises(OxideError, match=r"quota is too low: .* limit reached"):
         _search(root, {"kind": "limit", **limit})
 
@@ -94,23 +94,23 @@ def test_nothing_is_ordered_after_the_time_limit(root):
 
 
 @pytest.mark.slow
-def test_partial_deliveries_stay_within_the_budget(root, monkeypatch):
+def test_trial_orders_with_low_stock_stay_within_the_budget(root, monkeypatch):
     offer = Offer(client(root), DEFAULTS)
     billed = []
-    is_delivered = stock_module.is_delivered
+    is_delivered = stock.is_delivered
 
     def bill(created, urn):
         billed.append(offer.price(created.server.server_type.name))
         return is_delivered(created, urn)
 
-    monkeypatch.setattr(stock_module, "is_delivered", bill)
+    monkeypatch.setattr(stock, "is_delivered", bill)
     with pytest.raises(OxideError, match="could exceed the accepted price"):
         _search(root, _sold_out("*", stock=4))
 
     assert 0 < sum(billed) <= offer.trial_budget
 
 
-def test_the_limit_covers_each_type_that_a_node_can_get(root):
+def test_the_price_limit_covers_every_possible_server_type(root):
     hours = TIME_LIMIT_HOURS + 1
     for settings in ({}, {"location": "ash"}, {"fallbackServerTypes[0]": "ccx63"}):
         offer = Offer(client(root), Options(settings))
@@ -121,7 +121,7 @@ def test_the_limit_covers_each_type_that_a_node_can_get(root):
     assert hours * offer.price("ccx63") + offer.trial_budget < offer.limit
 
 
-def test_later_types_fit_the_servers_disk_and_the_price(root):
+def test_resize_candidates_fit_the_servers_disk_and_the_price_limit(root):
     cloud = client(root)
     offer = Offer(cloud, DEFAULTS)
     server = cloud.servers.create(

@@ -5,19 +5,18 @@ import re
 
 import pytest
 
-from oxide_components.commands import __main__ as entry
-from oxide_components.commands import dispatch
+from oxide_components.commands import __main__, dispatch
 from oxide_components.commands.command_line import command_line
-from oxide_components.commands.plan import command as plan
+from oxide_components.commands.plan import command
 from oxide_components.errors import OxideError
 from tests.support import ROOT
 
 HEAD, *_SECTIONS = (ROOT / "docs" / "cli.md").read_text().split("\n## oxide ")
-SECTIONS = dict(one.split("\n", 1) for one in _SECTIONS)
+SECTIONS = dict(section.split("\n", 1) for section in _SECTIONS)
 
 PARSER = command_line()
-COMMANDS = next(one.choices for one in PARSER._actions if one.dest == "command")
-COMMON = {"--help", "--version", "--stack", "--cluster"}
+COMMANDS = next(action.choices for action in PARSER._actions if action.dest == "command")
+COMMON_FLAGS = {"--help", "--version", "--stack", "--cluster"}
 
 
 def _rows(text: str, column: str) -> dict[str, str]:
@@ -26,23 +25,25 @@ def _rows(text: str, column: str) -> dict[str, str]:
     return dict(re.findall(r"^\| `?([\w-]+)[^|]*\| (.*) \|$", table[1] if table else "", re.M))
 
 
-def _names(parser: argparse.ArgumentParser) -> set[str]:
-    return {(one.option_strings or [one.metavar or one.dest])[-1] for one in parser._actions}
+def _argument_names(parser: argparse.ArgumentParser) -> set[str]:
+    return {
+        (action.option_strings or [action.metavar or action.dest])[-1] for action in parser._actions
+    }
 
 
-def test_the_page_has_every_command_in_the_order_of_the_help() -> None:
+def test_the_cli_page_lists_every_command_in_help_order() -> None:
     assert list(SECTIONS) == list(COMMANDS)
     assert set(re.findall(r"\(#oxide-([\w-]+)\)", HEAD)) == set(COMMANDS)
-    assert _rows(HEAD, "flag").keys() == COMMON >= _names(PARSER) - {"command"}
+    assert _rows(HEAD, "flag").keys() == COMMON_FLAGS >= _argument_names(PARSER) - {"command"}
 
 
 @pytest.mark.parametrize("name", COMMANDS)
-def test_a_section_has_the_usage_and_every_argument(name: str) -> None:
+def test_each_commands_usage_and_arguments_are_documented(name: str) -> None:
     usage = " ".join(COMMANDS[name].format_usage().split()[1:]).replace(" [-h]", "")
 
     assert f"```text\n{usage}\n```" in SECTIONS[name]
-    assert _rows(SECTIONS[name], "flag").keys() == _names(COMMANDS[name]) - COMMON
-    assert all(one.help for one in COMMANDS[name]._actions)
+    assert _rows(SECTIONS[name], "flag").keys() == _argument_names(COMMANDS[name]) - COMMON_FLAGS
+    assert all(action.help for action in COMMANDS[name]._actions)
 
 
 @pytest.mark.parametrize(
@@ -62,11 +63,11 @@ def test_the_common_exit_codes_are_documented(
 
     monkeypatch.setattr(dispatch, "PulumiCli", fail)
 
-    assert entry.main(arguments) == code
+    assert __main__.main(arguments) == code
     assert str(code) in _rows(HEAD, "exit code")
 
 
 def test_the_exit_codes_of_plan_are_documented() -> None:
     codes = _rows(SECTIONS["plan"], "exit code")
 
-    assert list(codes) == [str(plan.REFUSED), str(plan.CHANGED)]
+    assert list(codes) == [str(command.REFUSED), str(command.CHANGED)]

@@ -34,7 +34,7 @@ from tests.support.recipes import settings_of as settings_of_example
 TEXT = (ROOT / "docs" / "configuration.md").read_text()
 ROWS = re.findall(r"^\| <a .*></a>`([\w\[\].]+)` \| ", TEXT, re.MULTILINE)
 
-SAID_ELSEWHERE = (
+DOCUMENTED_ELSEWHERE = (
     "workerPools[].taints[].",
     *(
         f"addons.{addon.key}.{setting.key}"
@@ -49,23 +49,23 @@ Settings without their own row: taint keys, and the chart keys that are shown fo
 
 
 @pytest.mark.parametrize(
-    ("file", "renewed"),
+    ("file", "regenerate"),
     [
         (settings_reference.PROJECT, settings_reference.project_with_settings),
         (settings_reference.DOCUMENT, settings_reference.document_with_settings),
     ],
     ids=["Pulumi.yaml", "configuration.md"],
 )
-def test_settings_are_described_as_they_are_declared(
-    file: Path, renewed: Callable[[str], str]
+def test_the_generated_settings_reference_is_up_to_date(
+    file: Path, regenerate: Callable[[str], str]
 ) -> None:
     text = file.read_text()
-    assert renewed(text) == text, "run `.venv/bin/python -m scripts.settings_reference`"
+    assert regenerate(text) == text, "run `.venv/bin/python -m scripts.settings_reference`"
 
 
 def test_every_setting_is_documented_once_and_nothing_else() -> None:
     declared = [path for path, *_ in settings_reference.declared_settings(Settings)]
-    wanted = [path for path in declared if not path.startswith(SAID_ELSEWHERE)]
+    wanted = [path for path in declared if not path.startswith(DOCUMENTED_ELSEWHERE)]
     headings = re.findall(r"^## (\w+)$", TEXT.lower(), re.MULTILINE)
     groups = [heading for heading in headings if heading in SETTINGS_BY_KEY]
     assert sorted(ROWS + groups) == sorted(wanted), (
@@ -73,37 +73,47 @@ def test_every_setting_is_documented_once_and_nothing_else() -> None:
     )
 
 
-def test_what_the_identity_records_can_never_change() -> None:
-    never = set(re.findall(r"`([\w.]+)` \|[^|]*\|[^|]*\| never \|", TEXT))
-    fixed = {one.metadata.get("setting", "").partition(" ")[0] for one in fields(IdentityProps)}
+def test_the_settings_in_cluster_identity_are_documented_as_immutable() -> None:
+    documented_immutable = set(re.findall(r"`([\w.]+)` \|[^|]*\|[^|]*\| never \|", TEXT))
+    immutable = {
+        field.metadata.get("setting", "").partition(" ")[0] for field in fields(IdentityProps)
+    }
     # Its zone cannot change, and other locations of the zone are for new nodes.
-    assert fixed - {"", "location"} == never
+    assert immutable - {"", "location"} == documented_immutable
 
 
-def test_the_section_about_secrets_names_all_that_may_be_secret() -> None:
-    said = set(re.findall(r"`(\w+)`", TEXT.partition("\n## Secrets\n")[2]))
-    assert said == {key for key, setting in SETTINGS_BY_KEY.items() if SECRET in setting.notes}
+def test_the_secrets_section_lists_every_setting_that_may_be_secret() -> None:
+    documented = set(re.findall(r"`(\w+)`", TEXT.partition("\n## Secrets\n")[2]))
+    assert documented == {
+        key for key, setting in SETTINGS_BY_KEY.items() if SECRET in setting.notes
+    }
 
 
-def test_every_table_begins_with_its_head() -> None:
+def test_every_table_begins_with_a_header_row() -> None:
     """A blank line before a row ends the table, and what follows is shown as text."""
     assert re.findall(r"\n\n(\|.*\|)\n(?!\|---)", TEXT) == []
 
 
 @pytest.mark.parametrize("setting", SETTINGS_BY_KEY.values(), ids=lambda setting: setting.key)
-def test_an_empty_text_is_rejected_exactly_where_a_default_is_documented(setting: Any) -> None:
-    text = setting.kind in ("string", "integer", "boolean")
-    refused = text and setting.default not in (None, "") and setting.key != "backup.directory"
-    if refused:
+def test_an_empty_string_is_rejected_exactly_where_a_default_is_documented(setting: Any) -> None:
+    is_scalar = setting.kind in ("string", "integer", "boolean")
+    is_rejected = (
+        is_scalar and setting.default not in (None, "") and setting.key != "backup.directory"
+    )
+    if is_rejected:
         with pytest.raises(ConfigError):
             ClusterConfig.parse({setting.key: ""})
     else:
         ClusterConfig.parse({setting.key: ""})
 
 
-def test_the_documented_version_tables_are_those_of_the_program() -> None:
+def test_the_documented_version_tables_match_the_code() -> None:
     table = {
-        **{m: k for m, k in TALOS_KUBERNETES.items() if m >= MINIMUM_TALOS},
+        **{
+            talos: supported
+            for talos, supported in TALOS_KUBERNETES.items()
+            if talos >= MINIMUM_TALOS
+        },
     }
     for minor, kubernetes in [*table.items(), *CILIUM_KUBERNETES.items()]:
         assert f"| {minor} | {kubernetes[0]} to {kubernetes[-1]} |" in TEXT
@@ -118,13 +128,13 @@ SNIPPETS = [
 
 
 @pytest.mark.parametrize("block", SNIPPETS)
-def test_the_examples_are_valid_in_a_project_of_bin_new(block: str) -> None:
+def test_the_documented_settings_are_valid_in_a_new_project(block: str) -> None:
     assert {key.partition(":")[0] for key in config_of(block)} == {"prod"}
     ClusterConfig.parse(settings_of_example(block))
 
 
 @pytest.mark.parametrize("block", SNIPPETS)
-def test_a_pasted_example_keeps_what_oxide_new_wrote(block: str) -> None:
+def test_a_pasted_example_keeps_the_settings_from_oxide_new(block: str) -> None:
     """A top-level key replaces the whole mapping. Only an `ADDITION` keeps the other keys."""
     for path, written in first_settings({}).items():
         top, *inner = path.split(".")

@@ -6,19 +6,21 @@ from tests.support import ROOT
 from tests.support.documented_commands import NOT_RUN, RUN, documented
 
 
-def test_every_documented_command_has_a_rule() -> None:
-    known = (*NOT_RUN, RUN)
+def test_every_documented_command_is_classified_as_run_or_skipped() -> None:
+    patterns = (*NOT_RUN, RUN)
     unknown = {
-        command: place
-        for command, place in documented().items()
-        if not any(re.match(pattern, command) for pattern in known)
+        command: location
+        for command, location in documented().items()
+        if not any(re.match(pattern, command) for pattern in patterns)
     }
     assert unknown == {}, "tests/support/documented_commands.py says what becomes of a command"
 
 
-def test_what_is_not_run_of_the_documents_has_a_reason_that_holds() -> None:
+def test_skip_rules_match_a_documented_command_and_cite_existing_tests() -> None:
     commands = documented()
-    assert [one for one in NOT_RUN if not any(re.match(one, line) for line in commands)] == []
+    assert [
+        pattern for pattern in NOT_RUN if not any(re.match(pattern, line) for line in commands)
+    ] == []
     for reason in NOT_RUN.values():
         for file, test in re.findall(r"(\w+\.py)::(\w+)", reason):
             (path,) = ROOT.glob(f"tests/lab/*/{file}")

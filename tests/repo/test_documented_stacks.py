@@ -16,25 +16,27 @@ from tests.support.stack_files import SCHEMA, flagged
 PAGES = pages()
 
 
-def test_the_yaml_blocks_of_the_manual():
+def test_the_schema_accepts_the_yaml_blocks_of_the_manual():
     blocks = [block for page in PAGES.values() for block in code(page, "yaml")]
-    configs = [config_of(one) for one in blocks if one.startswith("config:") or ADDITION.match(one)]
+    configs = [
+        config_of(block) for block in blocks if block.startswith("config:") or ADDITION.match(block)
+    ]
 
     assert configs
     assert [error for config in configs for error in flagged(SCHEMA, {"config": config})] == []
 
 
-def test_the_commands_of_the_manual_that_set_a_value():
+def test_the_schema_accepts_the_config_set_commands_of_the_manual():
     manual = "\n".join(page for path, page in PAGES.items() if not path.startswith("examples/"))
     word = r"(?:'[^']*'|\w[^\s`]*)"
     commands = re.findall(rf"^ {{4,}}pulumi config set (?:--path )?({word} {word})", manual, re.M)
-    configs = [_stored(*shlex.split(command)) for command in commands]
+    configs = [_stored_config(*shlex.split(command)) for command in commands]
 
     assert configs
     assert [error for config in configs for error in flagged(SCHEMA, {"config": config})] == []
 
 
-def _stored(path, value):
+def _stored_config(path, value):
     """Return the `config` that `pulumi config set --path` writes, with strings as values."""
     top, *keys = re.findall(r'(?<=")[^"]*(?=")|\[\d+\]|[\w:-]+', path)
     for key in reversed(keys):
@@ -47,7 +49,7 @@ def _stored(path, value):
     [ROOT / "Pulumi.dev.yaml", *ROOT.glob("examples/*/Pulumi.*.yaml")],
     ids=lambda file: file.name,
 )
-def test_the_stack_files(file):
+def test_the_schema_accepts_the_committed_stack_files(file):
     schema = json.loads(schema_of_project(file.parent))
     content = yaml.safe_load(file.read_text())
 

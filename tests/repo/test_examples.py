@@ -52,10 +52,10 @@ def _run(example: str, **config: object) -> testing.Recorder:
 
 def test_no_new_cluster_depends_on_the_certificate_approver() -> None:
     """Without approved certificates, `kubectl logs` cannot show why a first update has failed."""
-    of_new_project = raw(SECURE_SETTINGS)
-    of_example = production_example.settings()
+    new_project_settings = raw(SECURE_SETTINGS)
+    example_settings = production_example.settings()
 
-    for settings in (of_new_project, of_example):
+    for settings in (new_project_settings, example_settings):
         assert not ClusterConfig.parse(settings, secret_keys=["backup"]).signs_kubelet_certificates
 
 
@@ -68,7 +68,7 @@ def test_an_example_declares_its_servers_without_a_warning(example: str) -> None
     assert stack.warnings == []
 
 
-def test_the_gateway_and_the_dns_record_of_the_web_example_have_one_lasting_address() -> None:
+def test_the_web_examples_gateway_and_dns_record_share_a_protected_ip() -> None:
     stack = _run("web", location="hel1", workers=1, controlPlanes=1)
     address = stack.named("ingress")
     record = stack.named("wildcard")
@@ -87,13 +87,13 @@ def test_the_gateway_and_the_dns_record_of_the_web_example_have_one_lasting_addr
         False,
         [],
     )
-    holders = {
-        (one.name, key in one.secret_inputs)
-        for one in stack.registrations
-        for key, value in one.inputs.items()
+    token_holders = {
+        (registration.name, key in registration.secret_inputs)
+        for registration in stack.registrations
+        for key, value in registration.inputs.items()
         if "planted-dns-token" in str(value)
     }
-    assert holders == {("dns", True), ("dns-token", True)}
+    assert token_holders == {("dns", True), ("dns-token", True)}
 
 
 @pytest.mark.slow
@@ -116,6 +116,6 @@ def test_the_python_blocks_of_the_manual_run() -> None:
 def test_each_python_example_is_tested_and_has_the_plugin_script_of_the_template() -> None:
     script = (ROOT / "template" / "bin" / "pulumi-resource-oxide").read_text()
 
-    assert {one.parent.name for one in EXAMPLES.glob("*/__main__.py")} == SERVERS.keys()
+    assert {program.parent.name for program in EXAMPLES.glob("*/__main__.py")} == SERVERS.keys()
     for example in SERVERS:
         assert (EXAMPLES / example / "bin" / "pulumi-resource-oxide").read_text() == script

@@ -10,17 +10,17 @@ from tests.support import ROOT
 @pytest.mark.parametrize(
     "module", ["real", "real/coredns", "tools/etcd", "tools/older-pulumi", "plugins/talos"]
 )
-def test_other_modules_reuse_the_compiled_packages_of_the_other_tools(module: str) -> None:
+def test_go_modules_pin_the_same_versions_of_core_libraries(module: str) -> None:
     # A different version of one of these makes Go recompile everything that imports it, a fifth of
     # the installation.
-    basic = (
+    core_libraries = (
         r"golang\.org/x/|google\.golang\.org/|go\.opentelemetry\.io/|k8s\.io/(?:utils|kube-openapi)"
     )
-    lab, own = (
-        dict(re.findall(rf"\t((?:{basic})\S*) (v\S+)", (ROOT / "lab" / file).read_text()))
+    lab_pins, module_pins = (
+        dict(re.findall(rf"\t((?:{core_libraries})\S*) (v\S+)", (ROOT / "lab" / file).read_text()))
         for file in ("go.mod", f"{module}/go.mod")
     )
-    shared = lab.keys() & own.keys()
+    shared = lab_pins.keys() & module_pins.keys()
 
     assert "golang.org/x/sys" in shared
-    assert {name: own[name] for name in shared} == {name: lab[name] for name in shared}
+    assert {name: module_pins[name] for name in shared} == {name: lab_pins[name] for name in shared}

@@ -9,17 +9,17 @@ from tests.lab.helpers import matrix
 from tests.support.stack_values import raw
 
 
-def test_every_value_and_every_possible_pair_of_values_occurs() -> None:
-    found = set().union(*map(matrix.pairs, matrix.ROWS))
+def test_the_matrix_covers_every_value_and_every_possible_pair() -> None:
+    covered = set().union(*map(matrix.pairs, matrix.ROWS))
 
-    assert matrix.possible_pairs() - found == set()
-    assert found - matrix.possible_pairs() == set()
+    assert matrix.possible_pairs() - covered == set()
+    assert covered - matrix.possible_pairs() == set()
     for axis, values in matrix.AXES.items():
         assert {row[axis] for row in matrix.ROWS} == set(values)
 
 
 @pytest.mark.parametrize("row", matrix.ROWS, ids=lambda row: row["id"])
-def test_the_configuration_accepts_every_row(row: matrix.Row, tmp_path: Path) -> None:
+def test_every_matrix_row_is_a_valid_configuration(row: matrix.Row, tmp_path: Path) -> None:
     manifest = tmp_path / "gateway-api.yaml"
     manifest.touch()
     network = 1 if row["network"] == "given" else None

@@ -28,7 +28,7 @@ def _links(page: str) -> list[str]:
 
 
 @pytest.mark.parametrize("page", PAGES)
-def test_links_lead_somewhere(page: str) -> None:
+def test_relative_links_and_anchors_resolve(page: str) -> None:
     for link in _links(PAGES[page]):
         path, _, anchor = link.partition("#")
         target = os.path.normpath(Path(page).parent / path) if path else page

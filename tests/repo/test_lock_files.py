@@ -37,10 +37,12 @@ def _locked(file: str) -> dict[str, str]:
 )
 def test_every_dependency_is_locked_within_its_range(file: str, ranges: list[str]) -> None:
     locked = _locked(file)
-    for wanted in map(Requirement, ranges):
-        version = locked.get(canonicalize_name(wanted.name))
-        assert version, f"{wanted} is missing: run `make lock UPGRADE=`"
-        assert version in wanted.specifier, f"{wanted} is {version}: run `make lock UPGRADE=`"
+    for requirement in map(Requirement, ranges):
+        version = locked.get(canonicalize_name(requirement.name))
+        assert version, f"{requirement} is missing: run `make lock UPGRADE=`"
+        assert version in requirement.specifier, (
+            f"{requirement} is {version}: run `make lock UPGRADE=`"
+        )
 
 
 def test_the_tests_run_with_the_versions_that_users_get() -> None:
@@ -84,12 +86,12 @@ def test_an_importer_can_use_the_next_minor_version_of_each_stable_dependency() 
 
 def test_only_a_locked_project_excludes_future_pythons() -> None:
     template = tomllib.loads((ROOT / "template" / "pyproject.toml").read_text())["project"]
-    of_projects = SpecifierSet(template["requires-python"])
-    of_library = SpecifierSet(PROJECT["requires-python"])
+    project_pythons = SpecifierSet(template["requires-python"])
+    library_pythons = SpecifierSet(PROJECT["requires-python"])
 
-    assert "3.99" in of_library
-    assert "3.99" not in of_projects
-    assert set(of_library) < set(of_projects)
+    assert "3.99" in library_pythons
+    assert "3.99" not in project_pythons
+    assert set(library_pythons) < set(project_pythons)
 
 
 def test_every_dependency_has_a_lower_bound() -> None:

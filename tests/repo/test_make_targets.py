@@ -22,12 +22,12 @@ def _files_of(target: str, selection: str) -> list[Path]:
 
 
 def test_ci_runs_every_test_once() -> None:
-    everything = _test_files(ROOT / "tests", ROOT / "lab" / "tests")
+    all_files = _test_files(ROOT / "tests", ROOT / "lab" / "tests")
     default = _files_of("test", "not slow")
 
-    assert _files_of("test-all", "not real_nodes") == everything
+    assert _files_of("test-all", "not real_nodes") == all_files
     assert _files_of("test-rest", "slow") == default
-    assert sorted(default + _files_of("test-rest", "not real_nodes")) == everything
+    assert sorted(default + _files_of("test-rest", "not real_nodes")) == all_files
 
 
 def test_ci_loads_every_soak_file() -> None:

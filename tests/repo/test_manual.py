@@ -89,7 +89,7 @@ PRINTED_BY_OTHERS = {
         "<pending>",
     ],
 }
-FOREIGN = {text for texts in PRINTED_BY_OTHERS.values() for text in texts}
+THIRD_PARTY_SYMPTOMS = {text for texts in PRINTED_BY_OTHERS.values() for text in texts}
 
 NOT_CONTACTED = {
     "docs.hetzner.cloud",
@@ -126,10 +126,10 @@ def _is_printed(text: str) -> bool:
 
 
 def test_oxide_prints_every_symptom_that_no_other_tool_prints() -> None:
-    own = [text for text in SYMPTOMS if text not in FOREIGN]
+    oxide_symptoms = [text for text in SYMPTOMS if text not in THIRD_PARTY_SYMPTOMS]
 
-    assert own
-    assert [text for text in own if not _is_printed(text)] == []
+    assert oxide_symptoms
+    assert [text for text in oxide_symptoms if not _is_printed(text)] == []
 
 
 def test_the_security_page_names_every_host_in_the_code() -> None:
@@ -143,29 +143,29 @@ def test_the_security_page_names_every_host_in_the_code() -> None:
 
 
 @pytest.mark.parametrize(
-    ("role", "for_admins", "for_the_internet"),
+    ("role", "admin_ports", "public_ports"),
     [("controlPlane", {"6443", "50000"}, set()), ("worker", {"50000"}, {"80", "443"})],
 )
 def test_the_default_firewalls_open_only_the_documented_ports(
-    role: str, for_admins: set[str], for_the_internet: set[str]
+    role: str, admin_ports: set[str], public_ports: set[str]
 ) -> None:
     public = ClusterConfig.parse({}).firewall.worker_ports if role == "worker" else ()
     rules = firewall_rules.rules_for(role, ["203.0.113.7/32"], public)
 
     assert {rule.protocol for rule in rules} == {"tcp"}
-    assert {one.port for one in rules if one.source_ips == ("203.0.113.7/32",)} == for_admins
-    assert {one.port for one in rules if one.port not in for_admins} == for_the_internet
+    assert {rule.port for rule in rules if rule.source_ips == ("203.0.113.7/32",)} == admin_ports
+    assert {rule.port for rule in rules if rule.port not in admin_ports} == public_ports
     assert all(re.search(rf"\b{rule.port}\b", SECURITY) for rule in rules)
 
 
-def test_the_protections_that_the_page_ascribes_to_bin_new_are_set_by_it() -> None:
+def test_the_security_page_lists_the_hardening_settings_of_oxide_new() -> None:
     rows = re.findall(r"^\|.*¹.*\|(.*)\|$", SECURITY, re.MULTILINE)
     written = SECURE_SETTINGS
 
     assert set(re.findall(r"`(.+?)`", "".join(rows))) == written.keys() - {"talos.filesystemTrim"}
 
 
-def test_the_documented_limits_are_those_of_the_code() -> None:
+def test_the_documented_hetzner_limits_match_the_code() -> None:
     assert f"{hetzner_limits.MAX_SERVERS_PER_NETWORK} servers" in (ROOT / "README.md").read_text()
     assert f"{hetzner_limits.MAX_RULES_PER_FIREWALL} rules" in CONFIGURATION
     talos = (ROOT / "docs" / "talos.md").read_text()

@@ -8,12 +8,12 @@ from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 from scripts.package_schema import GOLDEN, SCHEMA, without_texts
 
 
-def test_what_other_languages_can_write_changes_on_purpose_only() -> None:
+def test_the_package_schema_matches_its_golden_file() -> None:
     """Removing a property or changing its type breaks their programs."""
     assert without_texts(SCHEMA) == json.loads(GOLDEN.read_text()), "see scripts/package_schema.py"
 
 
-def test_a_cluster_takes_every_setting_and_a_pool_every_argument() -> None:
+def test_the_schema_has_every_cluster_setting_and_worker_pool_argument() -> None:
     resources = SCHEMA["resources"]
 
     assert set(resources["oxide:index:Cluster"]["inputProperties"]) == set(SETTINGS_BY_KEY)
@@ -23,7 +23,7 @@ def test_a_cluster_takes_every_setting_and_a_pool_every_argument() -> None:
     assert pool == {key_of(name) for name in WorkerPoolArgs.__annotations__} - composed
 
 
-def test_every_type_that_the_schema_names_is_in_it() -> None:
-    named = {part.split('"')[0] for part in json.dumps(SCHEMA).split("#/types/")[1:]}
+def test_the_schema_defines_exactly_the_types_it_references() -> None:
+    referenced = {part.split('"')[0] for part in json.dumps(SCHEMA).split("#/types/")[1:]}
 
-    assert named == set(SCHEMA["types"])
+    assert referenced == set(SCHEMA["types"])

@@ -19,7 +19,7 @@ _DIFFERENT = re.compile(r"(?<!\S)(#|=\w)|(?<!\$)[*?]|\[\S")
 """A comment becomes arguments, `=word` a path, and a pattern that matches no file an error."""
 
 
-def _differs(command: str) -> bool:
+def _differs_in_zsh(command: str) -> bool:
     return bool(_DIFFERENT.search(_QUOTED.sub("_", command)))
 
 
@@ -32,13 +32,13 @@ def test_zsh_reads_the_manual_and_the_next_steps_as_bash_does():
         f"{name}:{number}: {command}"
         for name, text in texts.items()
         for number, command in commands_in(text)
-        if _differs(command)
+        if _differs_in_zsh(command)
     ]
 
     assert different == []
 
 
 @pytest.mark.parametrize("word", ["# why", "adminCidrs[0]", "s3://a?b=c", "**Firewall**", "=a"])
-def test_a_word_differs_only_without_quotes(word):
-    assert _differs(f"pulumi {word}")
-    assert not _differs(f"pulumi '{word}' docs/a.md#b")
+def test_zsh_special_syntax_is_flagged_only_when_unquoted(word):
+    assert _differs_in_zsh(f"pulumi {word}")
+    assert not _differs_in_zsh(f"pulumi '{word}' docs/a.md#b")

@@ -14,10 +14,10 @@ TEMPLATE = ROOT / "template"
 WITH_OXIDE = 'case $2 in -m) echo "${0%/bin/*}" "$3" "$4" ;; esac'
 WITHOUT_OXIDE = '[ -z "$3" ]'
 TOO_OLD = "exit 2"
-PLACES = ("my project/.venv", "my project/env", "active", "chosen", "of uv", "of poetry")
+VIRTUALENVS = ("my project/.venv", "my project/env", "active", "chosen", "of uv", "of poetry")
 
 
-def _script(file: Path, body: str) -> None:
+def _write_script(file: Path, body: str) -> None:
     file.parent.mkdir(parents=True, exist_ok=True)
     file.write_text(f"#!/bin/sh\n{body}\n")
     file.chmod(0o755)
@@ -25,16 +25,16 @@ def _script(file: Path, body: str) -> None:
 
 @pytest.fixture
 def project(tmp_path: Path) -> Path:
-    """A project, and a Python with Oxide in each of `PLACES`."""
+    """A project, and a Python with Oxide in each of `VIRTUALENVS`."""
     project = tmp_path / "my project"
     shutil.copytree(TEMPLATE / "bin", project / "bin")
     (project / "Pulumi.yaml").touch()
-    for place in PLACES:
-        _script(tmp_path / place / "bin" / "python", WITH_OXIDE)
+    for virtualenv in VIRTUALENVS:
+        _write_script(tmp_path / virtualenv / "bin" / "python", WITH_OXIDE)
     tools = tmp_path / "active" / "bin"
-    _script(tools / "python3", WITH_OXIDE)
-    _script(tools / "uv", f'echo "${{UV_PROJECT_ENVIRONMENT:-{tmp_path}/of uv}}/bin/python"')
-    _script(tools / "poetry", f'echo "{tmp_path}/of poetry/bin/python"')
+    _write_script(tools / "python3", WITH_OXIDE)
+    _write_script(tools / "uv", f'echo "${{UV_PROJECT_ENVIRONMENT:-{tmp_path}/of uv}}/bin/python"')
+    _write_script(tools / "poetry", f'echo "{tmp_path}/of poetry/bin/python"')
     return project
 
 
@@ -43,14 +43,16 @@ def _run(script: Path, cwd: Path, **variables: str) -> subprocess.CompletedProce
     return subprocess.run([script, "x"], cwd=cwd, env=env, capture_output=True, text=True)
 
 
-def _plugin(project: Path, options: dict[str, str], **variables: str):
-    passed = {f"PULUMI_RUNTIME_{name.upper()}": value for name, value in options.items()}
-    return _run(project / "bin" / "pulumi-resource-oxide", project, **passed, **variables)
+def _run_plugin(project: Path, options: dict[str, str], **variables: str):
+    runtime_variables = {f"PULUMI_RUNTIME_{name.upper()}": value for name, value in options.items()}
+    return _run(
+        project / "bin" / "pulumi-resource-oxide", project, **runtime_variables, **variables
+    )
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("options", "lock", "place"),
+    ("options", "lock", "virtualenv"),
     [
         ({"toolchain": "pip", "virtualenv": "env"}, "uv.lock", "my project/env"),
         ({"virtualenv": "env"}, None, "my project/env"),
@@ -66,40 +68,40 @@ def _plugin(project: Path, options: dict[str, str], **variables: str):
 )
 @pytest.mark.parametrize("form", ["\n    {}: {} # note", "\n    {}: '{}'\r", " {}: {},"])
 def test_both_scripts_use_the_python_that_pulumi_uses(
-    project: Path, options: dict[str, str], lock: str | None, place: str, form: str
+    project: Path, options: dict[str, str], lock: str | None, virtualenv: str, form: str
 ) -> None:
-    written = "".join(form.format(*option) for option in options.items())
-    written = f" {{{written} }}" if form.endswith(",") else written
-    text = f"# toolchain: poetry\nruntime:\n  name: python\n  options:{written}\n"
+    options_yaml = "".join(form.format(*option) for option in options.items())
+    options_yaml = f" {{{options_yaml} }}" if form.endswith(",") else options_yaml
+    text = f"# toolchain: poetry\nruntime:\n  name: python\n  options:{options_yaml}\n"
     (project / "Pulumi.yaml").write_text(text)
     if lock:
         (project / lock).touch()
-    expected = f"{project.parent / place} oxide_components"
+    expected = f"{project.parent / virtualenv} oxide_components"
 
-    assert _plugin(project, options).stdout == f"{expected}.plugin x\n"
+    assert _run_plugin(project, options).stdout == f"{expected}.plugin x\n"
     assert _run(project / "bin" / "oxide", Path("/")).stdout == f"{expected}.commands x\n"
 
 
 def test_pulumi_python_cmd_selects_the_python(project: Path) -> None:
     chosen = project.parent / "chosen"
 
-    started = _plugin(project, {}, PULUMI_PYTHON_CMD=f"{chosen}/bin/python")
+    process = _run_plugin(project, {}, PULUMI_PYTHON_CMD=f"{chosen}/bin/python")
 
-    assert started.stdout.startswith(f"{chosen} ")
+    assert process.stdout.startswith(f"{chosen} ")
 
 
 def test_an_inline_program_gets_the_projects_virtualenv(project: Path) -> None:
-    _script(project.parent / "active" / "bin" / "python3", WITHOUT_OXIDE)
+    _write_script(project.parent / "active" / "bin" / "python3", WITHOUT_OXIDE)
 
-    assert _plugin(project, {}).stdout.startswith(f"{project}/.venv ")
+    assert _run_plugin(project, {}).stdout.startswith(f"{project}/.venv ")
 
 
 def test_several_projects_can_share_the_plugins_script(project: Path) -> None:
     shared = shutil.copytree(project / "bin", project.parent / "shared" / "bin")
 
-    started = _run(shared / "pulumi-resource-oxide", project, PULUMI_RUNTIME_VIRTUALENV="env")
+    process = _run(shared / "pulumi-resource-oxide", project, PULUMI_RUNTIME_VIRTUALENV="env")
 
-    assert started.stdout.startswith(f"{project}/env ")
+    assert process.stdout.startswith(f"{project}/env ")
 
 
 @pytest.mark.parametrize(
@@ -115,13 +117,13 @@ def test_several_projects_can_share_the_plugins_script(project: Path) -> None:
         ({}, WITHOUT_OXIDE, "activate the environment that has it, or "),
     ],
 )
-def test_without_oxide_one_line_says_what_to_run(
+def test_a_missing_oxide_package_gives_a_one_line_error_with_the_fix(
     project: Path, options: dict[str, str], python: str, fix: str
 ) -> None:
-    _script(project / ".venv" / "bin" / "python", python)
-    _script(project.parent / "active" / "bin" / "python3", python)
+    _write_script(project / ".venv" / "bin" / "python", python)
+    _write_script(project.parent / "active" / "bin" / "python3", python)
 
-    failed = _plugin(project, options)
+    failed = _run_plugin(project, options)
 
     assert (failed.returncode, failed.stdout) == (1, "")
     assert failed.stderr == (

@@ -22,18 +22,18 @@ ARGS = [
 ]
 
 
-def _own(hint: Any) -> Iterator[type]:
-    """Classes of Oxide that a hint names."""
+def _typed_dicts_in(hint: Any) -> Iterator[type]:
+    """The TypedDicts in a type hint, at any depth."""
     if typing.is_typeddict(hint):
         yield hint
     for inner in typing.get_args(hint):
-        yield from _own(inner)
+        yield from _typed_dicts_in(inner)
 
 
 @pytest.mark.parametrize("name", ARGS)
 def test_the_types_of_exported_arguments_are_exported(name: str) -> None:
     hints = typing.get_type_hints(getattr(oxide_components, name), localns=HINTS)
-    needed = {kind.__name__ for hint in hints.values() for kind in _own(hint)}
+    needed = {kind.__name__ for hint in hints.values() for kind in _typed_dicts_in(hint)}
 
     assert needed <= {*oxide_components.__all__}
 
@@ -53,7 +53,7 @@ def test_no_exported_name_is_a_module_of_the_package() -> None:
     assert oxide_components.__all__ == sorted(oxide_components.__all__)
 
 
-def test_values_of_cilium_can_be_made_without_a_stack() -> None:
+def test_cilium_values_works_without_a_stack() -> None:
     values = cilium_values(
         control_plane_count=1,
         worker_count=0,

@@ -5,17 +5,17 @@ from typing import Any
 
 import pytest
 
-from tests.support.public_surface import missing, surface
+from tests.support.public_surface import breaking_changes, surface
 from tests.support.released import VERSIONS, golden
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_nothing_that_a_release_offers_is_gone(version: str) -> None:
+def test_the_public_api_is_backward_compatible_with_each_release(version: str) -> None:
     """The golden file is the release's: it never changes with the code."""
-    assert missing(json.loads(golden(version, "surface").read_text()), surface()) == []
+    assert breaking_changes(json.loads(golden(version, "surface").read_text()), surface()) == []
 
 
-def test_commands_and_flags_are_known_by_their_whole_names() -> None:
+def test_the_public_surface_has_the_full_names_of_commands_and_flags() -> None:
     commands = surface()["commands"]
 
     assert "--detailed-exitcode" in commands["plan"]
@@ -23,7 +23,7 @@ def test_commands_and_flags_are_known_by_their_whole_names() -> None:
 
 
 @pytest.mark.parametrize(
-    ("then", "now", "found"),
+    ("released", "current", "expected"),
     [
         ({"takes": ["a"]}, {"takes": ["a", "b"]}, []),
         ({"takes": ["a", "b"]}, {"takes": ["b"]}, ["takes: a"]),
@@ -35,7 +35,7 @@ def test_commands_and_flags_are_known_by_their_whole_names() -> None:
         ({"Cluster": {}}, {"Pool": {}}, ["Cluster"]),
     ],
 )
-def test_what_breaks_programs_is_told_from_what_is_new(
-    then: dict[str, Any], now: dict[str, Any], found: list[str]
+def test_breaking_api_changes_are_detected_and_additions_are_allowed(
+    released: dict[str, Any], current: dict[str, Any], expected: list[str]
 ) -> None:
-    assert missing(then, now) == found
+    assert breaking_changes(released, current) == expected

@@ -23,7 +23,7 @@ def _text(picture):
     return html.unescape(" ".join(cells)).replace("\N{NO-BREAK SPACE}", " ")
 
 
-def test_the_components_declare_five_servers():
+def test_the_readme_program_declares_five_servers():
     (program,) = code(README, "python")
 
     recorder = testing.run(lambda: exec(program, {}))  # noqa: S102  our own README
@@ -31,7 +31,7 @@ def test_the_components_declare_five_servers():
     assert len(recorder.of_type("hcloud:index/server:Server")) == 5
 
 
-def test_the_picture_of_the_plan_follows_from_the_changed_line():
+def test_the_plan_screenshot_matches_the_diff_in_the_readme():
     (change,) = code(README, "diff")
     old, new = re.findall(r"prod:talosVersion: (\S+)", change)
 
@@ -39,7 +39,7 @@ def test_the_picture_of_the_plan_follows_from_the_changed_line():
 
 
 @pytest.mark.parametrize("name", ["up", "plan", "status", "diagnose"])
-def test_a_picture_is_labelled_shown_and_loads_nothing(name):
+def test_a_screenshot_is_labelled_embedded_and_self_contained(name):
     picture = (IMAGES / f"{name}.svg").read_text("utf-8")
     pages = "".join(page.read_text() for page in ROOT.glob("docs/*.md"))
 
@@ -48,14 +48,14 @@ def test_a_picture_is_labelled_shown_and_loads_nothing(name):
     assert not re.search(r"url\(.?http|href=", picture)
 
 
-def test_the_picture_of_the_status_has_the_default_versions_of_the_add_ons():
+def test_the_status_screenshot_has_the_default_add_on_versions():
     text = " ".join(_text((IMAGES / "status.svg").read_text("utf-8")).split())
 
     assert f"controller-manager Deployment v{versions.HCLOUD_CCM_CHART_VERSION} " in text
     assert f"hcloud-csi-node DaemonSet v{versions.HCLOUD_CSI_CHART_VERSION} " in text
 
 
-def test_a_column_has_one_position_whatever_precedes_it():
+def test_table_columns_are_aligned_in_a_screenshot():
     table = Text.from_markup("[green]healthy[/]  none\n-        none")
 
     first, second = re.findall(r' x="([\d.]+)"[^>]*>none<', svg(table, "sample", 80))
@@ -75,6 +75,6 @@ def test_a_recording_has_the_final_screen_with_its_colours(tmp_path):
     assert "<done>" in _text(svg(screen, "sample", 80))
 
 
-def test_a_command_with_another_exit_code_is_not_recorded(tmp_path):
+def test_recording_fails_on_an_unexpected_exit_code(tmp_path):
     with pytest.raises(RuntimeError, match="exited with 3"):
         Terminal(tmp_path, {"PATH": "/usr/bin:/bin"}, columns=80).run("exit 3", exit_code=0)

@@ -11,7 +11,7 @@ from tests.support.recipes import blocks, settings_of
 
 
 @pytest.mark.parametrize("block", blocks("yaml"))
-def test_settings_are_accepted_and_documents_are_whole(block: str) -> None:
+def test_recipes_have_valid_settings_and_complete_manifests(block: str) -> None:
     if settings := settings_of(block):
         ClusterConfig.parse(settings)
         return
@@ -23,7 +23,7 @@ def test_settings_are_accepted_and_documents_are_whole(block: str) -> None:
             assert document.get("metadata", document)["name"]
 
 
-def test_the_programs_are_one_program_whose_charts_go_with_the_cluster() -> None:
+def test_python_recipes_run_together_and_charts_are_deleted_with_the_cluster() -> None:
     def build() -> None:
         scope: dict[str, Any] = {"cluster": Cluster("prod", {"admin_cidrs": ["203.0.113.7/32"]})}
         for program in blocks("python"):

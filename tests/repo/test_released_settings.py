@@ -9,7 +9,7 @@ import pytest
 from oxide_components.common.formats import go_yaml
 from oxide_components.errors import ConfigError
 from tests.support.released import VERSIONS, settings_files
-from tests.support.released_settings import meaning
+from tests.support.released_settings import parse_setting
 
 REFUSED = object()
 
@@ -48,8 +48,8 @@ CORRECTED: list[tuple[str, str, Any, Any]] = [
         REFUSED,
     ),
     *(
-        ("the default has moved on", "addons", {"csi": {"version": typed}}, {"csi": _OLDER_CSI})
-        for typed in ("2.22.1", "v2.22.1")
+        ("the default has moved on", "addons", {"csi": {"version": version}}, {"csi": _OLDER_CSI})
+        for version in ("2.22.1", "v2.22.1")
     ),
     ("a shell expands it", "backup.directory", "$HOME/x", "/home/me/x"),
     ("a shell takes them away", "backup.directory", "'x'", "x"),
@@ -70,30 +70,32 @@ def _distinct_rows() -> list[tuple[Any, ...]]:
     rows: dict[str, tuple[Any, ...]] = {}
     for version in VERSIONS:
         for row in json.loads(settings_files(version)[-1].read_text()):
-            path, given, *clean = row
-            rows.setdefault(json.dumps(row), (version, path, given, *(clean or [given])))
+            path, raw_value, *canonical = row
+            rows.setdefault(
+                json.dumps(row), (version, path, raw_value, *(canonical or [raw_value]))
+            )
     return list(rows.values())
 
 
-@pytest.mark.parametrize(("version", "path", "given", "then"), _distinct_rows())
-def test_a_setting_means_what_it_meant(
-    version: str, path: str, given: Any, then: Any, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(("version", "path", "raw_value", "released"), _distinct_rows())
+def test_a_setting_parses_as_it_did_in_each_release(
+    version: str, path: str, raw_value: Any, released: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("HOME", "/home/me")
     try:
-        now = meaning(path, given)
+        current = parse_setting(path, raw_value)
     except ConfigError:
-        now = REFUSED
-    right = [right for _, *typed, right in CORRECTED if typed == [path, given]]
-    assert _read(now) == _read(right[0] if right else then)
+        current = REFUSED
+    corrected = [corrected for _, *setting, corrected in CORRECTED if setting == [path, raw_value]]
+    assert _normalized(current) == _normalized(corrected[0] if corrected else released)
 
 
-def _read(value: Any) -> Any:
+def _normalized(value: Any) -> Any:
     """Normalize a value as its consumer does: parse patches like Talos, and strip whitespace."""
     if isinstance(value, dict):
-        return {key: _read(one) for key, one in value.items()}
+        return {key: _normalized(child) for key, child in value.items()}
     if isinstance(value, list):
-        return [_read(one) for one in value]
+        return [_normalized(child) for child in value]
     if isinstance(value, str) and "machine:" in value:
         return go_yaml.load_all(value)
     if isinstance(value, str) and value.startswith("::ffff:"):

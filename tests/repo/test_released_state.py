@@ -14,7 +14,7 @@ import pulumi
 import pytest
 
 from oxide_components import Cluster, WorkerPool
-from oxide_components.provider.identity import cluster_identity as identity
+from oxide_components.provider.identity import cluster_identity
 from oxide_components.provider.nodes.resources.roster import Roster, RosterLifeCycle
 from oxide_components.provider.nodes.resources.roster_props import RosterProps
 from oxide_components.provider.resource_types import RESOURCES
@@ -27,7 +27,7 @@ from tests.support.released import MOVED_TO_NODE, VERSIONS, golden
 from tests.support.removal_cluster import leaving_cluster, roster_props, start_run
 from tests.support.state_shape import cluster, merged, missing, shape
 
-THEN: Mapping[str, dict[str, Any]] = {
+RELEASED_STATE: Mapping[str, dict[str, Any]] = {
     version: json.loads(golden(version, "state").read_text()) for version in VERSIONS
 }
 """Each release's state, by resource type."""
@@ -37,11 +37,11 @@ RETIRED = frozenset({"oxide:index:Repairs"})
 
 RECORDED = [
     (version, kind)
-    for version, then in THEN.items()
-    for kind in sorted(then.keys() - RETIRED - {"outputs"})
+    for version, released in RELEASED_STATE.items()
+    for kind in sorted(released.keys() - RETIRED - {"outputs"})
 ]
 
-NO_LONGER = frozenset(f"oxide:index:NodeConfig.{name}" for name in MOVED_TO_NODE)
+REMOVED_INPUTS = frozenset(f"oxide:index:NodeConfig.{name}" for name in MOVED_TO_NODE)
 """
 State properties that are no longer read, as `oxide:index:Node.name`, each with its replacement.
 """
@@ -57,12 +57,12 @@ CHANGES_NODES = frozenset(
 )
 """Types whose updates reach nodes. Others may record more. `Roster` has its own test."""
 
-TYPES = {one.type_token: one for one in RESOURCES}
+TYPES = {resource.type_token: resource for resource in RESOURCES}
 
-ALONE = frozenset({"oxide:index:ClusterIdentity"})
+SELF_CONTAINED = frozenset({"oxide:index:ClusterIdentity"})
 """Types whose life cycle chooses values, and needs nothing but its inputs for that."""
 
-NEVER_GIVEN = frozenset(
+SET_BY_PLUGIN = frozenset(
     f"oxide:index:{name}"
     for name in (
         *(f"{kind}.kubeconfig" for kind in ("Bootstrap", "Roster", "RunningKubernetes")),
@@ -72,82 +72,95 @@ NEVER_GIVEN = frozenset(
 )
 """Inputs that no program sets, and that the plugin fills in. The lab tests check that they stay."""
 
-_VALUES: Mapping[str, Any] = {"boolean": False, "string": "planted", "number": 0, "null": None}
+_PLACEHOLDERS: Mapping[str, Any] = {
+    "boolean": False,
+    "string": "planted",
+    "number": 0,
+    "null": None,
+}
 
 
-def _then(values: Mapping[str, Any], kinds: Mapping[str, Any]) -> dict[str, Any]:
+def _as_released(values: Mapping[str, Any], kinds: Mapping[str, Any]) -> dict[str, Any]:
     """
     The properties that the release recorded. Output-only ones get an arbitrary value of their type.
     """
     return {
-        key: values.get(key, _VALUES.get(kind) if isinstance(kind, str) else [])
+        key: values.get(key, _PLACEHOLDERS.get(kind) if isinstance(kind, str) else [])
         for key, kind in kinds.items()
     }
 
 
 @pytest.fixture(scope="module")
-def today(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Recorder, Cluster]]:
+def current_stack(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Recorder, Cluster]]:
     """A cluster with a resource of every type."""
     manifest = tmp_path_factory.mktemp("gateway") / "api.yaml"
     manifest.write_text("kind: CustomResourceDefinition\n")
-    made: list[Cluster] = []
+    clusters: list[Cluster] = []
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("HCLOUD_TOKEN", "planted")
         patch.setitem(recording.IDENTITY, "uid", "planted")
         recording.skip_hetzner_checks(patch)
-        recorder = record(lambda: made.append(Cluster("full", cluster(manifest))))
-    yield recorder, made[0]
+        recorder = record(lambda: clusters.append(Cluster("full", cluster(manifest))))
+    yield recorder, clusters[0]
     pulumi.runtime.set_all_config({})
 
 
-def _recorded(
-    today: tuple[Recorder, Cluster], kind: str, monkeypatch: pytest.MonkeyPatch
+def _current_resources(
+    current_stack: tuple[Recorder, Cluster], kind: str, monkeypatch: pytest.MonkeyPatch
 ) -> list[tuple[Registration, dict[str, Any], dict[str, Any]]]:
     """Resources of a type, with the inputs and outputs that today's code records."""
-    monkeypatch.setattr(identity, "client_problem", lambda _: None)
+    monkeypatch.setattr(cluster_identity, "client_problem", lambda _: None)
     monkeypatch.delenv("HCLOUD_TOKEN", raising=False)
-    found = []
-    for one in today[0].of_type(kind):
+    resources = []
+    for registration in current_stack[0].of_type(kind):
         engine = Engine(TYPES[kind])
-        engine.recorded(one.inputs, one.outputs)
-        if kind in ALONE:
+        engine.recorded(registration.inputs, registration.outputs)
+        if kind in SELF_CONTAINED:
             engine = Engine(TYPES[kind])
-            engine.up(one.inputs)
-        found.append((one, engine.inputs or {}, engine.outputs))
-    assert found, f"no program declares {kind}"
-    return found
+            engine.up(registration.inputs)
+        resources.append((registration, engine.inputs or {}, engine.outputs))
+    assert resources, f"no program declares {kind}"
+    return resources
 
 
 @pytest.mark.parametrize(("version", "kind"), RECORDED)
-def test_every_recorded_input_is_still_given_and_as_secret_as_it_was(
-    today: tuple[Recorder, Cluster], version: str, kind: str, monkeypatch: pytest.MonkeyPatch
+def test_released_inputs_still_exist_and_secret_inputs_stay_secret(
+    current_stack: tuple[Recorder, Cluster],
+    version: str,
+    kind: str,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Under another name, a running cluster would seem to have changed."""
-    then = THEN[version][kind]
-    found = _recorded(today, kind, monkeypatch)
-    inputs = merged(shape(inputs) for _, inputs, _ in found)
-    gone = {f"{kind}.{name}" for name in missing(then["inputs"], inputs)}
+    released = RELEASED_STATE[version][kind]
+    resources = _current_resources(current_stack, kind, monkeypatch)
+    inputs = merged(shape(inputs) for _, inputs, _ in resources)
+    removed = {f"{kind}.{name}" for name in missing(released["inputs"], inputs)}
     # These keys are data: the UIDs of the workloads in the release's cluster.
-    gone = {name for name in gone if not name.startswith("oxide:index:Rollout.baseline.")}
+    removed = {name for name in removed if not name.startswith("oxide:index:Rollout.baseline.")}
 
-    assert gone <= NO_LONGER | NEVER_GIVEN
-    for one, _, _ in found:
-        assert then["secrets"].keys() & one.inputs.keys() <= one.secret_inputs
+    assert removed <= REMOVED_INPUTS | SET_BY_PLUGIN
+    for registration, _, _ in resources:
+        assert released["secrets"].keys() & registration.inputs.keys() <= registration.secret_inputs
 
 
 @pytest.mark.parametrize(
     ("version", "kind"), [row for row in RECORDED if row[1] not in SENDS_REQUESTS]
 )
-def test_a_preview_rejects_nothing_that_a_release_has_made_and_touches_no_node(
-    today: tuple[Recorder, Cluster], version: str, kind: str, monkeypatch: pytest.MonkeyPatch
+def test_a_preview_accepts_a_released_state_and_changes_no_node(
+    current_stack: tuple[Recorder, Cluster],
+    version: str,
+    kind: str,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    then = THEN[version][kind]
-    for one, inputs, outputs in _recorded(today, kind, monkeypatch):
+    released = RELEASED_STATE[version][kind]
+    for registration, inputs, outputs in _current_resources(current_stack, kind, monkeypatch):
         engine = Engine(TYPES[kind])
-        engine.recorded(_then(inputs, then["inputs"]), _then(outputs, then["outputs"]))
+        engine.recorded(
+            _as_released(inputs, released["inputs"]), _as_released(outputs, released["outputs"])
+        )
 
-        changes = engine.previewed(one.inputs)
-        assert not (changes and kind in CHANGES_NODES), one.name
+        changes = engine.previewed(registration.inputs)
+        assert not (changes and kind in CHANGES_NODES), registration.name
 
 
 @pytest.mark.parametrize("version", VERSIONS)
@@ -158,7 +171,7 @@ def test_the_roster_of_a_release_is_updated_once_and_touches_no_node(
     nodes.keeps_cordons = True
     roster = DictLifeCycle(RosterLifeCycle())
     wanted = roster_props(3, 2)
-    recorded = _then(wanted, THEN[version]["oxide:index:Roster"]["outputs"])
+    recorded = _as_released(wanted, RELEASED_STATE[version]["oxide:index:Roster"]["outputs"])
 
     def inputs() -> Any:
         # Any turn would change these nodes, which differ from their desired state.
@@ -176,57 +189,59 @@ def test_the_roster_of_a_release_is_updated_once_and_touches_no_node(
     assert nodes.calls == []
 
 
-def test_the_new_inputs_of_the_roster_keep_their_secrets() -> None:
+def test_the_rosters_credential_inputs_are_secret() -> None:
     keys = {"access_key": "planted-access-key", "secret_key": "planted-secret-key"}
     bucket = Bucket(endpoint="https://s3.invalid", name="backups", region="fsn1", prefix="", **keys)
     props = RosterProps(cluster_name="demo", talosconfig="planted", etcd_snapshot_bucket=bucket)
 
-    (made,) = record(lambda: Roster("roster", props)).of_type("oxide:index:Roster")
+    (roster,) = record(lambda: Roster("roster", props)).of_type("oxide:index:Roster")
 
-    assert {key for key, value in made.inputs.items() if "planted" in str(value)} == {
+    assert {key for key, value in roster.inputs.items() if "planted" in str(value)} == {
         *("talosconfig", "etcd_snapshot_bucket")
     }
-    assert {"talosconfig", "etcd_snapshot_bucket"} <= made.secret_inputs
+    assert {"talosconfig", "etcd_snapshot_bucket"} <= roster.secret_inputs
 
 
 @pytest.mark.parametrize(
-    ("version", "kind"), [(one, kind) for one in VERSIONS for kind in RETIRED & THEN[one].keys()]
+    ("version", "kind"),
+    [(version, kind) for version in VERSIONS for kind in RETIRED & RELEASED_STATE[version].keys()],
 )
 def test_a_retired_resource_is_refreshed_and_deleted(
-    today: tuple[Recorder, Cluster], version: str, kind: str
+    current_stack: tuple[Recorder, Cluster], version: str, kind: str
 ) -> None:
-    then = THEN[version][kind]
+    released = RELEASED_STATE[version][kind]
     engine = Engine(TYPES[kind])
-    engine.recorded(_then({}, then["inputs"]), _then({}, then["outputs"]))
+    engine.recorded(_as_released({}, released["inputs"]), _as_released({}, released["outputs"]))
 
     engine.refresh()
     engine.delete()
 
-    assert not today[0].of_type(kind)
+    assert not current_stack[0].of_type(kind)
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_a_stack_gives_other_programs_all_that_it_gave(
-    today: tuple[Recorder, Cluster], version: str
+def test_the_stack_outputs_of_each_release_still_exist(
+    current_stack: tuple[Recorder, Cluster], version: str
 ) -> None:
     outputs = {
-        name: resolve(pulumi.Output.from_input(one))[0] for name, one in today[1].outputs.items()
+        name: resolve(pulumi.Output.from_input(output))[0]
+        for name, output in current_stack[1].outputs.items()
     }
 
-    assert missing(THEN[version]["outputs"]["outputs"], shape(outputs)) == []
+    assert missing(RELEASED_STATE[version]["outputs"]["outputs"], shape(outputs)) == []
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_a_pool_joins_by_what_a_stack_of_a_release_has_exported(version: str) -> None:
-    exported = THEN[version]["outputs"]["outputs"]["join"]
+def test_a_worker_pool_accepts_the_join_output_of_each_release(version: str) -> None:
+    exported = RELEASED_STATE[version]["outputs"]["outputs"]["join"]
     known = {**JOIN, "network_gateway": "10.0.0.1", "pools": ["worker"]}
-    join = _then(known, exported)
+    join = _as_released(known, exported)
     assert missing(exported, shape(join)) == []
 
     def build() -> None:
-        given: Any = pulumi.Output.secret(join)
-        WorkerPool("batch", {"join": given, "count": 1, "server_type": "cx33"})
+        secret_join: Any = pulumi.Output.secret(join)
+        WorkerPool("batch", {"join": secret_join, "count": 1, "server_type": "cx33"})
 
-    made = record(build)
+    recorder = record(build)
 
-    assert made.named("batch-1", "hcloud:index/server:Server").inputs["name"] == "demo-batch-1"
+    assert recorder.named("batch-1", "hcloud:index/server:Server").inputs["name"] == "demo-batch-1"

@@ -26,8 +26,8 @@ def calls(server: BoundServer) -> None:
 
 def test_mypy_rejects_exactly_the_wrong_calls():
     command = [sys.executable, "-m", "mypy", "--strict", "-c", PROGRAM]
-    done = subprocess.run(command, cwd=Path(__file__).parents[2], capture_output=True, text=True)
+    mypy = subprocess.run(command, cwd=Path(__file__).parents[2], capture_output=True, text=True)
 
-    rejected = {int(number) for number in re.findall(r"<string>:(\d+): error", done.stdout)}
+    rejected = {int(number) for number in re.findall(r"<string>:(\d+): error", mypy.stdout)}
     lines = enumerate(PROGRAM.splitlines(), start=1)
-    assert rejected == {number for number, line in lines if line.endswith("# wrong")}, done.stdout
+    assert rejected == {number for number, line in lines if line.endswith("# wrong")}, mypy.stdout

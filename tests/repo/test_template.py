@@ -38,16 +38,18 @@ def test_a_clone_runs_the_same_program_as_a_new_project() -> None:
     assert (ROOT / "__main__.py").read_text() == (TEMPLATE / "__main__.py").read_text()
 
 
-def test_the_documents_show_its_program() -> None:
+def test_the_manual_shows_the_templates_program() -> None:
     _, _, program = (TEMPLATE / "__main__.py").read_text().partition("\n\n")
 
     assert f"```python\n{program}```" in (ROOT / "docs" / "project.md").read_text()
 
 
-def test_its_answers_make_a_highly_available_cluster_with_load_balancers_and_volumes() -> None:
+def test_the_template_defaults_to_an_ha_cluster_with_ccm_and_csi() -> None:
     project = yaml.safe_load((TEMPLATE / "Pulumi.yaml").read_text())
     questions = project["template"]["config"]
-    answers = {key: one["default"] for key, one in questions.items() if "default" in one}
+    answers = {
+        key: question["default"] for key, question in questions.items() if "default" in question
+    }
     config = ClusterConfig.parse(raw({**project["config"], **answers}))
 
     assert questions.keys() - answers.keys() == {"hcloud:token"}

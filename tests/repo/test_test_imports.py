@@ -15,7 +15,7 @@ def imports() -> list[tuple[str, str]]:
 
 
 def _imports(*folders: str) -> Iterator[tuple[str, str]]:
-    """Yield each Python file in the folders with the full name of each thing that it imports."""
+    """Yield each Python file in the folders with the full name of each of its imports."""
     for file in (file for folder in folders for file in (ROOT / folder).rglob("*.py")):
         path = file.relative_to(ROOT)
         package = ".".join(path.parent.parts)

@@ -20,14 +20,14 @@ choice: ClusterDict = {"cilium": {"hubble": "all"}}
 """
 
 
-def test_the_types_are_those_of_the_declared_settings() -> None:
+def test_the_generated_argument_types_are_up_to_date() -> None:
     written = typed_arguments.MODULE.read_text()
     assert typed_arguments.typed_arguments() == written, (
         "run `.venv/bin/python -m scripts.settings_reference`"
     )
 
 
-def test_a_running_program_sees_which_keys_are_required() -> None:
+def test_typed_dicts_expose_their_required_keys_at_runtime() -> None:
     assert (ClusterDict.__required_keys__, WorkerPoolDict.__required_keys__) == (set(), {"name"})
 
 
@@ -36,11 +36,11 @@ def test_a_wrong_name_and_a_wrong_value_fail_in_a_type_checker(tmp_path: Path) -
     program.write_text(PROGRAM)
 
     # With the project's options and cache, so that it is quick after `make lint`.
-    said, _, _ = api.run([str(program)])
+    report, _, _ = api.run([str(program)])
 
-    wrong = [line.split(":")[1] for line in said.splitlines() if ": error: " in line]
+    error_lines = [line.split(":")[1] for line in report.splitlines() if ": error: " in line]
     lines = PROGRAM.splitlines()
-    assert [lines[int(number) - 1].split(":")[0] for number in wrong] == [
+    assert [lines[int(number) - 1].split(":")[0] for number in error_lines] == [
         "name",
         "value",
         "missing",
@@ -70,17 +70,17 @@ oxide.Image("i", {"talos_version": text})
 """
 
 
-def test_a_type_checker_names_a_misspelled_key_and_an_output_that_must_be_plain(
+def test_mypy_reports_misspelled_keys_and_an_output_for_a_plain_argument(
     tmp_path: Path,
 ) -> None:
     program = tmp_path / "misspelled.py"
     program.write_text(MISSPELLED)
 
-    said, _, _ = api.run([str(program)])
+    report, _, _ = api.run([str(program)])
 
-    assert re.findall(r'error: .*?(?:Extra key|TypedDict item) "(\w+)"', said) == [
+    assert re.findall(r'error: .*?(?:Extra key|TypedDict item) "(\w+)"', report) == [
         *("wrokers", "huble", "cuont", "cird", "admin_cirds", "extentions", "secret_file"),
         *("pathces", "lables", "vaules", "talos_version"),
     ]
     # The first calls are correct.
-    assert not re.search(r"misspelled.py:[1-8]: error", said), said
+    assert not re.search(r"misspelled.py:[1-8]: error", report), report

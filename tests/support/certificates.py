@@ -22,13 +22,13 @@ def kubeconfig(days: int, *hosts: str, age: int = 335) -> str:
     user = {"client-certificate-data": _certificate(days, age), "client-key-data": _encoded(key)}
     authority = {"certificate-authority-data": _certificate(3000)}
     servers = [f"https://{host}:6443" for host in hosts or ["127.0.0.1"]]
-    clusters = [{"cluster": {"server": one, **authority}} for one in servers]
+    clusters = [{"cluster": {"server": server, **authority}} for server in servers]
     return json.dumps({"clusters": clusters, "users": [{"user": user}]})
 
 
 def talosconfig(days: int) -> str:
     lines = f"ca: {_certificate(3000)}", f"crt: {_certificate(days)}", "key: a2V5"
-    return "context: demo\ncontexts:\n  demo:\n" + "".join(f"    {one}\n" for one in lines)
+    return "context: demo\ncontexts:\n  demo:\n" + "".join(f"    {line}\n" for line in lines)
 
 
 def _certificate(days: int, age: int = 335) -> str:

@@ -12,9 +12,9 @@ class Clock:
 
     def sleep(self, seconds: float) -> None:
         self.now += seconds
-        for entry in [entry for entry in self._due if entry[0] <= self.now]:
-            self._due.remove(entry)
-            entry[1]()
+        for timer in [timer for timer in self._due if timer[0] <= self.now]:
+            self._due.remove(timer)
+            timer[1]()
 
     def after(self, seconds: float, action: Callable[[], None]) -> None:
         self._due.append((self.now + seconds, action))

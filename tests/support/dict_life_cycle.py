@@ -74,11 +74,11 @@ class DictLifeCycle:
         return SimpleNamespace(changes=changes)
 
     def create(self, news: Mapping[str, Any]) -> Any:
-        return self._changed("", news, self._life_cycle.create)
+        return self._apply("", news, self._life_cycle.create)
 
     def update(self, id_: str, olds: Mapping[str, Any], news: Mapping[str, Any]) -> Any:
         before = self._typed(olds)
-        return self._changed(id_, news, lambda after: self._life_cycle.update(before, after))
+        return self._apply(id_, news, lambda after: self._life_cycle.update(before, after))
 
     def previewed(self, olds: Mapping[str, Any], news: Mapping[str, Any]) -> dict[str, Any]:
         return self._outs(news, self._life_cycle.previewed(self._typed(olds), self._typed(news)))
@@ -104,7 +104,7 @@ class DictLifeCycle:
         changes = {key: value for key, value in after.items() if value != before.get(key)}
         return Outs(self._life_cycle.kind, {**values, **changes})
 
-    def _changed(self, id_: str, news: Mapping[str, Any], change: Callable[[Any], Any]) -> Any:
+    def _apply(self, id_: str, news: Mapping[str, Any], change: Callable[[Any], Any]) -> Any:
         try:
             result = change(self._typed(news))
         except UnfinishedError as error:
@@ -114,5 +114,7 @@ class DictLifeCycle:
         return SimpleNamespace(id=result.id, outs=self._outs(news, result))
 
 
-LIFE_CYCLES = {kind: DictLifeCycle(one) for kind, one in resource_types.LIFE_CYCLES.items()}
+LIFE_CYCLES = {
+    kind: DictLifeCycle(life_cycle) for kind, life_cycle in resource_types.LIFE_CYCLES.items()
+}
 """Life cycles by the type of their resources."""

@@ -86,21 +86,21 @@ Skipped commands, with the reason or a test of a similar command. These patterns
 
 def documented() -> dict[str, str]:
     """Every command, and its first location."""
-    found: dict[str, str] = {}
+    locations: dict[str, str] = {}
     documents = sorted((ROOT / "docs").glob("*.md"))
     for file in (ROOT / "README.md", ROOT / "SECURITY.md", *documents):
         for number, command in commands_in(file.read_text()):
             # Drop the `pulumi up` that follows most settings; it counts as a separate command.
             first = re.sub(r" && pulumi up( --suppress-outputs)?$", "", command)
-            found.setdefault(first, f"{file.relative_to(ROOT)}:{number}")
-    return found
+            locations.setdefault(first, f"{file.relative_to(ROOT)}:{number}")
+    return locations
 
 
 def runnable() -> dict[str, str]:
     """The commands that test_create_and_scale.py runs as printed, and their locations."""
     return {
-        command: place
-        for command, place in documented().items()
+        command: location
+        for command, location in documented().items()
         if not any(re.match(pattern, command) for pattern in NOT_RUN)
     }
 

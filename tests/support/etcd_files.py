@@ -11,8 +11,8 @@ SNAPSHOT = SNAPSHOT_DATA + hashlib.sha256(SNAPSHOT_DATA).digest()
 def etcd_data(pages: int = 3) -> bytes:
     """A data file of bbolt; its second page is newer than the first."""
     first, second = (
-        struct.pack("<16x4sIII24xQ", bytes.fromhex("edda0ced"), 2, 4096, 0, known)
-        for known in (2, pages)
+        struct.pack("<16x4sIII24xQ", bytes.fromhex("edda0ced"), 2, 4096, 0, page_count)
+        for page_count in (2, pages)
     )
     return (first.ljust(4096, b"\1") + second.ljust(4096, b"\1")).ljust(4096 * pages, b"\1")
 

@@ -24,6 +24,8 @@ def program_failure(program: Callable[[], object]) -> tuple[list[str], list[str]
     loop = recording.shared_loop()
     while tasks := asyncio.all_tasks(loop):
         assert loop.run_until_complete(asyncio.wait(tasks, timeout=30))[0]
-    created = [one for one in recorder.registrations if one.custom]
-    names = [one.name for one in created if not one.type.startswith("pulumi:providers:")]
+    created = [resource for resource in recorder.registrations if resource.custom]
+    names = [
+        resource.name for resource in created if not resource.type.startswith("pulumi:providers:")
+    ]
     return str(failure.value).split("\n  "), names

@@ -77,53 +77,53 @@ class _Handler(BaseHTTPRequestHandler):
 
     def do_PUT(self) -> None:
         body = self.rfile.read(int(self.headers["Content-Length"]))
-        if (found := self._place(body)) is None:
+        if (target := self._authorize(body)) is None:
             return
-        bucket, key = found
+        bucket, key = target
         if self.server.refuses:
-            self._refuse(403, self.server.refuses)
+            self._respond_with_error(403, self.server.refuses)
             return
         if self.headers["x-amz-content-sha256"] == _IN_CHUNKS:
             body = b"".join(chunk for _, chunk in _chunks(body))
         if self.headers.get("Content-MD5", checksum := _checksum(body)) != checksum:
-            self._refuse(400, "BadDigest")
+            self._respond_with_error(400, "BadDigest")
             return
         self.server.put(bucket, key, body[: len(body) - self.server.loses])
-        self._answer(200, ETag=f'"{hashlib.md5(body, usedforsecurity=False).hexdigest()}"')
+        self._respond(200, ETag=f'"{hashlib.md5(body, usedforsecurity=False).hexdigest()}"')
 
     def do_HEAD(self) -> None:
-        if (found := self._place(b"")) is None:
+        if (target := self._authorize(b"")) is None:
             return
-        bucket, key = found
+        bucket, key = target
         if (content := self.server.buckets[bucket].get(key)) is not None:
             uploaded = datetime.fromisoformat(self.server.times[bucket, key])
-            self._answer(200, content, **{"Last-Modified": format_datetime(uploaded, usegmt=True)})
+            self._respond(200, content, **{"Last-Modified": format_datetime(uploaded, usegmt=True)})
         else:
-            self._refuse(404, "NoSuchKey")
+            self._respond_with_error(404, "NoSuchKey")
 
     def do_GET(self) -> None:
         if "list-type=2" not in self.path:
             self.do_HEAD()
-        elif found := self._place(b""):
+        elif target := self._authorize(b""):
             (prefix,) = parse_qs(urlsplit(self.path).query).get("prefix", [""])
             listed = "".join(
-                f"<Contents><Key>{key}</Key><LastModified>{self.server.times[found[0], key]}</LastModified></Contents>"
-                for key in self.server.buckets[found[0]]
+                f"<Contents><Key>{key}</Key><LastModified>{self.server.times[target[0], key]}</LastModified></Contents>"
+                for key in self.server.buckets[target[0]]
                 if key.startswith(prefix)
             )
-            self._answer(200, f"<ListBucketResult>{listed}</ListBucketResult>".encode())
+            self._respond(200, f"<ListBucketResult>{listed}</ListBucketResult>".encode())
 
-    def _place(self, body: bytes) -> tuple[str, str] | None:
+    def _authorize(self, body: bytes) -> tuple[str, str] | None:
         """Verify a request's signature, and return its bucket and key."""
         self.server.requests.append(f"{self.command} {self.path}")
         path = urlsplit(self.path).path
         bucket, _, key = unquote(path).removeprefix("/").partition("/")
         if f"Credential={ACCESS_KEY}/" not in self.headers.get("Authorization", ""):
-            self._refuse(403, "InvalidAccessKeyId")
+            self._respond_with_error(403, "InvalidAccessKeyId")
         elif not self._is_signed(body):
-            self._refuse(403, "SignatureDoesNotMatch")
+            self._respond_with_error(403, "SignatureDoesNotMatch")
         elif bucket not in self.server.buckets:
-            self._refuse(404, "NoSuchBucket")
+            self._respond_with_error(404, "NoSuchBucket")
         else:
             return bucket, key
         return None
@@ -171,12 +171,12 @@ class _Handler(BaseHTTPRequestHandler):
             "AWS4-HMAC-SHA256", _sha256(request.encode())
         ) == fields["Signature"]
 
-    def _refuse(self, status: int, code: str) -> None:
+    def _respond_with_error(self, status: int, code: str) -> None:
         # A response to HEAD has no body, so clients see only the status.
         text = f"<Error><Code>{code}</Code><Message>{code}</Message></Error>"
-        self._answer(status, text.encode())
+        self._respond(status, text.encode())
 
-    def _answer(self, status: int, body: bytes = b"", **headers: str) -> None:
+    def _respond(self, status: int, body: bytes = b"", **headers: str) -> None:
         self.send_response(status)
         self.send_header("Content-Length", str(len(body)))
         for name, value in headers.items():

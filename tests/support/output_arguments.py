@@ -77,4 +77,7 @@ def cluster(args: Callable[[], dict[str, Any]]) -> Recorder:
 
 
 def inputs(recorder: Recorder) -> dict[str, Any]:
-    return {one.urn: (one.inputs, one.secret_inputs) for one in recorder.registrations}
+    return {
+        resource.urn: (resource.inputs, resource.secret_inputs)
+        for resource in recorder.registrations
+    }

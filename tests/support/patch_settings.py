@@ -23,9 +23,12 @@ def volume(name: str) -> dict[str, Any]:
     return document("VolumeConfig", name=name, provisioning={"maxSize": "10GB"})
 
 
-def outbound(*traffic: str, **more: Any) -> dict[str, Any]:
-    rules = [dict(zip(("protocol", "port"), one.split(), strict=True)) for one in traffic]
-    common = {"direction": "out", "destinationCidrs": EVERYWHERE, **more}
+def outbound(*traffic: str, **overrides: Any) -> dict[str, Any]:
+    rules = [
+        dict(zip(("protocol", "port"), protocol_port.split(), strict=True))
+        for protocol_port in traffic
+    ]
+    common = {"direction": "out", "destinationCidrs": EVERYWHERE, **overrides}
     return {"firewall.rules": [{**rule, **common} for rule in rules]}
 
 

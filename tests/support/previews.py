@@ -43,28 +43,38 @@ _DROPPED = re.compile(
 )
 
 
-def small(digest: Mapping[str, Any]) -> dict[str, Any]:
+def trim_preview(digest: Mapping[str, Any]) -> dict[str, Any]:
     """Remove the parts of a preview that do not concern nodes."""
-    kept = {one["urn"] for one in digest["steps"] if one["op"] != "same" or _kind(one) in _KEPT}
+    kept = {step["urn"] for step in digest["steps"] if step["op"] != "same" or _kind(step) in _KEPT}
     steps = []
-    for one in digest["steps"]:
-        if one["urn"] in kept:
-            old = one.get("oldState")
-            new = one.get("newState")
+    for step in digest["steps"]:
+        if step["urn"] in kept:
+            old = step.get("oldState")
+            new = step.get("newState")
             state = new or old
-            needs = [urn for urn in state.get("dependencies", ()) if urn in kept]
-            common = {"type": state["type"], "custom": state.get("custom"), "dependencies": needs}
-            found = {"op": one["op"], "urn": one["urn"]}
+            dependencies = [urn for urn in state.get("dependencies", ()) if urn in kept]
+            common = {
+                "type": state["type"],
+                "custom": state.get("custom"),
+                "dependencies": dependencies,
+            }
+            trimmed = {"op": step["op"], "urn": step["urn"]}
             if old:
                 recorded = {**old.get("inputs", {}), **old.get("outputs", {})}
-                found["oldState"] = {**({} if new else common), "outputs": _short(one, recorded)}
+                trimmed["oldState"] = {
+                    **({} if new else common),
+                    "outputs": _trim_properties(step, recorded),
+                }
             if new:
-                found["newState"] = {**common, "inputs": _short(one, new.get("inputs", {}))}
-            steps.append(found)
+                trimmed["newState"] = {
+                    **common,
+                    "inputs": _trim_properties(step, new.get("inputs", {})),
+                }
+            steps.append(trimmed)
     return {"steps": steps, "diagnostics": digest["diagnostics"]}
 
 
-def _short(step: Mapping[str, Any], properties: Mapping[str, Any]) -> dict[str, Any]:
+def _trim_properties(step: Mapping[str, Any], properties: Mapping[str, Any]) -> dict[str, Any]:
     return {
         key: value
         for key, value in properties.items()
@@ -77,4 +87,4 @@ def _kind(step: Mapping[str, Any]) -> str:
 
 
 if __name__ == "__main__":
-    print(json.dumps(small(json.load(sys.stdin)), separators=(",", ":")))
+    print(json.dumps(trim_preview(json.load(sys.stdin)), separators=(",", ":")))

@@ -21,7 +21,7 @@ def readme() -> str:
 def settings() -> dict[str, str]:
     """The settings as Pulumi passes them."""
     config = yaml.safe_load((FOLDER / "Pulumi.prod.yaml").read_text())["config"]
-    values: dict[str, Any] = {key.partition(":")[2]: one for key, one in config.items()}
+    values: dict[str, Any] = {key.partition(":")[2]: value for key, value in config.items()}
     commands = re.findall(r"config set (?:--path )?(\w[\w.]+) (?:--secret )?(\S+)", readme())
     for path, value in commands:
         *parents, key = path.split(".")

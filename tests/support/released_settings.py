@@ -21,7 +21,7 @@ from oxide_components.settings.schema.declaration import settings_of
 from oxide_components.settings.schema.settings import ExtraRule, Settings
 from tests.support.released import golden, settings_files
 
-_OTHERS = {
+_PREREQUISITES = {
     "addons": {"cloudController": True},
     "backup": {
         "bucket": {
@@ -36,7 +36,7 @@ _OTHERS = {
 """Other settings that some settings require."""
 
 
-class _SilentHetzner(Hetzner):
+class _UnreachableHetzner(Hetzner):
     def look(self, wanted: Any, _earlier: object = None) -> Catalogue | None:
         """
         Return no result, so that the cluster may exist and have settings that a new one cannot.
@@ -44,27 +44,30 @@ class _SilentHetzner(Hetzner):
         return None
 
 
-def meaning(path: str, given: Any) -> Any:
+def parse_setting(path: str, raw_value: Any) -> Any:
     """Parse a setting and return its canonical form. A structure may also be given as a string."""
-    stack = json.loads(json.dumps(_OTHERS))
+    stack = json.loads(json.dumps(_PREREQUISITES))
     *groups, key = path.split(".")
-    place = stack
+    mapping = stack
     for group in groups:
-        place = place.setdefault(group, {})
-    place[key] = given
+        mapping = mapping.setdefault(group, {})
+    mapping[key] = raw_value
     # The engine passes strings, and structures as JSON.
-    texts = {name: one if isinstance(one, str) else json.dumps(one) for name, one in stack.items()}
-    found: Any = ClusterConfig.parse(
-        texts, secret_keys=["backup"], stack="demo", hetzner=_SilentHetzner(token="")
+    texts = {
+        name: value if isinstance(value, str) else json.dumps(value)
+        for name, value in stack.items()
+    }
+    parsed: Any = ClusterConfig.parse(
+        texts, secret_keys=["backup"], stack="demo", hetzner=_UnreachableHetzner(token="")
     )
     for part in path.split("."):
-        kind = Settings if isinstance(found, ClusterConfig) else type(found)
-        name = next(one.name for one in settings_of(kind) if one.key == part)
-        found = getattr(found, name)
-    return _clean(found)
+        kind = Settings if isinstance(parsed, ClusterConfig) else type(parsed)
+        name = next(setting.name for setting in settings_of(kind) if setting.key == part)
+        parsed = getattr(parsed, name)
+    return _canonical(parsed)
 
 
-def _clean(value: Any) -> Any:
+def _canonical(value: Any) -> Any:
     if isinstance(value, ExtraRule):
         # Compare the normalized CIDRs that Hetzner receives, regardless of the setting's spelling.
         sent = value.rule
@@ -75,14 +78,14 @@ def _clean(value: Any) -> Any:
         )
     if is_dataclass(value):
         return {
-            one.key: _clean(getattr(value, one.name))
-            for one in settings_of(type(value))
-            if getattr(value, one.name) != one.default
+            setting.key: _canonical(getattr(value, setting.name))
+            for setting in settings_of(type(value))
+            if getattr(value, setting.name) != setting.default
         }
     if isinstance(value, Mapping):
-        return {key: _clean(one) for key, one in value.items()}
+        return {key: _canonical(child) for key, child in value.items()}
     if isinstance(value, list | tuple):
-        return [_clean(one) for one in value]
+        return [_canonical(child) for child in value]
     return value if isinstance(value, int | float | None) else str(value)
 
 
@@ -91,13 +94,13 @@ if __name__ == "__main__":
     # The same fake home directory as in the tests.
     os.environ["HOME"] = "/home/me"
     files = settings_files(version)
-    asked = [row[:2] for file in files for row in json.loads(file.read_text())]
+    cases = [row[:2] for file in files for row in json.loads(file.read_text())]
     rows = {}
-    for path, given in asked:
+    for path, raw_value in cases:
         with suppress(ConfigError):
-            clean = meaning(path, given)
-            row = [path, given] if clean == given else [path, given, clean]
-            rows[json.dumps([path, given])] = json.dumps(row)
+            canonical = parse_setting(path, raw_value)
+            row = [path, raw_value] if canonical == raw_value else [path, raw_value, canonical]
+            rows[json.dumps([path, raw_value])] = json.dumps(row)
     text = "[\n" + ",\n".join(rows.values()) + "\n]\n"
     if text != files[-1].read_text():
         golden(version, "settings").write_text(text)

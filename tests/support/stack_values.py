@@ -11,16 +11,16 @@ def raw(settings: Mapping[str, Any]) -> dict[str, str]:
 
     A key may be a path, `cilium.version`, or `cilium__version` where it has to be a name in Python.
     """
-    found: dict[str, Any] = {}
+    nested: dict[str, Any] = {}
     for key, value in settings.items():
         *groups, name = key.replace("__", ".").split(".")
-        place = found
+        mapping = nested
         for group in groups:
-            place = place.setdefault(group, {})
-        place[name] = _as_pulumi_reads(value) if groups else value
+            mapping = mapping.setdefault(group, {})
+        mapping[name] = _as_pulumi_reads(value) if groups else value
     return {
         key: value if isinstance(value, str) else json.dumps(value, separators=(",", ":"))
-        for key, value in found.items()
+        for key, value in nested.items()
     }
 
 

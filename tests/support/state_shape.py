@@ -55,65 +55,69 @@ def shape(value: Any) -> Any:
 
 def merged(shapes: Iterable[Any]) -> Any:
     """Merge several shapes into one. A property with several types gets their union."""
-    found: Any = None
-    for one in shapes:
-        if found is None:
-            found = one
-        elif isinstance(found, dict) and isinstance(one, dict):
-            both = sorted({*found, *one})
-            found = {key: merged(x[key] for x in (found, one) if key in x) for key in both}
-        elif isinstance(found, list) and isinstance(one, list):
-            found = [merged([*found, *one])] if found or one else []
-        elif isinstance(found, str) and isinstance(one, str):
-            found = "|".join(sorted({*found.split("|"), *one.split("|")}))
-        elif one != "null":
+    union: Any = None
+    for other in shapes:
+        if union is None:
+            union = other
+        elif isinstance(union, dict) and isinstance(other, dict):
+            keys = sorted({*union, *other})
+            union = {
+                key: merged(side[key] for side in (union, other) if key in side) for key in keys
+            }
+        elif isinstance(union, list) and isinstance(other, list):
+            union = [merged([*union, *other])] if union or other else []
+        elif isinstance(union, str) and isinstance(other, str):
+            union = "|".join(sorted({*union.split("|"), *other.split("|")}))
+        elif other != "null":
             # A value that may be missing.
-            found = one if found == "null" else found
-    return found
+            union = other if union == "null" else union
+    return union
 
 
-def missing(then: Any, now: Any, place: str = "") -> list[str]:
+def missing(released: Any, current: Any, prefix: str = "") -> list[str]:
     """List the properties that were removed or changed type. Additions are allowed."""
-    if isinstance(then, dict) and isinstance(now, dict):
-        gone = [f"{place}{key}" for key in then if key not in now]
-        both = [key for key in then if key in now]
-        return gone + [
-            one for key in both for one in missing(then[key], now[key], f"{place}{key}.")
+    if isinstance(released, dict) and isinstance(current, dict):
+        removed = [f"{prefix}{key}" for key in released if key not in current]
+        common_keys = [key for key in released if key in current]
+        return removed + [
+            path
+            for key in common_keys
+            for path in missing(released[key], current[key], f"{prefix}{key}.")
         ]
-    if isinstance(then, list) and isinstance(now, list):
-        return missing(then[0], now[0], place) if then and now else []
-    if "null" in (then, now):
+    if isinstance(released, list) and isinstance(current, list):
+        return missing(released[0], current[0], prefix) if released and current else []
+    if "null" in (released, current):
         return []
-    if isinstance(then, str) and isinstance(now, str):
-        same = {*then.split("|")} & {*now.split("|")}
-        return [] if same else [f"{place}: {then}, and now {now}"]
-    return [f"{place}: {type(then).__name__}, and now {type(now).__name__}"]
+    if isinstance(released, str) and isinstance(current, str):
+        common_types = {*released.split("|")} & {*current.split("|")}
+        return [] if common_types else [f"{prefix}: {released}, and now {current}"]
+    return [f"{prefix}: {type(released).__name__}, and now {type(current).__name__}"]
 
 
-def opened(value: Any) -> Any:
+def unwrap_secrets(value: Any) -> Any:
     """A value of an exported state with its secrets in plain text."""
     if isinstance(value, dict):
         if _SECRET in value:
-            return opened(json.loads(value["plaintext"]))
-        return {key: opened(entry) for key, entry in value.items()}
-    return [opened(entry) for entry in value] if isinstance(value, list) else value
+            return unwrap_secrets(json.loads(value["plaintext"]))
+        return {key: unwrap_secrets(entry) for key, entry in value.items()}
+    return [unwrap_secrets(entry) for entry in value] if isinstance(value, list) else value
 
 
 def of_state(state: str) -> dict[str, Any]:
     """The shape of a decrypted state export, by resource type, and of the stack's outputs."""
     resources = json.loads(state)["deployment"]["resources"]
-    found: dict[str, Any] = {}
-    for one in resources:
-        if one["type"].startswith("oxide:index:") and one["custom"]:
-            found.setdefault(one["type"], []).append(_of_resource(one))
-        elif one["type"] == "pulumi:pulumi:Stack":
-            found["outputs"] = [_of_resource(one)]
-    return {kind: merged(shapes) for kind, shapes in sorted(found.items())}
+    shapes_by_type: dict[str, Any] = {}
+    for resource in resources:
+        if resource["type"].startswith("oxide:index:") and resource["custom"]:
+            shapes_by_type.setdefault(resource["type"], []).append(_resource_shape(resource))
+        elif resource["type"] == "pulumi:pulumi:Stack":
+            shapes_by_type["outputs"] = [_resource_shape(resource)]
+    return {kind: merged(shapes) for kind, shapes in sorted(shapes_by_type.items())}
 
 
-def _of_resource(resource: Mapping[str, Any]) -> dict[str, Any]:
+def _resource_shape(resource: Mapping[str, Any]) -> dict[str, Any]:
     sides = {side: resource.get(side) or {} for side in ("inputs", "outputs")}
-    return {side: shape(opened(values)) for side, values in sides.items() if values} | {
+    return {side: shape(unwrap_secrets(values)) for side, values in sides.items() if values} | {
         "secrets": {
             key: "string"
             for values in sides.values()

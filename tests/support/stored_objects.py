@@ -47,16 +47,16 @@ class StoredObjects:
     def install(self, release: str, manifest: str) -> None:
         """Do what `helm install` does."""
         self.add_revision(release, 1, "deployed", manifest=manifest)
-        for one in yaml.load_all(manifest, yaml.BaseLoader):
-            root = next(root for root in _KINDS if root.endswith(f"/{one['apiVersion']}"))
-            scope = "/namespaces/kube-system" * _KINDS[root][one["kind"]]
-            self.add(f"{root}{scope}/{one['kind'].lower()}s", one)
+        for document in yaml.load_all(manifest, yaml.BaseLoader):
+            root = next(root for root in _KINDS if root.endswith(f"/{document['apiVersion']}"))
+            scope = "/namespaces/kube-system" * _KINDS[root][document["kind"]]
+            self.add(f"{root}{scope}/{document['kind'].lower()}s", document)
 
-    def add(self, collection: str, thing: Mapping[str, Any]) -> None:
+    def add(self, collection: str, manifest: Mapping[str, Any]) -> None:
         pods = {"observedGeneration": 1, "readyReplicas": 1}
         pods |= {"numberReady": 2, "desiredNumberScheduled": 2}
-        path = f"{collection}/{thing['metadata']['name']}"
-        self.objects[path] = {"spec": {}, "status": pods, **thing}
+        path = f"{collection}/{manifest['metadata']['name']}"
+        self.objects[path] = {"spec": {}, "status": pods, **manifest}
 
     def _answer(
         self, server: str, method: str, url: str, body: Any = None, *_: object
@@ -69,18 +69,25 @@ class StoredObjects:
                 self.add(path, json.loads(json.dumps(body)))
             return self.post_status, b"{}"
         assert method == "GET"
-        found: Any = self.objects.get(path)
+        response: Any = self.objects.get(path)
         if path in _KINDS:
             kinds = _KINDS[path].items()
-            resources = [{"kind": k, "name": f"{k.lower()}s", "namespaced": v} for k, v in kinds]
-            found = {"resources": resources}
-        elif not found and (path == "/readyz" or path.endswith("s")):
-            items = [one for at, one in self.objects.items() if at.rpartition("/")[0] == path]
+            resources = [
+                {"kind": kind, "name": f"{kind.lower()}s", "namespaced": namespaced}
+                for kind, namespaced in kinds
+            ]
+            response = {"resources": resources}
+        elif not response and (path == "/readyz" or path.endswith("s")):
+            items = [
+                manifest
+                for object_path, manifest in self.objects.items()
+                if object_path.rpartition("/")[0] == path
+            ]
             if path.endswith("/secrets"):
                 selector = unquote(query).removeprefix("labelSelector=")
-                items = [one for one in items if _matches(one["metadata"], selector)]
-            found = {"items": items}
-        return (200, json.dumps(found).encode()) if found else (404, b"{}")
+                items = [secret for secret in items if _matches(secret["metadata"], selector)]
+            response = {"items": items}
+        return (200, json.dumps(response).encode()) if response else (404, b"{}")
 
 
 def _matches(metadata: Mapping[str, Any], selector: str) -> bool:

@@ -12,7 +12,7 @@ from hcloud.server_types import ServerType
 from lab.hetzner.testing import TOKEN, ask
 from oxide_components.clients.hetzner.api import SERVER
 from oxide_components.commands.__main__ import main
-from oxide_components.commands.survey import cluster as survey
+from oxide_components.commands.survey import cluster
 from oxide_components.common.facts import naming, versions
 from oxide_components.engine.shared_credentials import CREDENTIALS
 from oxide_components.provider.machine_config.secret_drift import secrets_patch
@@ -98,7 +98,7 @@ class SurveyedCluster:
         monkeypatch.setenv("HCLOUD_TOKEN", TOKEN)
         monkeypatch.setenv("HCLOUD_ENDPOINT", f"{root}/v1")
         monkeypatch.setenv("COLUMNS", "120")
-        monkeypatch.setattr(survey, "stranger_address", lambda _: self.own_address)
+        monkeypatch.setattr(cluster, "stranger_address", lambda _: self.own_address)
 
     def record(self, kind: str, name: str, **values: Any) -> dict[str, Any]:
         """Add a resource to the state. Return its properties, which are inputs and outputs."""
@@ -111,34 +111,38 @@ class SurveyedCluster:
     def add_server(self, name: str, server_type: str = "cx33", **labels: str) -> Any:
         _, pool, index = name.split("-")
         labels |= naming.labels("demo", pool=pool, index=int(index))
-        where = {"location": Location("nbg1"), "labels": labels}
-        return self.cloud.servers.create(name, ServerType(server_type), self._image, **where).server
+        options = {"location": Location("nbg1"), "labels": labels}
+        return self.cloud.servers.create(
+            name, ServerType(server_type), self._image, **options
+        ).server
 
     def add_node(self, name: str, server_type: str = "cx33", **wanted: Any) -> None:
         server = self.add_server(name, server_type)
         address = f"10.0.0.{11 + len(self.talos)}"
         pool = server.labels["pool"]
-        place = {"role": "control-plane" if pool == "cp" else "worker", "pool": pool}
-        config = secrets_patch(SECRETS, place["role"])
+        membership = {"role": "control-plane" if pool == "cp" else "worker", "pool": pool}
+        config = secrets_patch(SECRETS, membership["role"])
         self.record(SERVER, name, labels=server.labels)["name"] = name
         self.resources[-1]["id"] = str(server.id)
-        self.roster["nodes"].append({"name": name, **place})
-        wanted = {"server_type": "cx33", "machine_configuration": config, **place, **wanted}
+        self.roster["nodes"].append({"name": name, **membership})
+        wanted = {"server_type": "cx33", "machine_configuration": config, **membership, **wanted}
         wanted |= {"private_address": address, "public_address": server.public_net.ipv4.ip}
         self.record("Node", name, node_name=name, server_id=str(server.id), **wanted)
         addresses = {"privateAddress": address, "publicAddress": server.public_net.ipv4.ip}
-        self.outputs["nodes"].append({"name": name, **place, **addresses})
+        self.outputs["nodes"].append({"name": name, **membership, **addresses})
         self.talos[address] = {"name": name, "version": TALOS, "config": config}
         ready = {"conditions": [{"type": "Ready", "status": "True"}]}
         status = {**ready, "nodeInfo": {"kubeletVersion": f"v{KUBERNETES}"}}
         self.kubernetes.add("/api/v1/nodes", {"metadata": {"name": name}, "status": status})
 
     def resource(self, kind: str, name: str) -> dict[str, Any]:
-        return next(one for one in self.resources if one["urn"].endswith(f":{kind}::{name}"))
+        return next(
+            resource for resource in self.resources if resource["urn"].endswith(f":{kind}::{name}")
+        )
 
     def machine(self, name: str) -> dict[str, Any]:
         """The responses of the node's Talos API."""
-        return next(one for one in self.talos.values() if one["name"] == name)
+        return next(machine for machine in self.talos.values() if machine["name"] == name)
 
     def node(self, name: str) -> dict[str, Any]:
         return self.kubernetes.objects[f"/api/v1/nodes/{name}"]
@@ -182,13 +186,13 @@ class SurveyedCluster:
     def findings(self, *options: str) -> dict[str, str]:
         """The findings of `diagnose` by subject, with the severity and the next step."""
         code, text = self.run("diagnose", "--json", *options)
-        found = json.loads(text)
-        assert code == any(one["severity"] != "warning" for one in found)
-        said: dict[str, str] = {}
-        for one in found:
-            line = "{severity}: {problem} -> {next_step}\n".format_map(one)
-            said[one["subject"]] = said.get(one["subject"], "") + line
-        return said
+        findings = json.loads(text)
+        assert code == any(finding["severity"] != "warning" for finding in findings)
+        by_subject: dict[str, str] = {}
+        for finding in findings:
+            line = "{severity}: {problem} -> {next_step}\n".format_map(finding)
+            by_subject[finding["subject"]] = by_subject.get(finding["subject"], "") + line
+        return by_subject
 
     @property
     def talos_calls(self) -> list[str]:
@@ -207,7 +211,9 @@ class SurveyedCluster:
 
     def _talos_responses(self, address: str, machine: dict[str, Any]) -> dict[str, str]:
         def resources(*documents: dict[str, Any]) -> str:
-            return output(*(json.dumps({"node": address, **one}, indent=4) for one in documents))
+            return output(
+                *(json.dumps({"node": address, **document}, indent=4) for document in documents)
+            )
 
         failed = {"etcd", "kubelet"} & machine.keys()
         services = machine.get("services")

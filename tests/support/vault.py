@@ -29,11 +29,11 @@ def vault() -> Iterator[dict[str, str]]:
 
 class _Transit(BaseHTTPRequestHandler):
     def do_PUT(self) -> None:
-        given = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         if "/encrypt/" in self.path:
-            data = {"ciphertext": _PREFIX + given["plaintext"]}
+            data = {"ciphertext": _PREFIX + request["plaintext"]}
         else:
-            data = {"plaintext": given["ciphertext"].removeprefix(_PREFIX)}
+            data = {"plaintext": request["ciphertext"].removeprefix(_PREFIX)}
         body = json.dumps({"data": data}).encode()
         self.send_response(200)
         self.send_header("Content-Length", str(len(body)))

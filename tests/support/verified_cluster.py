@@ -35,7 +35,7 @@ class VerifiedCluster(SurveyedCluster):
     ) -> None:
         super().__init__(root, folder, monkeypatch, capsys)
         self.objects = self.kubernetes.objects
-        self._stored = KubernetesApi.request_to
+        self._base_request = KubernetesApi.request_to
         monkeypatch.setattr(KubernetesApi, "request_to", self._answer)
         monkeypatch.setattr(billed, "download", self._fetch)
         self.created: list[dict[str, Any]] = []
@@ -70,10 +70,10 @@ class VerifiedCluster(SurveyedCluster):
             self.node(server.name)["spec"]["providerID"] = f"hcloud://{server.id}"
 
     def schedule_backups(self, endpoint: str, created: str, **keys: str) -> None:
-        place = {"CUSTOM_S3_ENDPOINT": endpoint, "AWS_REGION": "fsn1"}
-        place |= {"BUCKET": "backups", "S3_PREFIX": "demo"}
+        env = {"CUSTOM_S3_ENDPOINT": endpoint, "AWS_REGION": "fsn1"}
+        env |= {"BUCKET": "backups", "S3_PREFIX": "demo"}
         container = {
-            "env": [{"name": name, "value": value} for name, value in place.items()],
+            "env": [{"name": name, "value": value} for name, value in env.items()],
             "envFrom": [{"secretRef": {"name": "keys"}}],
         }
         job = {"spec": {"template": {"spec": {"containers": [container]}}}}
@@ -84,7 +84,7 @@ class VerifiedCluster(SurveyedCluster):
                 "spec": {"schedule": "0 3 * * *", "jobTemplate": job},
             },
         )
-        data = {name: base64.b64encode(one.encode()).decode() for name, one in keys.items()}
+        data = {name: base64.b64encode(value.encode()).decode() for name, value in keys.items()}
         self.objects["/api/v1/namespaces/kube-system/secrets/keys"] = {"metadata": {}, "data": data}
 
     def add_volume(self, name: str, namespace: str, network: str = "7") -> None:
@@ -93,9 +93,9 @@ class VerifiedCluster(SurveyedCluster):
         self.cloud.volumes.create(10, name, labels=labels, location=Location("nbg1"))
 
     def add_balancer(self, name: str) -> Any:
-        where = {"location": Location("nbg1"), "labels": {"hcloud-ccm/service-uid": "1"}}
+        options = {"location": Location("nbg1"), "labels": {"hcloud-ccm/service-uid": "1"}}
         kind = LoadBalancerType(name="lb11")
-        return self.cloud.load_balancers.create(name, kind, **where).load_balancer
+        return self.cloud.load_balancers.create(name, kind, **options).load_balancer
 
     def verify_text(self, *options: str) -> tuple[int, str, str]:
         # Let the base class write the state and the responses of Talos.
@@ -107,18 +107,18 @@ class VerifiedCluster(SurveyedCluster):
 
     def verify(self, *checks: str, options: tuple[str, ...] = ()) -> dict[str, str]:
         """Run only these checks. Return their status, summary and findings as text."""
-        others = [f"--skip={one}" for one in billed.Check if one not in checks]
-        code, text, errors = self.verify_text("--json", *others, *options)
+        skip_flags = [f"--skip={check}" for check in billed.Check if check not in checks]
+        code, text, errors = self.verify_text("--json", *skip_flags, *options)
         assert text, errors
         results = json.loads(text)["checks"]
-        assert code == any(one["findings"] for one in results)
+        assert code == any(result["findings"] for result in results)
         assert NAMESPACE_PATH not in self.objects
         line = "\n{subject}: {problem} -> {next_step}"
         return {
-            one["check"]: "{status}: {summary}".format_map(one)
-            + "".join(map(line.format_map, one["findings"]))
-            for one in results
-            if one["check"] in checks
+            result["check"]: "{status}: {summary}".format_map(result)
+            + "".join(map(line.format_map, result["findings"]))
+            for result in results
+            if result["check"] in checks
         }
 
     def _talos_responses(self, address: str, machine: dict[str, Any]) -> dict[str, str]:
@@ -137,7 +137,7 @@ class VerifiedCluster(SurveyedCluster):
         self, server: str, method: str, url: str, body: Any = None, *_: object
     ) -> tuple[int, bytes]:
         if method == "DELETE":
-            for path in [one for one in self.objects if f"{one}/".startswith(f"{url}/")]:
+            for path in [path for path in self.objects if f"{path}/".startswith(f"{url}/")]:
                 del self.objects[path]
             return HTTPStatus.OK, b"{}"
         if url.endswith("/log"):
@@ -152,7 +152,7 @@ class VerifiedCluster(SurveyedCluster):
             elif url.endswith("/services"):
                 status = {"loadBalancer": {"ingress": [{"ip": "192.0.2.31"}]}}
                 body = {**body, "spec": {"clusterIP": "192.0.2.10"}, "status": status}
-        return self._stored(server, method, url, body)
+        return self._base_request(server, method, url, body)
 
     def _pod_status(self, pod: dict[str, Any]) -> dict[str, Any]:
         name = pod["metadata"]["name"]

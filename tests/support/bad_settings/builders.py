@@ -32,16 +32,16 @@ def scaled(count: int | None = None, **limits: int) -> dict[str, Any]:
 
 def rules(*entries: dict[str, Any], **settings: Any) -> dict[str, Any]:
     """Firewall rules that default to TCP 22 from one CIDR. None removes a key."""
-    usual = {"protocol": "tcp", "port": "22", "sourceCidrs": ["203.0.113.7/32"]}
-    filled = [{**usual, **entry} for entry in entries]
-    kept = [{key: value for key, value in e.items() if value is not None} for e in filled]
+    defaults = {"protocol": "tcp", "port": "22", "sourceCidrs": ["203.0.113.7/32"]}
+    filled = [{**defaults, **entry} for entry in entries]
+    kept = [{key: value for key, value in rule.items() if value is not None} for rule in filled]
     return {"firewall.rules": kept, **settings}
 
 
 def bucket(**keys: Any) -> dict[str, Any]:
     """A bucket for snapshots, changed by `keys`; None removes a key."""
     entry = {"endpoint": "https://fsn1.your-objectstorage.com", "bucket": "etcd", **keys}
-    return {"backup.bucket": {k: value for k, value in entry.items() if value is not None}}
+    return {"backup.bucket": {key: value for key, value in entry.items() if value is not None}}
 
 
 def cilium(path: str, value: Any) -> dict[str, Any]:

@@ -188,12 +188,12 @@ ROWS = [
                 "serviceCidr": "10.97.0.0/20",
                 "addons": {"cloudController": {"values": {"env": env}}},
             },
-            f"addons.cloudController.values.env.{place}",
+            f"addons.cloudController.values.env.{path}",
             value,
             f"contradicts cilium.routingMode {mode}",
             "sets it from cilium.routingMode",
         )
-        for mode, env, place, value in (
+        for mode, env, path, value in (
             ("native", {POD_ROUTES: {"value": "false"}}, f"{POD_ROUTES}.value", "false"),
             ("native", {POD_ROUTES: None}, POD_ROUTES, "null"),
             ("tunnel", {POD_ROUTES: {"value": "true"}}, f"{POD_ROUTES}.value", "true"),

@@ -193,13 +193,13 @@ ROWS = [
     ),
     *(
         Bad(
-            {f"talos.patches.{place}": [text]},
-            f"talos.patches.{place}[0] {path}",
+            {f"talos.patches.{scope}": [text]},
+            f"talos.patches.{scope}[0] {path}",
             value,
             reason,
             fix,
         )
-        for place, text, path, value, reason, fix in (
+        for scope, text, path, value, reason, fix in (
             # If a kubelet may not set one label, the worker gets none of them.
             (
                 "workers",

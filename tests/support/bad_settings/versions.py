@@ -7,8 +7,8 @@ ROWS = [
     # versions
     *(
         # The suggestion keeps the minor version that was typed.
-        Bad({"talosVersion": text}, "talosVersion", text[:10], "not a full version", right)
-        for text, right in (
+        Bad({"talosVersion": text}, "talosVersion", text[:10], "not a full version", fix)
+        for text, fix in (
             ("v1.13.09", "write v1.13.9"),
             ("v1.13.9-rc.01", "write v1.13.9"),
             (f"v1.13.{'9' * 5000}", "write v1.13.14"),
