@@ -11,7 +11,7 @@ import pytest
 from oxide_components.commands.access import access
 from oxide_components.commands.state.stack import PulumiCli
 
-KNOWN_PATH = ".oxide/organization/oxide/dev"
+STABLE_PATH = ".oxide/organization/oxide/dev"
 """The stable path that scripts use, relative to the home directory."""
 
 
@@ -59,103 +59,105 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-def opened(stack: Stack, option: str | None = None) -> Path:
-    """The kubeconfig of a terminal that has evaluated what the command prints."""
+def run_access(stack: Stack, option: str | None = None) -> Path:
+    """Run `oxide access`, and return the path of the kubeconfig that it exports."""
     stack.select()
     printed = access(PulumiCli(option, stack.cluster))
     variables = dict(line.removeprefix("export ").split("=", 1) for line in printed.split("\n"))
-    files = [Path(*shlex.split(variables[one])) for one in ("KUBECONFIG", "TALOSCONFIG")]
+    files = [Path(*shlex.split(variables[variable])) for variable in ("KUBECONFIG", "TALOSCONFIG")]
     assert [file.read_text() for file in files] == [stack.text] * 2
     assert {file.stat().st_mode & 0o777 for file in files} == {0o600}
     return files[0]
 
 
-def known(home: Path) -> str:
+def stable_kubeconfig(home: Path) -> str:
     """The kubeconfig at the stable path."""
-    return (home / KNOWN_PATH / "kubeconfig").read_text()
+    return (home / STABLE_PATH / "kubeconfig").read_text()
 
 
 @pytest.mark.parametrize("option", [None, "dev"], ids=["selected stack", "with --stack"])
 def test_clones_with_their_own_backends_have_their_own_credentials(
     home: Path, option: str | None
 ) -> None:
-    one = Stack("file:///one", "a")
+    first = Stack("file:///one", "a")
     other = Stack("file:///other", "b")
-    terminal = opened(one, option)
-    assert known(home) == one.text
-    opened(other, option)
+    kubeconfig = run_access(first, option)
+    assert stable_kubeconfig(home) == first.text
+    run_access(other, option)
 
-    assert terminal.read_text() == one.text
-    for stack in (one, other):
-        opened(stack, option)
+    assert kubeconfig.read_text() == first.text
+    for stack in (first, other):
+        run_access(stack, option)
         # It is ambiguous which of the two clusters a script means.
-        assert "use the path that `oxide access` prints" in known(home)
+        assert "use the path that `oxide access` prints" in stable_kubeconfig(home)
 
 
-def test_the_same_relative_backend_in_two_folders_is_two(
+def test_a_relative_backend_in_two_folders_counts_as_two_backends(
     home: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name in ("a", "b"):
         (home / name).mkdir()
         monkeypatch.chdir(home / name)
-        opened(Stack("file://./state", name))
+        run_access(Stack("file://./state", name))
 
-    assert "several clusters" in known(home)
+    assert "several clusters" in stable_kubeconfig(home)
 
 
-def test_a_stack_that_is_recreated_has_its_known_path(home: Path) -> None:
-    terminal = opened(Stack("s3://state", "a"))
-    anew = Stack("s3://state", "b")
-    opened(anew)
+def test_a_recreated_stack_takes_over_the_stable_path(home: Path) -> None:
+    kubeconfig = run_access(Stack("s3://state", "a"))
+    recreated = Stack("s3://state", "b")
+    run_access(recreated)
 
-    assert known(home) == anew.text
-    assert terminal.read_text() != anew.text
+    assert stable_kubeconfig(home) == recreated.text
+    assert kubeconfig.read_text() != recreated.text
 
 
 def test_a_renamed_stack_keeps_its_credentials_when_another_gets_its_name(home: Path) -> None:
     stack = Stack("s3://state", "a")
-    terminal = opened(stack)
+    kubeconfig = run_access(stack)
     stack.name = "prod"
-    opened(stack)
-    follower = Stack("s3://state", "b")
-    opened(follower)
+    run_access(stack)
+    successor = Stack("s3://state", "b")
+    run_access(successor)
 
-    assert terminal.read_text() == stack.text
-    assert known(home) == follower.text
+    assert kubeconfig.read_text() == stack.text
+    assert stable_kubeconfig(home) == successor.text
 
 
-def test_each_cluster_of_a_stack_has_a_known_path_of_its_own(home: Path) -> None:
+def test_each_cluster_of_a_stack_has_its_own_stable_path(home: Path) -> None:
     stacks = {"blue": Stack("s3://state", "a"), "green": Stack("s3://state", "b")}
     for name, stack in stacks.items():
         stack.cluster = name
-        opened(stack)
+        run_access(stack)
 
     for name, stack in stacks.items():
-        assert (home / KNOWN_PATH / name / "kubeconfig").read_text() == stack.text
+        assert (home / STABLE_PATH / name / "kubeconfig").read_text() == stack.text
 
 
 def test_a_moved_backend_changes_no_path(home: Path) -> None:
-    terminal = opened(Stack("file:///here", "a"))
+    kubeconfig = run_access(Stack("file:///here", "a"))
     moved = Stack("s3://there", "a")
 
-    assert opened(moved) == terminal
-    assert known(home) == moved.text
+    assert run_access(moved) == kubeconfig
+    assert stable_kubeconfig(home) == moved.text
 
 
 @pytest.mark.parametrize("name", ["a", "b"])
-def test_what_an_earlier_release_has_written_is_kept_in_mind(home: Path, name: str) -> None:
-    (home / KNOWN_PATH).mkdir(parents=True)
+def test_another_cluster_does_not_get_the_stable_path_of_an_older_release(
+    home: Path, name: str
+) -> None:
+    (home / STABLE_PATH).mkdir(parents=True)
     for file in ("kubeconfig", "talosconfig"):
-        (home / KNOWN_PATH / file).write_text("certificate-authority-data: a\n")
+        (home / STABLE_PATH / file).write_text("certificate-authority-data: a\n")
     stack = Stack("s3://state", name)
-    opened(stack)
+    run_access(stack)
 
-    assert (known(home) == stack.text) == (name == "a")
+    assert (stable_kubeconfig(home) == stack.text) == (name == "a")
 
 
-def test_a_cluster_without_a_uid_is_known_by_its_ca() -> None:
+def test_a_cluster_without_a_uid_is_identified_by_its_ca() -> None:
     old = Stack("s3://state", "a", uid=None)
     other = Stack("s3://state", "b", uid=None)
 
-    assert opened(old) != opened(other)
-    assert opened(old) == opened(old)
+    assert run_access(old) != run_access(other)
+    assert run_access(old) == run_access(old)

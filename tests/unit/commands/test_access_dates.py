@@ -18,7 +18,7 @@ esac
 
 
 @pytest.mark.parametrize(
-    ("days", "code", "said"),
+    ("days", "code", "message"),
     [(300, 0, ""), (5, 0, f"will expire on {day(5)}"), (-1, 1, f"expired on {day(-1)}")],
 )
 def test_access_warns_before_the_expiry_and_fails_after_it(
@@ -27,7 +27,7 @@ def test_access_warns_before_the_expiry_and_fails_after_it(
     tmp_path: Path,
     days: int,
     code: int,
-    said: str,
+    message: str,
 ) -> None:
     outputs = {"kubeconfig": kubeconfig(days), "talosconfig": talosconfig(days)}
     (tmp_path / "outputs.json").write_text(json.dumps(outputs))
@@ -40,6 +40,6 @@ def test_access_warns_before_the_expiry_and_fails_after_it(
     assert main(["access", "--stack", "prod"]) == code
     printed = capsys.readouterr()
     assert (".oxide" in printed.out) == (code == 0)
-    assert said in printed.err
+    assert message in printed.err
     renewal = '`pulumi up --stack prod` without `--refresh`, then `eval "$(oxide access --stack'
-    assert (renewal in printed.err) == bool(said)
+    assert (renewal in printed.err) == bool(message)

@@ -29,7 +29,7 @@ GREEN = _cluster("prod-green")
 
 
 @pytest.mark.parametrize(
-    ("exported", "cluster", "found"),
+    ("exported", "cluster", "expected"),
     [
         (BLUE, None, BLUE),
         (BLUE, "prod-blue", BLUE),
@@ -42,13 +42,13 @@ GREEN = _cluster("prod-green")
     ],
 )
 def test_a_cluster_is_found_however_its_outputs_are_exported(
-    exported: dict[str, Any], cluster: str | None, found: dict[str, Any]
+    exported: dict[str, Any], cluster: str | None, expected: dict[str, Any]
 ) -> None:
-    assert outputs_of(exported, cluster, NEEDED) == found
+    assert outputs_of(exported, cluster, NEEDED) == expected
 
 
 @pytest.mark.parametrize(
-    ("exported", "cluster", "said"),
+    ("exported", "cluster", "message"),
     [
         ({}, None, "no output kubeconfig; run `pulumi up`"),
         ({"blue": BLUE, "green": GREEN}, None, "select one: --cluster blue, --cluster green"),
@@ -56,44 +56,46 @@ def test_a_cluster_is_found_however_its_outputs_are_exported(
         (BLUE, "red", '`pulumi.export("red", red.outputs)`'),
     ],
 )
-def test_a_cluster_that_cannot_be_told_is_rejected_with_the_fix(
-    exported: dict[str, Any], cluster: str | None, said: str
+def test_a_missing_or_ambiguous_cluster_is_rejected_with_the_fix(
+    exported: dict[str, Any], cluster: str | None, message: str
 ) -> None:
     with pytest.raises(OxideError) as raised:
         outputs_of(exported, cluster, NEEDED)
-    assert said in str(raised.value)
+    assert message in str(raised.value)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("arguments", ["access", "access --stak prod"])
-def test_a_shell_fails_with_the_access_that_it_evaluates(arguments: str, tmp_path: Path) -> None:
+def test_eval_of_a_failed_access_fails_and_clears_the_credentials(
+    arguments: str, tmp_path: Path
+) -> None:
     script = f'eval "$("{ROOT}/bin/oxide" {arguments})"; echo "$? $KUBECONFIG $TALOSCONFIG"'
     # pulumi is not on PATH.
     environment = {"PATH": "/usr/bin:/bin", "HOME": str(tmp_path), "KUBECONFIG": "of-yesterday"}
-    done = subprocess.run(
+    process = subprocess.run(
         ["sh", "-c", script], env=environment, cwd=tmp_path, capture_output=True, text=True
     )
 
-    assert done.stdout == "1 /dev/null /dev/null\n"
-    assert "oxide" in done.stderr
+    assert process.stdout == "1 /dev/null /dev/null\n"
+    assert "oxide" in process.stderr
 
 
 @pytest.mark.parametrize("source", ["bin", "template/bin"])
-def test_a_shell_fails_where_nothing_is_installed(source: str, tmp_path: Path) -> None:
+def test_eval_of_access_fails_if_oxide_is_not_installed(source: str, tmp_path: Path) -> None:
     shutil.copytree(ROOT / source, tmp_path / "bin")
-    done = subprocess.run(
+    process = subprocess.run(
         ["sh", "-c", 'eval "$(bin/oxide access)"; echo "$? $KUBECONFIG"'],
         cwd=tmp_path,
         capture_output=True,
         text=True,
     )
 
-    assert done.stdout == "1 /dev/null\n"
-    assert "run `pulumi install`" in done.stderr
+    assert process.stdout == "1 /dev/null\n"
+    assert "run `pulumi install`" in process.stderr
 
 
-def test_the_command_works_where_cd_prints_its_way() -> None:
-    done = subprocess.run(
+def test_bin_oxide_works_with_cdpath_set() -> None:
+    process = subprocess.run(
         ["bin/oxide", "--version"],
         env={**os.environ, "CDPATH": str(ROOT)},
         cwd=ROOT,
@@ -101,10 +103,10 @@ def test_the_command_works_where_cd_prints_its_way() -> None:
         text=True,
     )
 
-    assert done.stdout.startswith("oxide ")
+    assert process.stdout.startswith("oxide ")
 
 
-def test_recovery_looks_for_the_project_before_it_asks(
+def test_recover_outside_a_project_fails_before_the_prompt(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:
     pulumi = tmp_path / "pulumi"
@@ -113,9 +115,9 @@ def test_recovery_looks_for_the_project_before_it_asks(
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
 
     assert main(["recover"]) == 1
-    said = capsys.readouterr()
-    assert "not in a Pulumi project" in said.err
-    assert said.out == ""
+    output = capsys.readouterr()
+    assert "not in a Pulumi project" in output.err
+    assert output.out == ""
 
 
 @pytest.mark.parametrize("command", ["access", "secrets"])
@@ -145,9 +147,7 @@ def test_the_stack_is_added_once_to_each_command_that_changes_it() -> None:
     assert for_stack(advice, "staging") == for_stack(expected, "staging") == expected
 
 
-def test_after_ctrl_c_pulumi_ends_by_itself(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_ctrl_c_lets_pulumi_exit_by_itself(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """If it were killed, it would leave the stack locked."""
     pulumi = tmp_path / "pulumi"
     pulumi.write_text("#!/bin/sh\nkill -INT $PPID\nsleep 0.5\nexit 7\n")

@@ -60,7 +60,7 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureF
     def command(
         *options: str, nodes: Any = NODES, answers: Any = (), marked: Any = ()
     ) -> tuple[int, str, str]:
-        messages = [{"config": asdict(one), "secrets": marked} for one in nodes]
+        messages = [{"config": asdict(node), "secrets": marked} for node in nodes]
         (tmp_path / "pulumi.json").write_text(json.dumps({"messages": messages, **dict(answers)}))
         return main(["config", *options]), *capsys.readouterr()
 
@@ -71,12 +71,12 @@ def test_the_environment_is_not_changed_while_threads_start_processes(run, monke
     threads_at_change = []
     putenv = os.putenv
 
-    def note(key, value):
+    def record_putenv(key, value):
         threads_at_change.extend(thread.name for thread in threading.enumerate())
         putenv(key, value)
 
     others = {thread.name for thread in threading.enumerate()}
-    monkeypatch.setattr(os, "putenv", note)
+    monkeypatch.setattr(os, "putenv", record_putenv)
 
     assert run()[0] == 0
     assert [name for name in {*threads_at_change} - others if "Executor" in name] == []
@@ -95,7 +95,7 @@ def test_oxide_config_prints_one_node(run: Run, options: tuple[str, ...], node: 
     assert "token: '[secret]'" in out
 
 
-def test_an_unknown_node_is_answered_with_the_names(run: Run) -> None:
+def test_the_error_for_an_unknown_node_lists_the_valid_names(run: Run) -> None:
     code, out, err = run("prod-cp-3")
 
     assert (code, out) == (1, "")
@@ -175,20 +175,20 @@ def test_a_diff_before_the_first_update_lists_new_nodes(run: Run) -> None:
     assert out.endswith("prod-cp-1..2 (next `pulumi up`)\n# New: `pulumi up` creates the node.\n")
 
 
-def test_a_diff_never_calls_an_unknown_node_unchanged(
+def test_a_diff_never_reports_an_uncompared_node_as_unchanged(
     run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def report(one: DesiredConfig, **seen: Any) -> NodeReport:
-        observed = NodeView(name=one.node, is_control_plane=False, **seen)
+    def report(node: DesiredConfig, **seen: Any) -> NodeReport:
+        observed = NodeView(name=node.node, is_control_plane=False, **seen)
         return NodeReport(observed=observed, recorded=Mock(has_server=True))
 
-    same, silent, off, rotated = (_node("worker", number) for number in range(1, 5))
-    reports = [report(one, config=one.text) for one in (same, rotated)]
-    reports += [report(silent), report(off, power=Power.OFF)]
+    same, unreachable, off, rotated = (_node("worker", number) for number in range(1, 5))
+    reports = [report(node, config=node.text) for node in (same, rotated)]
+    reports += [report(unreachable), report(off, power=Power.OFF)]
     cluster = SimpleNamespace(name="prod", inputs=lambda _: [])
     monkeypatch.setattr(config, "recorded_clusters", lambda _: [cluster])
     monkeypatch.setattr(config, "Survey", lambda *_: SimpleNamespace(nodes=reports))
-    nodes = [same, silent, off, replace(rotated, has_placeholder_secrets=True)]
+    nodes = [same, unreachable, off, replace(rotated, has_placeholder_secrets=True)]
 
     code, out, _ = run("--diff", nodes=nodes)
 

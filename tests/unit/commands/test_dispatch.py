@@ -8,7 +8,9 @@ from oxide_components.commands.replace import command
 
 
 @pytest.mark.parametrize(("value", "is_ignored"), [("true", True), ("1", True), ("false", False)])
-def test_the_variable_turns_off_the_stock_check_of_replace(monkeypatch, value, is_ignored):
+def test_oxide_ignore_stock_applies_only_to_replace_with_a_new_server(
+    monkeypatch, value, is_ignored
+):
     requests = []
     monkeypatch.setattr(command, "replace_nodes", lambda _, request: requests.append(request))
     monkeypatch.setenv("OXIDE_IGNORE_STOCK", value)

@@ -33,7 +33,9 @@ def _behind_a_firewall(demo: SurveyedCluster, monkeypatch: pytest.MonkeyPatch) -
     for server in servers:
         role = "control-plane" if server.name in CONTROL_PLANES else "worker"
         server.update(labels=server.labels | {"role": role, "stack": STACK})
-    demo.cloud.firewalls.create("own", resources=[FirewallResource("server", x) for x in servers])
+    demo.cloud.firewalls.create(
+        "own", resources=[FirewallResource("server", server) for server in servers]
+    )
     assert demo.run("firewall", "close") == (0, "No IP address has temporary access.\n")
 
 
@@ -52,11 +54,11 @@ def _ok(demo: SurveyedCluster, *arguments: str) -> str:
     return text
 
 
-def _follow(demo: SurveyedCluster, advice: str) -> None:
+def _follow_advice(demo: SurveyedCluster, advice: str) -> None:
     assert demo.run(*shlex.split(advice.split("`")[1])[1:])[0] == 0
 
 
-def _reached(demo: SurveyedCluster, address: str = RUNNER) -> set[str]:
+def _reachable_servers(demo: SurveyedCluster, address: str = RUNNER) -> set[str]:
     expected = [("6443", [f"{address}/32"]), ("50000", [f"{address}/32"])]
     return {
         server.name
@@ -66,7 +68,7 @@ def _reached(demo: SurveyedCluster, address: str = RUNNER) -> set[str]:
     }
 
 
-def _everything(demo: SurveyedCluster) -> list[Any]:
+def _cloud_state(demo: SurveyedCluster) -> list[Any]:
     return [demo.cloud.request("GET", path) for path in ("/firewalls", "/servers")]
 
 
@@ -76,27 +78,27 @@ def _control_plane(demo: SurveyedCluster, cluster: str, stack: str) -> Any:
 
 
 def test_open_and_close_can_be_repeated_and_leave_no_trace(demo: SurveyedCluster) -> None:
-    before = _everything(demo)
+    before = _cloud_state(demo)
     _ok(demo, "open")
     advice = _ok(demo, "open", "--stack", "s")
-    assert _reached(demo) == CONTROL_PLANES
+    assert _reachable_servers(demo) == CONTROL_PLANES
     assert len(demo.cloud.firewalls.get_all()) == 2
     assert "`oxide firewall close --stack s " in advice
 
-    _follow(demo, advice)
-    assert _everything(demo) == before
+    _follow_advice(demo, advice)
+    assert _cloud_state(demo) == before
 
 
-def test_only_the_stacks_control_planes_are_reached(demo: SurveyedCluster) -> None:
+def test_open_gives_access_only_to_the_stacks_control_planes(demo: SurveyedCluster) -> None:
     _control_plane(demo, "neighbor", "p.other")
     _control_plane(demo, "other-backend", STACK)
     _control_plane(demo, "demo", "p.former-name")
-    own = demo.cloud.firewalls.get_by_name("own")
-    own.apply_to_resources([FirewallResource("server", demo.cloud.servers.get_all()[-1])])
+    firewall = demo.cloud.firewalls.get_by_name("own")
+    firewall.apply_to_resources([FirewallResource("server", demo.cloud.servers.get_all()[-1])])
     _ok(demo, "open")
     _control_plane(demo, "new", STACK)
 
-    assert _reached(demo) == {*CONTROL_PLANES, "demo-cp-9", "new-cp-9"}
+    assert _reachable_servers(demo) == {*CONTROL_PLANES, "demo-cp-9", "new-cp-9"}
 
 
 def test_the_access_to_another_stack_is_left_alone(demo: SurveyedCluster) -> None:
@@ -105,7 +107,7 @@ def test_the_access_to_another_stack_is_left_alone(demo: SurveyedCluster) -> Non
     _ok(demo, "open")
     _ok(demo, "close")
 
-    assert _reached(demo) == {"neighbor-cp-9"}
+    assert _reachable_servers(demo) == {"neighbor-cp-9"}
     assert demo.status()["temporary_access"] == []
 
 
@@ -116,9 +118,9 @@ def test_jobs_that_run_at_once_keep_their_own_access(demo: SurveyedCluster) -> N
             assert set(threads.map(main, commands)) == {0}
 
     at_once("open", RUNNER, RUNNER, OTHER)
-    assert _reached(demo) == _reached(demo, OTHER) == CONTROL_PLANES
+    assert _reachable_servers(demo) == _reachable_servers(demo, OTHER) == CONTROL_PLANES
     at_once("close", RUNNER, RUNNER)
-    assert (_reached(demo), _reached(demo, OTHER)) == (set(), CONTROL_PLANES)
+    assert (_reachable_servers(demo), _reachable_servers(demo, OTHER)) == (set(), CONTROL_PLANES)
 
 
 @pytest.mark.slow
@@ -130,7 +132,7 @@ def test_status_shows_access_and_warns_once_it_has_expired(demo: SurveyedCluster
     TemporaryFirewalls(demo.cloud, "pool.stack", ["demo"]).allow(OTHER, expiry=1)
     (finding,) = demo.status()["findings"]
     assert finding["severity"] == "warning"
-    _follow(demo, finding["next_step"])
+    _follow_advice(demo, finding["next_step"])
     assert [access["address"] for access in demo.status()["temporary_access"]] == [RUNNER]
 
 
@@ -152,73 +154,77 @@ def test_access_expires_after_the_given_hours(
 def test_a_later_call_removes_only_expired_access(demo: SurveyedCluster, action: str) -> None:
     _ok(demo, "open", "--address", OTHER)
     _ok(demo, action)
-    assert _reached(demo, OTHER) == CONTROL_PLANES
+    assert _reachable_servers(demo, OTHER) == CONTROL_PLANES
 
     _ok(demo, "open", "--address", f"{OTHER}/32", "--hours", "1e-9")
     assert f"Removing the expired access of {OTHER}" in _ok(demo, action)
-    assert OTHER not in json.dumps(_everything(demo))
+    assert OTHER not in json.dumps(_cloud_state(demo))
 
 
 @pytest.mark.slow
-def test_a_fifth_address_is_told_how_to_make_room(demo: SurveyedCluster, failure: Failure) -> None:
+def test_the_error_at_the_firewall_limit_has_a_command_that_makes_room(
+    demo: SurveyedCluster, failure: Failure
+) -> None:
     for number in range(4):
         _ok(demo, "open", "--address", f"192.0.2.{number}")
-    before = _everything(demo)
+    before = _cloud_state(demo)
     advice = failure("open")
     assert "already has 5 firewalls" in advice
-    assert _everything(demo) == before
+    assert _cloud_state(demo) == before
 
-    _follow(demo, advice)
+    _follow_advice(demo, advice)
     _ok(demo, "open")
-    assert _reached(demo) == CONTROL_PLANES
+    assert _reachable_servers(demo) == CONTROL_PLANES
 
 
 def test_a_server_without_a_firewall_is_not_cut_off(
     demo: SurveyedCluster, failure: Failure
 ) -> None:
     _control_plane(demo, "demo", STACK)
-    before = _everything(demo)
+    before = _cloud_state(demo)
 
     assert "no firewall protects demo-cp-9" in failure("open")
-    assert _everything(demo) == before
+    assert _cloud_state(demo) == before
 
 
-def test_a_firewall_of_the_same_name_is_not_taken(demo: SurveyedCluster, failure: Failure) -> None:
+def test_a_foreign_firewall_with_the_same_name_is_not_adopted(
+    demo: SurveyedCluster, failure: Failure
+) -> None:
     demo.cloud.firewalls.create(f"{STACK}-access-{RUNNER}")
-    before = _everything(demo)
+    before = _cloud_state(demo)
 
     assert "rename it" in failure("open")
     _ok(demo, "close")
-    assert _everything(demo) == before
+    assert _cloud_state(demo) == before
 
 
 @pytest.mark.parametrize("after", [0, 2, 5], ids=["create", "apply", "remove"])
-def test_lost_responses_do_no_harm(demo: SurveyedCluster, after: int) -> None:
-    before = _everything(demo)
+def test_open_and_close_survive_a_lost_response(demo: SurveyedCluster, after: int) -> None:
+    before = _cloud_state(demo)
     demo.fault(kind="lost_response", method="POST", after=after)
     _ok(demo, "open")
-    assert _reached(demo) == CONTROL_PLANES
+    assert _reachable_servers(demo) == CONTROL_PLANES
     _ok(demo, "close")
-    assert _everything(demo) == before
+    assert _cloud_state(demo) == before
 
 
-@pytest.mark.parametrize(("then", "firewalls"), [("open", 2), ("close", 1)])
+@pytest.mark.parametrize(("next_action", "firewalls"), [("open", 2), ("close", 1)])
 def test_an_undeletable_firewall_allows_nothing(
     demo: SurveyedCluster,
     failure: Failure,
     monkeypatch: pytest.MonkeyPatch,
-    then: str,
+    next_action: str,
     firewalls: int,
 ) -> None:
     _ok(demo, "open")
     demo.fault(kind="error", path="remove_from", status=404, code="firewall_resource_not_found")
     monkeypatch.setattr(temporary_access, "CHANGE_TIMEOUT", 0)
     assert "no longer allows" in failure("close")
-    assert _reached(demo) == set()
+    assert _reachable_servers(demo) == set()
 
-    _ok(demo, then)
+    _ok(demo, next_action)
     assert len(demo.cloud.firewalls.get_all()) == firewalls
-    assert bool(_reached(demo)) == (then == "open")
+    assert bool(_reachable_servers(demo)) == (next_action == "open")
 
 
 def test_close_waits_until_hetzner_has_released_the_firewall(demo: SurveyedCluster) -> None:
@@ -236,15 +242,15 @@ def test_a_close_that_hetzner_rejects_fails(demo: SurveyedCluster, failure: Fail
     assert "may still be open" in failure("close")
 
 
-def test_a_failed_lookup_names_the_command_without_one(
+def test_a_failed_ip_lookup_suggests_a_command_that_needs_no_lookup(
     demo: SurveyedCluster, failure: Failure, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     _ok(demo, "open")
     monkeypatch.setattr(admin_address, "_fetch", lambda _url: "<html>")
     assert "pass it with --address" in failure("open")
 
-    _follow(demo, failure("close"))
-    assert _reached(demo) == set()
+    _follow_advice(demo, failure("close"))
+    assert _reachable_servers(demo) == set()
 
 
 def test_a_project_without_the_cluster_is_an_error(demo: SurveyedCluster, failure: Failure) -> None:
@@ -256,11 +262,11 @@ def test_a_project_without_the_cluster_is_an_error(demo: SurveyedCluster, failur
     assert len(demo.cloud.firewalls.get_all()) == 1
 
 
-def test_the_access_goes_with_the_stacks_last_cluster(demo: SurveyedCluster) -> None:
+def test_temporary_access_is_removed_with_the_stacks_last_cluster(demo: SurveyedCluster) -> None:
     _ok(demo, "open")
     second = _control_plane(demo, "second", STACK)
     TemporaryFirewalls(demo.cloud, STACK, ["demo"]).remove_unneeded()
-    assert second.name in _reached(demo)
+    assert second.name in _reachable_servers(demo)
 
     second.delete().wait_until_finished()
     TemporaryFirewalls(demo.cloud, STACK, ["demo"]).remove_unneeded()

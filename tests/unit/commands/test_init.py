@@ -1,4 +1,4 @@
-"""`oxide init` on projects as people save them."""
+"""`oxide init` on project files of various layouts and encodings."""
 
 import os
 import re
@@ -41,7 +41,7 @@ EDITS = [
 ]
 """Project files, with the text that the command adds between « and »."""
 
-SAVED = {
+ENCODINGS = {
     "plain": str.encode,
     "CRLF and BOM": lambda text: text.replace("\n", "\r\n").encode("utf-8-sig"),
     "UTF-16": lambda text: text.encode("utf-16"),
@@ -75,13 +75,13 @@ def _project(tmp_path, monkeypatch):
     FILE.write_text(HEAD)
 
 
-@pytest.mark.parametrize("form", SAVED)
+@pytest.mark.parametrize("form", ENCODINGS)
 @pytest.mark.parametrize("edit", EDITS, ids=range(len(EDITS)))
-def test_only_the_entry_is_added_and_only_once(edit, form):
-    FILE.write_bytes(SAVED[form](re.sub("«[^»]*»", "", edit)))
+def test_init_adds_only_the_plugin_entry_and_is_idempotent(edit, form):
+    FILE.write_bytes(ENCODINGS[form](re.sub("«[^»]*»", "", edit)))
 
     assert main(["init"]) == 0
-    assert FILE.read_bytes() == SAVED[form](re.sub("[«»]", "", edit))
+    assert FILE.read_bytes() == ENCODINGS[form](re.sub("[«»]", "", edit))
     assert LAUNCHER.read_bytes() == CURRENT
     before = _files()
     assert main(["init"]) == 0
@@ -103,7 +103,7 @@ def test_only_the_entry_is_added_and_only_once(edit, form):
         ),
     ],
 )
-def test_other_project_files_from_a_subdirectory(name, before, after, tmp_path):
+def test_init_edits_each_kind_of_project_file_from_a_subdirectory(name, before, after, tmp_path):
     FILE.rename(name).write_text(before)
     os.mkdir("src")
     os.chdir("src")
@@ -113,7 +113,7 @@ def test_other_project_files_from_a_subdirectory(name, before, after, tmp_path):
     assert os.access(tmp_path / LAUNCHER, os.X_OK)
 
 
-def test_links_and_modes_stay():
+def test_init_keeps_symlinks_and_file_modes():
     real = FILE.rename("shared.yaml")
     real.chmod(0o640)
     FILE.symlink_to(real)
@@ -127,14 +127,14 @@ def test_links_and_modes_stay():
 
 
 @pytest.mark.parametrize(
-    ("own", "launchers"),
+    ("plugin_config", "launchers"),
     [(PLUGINS.replace("bin", "tools/oxide"), ["tools/oxide"]), ("packages: {oxide: ../a}", [])],
 )
-def test_the_users_own_place_for_the_plugin_stays(own, launchers):
-    FILE.write_text(HEAD + own)
+def test_init_keeps_a_custom_plugin_path(plugin_config, launchers):
+    FILE.write_text(HEAD + plugin_config)
 
     assert main(["init"]) == 0
-    assert FILE.read_text() == HEAD + own
+    assert FILE.read_text() == HEAD + plugin_config
     assert [str(path.parent) for path in Path().rglob(LAUNCHER.name)] == launchers
 
 
@@ -149,7 +149,7 @@ def test_an_older_or_pasted_launcher_is_updated(form):
     oldest = (ROOT / "tests" / "golden" / "launcher-0.1.0.sh").read_bytes()
     os.mkdir("bin")
     for script in (oldest, *_released_scripts(LAUNCHER.name), CURRENT):
-        LAUNCHER.write_bytes(SAVED[form](script.decode()))
+        LAUNCHER.write_bytes(ENCODINGS[form](script.decode()))
         LAUNCHER.chmod(0o644)
 
         assert main(["init"]) == 0
@@ -200,7 +200,7 @@ def test_a_project_file_that_cannot_get_the_entry_is_refused(text, reason, capsy
         (f"mkdir bin && ln -s gone {LAUNCHER}", "is not a text file"),
     ],
 )
-def test_other_obstacles_are_named(setup, reason, capsys):
+def test_init_reports_a_missing_project_or_an_unusable_launcher_path(setup, reason, capsys):
     subprocess.run(["sh", "-c", setup], check=True)
 
     assert reason in _refusal(capsys)

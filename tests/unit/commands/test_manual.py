@@ -108,7 +108,9 @@ def test_a_pipe_gets_the_cited_markdown_unchanged(words, printed, capsys):
         ),
     ],
 )
-def test_anything_else_is_an_error_that_names_the_closest(citation, message, capsys, tmp_path):
+def test_an_unknown_page_or_section_is_an_error_with_suggestions(
+    citation, message, capsys, tmp_path
+):
     assert main(["docs", citation.format(tmp_path)]) == 1
 
     printed, error = capsys.readouterr()
@@ -128,11 +130,11 @@ def test_a_narrow_terminal_gets_colours_and_the_same_lines(monkeypatch, capsys):
     assert Text.from_ansi(printed).plain.strip() == STATE.strip()
 
 
-def test_a_reader_that_has_stopped_causes_no_error():
+def test_a_broken_pipe_causes_no_error():
     reader, writer = os.pipe()
     os.close(reader)
     command = [sys.executable, "-m", "oxide_components.commands", "docs"]
-    done = subprocess.run(command, cwd=ROOT, stdout=writer, stderr=subprocess.PIPE, text=True)
+    process = subprocess.run(command, cwd=ROOT, stdout=writer, stderr=subprocess.PIPE, text=True)
     os.close(writer)
 
-    assert (done.returncode, done.stderr) == (0, "")
+    assert (process.returncode, process.stderr) == (0, "")

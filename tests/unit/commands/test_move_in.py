@@ -18,7 +18,7 @@ kind: KubeNetworkConfig
 podSubnets: [10.244.0.0/16]
 serviceSubnets: [10.96.0.0/12]
 """
-BEFORE = """
+BEFORE_1_14 = """
 machine: {type: controlplane}
 cluster: {network: {podSubnets: [10.0.128.0/17, "fd00::/56"], serviceSubnets: [10.0.96.0/19]}}
 """
@@ -28,8 +28,8 @@ def _named(*names: str, **spec: Any) -> list[dict[str, Any]]:
     return [{"metadata": {"name": name}, "spec": spec} for name in names]
 
 
-def _volume(driver: str, place: str) -> dict[str, Any]:
-    terms = [{"matchExpressions": [{"key": "csi.hetzner.cloud/location", "values": [place]}]}]
+def _volume(driver: str, location: str) -> dict[str, Any]:
+    terms = [{"matchExpressions": [{"key": "csi.hetzner.cloud/location", "values": [location]}]}]
     affinity = {"required": {"nodeSelectorTerms": terms}}
     return {"spec": {"csi": {"driver": driver}, "nodeAffinity": affinity}}
 
@@ -46,12 +46,12 @@ def _compared(
 
     info = {"osImage": f"Talos ({talos})", "kubeletVersion": kubelet}
     node = KubeNode({"status": {"nodeInfo": info}})
-    found = differences(Api(), node, go_yaml.load_all(config), server)
-    rows = list(found)
+    comparison = differences(Api(), node, go_yaml.load_all(config), server)
+    rows = list(comparison)
     return rows, {key: value for row in rows for key, value in row.settings.items()}
 
 
-def test_what_talos_brings_along_keeps_its_ranges_and_versions() -> None:
+def test_a_default_talos_cluster_keeps_its_cidrs_and_versions() -> None:
     rows, settings = _compared(
         SINCE_1_14, "https://192.0.2.1:6443", daemonsets=_named("kube-flannel", "kube-proxy")
     )
@@ -65,9 +65,9 @@ def test_what_talos_brings_along_keeps_its_ranges_and_versions() -> None:
     assert ("network", "Flannel", "Cilium; Flannel is removed") in [row[:3] for row in rows]
 
 
-def test_what_hetzner_has_of_a_cluster_needs_the_add_ons_and_the_location() -> None:
+def test_hetzner_volumes_and_load_balancers_set_add_ons_and_location() -> None:
     rows, settings = _compared(
-        BEFORE,
+        BEFORE_1_14,
         "https://api.example.com:6443",
         daemonsets=_named("cilium", "hcloud-cloud-controller-manager"),
         services=_named("web", type="LoadBalancer"),
@@ -83,13 +83,13 @@ def test_what_hetzner_has_of_a_cluster_needs_the_add_ons_and_the_location() -> N
         ("location", "hel1"),
         ("apiHostname", "api.example.com"),
     }
-    told = {row.old: row.new for row in rows}
-    assert "lost" in told["1 of driver.longhorn.io"]
-    assert "same Hetzner project" in told["1 Services"]
-    assert "IPv4 only" in told["10.0.128.0/17, fd00::/56"]
+    new_by_old = {row.old: row.new for row in rows}
+    assert "lost" in new_by_old["1 of driver.longhorn.io"]
+    assert "same Hetzner project" in new_by_old["1 Services"]
+    assert "IPv4 only" in new_by_old["10.0.128.0/17, fd00::/56"]
 
 
-def test_what_oxide_rejects_is_said_before_anything_is_made() -> None:
+def test_an_unsupported_kubernetes_version_is_reported_as_a_problem() -> None:
     _, settings = _compared(
         SINCE_1_14, "https://192.0.2.1:6443", talos="v1.10.1", kubelet="v1.28.2"
     )
@@ -98,7 +98,7 @@ def test_what_oxide_rejects_is_said_before_anything_is_made() -> None:
     assert "1.28.2" in problem
 
 
-def test_other_secrets_are_never_overwritten(
+def test_a_different_secrets_file_is_never_overwritten(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)

@@ -129,7 +129,7 @@ def test_the_project_file_gives_the_prefix_and_the_programs_own_keys(
         (b"name: {a: b}", "does not name the project"),
     ],
 )
-def test_without_a_usable_project_it_prints_one_error(
+def test_schema_prints_one_error_without_a_usable_project(
     content, message, tmp_path, monkeypatch, capsys
 ):
     if content is not None:

@@ -39,7 +39,7 @@ def _row(text: str, name: str) -> str:
     return next(" ".join(line.split()[1:]) for line in text.splitlines() if line.startswith(name))
 
 
-def test_a_healthy_cluster(demo: SurveyedCluster) -> None:
+def test_status_diagnose_and_plan_succeed_on_a_healthy_cluster(demo: SurveyedCluster) -> None:
     code, text = demo.run("status", "--timeout=20")
 
     assert code == 0, text
@@ -55,7 +55,7 @@ def test_a_healthy_cluster(demo: SurveyedCluster) -> None:
     assert demo.run("plan", "--refresh", "--detailed-exitcode") == (0, "Nodes: no changes\n\n")
 
 
-def test_a_failed_run_with_old_workers_and_removed_servers(demo: SurveyedCluster) -> None:
+def test_status_shows_outdated_and_removed_nodes_after_a_failed_run(demo: SurveyedCluster) -> None:
     demo.identity["talos_version"] = "v1.14.9"
     demo.add_node("demo-old-1")
     demo.roster["nodes"].pop()
@@ -135,7 +135,7 @@ def test_a_ready_node_that_has_not_finished_booting_is_a_problem(demo: SurveyedC
     assert [node["name"] for node in demo.status()["nodes"] if node["is_healthy"]] == [CP_1]
 
 
-def test_a_booting_node_of_another_stack_is_reported_beside_a_silent_one(
+def test_a_booting_node_of_another_stack_is_reported_if_a_peer_is_down(
     demo: SurveyedCluster,
 ) -> None:
     for index in (1, 2, 3):
@@ -184,12 +184,12 @@ def test_a_user_volume_that_is_not_ready_is_a_problem(demo: SurveyedCluster) -> 
     _with_volume(demo, CP_1, phase="waiting")
     _with_volume(demo, WORKER_1, phase="failed", errorMessage=no_disk)
     _with_volume(demo, WORKER_2, phase="failed", errorMessage=formatted)
-    found = demo.findings()
+    findings = demo.findings()
     problem = "problem: the user volume data is not ready"
 
-    assert found[CP_1].startswith(f"{problem}: its phase is waiting -> look at `talosctl -n 10.")
-    assert found[WORKER_1].startswith(f"{problem}: {no_disk} -> attach its Hetzner volume")
-    assert found[WORKER_2].startswith(f"{problem}: {formatted} -> Talos needs a disk without a")
+    assert findings[CP_1].startswith(f"{problem}: its phase is waiting -> look at `talosctl -n 10.")
+    assert findings[WORKER_1].startswith(f"{problem}: {no_disk} -> attach its Hetzner volume")
+    assert findings[WORKER_2].startswith(f"{problem}: {formatted} -> Talos needs a disk without a")
 
 
 def test_a_node_whose_volumes_are_unreadable_is_not_healthy(demo: SurveyedCluster) -> None:
@@ -198,7 +198,7 @@ def test_a_node_whose_volumes_are_unreadable_is_not_healthy(demo: SurveyedCluste
     assert demo.status()["health"] == "unknown"
 
 
-def test_drift_by_hand_is_a_problem_and_a_paused_upgrade_is_not(demo: SurveyedCluster) -> None:
+def test_manual_drift_is_a_problem_and_a_paused_upgrade_is_a_warning(demo: SurveyedCluster) -> None:
     demo.machine(CP_1)["config"] += "debug: true\n"
     demo.machine(CP_2)["config"] = demo.machine(CP_2)["config"].replace(
         SECRETS["cluster"]["secret"], "x"
@@ -207,28 +207,28 @@ def test_drift_by_hand_is_a_problem_and_a_paused_upgrade_is_not(demo: SurveyedCl
     demo.resource("Node", WORKER_1)["inputs"]["server_type"] = "cx43"
     demo.resource("Node", WORKER_2)["inputs"]["held"] = "rollout.pause"
     demo.machine(WORKER_2)["version"] = "v1.14.6"
-    found = demo.findings("--stack", "prod")
+    findings = demo.findings("--stack", "prod")
 
     fix = "run `pulumi up --stack prod --refresh`"
-    assert found[CP_1] == f"problem: has a different machine config (debug) -> {fix}\n"
-    assert "different secrets than the stack's state: cluster.secret" in found[CP_2]
-    assert "--refresh" not in found[CP_2]
-    assert "Kubernetes v1.35.1 instead of v1.36.8" in found[CP_3]
-    assert "server type cx33 instead of cx43" in found[WORKER_1]
-    assert found[WORKER_2].startswith(
+    assert findings[CP_1] == f"problem: has a different machine config (debug) -> {fix}\n"
+    assert "different secrets than the stack's state: cluster.secret" in findings[CP_2]
+    assert "--refresh" not in findings[CP_2]
+    assert "Kubernetes v1.35.1 instead of v1.36.8" in findings[CP_3]
+    assert "server type cx33 instead of cx43" in findings[WORKER_1]
+    assert findings[WORKER_2].startswith(
         "warning: has Talos v1.14.6 instead of v1.14.8, because of rollout.pause"
     )
 
 
 @pytest.mark.parametrize(
-    ("version", "names", "way_back"),
+    ("version", "names", "advice"),
     [
         ("1.37.1", (CP_1, CP_2, CP_3), "cannot be downgraded"),
         ("1.37.1", (CP_1,), "cannot be downgraded"),
         ("1.36.9", (CP_1, CP_2, CP_3), "To downgrade to 1.36.8"),
     ],
 )
-def test_kubernetes_that_was_upgraded_by_hand_needs_the_setting(demo, version, names, way_back):
+def test_kubernetes_that_was_upgraded_by_hand_needs_the_setting(demo, version, names, advice):
     for name in (CP_1, CP_2, CP_3):
         tag = f"v{version}" if name in names else "v1.36.8"
         demo.node(name)["status"]["nodeInfo"]["kubeletVersion"] = tag
@@ -238,11 +238,11 @@ def test_kubernetes_that_was_upgraded_by_hand_needs_the_setting(demo, version, n
     finding = demo.findings()[CP_1]
 
     assert f"`pulumi config set kubernetesVersion {version}`, then" in finding
-    assert way_back in finding
+    assert advice in finding
 
 
 @pytest.mark.parametrize(
-    ("running", "is_chosen", "way_back"),
+    ("running", "is_chosen", "advice"),
     [
         ("v1.14.9", True, "To downgrade to v1.14.8, run only the last command"),
         ("v1.14.7", True, "-> run `pulumi up --refresh`"),
@@ -251,37 +251,37 @@ def test_kubernetes_that_was_upgraded_by_hand_needs_the_setting(demo, version, n
     ],
 )
 def test_talos_that_was_changed_by_hand_gets_advice_that_the_preview_accepts(
-    demo, running, is_chosen, way_back
+    demo, running, is_chosen, advice
 ):
     demo.machine(WORKER_1)["version"] = running
     demo.resource("Node", WORKER_1)["inputs"]["is_chosen"] = is_chosen
 
-    assert way_back in demo.findings()[WORKER_1]
+    assert advice in demo.findings()[WORKER_1]
 
 
-def test_a_deleted_daemon_set_and_a_killed_run(demo: SurveyedCluster) -> None:
+def test_a_deleted_daemon_set_and_a_killed_run_are_both_reported(demo: SurveyedCluster) -> None:
     del demo.kubernetes.objects[f"{APPS}/daemonsets/cilium"]
     demo.pending.append({"resource": demo.resource("Node", CP_2)})
-    found = demo.findings()
+    findings = demo.findings()
 
     assert (
         "is missing from the Helm release cilium -> run `pulumi up --refresh`"
-        in found["DaemonSet cilium"]
+        in findings["DaemonSet cilium"]
     )
-    assert f"is changing {CP_2}, or was killed" in found["last update"]
+    assert f"is changing {CP_2}, or was killed" in findings["last update"]
 
 
 def test_an_enabled_add_on_that_helm_has_rejected_is_a_problem(demo: SurveyedCluster) -> None:
     demo.resource("ReleaseDrift", "drift")["inputs"]["releases"] = ["cilium", "metrics-server"]
     demo.resource("ApiGate", "api")["inputs"]["addons"] = ["cloudController"]
 
-    found = demo.findings()
+    findings = demo.findings()
 
-    assert [*found] == [
+    assert [*findings] == [
         "Helm release hcloud-cloud-controller-manager",
         "Helm release metrics-server",
     ]
-    assert all(text.startswith("problem: is enabled in the settings") for text in found.values())
+    assert all(text.startswith("problem: is enabled in the settings") for text in findings.values())
 
 
 def test_a_node_with_the_provider_id_of_another_server_is_a_problem(demo: SurveyedCluster) -> None:
@@ -289,10 +289,10 @@ def test_a_node_with_the_provider_id_of_another_server_is_a_problem(demo: Survey
     for name in (WORKER_1, WORKER_2):
         demo.node(name)["spec"]["providerID"] = f"hcloud://{server_id}"
 
-    ((subject, said),) = demo.findings().items()
+    ((subject, finding),) = demo.findings().items()
 
     assert subject == WORKER_2
-    assert said.startswith("problem: its Node has the provider ID of an earlier server")
+    assert finding.startswith("problem: its Node has the provider ID of an earlier server")
 
 
 @pytest.mark.parametrize("status", ["pending-upgrade", "failed"])
@@ -300,14 +300,14 @@ def test_a_release_that_is_not_deployed_is_a_problem(demo: SurveyedCluster, stat
     demo.kubernetes.add_revision("cilium", 2, status)
     demo.kubernetes.add_revision("not-of-this-stack", 1, status)
 
-    ((subject, said),) = demo.findings().items()
+    ((subject, finding),) = demo.findings().items()
     assert subject == "Helm release cilium"
-    assert said.startswith("problem: its revision 2 ")
-    assert "`pulumi up --refresh`" in said
+    assert finding.startswith("problem: its revision 2 ")
+    assert "`pulumi up --refresh`" in finding
 
 
 @pytest.mark.parametrize("balancer", [(), ("192.0.2.9",)])
-def test_behind_a_closed_firewall_everything_is_unknown_soon(
+def test_status_behind_a_closed_firewall_reports_unknown_without_hanging(
     demo: SurveyedCluster, balancer: tuple[str, ...]
 ) -> None:
     """Hetzner drops the packets. A load balancer still forwards requests to the Kubernetes API."""
@@ -316,13 +316,13 @@ def test_behind_a_closed_firewall_everything_is_unknown_soon(
     demo.own_address = "198.51.100.9"
     start = time.monotonic()
     code, text = demo.run("status", "--json", "--timeout=1")
-    data = json.loads(text)
+    status = json.loads(text)
 
     assert time.monotonic() - start < 8
-    assert (code, data["health"]) == (1, "unknown")
-    assert {(one["drift"], one["is_etcd_healthy"]) for one in data["nodes"]} == {(None, None)}
-    (found,) = (one for one in data["findings"] if one["subject"] != "Hetzner")
-    assert found["problem"] == "does not allow your IP address 198.51.100.9, only 203.0.113.7/32"
+    assert (code, status["health"]) == (1, "unknown")
+    assert {(node["drift"], node["is_etcd_healthy"]) for node in status["nodes"]} == {(None, None)}
+    (finding,) = (finding for finding in status["findings"] if finding["subject"] != "Hetzner")
+    assert finding["problem"] == "does not allow your IP address 198.51.100.9, only 203.0.113.7/32"
 
 
 def test_the_fix_for_a_closed_firewall_depends_on_its_rules(demo: SurveyedCluster) -> None:
@@ -336,13 +336,14 @@ def test_the_fix_for_a_closed_firewall_depends_on_its_rules(demo: SurveyedCluste
     )
 
     demo.cloud.firewalls.create("demo-control-plane", labels={"cluster": "demo"})
-    said = demo.findings()["firewall"]
+    finding = demo.findings()["firewall"]
     assert (
-        "no longer allows 203.0.113.7/32 to reach the Talos API -> run `pulumi up --refresh" in said
+        "no longer allows 203.0.113.7/32 to reach the Talos API -> run `pulumi up --refresh"
+        in finding
     )
 
 
-def test_a_plan_does_not_call_a_silent_node_unchanged(demo: SurveyedCluster) -> None:
+def test_a_plan_reports_unknown_drift_for_an_unreachable_node(demo: SurveyedCluster) -> None:
     demo.machine(WORKER_1)["refuses"] = True
     # A program need not export its cluster.
     demo.outputs.clear()
@@ -350,9 +351,9 @@ def test_a_plan_does_not_call_a_silent_node_unchanged(demo: SurveyedCluster) -> 
 
     assert (code, text.splitlines()[0]) == (1, "Nodes: drift unknown")
     assert f"no answer from {WORKER_1}\n" in text
-    data = demo.status()
-    assert data["health"] == "unknown"
-    assert [one["drift"] for one in data["nodes"]] == [{}, {}, {}, None, {}]
+    status = demo.status()
+    assert status["health"] == "unknown"
+    assert [node["drift"] for node in status["nodes"]] == [{}, {}, {}, None, {}]
 
 
 def test_expired_credentials_are_the_only_finding(demo: SurveyedCluster) -> None:
@@ -363,8 +364,8 @@ def test_expired_credentials_are_the_only_finding(demo: SurveyedCluster) -> None
 
     demo.outputs |= {"talosconfig": talosconfig(-1), "kubeconfig": kubeconfig(-1, *demo.hosts)}
     demo.close_firewall()
-    (found,) = demo.findings().values()
-    assert found.startswith(
+    (finding,) = demo.findings().values()
+    assert finding.startswith(
         f"problem: kubeconfig and talosconfig expired on {day(-1)} -> run `pulumi up`"
     )
 
@@ -390,13 +391,13 @@ def test_an_unsupported_talos_gets_a_warning_and_a_possible_upgrade(
     for name in NAMES:
         demo.machine(name)["version"] = talos
         demo.node(name)["status"]["nodeInfo"]["kubeletVersion"] = f"v{kubernetes}"
-    data = demo.status()
-    found = data["findings"][-1]
+    status = demo.status()
+    finding = status["findings"][-1]
 
-    assert data["health"] == "healthy"
-    assert data["talos_support"] == {"version": "1.13", "ends": "2026-09-03"}
-    assert found["problem"] == "Talos 1.13 reached the end of its community support on 3 Sep 2026"
-    assert fix in found["next_step"]
+    assert status["health"] == "healthy"
+    assert status["talos_support"] == {"version": "1.13", "ends": "2026-09-03"}
+    assert finding["problem"] == "Talos 1.13 reached the end of its community support on 3 Sep 2026"
+    assert fix in finding["next_step"]
 
 
 def test_the_newest_talos_gets_a_warning_when_its_successor_is_overdue(
@@ -420,14 +421,16 @@ def test_every_known_talos_version_has_an_end_of_support() -> None:
 
 def test_the_stock_list_changes_only_the_wording(demo: SurveyedCluster) -> None:
     demo.add_node("demo-web-1", "cpx32", fallback_types=["cpx32"])
-    found = demo.findings()
-    assert list(found) == ["demo-web-1"]
-    assert "cx33 (8.49 EUR a month instead of 35.49) is listed as available" in found["demo-web-1"]
+    findings = demo.findings()
+    assert list(findings) == ["demo-web-1"]
+    assert (
+        "cx33 (8.49 EUR a month instead of 35.49) is listed as available" in findings["demo-web-1"]
+    )
 
     demo.fault(kind="listed_unavailable", server_type="cx*,cax*")
-    found = demo.findings()
-    assert list(found) == ["demo-web-1"]
-    assert "is listed as unavailable, but orders often succeed" in found["demo-web-1"]
+    findings = demo.findings()
+    assert list(findings) == ["demo-web-1"]
+    assert "is listed as unavailable, but orders often succeed" in findings["demo-web-1"]
 
 
 def test_a_retired_type_is_reported_with_its_successor(demo: SurveyedCluster) -> None:
@@ -457,7 +460,7 @@ def test_an_autoscaled_pool_that_cannot_grow_is_a_problem(
     assert re.match(expected, demo.findings()["pool burst"])
 
 
-def test_the_end_of_a_csi_driver_has_its_details(
+def test_the_support_warning_covers_an_installed_csi_driver(
     demo: SurveyedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     set_date(monkeypatch, date(2027, 11, 1))
@@ -478,7 +481,7 @@ def test_a_trial_server_of_a_killed_run_is_reported(demo: SurveyedCluster) -> No
 
 
 @pytest.mark.parametrize(("lost", "subjects"), [([CP_1], [CP_1]), ([CP_1, CP_3], ["etcd"])])
-def test_control_planes_are_created_again_only_while_etcd_has_its_quorum(
+def test_recreating_a_control_plane_is_advised_only_with_an_etcd_quorum(
     demo: SurveyedCluster, lost: list[str], subjects: list[str]
 ) -> None:
     for name in lost:
@@ -486,13 +489,13 @@ def test_control_planes_are_created_again_only_while_etcd_has_its_quorum(
         demo.kubernetes.silent.add(f"https://{server.public_net.ipv4.ip}:6443")
         demo.machine(name)["refuses"] = True
         server.delete()
-    found = demo.findings()
+    findings = demo.findings()
 
-    assert list(found) == subjects
-    assert ("`oxide recover`" in found[subjects[0]]) == (len(lost) == 1)
+    assert list(findings) == subjects
+    assert ("`oxide recover`" in findings[subjects[0]]) == (len(lost) == 1)
 
 
-def test_what_differs_at_hetzner(demo: SurveyedCluster) -> None:
+def test_drift_of_servers_ip_addresses_and_images_is_reported(demo: SurveyedCluster) -> None:
     demo.cloud.servers.get_by_name(WORKER_1).power_off()
     for node in (demo.outputs["nodes"][1], demo.outputs["nodes"][4]):
         node["publicAddress"] = "192.0.2.1"
@@ -502,17 +505,19 @@ def test_what_differs_at_hetzner(demo: SurveyedCluster) -> None:
     demo.add_server("demo-auto-1", config="old", **{NODE_GROUP_LABEL: "g"})
     demo.record("AutoscaledPool", "auto", pool="auto", config="new", option="0:2:cx33:nbg1:g")
     demo.roster["nodes"].append({"name": "demo-worker-4", "role": "worker", "pool": "worker"})
-    found = demo.findings()
+    findings = demo.findings()
 
-    assert f"its server is off -> start it: `hcloud server poweron {WORKER_1}`" in found[WORKER_1]
-    assert "instead of 192.0.2.1 -> run `oxide recover`" in found[CP_2]
-    assert "instead of 192.0.2.1 -> run `pulumi up --refresh`" in found[WORKER_2]
-    assert "404404 is gone" in found["Talos image for arm"]
-    assert "its server is not in the stack's state" in found["demo-worker-3"]
-    assert "has not been created yet" in found["demo-worker-4"]
-    assert "outdated config" in found["demo-auto-1"]
+    assert (
+        f"its server is off -> start it: `hcloud server poweron {WORKER_1}`" in findings[WORKER_1]
+    )
+    assert "instead of 192.0.2.1 -> run `oxide recover`" in findings[CP_2]
+    assert "instead of 192.0.2.1 -> run `pulumi up --refresh`" in findings[WORKER_2]
+    assert "404404 is gone" in findings["Talos image for arm"]
+    assert "its server is not in the stack's state" in findings["demo-worker-3"]
+    assert "has not been created yet" in findings["demo-worker-4"]
+    assert "outdated config" in findings["demo-auto-1"]
     # A pool of another stack.
-    assert "demo-batch-1" not in found
+    assert "demo-batch-1" not in findings
 
 
 def test_the_token_of_another_project_is_the_only_finding(demo: SurveyedCluster) -> None:
@@ -524,7 +529,7 @@ def test_the_token_of_another_project_is_the_only_finding(demo: SurveyedCluster)
     assert demo.status()["nodes"][0]["server"] is None
 
 
-def test_nodes_and_services_that_are_down(demo: SurveyedCluster) -> None:
+def test_each_node_or_service_that_is_down_is_reported(demo: SurveyedCluster) -> None:
     demo.machine(CP_1)["etcd"] = NO_IMAGE
     demo.kubernetes.silent.add(f"https://{demo.hosts[1]}:6443")
     demo.outputs["kubeconfig"] = kubeconfig(300, "api.example.com", *demo.hosts)
@@ -533,20 +538,22 @@ def test_nodes_and_services_that_are_down(demo: SurveyedCluster) -> None:
     demo.node(WORKER_1)["status"]["conditions"] = NOT_READY
     demo.machine(WORKER_1)["kubelet"] = NO_IMAGE
     del demo.kubernetes.objects[f"/api/v1/nodes/{WORKER_2}"]
-    found = demo.findings()
+    findings = demo.findings()
 
     assert (
         f"Talos has stopped retrying etcd: {NO_IMAGE} -> run `talosctl -n 10.0.0.11 reboot`"
-        in found[CP_1]
+        in findings[CP_1]
     )
-    assert f"the Kubernetes API does not answer at {demo.hosts[1]}" in found[CP_2]
-    assert "check its DNS record" in found["api.example.com"]
-    assert f"`kubectl uncordon {CP_3}`" in found[CP_3]
-    assert "`talosctl -n 10.0.0.14 service kubelet start`" in found[WORKER_1]
-    assert "`talosctl -n 10.0.0.15 service kubelet restart`" in found[WORKER_2]
+    assert f"the Kubernetes API does not answer at {demo.hosts[1]}" in findings[CP_2]
+    assert "check its DNS record" in findings["api.example.com"]
+    assert f"`kubectl uncordon {CP_3}`" in findings[CP_3]
+    assert "`talosctl -n 10.0.0.14 service kubelet start`" in findings[WORKER_1]
+    assert "`talosctl -n 10.0.0.15 service kubelet restart`" in findings[WORKER_2]
 
 
-def test_only_the_healthy_budget_of_an_operator_is_no_problem(demo: SurveyedCluster) -> None:
+def test_a_blocking_pdb_is_a_problem_unless_healthy_and_operator_owned(
+    demo: SurveyedCluster,
+) -> None:
     cnpg = {"labels": {"cnpg.io/cluster": "pg"}}
     owned = {"ownerReferences": [{"kind": "Kafka"}]}
     budgets = {"pg": (cnpg, 1), "kafka": (owned, 1), "sick": (cnpg, 0), "own": ({}, 1)}
@@ -559,7 +566,7 @@ def test_only_the_healthy_budget_of_an_operator_is_no_problem(demo: SurveyedClus
     assert severities == ["warning", "warning", "problem", "problem"]
 
 
-def test_a_condition_that_would_hold_up_a_drain(demo: SurveyedCluster) -> None:
+def test_an_unmet_wait_for_condition_is_reported(demo: SurveyedCluster) -> None:
     agents = {"resource": "daemonsets.apps", "namespace": "kube-system"}
     demo.roster["wait_for"] = [
         {**agents, "json_path": ".status.numberReady", "value": value} for value in "23"
@@ -574,9 +581,9 @@ def test_a_condition_that_would_hold_up_a_drain(demo: SurveyedCluster) -> None:
         ]
     }
 
-    ((subject, said),) = demo.findings().items()
+    ((subject, finding),) = demo.findings().items()
     assert subject == "rollout.waitFor[1]"
-    assert "is not 3: cilium has 2" in said
+    assert "is not 3: cilium has 2" in finding
 
 
 def test_a_suspended_backup_is_named_with_the_last_good_one(demo: SurveyedCluster) -> None:
@@ -594,19 +601,22 @@ class _Backups:
 
     def __init__(self, *statuses: dict[str, Any], message: str = "") -> None:
         jobs = [
-            {"metadata": {"name": f"job-{n}", "creationTimestamp": f"2026-11-2{n}"}, "status": one}
-            for n, one in enumerate(statuses)
+            {
+                "metadata": {"name": f"job-{index}", "creationTimestamp": f"2026-11-2{index}"},
+                "status": status,
+            }
+            for index, status in enumerate(statuses)
         ]
         owner = {"ownerReferences": [{"name": f"job-{len(statuses) - 1}"}]}
         state = {"terminated": {"exitCode": 1, "message": message}}
-        self.found = {
+        self.objects = {
             "cronjobs": [{"spec": {}, "status": {"lastSuccessfulTime": "2026"}}],
             "jobs": jobs,
             "pods": [{"metadata": owner, "status": {"containerStatuses": [{"state": state}]}}],
         }
 
     def items(self, path: str) -> list[dict[str, Any]]:
-        return self.found[path.partition("?")[0].rpartition("/")[2]]
+        return self.objects[path.partition("?")[0].rpartition("/")[2]]
 
 
 @pytest.mark.parametrize(
@@ -620,17 +630,19 @@ class _Backups:
         (_Backups({"failed": 1}), "the cause is unknown"),
     ],
 )
-def test_the_reason_of_a_failed_backup(cluster: Any, reason: str | None) -> None:
+def test_the_failure_reason_of_a_backup_comes_from_the_last_job(
+    cluster: Any, reason: str | None
+) -> None:
     backups = backups_of(cluster)
 
     assert backups is not None
     assert (backups.failure or None) == reason
 
 
-def test_a_pod_of_backups_that_has_no_owner_is_passed_over() -> None:
+def test_an_orphaned_backup_pod_is_ignored() -> None:
     """`kubectl delete job --cascade=orphan` leaves one."""
     cluster: Any = _Backups({"failed": 1}, message="no bucket")
-    cluster.found["pods"].append({"metadata": {}, "status": {}})
+    cluster.objects["pods"].append({"metadata": {}, "status": {}})
 
     backups = backups_of(cluster)
     assert backups is not None
@@ -638,11 +650,11 @@ def test_a_pod_of_backups_that_has_no_owner_is_passed_over() -> None:
 
 
 def test_a_firewall_rule_from_the_console_is_a_warning(demo: SurveyedCluster) -> None:
-    own = {"direction": "in", "protocol": "tcp", "port": "443"}
-    demo.record(FIREWALL, "firewall", rules=[{**own, "sourceIps": ["::/0"]}])["name"] = (
+    https_rule = {"direction": "in", "protocol": "tcp", "port": "443"}
+    demo.record(FIREWALL, "firewall", rules=[{**https_rule, "sourceIps": ["::/0"]}])["name"] = (
         "demo-worker"
     )
-    rules = [FirewallRule(**own, source_ips=["::/0"])]
+    rules = [FirewallRule(**https_rule, source_ips=["::/0"])]
     labels = {"cluster": "demo", "role": "worker"}
     firewall = demo.cloud.firewalls.create("demo-worker", rules, labels).firewall
     assert demo.findings() == {}
@@ -672,7 +684,7 @@ def test_a_config_that_talos_cannot_apply_is_reported_for_its_node(demo: Surveye
     assert findings[CP_2].startswith("warning: Talos cannot apply a kernel parameter")
 
 
-def test_an_api_server_without_a_container_is_named(demo: SurveyedCluster) -> None:
+def test_an_api_server_without_a_container_is_reported(demo: SurveyedCluster) -> None:
     demo.kubernetes.silent |= {f"https://{host}:6443" for host in demo.hosts}
     demo.machine(CP_1)["containers"] = []
 

@@ -11,7 +11,7 @@ import pytest
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
 from oxide_components.commands.__main__ import main
-from oxide_components.commands.plan import command as plan
+from oxide_components.commands.plan import command
 from oxide_components.commands.plan.preview import read
 from oxide_components.commands.report_blocks import Line, Table
 from oxide_components.commands.state.stack import PulumiCli
@@ -62,8 +62,8 @@ def run_plan(monkeypatch, capsys):
     def run(preview, *options):
         monkeypatch.setattr("shutil.which", lambda name: name)
         monkeypatch.setattr(PulumiCli, "read", lambda *_: "{}")
-        monkeypatch.setattr(plan, "next_run", lambda _: read(json.dumps(preview)))
-        monkeypatch.setattr(plan, "_obstacles", lambda *_: ["A drain will wait"])
+        monkeypatch.setattr(command, "next_run", lambda _: read(json.dumps(preview)))
+        monkeypatch.setattr(command, "_obstacles", lambda *_: ["A drain will wait"])
         main(["plan", *options])
         return capsys.readouterr().out
 
@@ -76,7 +76,7 @@ def _preview(name):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("width", [40, 80, 160])
-def test_status_fits_and_has_every_word(broken, monkeypatch, width):
+def test_status_fits_the_terminal_width_and_loses_no_word(broken, monkeypatch, width):
     _, piped = broken.run("status", "--timeout=20")
     terminal = Terminal(monkeypatch, width)
 
@@ -106,7 +106,7 @@ def test_diagnose_colors_by_severity_and_keeps_commands_whole(broken, monkeypatc
 
 
 @pytest.mark.parametrize("width", [40, 80, 160])
-def test_a_plan_fits_and_has_every_word(run_plan, monkeypatch, width):
+def test_a_plan_fits_the_terminal_width_and_loses_no_word(run_plan, monkeypatch, width):
     piped = run_plan(_preview("together"))
 
     lines = Terminal(monkeypatch, width).show(run_plan(_preview("together")))
@@ -115,15 +115,19 @@ def test_a_plan_fits_and_has_every_word(run_plan, monkeypatch, width):
     assert set(" ".join(lines).split()) == set(piped.split())
 
 
-def test_a_plan_is_colored_by_harm(run_plan, monkeypatch):
-    alone = _preview("talos")
-    alone["steps"] = [one for one in alone["steps"] if not one["urn"].endswith(("cp-2", "cp-3"))]
+def test_a_plan_is_colored_by_severity(run_plan, monkeypatch):
+    single_control_plane = _preview("talos")
+    single_control_plane["steps"] = [
+        step for step in single_control_plane["steps"] if not step["urn"].endswith(("cp-2", "cp-3"))
+    ]
     for severity in ("info", "warning"):
-        alone["diagnostics"].append({"severity": severity, "message": f"some {severity}"})
+        single_control_plane["diagnostics"].append(
+            {"severity": severity, "message": f"some {severity}"}
+        )
     refused = {"diagnostics": [{"severity": "error", "message": "add:\nplugins:\n  providers:"}]}
     terminal = Terminal(monkeypatch, 160)
 
-    terminal.show(run_plan(_preview("generation")) + run_plan(alone))
+    terminal.show(run_plan(_preview("generation")) + run_plan(single_control_plane))
 
     assert terminal.show(run_plan(refused))[2:] == ["add:", "plugins:", "  providers:"]
     assert terminal.color("is refused") == RED
@@ -136,7 +140,7 @@ def test_a_plan_is_colored_by_harm(run_plan, monkeypatch):
     assert terminal.color("some info") == PLAIN
 
 
-def test_verify_tells_an_incomplete_check_from_an_unwanted_one(tmp_path, monkeypatch, capsys):
+def test_verify_colors_incomplete_and_disabled_checks_differently(tmp_path, monkeypatch, capsys):
     with running(Settings(token=TOKEN, action_seconds=0)) as root:
         cluster = VerifiedCluster(root, tmp_path, monkeypatch, capsys)
         cluster.without_logs = {"server-demo-cp-3"}
@@ -153,7 +157,7 @@ def test_verify_tells_an_incomplete_check_from_an_unwanted_one(tmp_path, monkeyp
     assert terminal.color("Cluster demo") == RED
 
 
-def test_a_table_continues_below_with_its_first_column(monkeypatch, capsys):
+def test_a_wide_table_is_split_and_repeats_its_first_column(monkeypatch, capsys):
     terminal = Terminal(monkeypatch, 30)
     head = "NODE", "IMAGE", "UNUSED", "STATUS"
 
@@ -171,7 +175,7 @@ def test_a_table_continues_below_with_its_first_column(monkeypatch, capsys):
     ]
 
 
-def test_prose_hangs_and_only_breaks_between_words(monkeypatch, capsys):
+def test_text_wraps_between_words_with_a_hanging_indent(monkeypatch, capsys):
     terminal = Terminal(monkeypatch, 30)
     urn = "urn:pulumi:prod::prod::oxide:index:Cluster::cluster"
 
@@ -204,7 +208,9 @@ def test_text_from_the_cluster_is_neither_markup_nor_a_control_sequence(monkeypa
         (("--markdown",), {}),
     ],
 )
-def test_a_terminal_can_get_the_text_of_a_pipe(run_plan, monkeypatch, options, variables):
+def test_flags_and_variables_turn_off_terminal_formatting(
+    run_plan, monkeypatch, options, variables
+):
     monkeypatch.setenv("COLUMNS", "80")
     monkeypatch.setenv("FORCE_COLOR", "1")
     piped = run_plan(_preview("together"), *options)

@@ -11,9 +11,9 @@ runpy.run_module("oxide_components.commands", run_name="__main__")
 
 
 def test_without_fcntl_the_command_fails_with_one_line():
-    done = subprocess.run(
+    process = subprocess.run(
         [sys.executable, "-c", PROGRAM, "status"], capture_output=True, text=True, check=False
     )
 
-    assert done.returncode == 1
-    assert done.stderr == "oxide: this system is not supported; use Linux, macOS or WSL\n"
+    assert process.returncode == 1
+    assert process.stderr == "oxide: this system is not supported; use Linux, macOS or WSL\n"

@@ -9,7 +9,7 @@ from oxide_components.commands.__main__ import main
     ("typed", "meant"),
     [("", "--help"), ("help", "-h"), ("help plan", "plan --help"), ("version", "--vers")],
 )
-def test_help_and_version_are_also_words(typed, meant, capsys):
+def test_help_and_version_also_work_as_subcommands(typed, meant, capsys):
     assert main(meant.split()) == 0
     expected = capsys.readouterr()
 
@@ -41,7 +41,7 @@ def test_help_and_version_are_also_words(typed, meant, capsys):
         ("new", "DIRECTORY is missing"),
     ],
 )
-def test_a_mistake_gets_one_line_with_the_next_step(typed, advice, capsys):
+def test_a_usage_error_is_one_line_with_the_next_step(typed, advice, capsys):
     assert main(typed.split()) == 2
 
     (line,) = capsys.readouterr().err.splitlines()

@@ -26,15 +26,18 @@ def test_a_shell_passes_the_key_of_a_command_unchanged(key: str, tmp_path: Path)
         (remove_command(key, whole=True), ["rm", key]),
     ):
         script = f"pulumi() {{ printf '%s\\n' \"$@\"; }}; {command.strip('`')}"
-        done = subprocess.run(
+        process = subprocess.run(
             ["sh", "-c", script], cwd=tmp_path, capture_output=True, text=True, check=True
         )
 
-        assert [one for one in done.stdout.splitlines() if one != "--"] == ["config", *arguments]
+        assert [line for line in process.stdout.splitlines() if line != "--"] == [
+            "config",
+            *arguments,
+        ]
     assert list(tmp_path.iterdir()) == []
 
 
-def test_no_command_is_suggested_that_cannot_be_printed_as_it_is() -> None:
+def test_no_command_is_suggested_for_a_multiline_value() -> None:
     problem = Problem("a", "b", "is wrong", "correct it", correction=("a", "two\nlines"))
 
     assert problem.text() == "oxide:a: b is wrong; correct it"
@@ -49,7 +52,7 @@ PARSER = MarkdownIt("commonmark").enable(["table", "strikethrough"])
 
 
 @given(texts)
-def test_a_note_is_rendered_as_its_text(text: str) -> None:
+def test_markdown_in_a_note_is_rendered_as_plain_text(text: str) -> None:
     plan = Plan(refused=(), obstacles=[text], notes=[text])
 
     tokens = PARSER.parse(as_text(plan, markdown=True))
@@ -58,10 +61,12 @@ def test_a_note_is_rendered_as_its_text(text: str) -> None:
     assert len(items) == 2
     assert not [token for token in tokens if re.match("html|heading|block|fence|hr", token.type)]
     for item in items:
-        assert {one.type for one in item} <= {"text", "code_inline"}
-        shown = "".join(one.content for one in item)
+        assert {token.type for token in item} <= {"text", "code_inline"}
+        shown = "".join(token.content for token in item)
         assert re.sub(r"[\s`\u200b]", "", shown) == re.sub(r"[\s`]", "", text)
-        assert not [one for one in item if one.type == "text" and re.match("@a", one.content)]
+        assert not [
+            token for token in item if token.type == "text" and re.match("@a", token.content)
+        ]
 
 
 @given(texts)

@@ -19,7 +19,7 @@ from oxide_components.components.arguments.firewall_args import finished_rules
 from tests.support.recording import JOIN, prepare, record
 
 FIREWALL = {"cluster_name": "demo", "admin_cidrs": ["203.0.113.7/32"]}
-EVERYBODY = ExtraRule(protocol="tcp", port="50000", source_cidrs=("0.0.0.0/0",))
+PUBLIC_TALOS_RULE = ExtraRule(protocol="tcp", port="50000", source_cidrs=("0.0.0.0/0",))
 POOL = {"name": "db", "count": 2, "server_type": "cx33"}
 
 
@@ -36,10 +36,10 @@ def _refusal(component: Callable[..., object], args: Any) -> list[str]:
 
 
 @pytest.mark.parametrize(
-    ("more", "problem"),
+    ("overrides", "problem"),
     [
         (
-            {"extra_rules": [EVERYBODY]},
+            {"extra_rules": [PUBLIC_TALOS_RULE]},
             "firewall.rules[0]: 50000 opens port 50000, the Talos API, to the whole internet",
         ),
         (
@@ -52,24 +52,26 @@ def _refusal(component: Callable[..., object], args: Any) -> list[str]:
         ),
     ],
 )
-def test_a_firewall_opens_nothing_by_mistake(more: dict[str, Any], problem: str) -> None:
-    (told,) = _refusal(Firewall, {**FIREWALL, **more})
+def test_opening_the_talos_api_or_kubelet_to_the_internet_is_rejected(
+    overrides: dict[str, Any], problem: str
+) -> None:
+    (message,) = _refusal(Firewall, {**FIREWALL, **overrides})
 
-    assert told.startswith(f"Firewall one:{problem}")
+    assert message.startswith(f"Firewall one:{problem}")
 
 
-def test_the_internet_is_allowed_where_that_is_said() -> None:
-    args: Any = {**FIREWALL, "extra_rules": [EVERYBODY], "allow_public_api": True}
+def test_allow_public_api_permits_a_rule_for_the_whole_internet() -> None:
+    args: Any = {**FIREWALL, "extra_rules": [PUBLIC_TALOS_RULE], "allow_public_api": True}
 
     assert len(record(lambda: Firewall("one", args)).children_of("one")) == 2
 
 
-def test_ranges_are_checked_once_they_are_known() -> None:
+def test_admin_cidrs_are_validated_once_they_are_resolved() -> None:
     args: Any = FIREWALL
-    everybody: Any = {**FIREWALL, "allow_public_api": True}
+    public_args: Any = {**FIREWALL, "allow_public_api": True}
 
     assert len(finished_rules("worker", args, ["203.0.113.7/32"])) == 3
-    assert len(finished_rules("worker", everybody, ["0.0.0.0/0"])) == 3
+    assert len(finished_rules("worker", public_args, ["0.0.0.0/0"])) == 3
     # The list may be empty in the preview of a new cluster.
     assert len(finished_rules("worker", args, [])) == 3
     with pytest.raises(OxideError, match=r"Firewall:admin_cidrs\[0\]: 203.* has host bits set"):
@@ -79,7 +81,7 @@ def test_ranges_are_checked_once_they_are_known() -> None:
 
 
 @pytest.mark.parametrize(
-    ("more", "problem"),
+    ("overrides", "problem"),
     [
         ({"name": "cp"}, "name: cp is reserved for the control planes; use another name"),
         ({"name": "Bad Name!"}, 'name: "Bad Name!" is not a valid DNS label'),
@@ -102,12 +104,12 @@ def test_ranges_are_checked_once_they_are_known() -> None:
         ({"cout": 3}, "cout: 3 is set for a key that does not exist; did you mean count?"),
     ],
 )
-def test_a_pool_is_held_to_the_rules_of_a_stack(
-    join: JoinArgs, more: dict[str, Any], problem: str
+def test_pool_arguments_are_validated_like_stack_settings(
+    join: JoinArgs, overrides: dict[str, Any], problem: str
 ) -> None:
-    (told,) = _refusal(WorkerPool, {**POOL, "join": join, **more})
+    (message,) = _refusal(WorkerPool, {**POOL, "join": join, **overrides})
 
-    assert told.startswith(f"WorkerPool one:{problem}")
+    assert message.startswith(f"WorkerPool one:{problem}")
 
 
 @pytest.mark.parametrize("wrap", [dict, pulumi.Output.from_input], ids=["plain", "output"])
@@ -115,16 +117,16 @@ def test_a_pool_with_join_skips_nodes(wrap: Any) -> None:
     def program() -> None:
         WorkerPool("one", {**POOL, "join": wrap(JOIN), "skip_nodes": ["demo-db-2"]})
 
-    found = record(program)
-    steps = [*found.of_type("oxide:index:Node"), *found.of_type("oxide:index:Roster")]
+    recorder = record(program)
+    steps = [*recorder.of_type("oxide:index:Node"), *recorder.of_type("oxide:index:Roster")]
 
-    assert [one.inputs["skip_nodes"] for one in steps] == [["demo-db-2"]] * 3
+    assert [step.inputs["skip_nodes"] for step in steps] == [["demo-db-2"]] * 3
 
 
 def test_public_workers_without_a_firewall_are_rejected(join: JoinArgs) -> None:
-    (told,) = _refusal(WorkerPool, {**POOL, "join": {**join, "firewall_ids": []}})
+    (message,) = _refusal(WorkerPool, {**POOL, "join": {**join, "firewall_ids": []}})
 
-    assert told == (
+    assert message == (
         "WorkerPool one:join.firewall_ids: [] leaves every port of the public servers open to the internet; pass the ID of a firewall; "
         "to leave the servers open on purpose, use a firewall that allows all traffic"
     )
@@ -136,15 +138,17 @@ def test_private_workers_need_no_firewall(join: JoinArgs) -> None:
     assert record(lambda: WorkerPool("one", args)).children_of("one")
 
 
-def test_control_planes_that_cannot_vote_or_be_reached_are_rejected(
+def test_an_even_control_plane_count_and_a_missing_route_are_rejected(
     cluster: ClusterArgs, client_configuration: dict[str, str]
 ) -> None:
     facts = {**cluster, "control_plane_addresses": ["10.0.0.11", "10.0.0.12"]}
     args = {"cluster": facts, "client_configuration": client_configuration, "public": False}
 
-    *missing, even, alone = _refusal(ControlPlane, args)
+    *missing, even, no_route = _refusal(ControlPlane, args)
     assert [line.split(":")[1] for line in missing] == [
         *("firewall_ids", "image_id", "location", "server_type", "subnet_id")
     ]
     assert even.startswith("ControlPlane one:control_plane_addresses: 2 is even")
-    assert alone.startswith("ControlPlane one:public: false leaves nodes without a default route")
+    assert no_route.startswith(
+        "ControlPlane one:public: false leaves nodes without a default route"
+    )

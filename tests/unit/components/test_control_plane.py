@@ -43,10 +43,12 @@ def built(cluster: ClusterArgs, client_configuration: dict[str, str]) -> _Built:
     return result
 
 
-def test_a_control_plane_declares_exactly_its_parts(built: _Built) -> None:
-    children = (one for one in built.recorder.registrations if "ControlPlane$" in one.urn)
+def test_a_control_plane_declares_exactly_the_expected_resources(built: _Built) -> None:
+    children = (
+        resource for resource in built.recorder.registrations if "ControlPlane$" in resource.urn
+    )
 
-    assert sorted((one.type, one.name) for one in children) == sorted(
+    assert sorted((resource.type, resource.name) for resource in children) == sorted(
         [("hcloud:index/placementGroup:PlacementGroup", "cp-group-1")]
         + [(SERVER, f"cp-{index}") for index in (1, 2, 3)]
         + [(PRIMARY_IP, f"cp-{index}-ipv4") for index in (1, 2, 3)]
@@ -70,7 +72,7 @@ def test_control_planes_keep_fixed_private_and_public_addresses(built: _Built) -
         assert f"cp-{index}-ipv4" in server.dependencies
 
 
-def test_control_planes_and_their_addresses_take_locations_in_turn(
+def test_control_planes_and_their_ips_get_locations_round_robin(
     cluster: ClusterArgs, client_configuration: dict[str, str]
 ) -> None:
     def build() -> None:
@@ -99,8 +101,10 @@ def test_control_planes_and_their_addresses_take_locations_in_turn(
         assert nodes[index - 1]["location"] == location
 
 
-def test_only_the_first_address_is_protected(built: _Built) -> None:
-    protected = sorted(r.name for r in built.recorder.registrations if r.protect)
+def test_only_the_first_primary_ip_is_protected(built: _Built) -> None:
+    protected = sorted(
+        resource.name for resource in built.recorder.registrations if resource.protect
+    )
 
     # Resources that a scale-down deletes must not be protected. A protected server also could not
     # be replaced when it breaks; unsafe replacements are rejected elsewhere.
@@ -120,7 +124,7 @@ def test_every_server_waits_for_the_roster_which_waits_for_the_configs(built: _B
         assert order(config) < order(roster) < order(server)
 
 
-def test_the_bootstrap_knows_every_control_plane_and_waits_for_its_server(built: _Built) -> None:
+def test_the_bootstrap_lists_every_control_plane_and_waits_for_its_server(built: _Built) -> None:
     bootstrap = built.recorder.named("cp-bootstrap")
 
     assert [node["name"] for node in bootstrap.inputs["control_planes"]] == [
@@ -143,8 +147,8 @@ def test_credentials_are_secret_and_name_public_addresses(built: _Built) -> None
     parsed = yaml.safe_load(kubeconfig)
 
     assert secret
-    assert all("198.51.100." in c["cluster"]["server"] for c in parsed["clusters"])
-    assert [c["name"] for c in parsed["contexts"]] == [
+    assert all("198.51.100." in cluster["cluster"]["server"] for cluster in parsed["clusters"])
+    assert [context["name"] for context in parsed["contexts"]] == [
         "admin@demo",
         "admin@demo-cp-1",
         "admin@demo-cp-2",
@@ -196,18 +200,18 @@ def test_the_endpoint_for_users_is_the_public_hostname_where_one_is_set(
 
 
 @pytest.mark.parametrize(
-    ("shown", "outside"), [(["10.9.0.2", "10.0.0.12"], []), (["10.9.0.2"], ["demo-cp-2"])]
+    ("attached_ips", "outside"), [(["10.9.0.2", "10.0.0.12"], []), (["10.9.0.2"], ["demo-cp-2"])]
 )
-def test_hetzner_is_asked_about_a_server_whose_state_has_only_a_planned_network(
+def test_a_server_with_an_unconfirmed_network_is_looked_up_at_hetzner(
     request: pytest.FixtureRequest,
     monkeypatch: pytest.MonkeyPatch,
-    shown: list[str],
+    attached_ips: list[str],
     outside: list[str],
 ) -> None:
     create = _ProviderMocks.new_resource
     call = _ProviderMocks.call
 
-    def half_made(mocks: _ProviderMocks, args: Any) -> tuple[str, dict[str, Any]]:
+    def create_unattached(mocks: _ProviderMocks, args: Any) -> tuple[str, dict[str, Any]]:
         id_, outputs = create(mocks, args)
         if (args.typ, args.name) == (SERVER, "cp-2"):
             outputs["networks"][0]["macAddress"] = ""
@@ -216,16 +220,16 @@ def test_hetzner_is_asked_about_a_server_whose_state_has_only_a_planned_network(
     def look_up(mocks: _ProviderMocks, args: Any) -> dict[str, Any]:
         if args.token != "hcloud:index/getServer:getServer":
             return call(mocks, args)
-        return {"networks": [{"ip": ip, "macAddress": "86:00:00:00:00:01"} for ip in shown]}
+        return {"networks": [{"ip": ip, "macAddress": "86:00:00:00:00:01"} for ip in attached_ips]}
 
-    monkeypatch.setattr(_ProviderMocks, "new_resource", half_made)
+    monkeypatch.setattr(_ProviderMocks, "new_resource", create_unattached)
     monkeypatch.setattr(_ProviderMocks, "call", look_up)
     built = request.getfixturevalue("built")
 
     assert built.recorder.named("cp-bootstrap").inputs["outside"] == outside
 
 
-def test_only_an_address_without_a_server_follows_a_new_location() -> None:
+def test_only_an_unassigned_primary_ip_moves_to_a_new_location() -> None:
     config = replace(
         ClusterConfig.of("demo", {"location": "fsn1", "admin_cidrs": ["203.0.113.7/32"]}),
         unused_addresses={"demo-cp-1": "nbg1", "demo-cp-2": "fsn1"},
@@ -236,4 +240,4 @@ def test_only_an_address_without_a_server_follows_a_new_location() -> None:
     assert "location" not in moving.ignore_changes
     assert moving.delete_before_replace
     assert not moving.protect
-    assert all("location" in one.ignore_changes for one in staying)
+    assert all("location" in primary_ip.ignore_changes for primary_ip in staying)

@@ -22,12 +22,12 @@ BUCKET = {"endpoint": "https://s3.example.com", "bucket": "etcd"}
 
 
 @pytest.fixture(autouse=True)
-def _no_configuration_stays() -> Iterator[None]:
+def _reset_config() -> Iterator[None]:
     yield
     pulumi.runtime.set_all_config({}, [])
 
 
-def _said(values: dict[str, Any], *secret_keys: str, **options: Any) -> str:
+def _messages(values: dict[str, Any], *secret_keys: str, **options: Any) -> str:
     try:
         return "\n".join(
             ClusterConfig.parse(raw(values), secret_keys=secret_keys, **options).warnings
@@ -37,20 +37,20 @@ def _said(values: dict[str, Any], *secret_keys: str, **options: Any) -> str:
 
 
 @pytest.mark.parametrize(
-    ("address", "secret_keys"),
+    ("url", "secret_keys"),
     [("https://me:hush@example.com", []), ("https://example.com/hush", ["cilium", "addons"])],
 )
-def test_an_address_with_credentials_is_a_secret_in_the_state(
-    address: str, secret_keys: list[str], monkeypatch: pytest.MonkeyPatch
+def test_a_url_with_credentials_is_a_secret_in_the_state(
+    url: str, secret_keys: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("HCLOUD_TOKEN", "planted-token")
     values = {
         "adminCidrs": ["203.0.113.7/32"],
-        "cilium.repository": address,
+        "cilium.repository": url,
         "cilium.gatewayApi": True,
-        "cilium.gatewayApiManifest": f"{address}/crds.yaml#sha256={'0' * 64}",
-        "addons.csi.chart": f"{address.replace('https', 'oci')}/csi",
-        "addons.metricsServer.repository": address,
+        "cilium.gatewayApiManifest": f"{url}/crds.yaml#sha256={'0' * 64}",
+        "addons.csi.chart": f"{url.replace('https', 'oci')}/csi",
+        "addons.metricsServer.repository": url,
         "addons.cloudController": True,
     }
     config = ClusterConfig.parse(raw(values), secret_keys=secret_keys)
@@ -58,22 +58,22 @@ def test_an_address_with_credentials_is_a_secret_in_the_state(
     recorder = record(lambda: Cluster("prod", config))
 
     holders = [
-        (one.name, key, key in one.secret_inputs)
-        for one in recorder.registrations
-        for key, value in one.inputs.items()
+        (resource.name, key, key in resource.secret_inputs)
+        for resource in recorder.registrations
+        for key, value in resource.inputs.items()
         if "hush" in str(value)
     ]
     assert len(holders) == 5
-    assert [one for one in holders if not one[2]] == []
+    assert [holder for holder in holders if not holder[2]] == []
     assert "repositoryOpts" not in recorder.named("prod-cloud-controller").secret_inputs
 
 
-def test_a_plain_password_in_an_address_gets_a_warning() -> None:
+def test_a_plain_password_in_a_url_gets_a_warning() -> None:
     values = {"cilium.repository": "https://me:hush@example.com"}
 
-    assert "`pulumi config set --secret --path 'cilium.repository'`" in _said(values)
-    assert "hush" not in _said(values)
-    assert _said(values, "cilium") == ""
+    assert "`pulumi config set --secret --path 'cilium.repository'`" in _messages(values)
+    assert "hush" not in _messages(values)
+    assert _messages(values, "cilium") == ""
 
 
 @pytest.mark.parametrize("secrets", [[], ["hcloud:token"]])
@@ -82,9 +82,9 @@ def test_a_plain_token_gets_a_warning(secrets: list[str]) -> None:
     pulumi.runtime.set_all_config({"hcloud:token": "hush"}, secrets)
 
     for config in (ClusterConfig.load(pulumi.Config("oxide")), ClusterConfig.of("prod", {})):
-        said = "\n".join(config.warnings)
-        assert ("`pulumi config set --secret hcloud:token`" in said) == (not secrets)
-        assert "hush" not in said
+        warnings = "\n".join(config.warnings)
+        assert ("`pulumi config set --secret hcloud:token`" in warnings) == (not secrets)
+        assert "hush" not in warnings
 
 
 @pytest.mark.parametrize(
@@ -106,7 +106,7 @@ def test_the_command_for_a_misspelt_secret_keeps_it_secret(key: str, command: st
 def test_no_command_is_suggested_that_replaces_a_whole_secret() -> None:
     values = {"secretKey": "hush", "backup.bucket": BUCKET}
 
-    assert "pulumi config set" not in _said(values, "backup", texts=["backup"])
+    assert "pulumi config set" not in _messages(values, "backup", texts=["backup"])
 
 
 @pytest.mark.parametrize(
@@ -120,13 +120,13 @@ def test_no_command_is_suggested_that_replaces_a_whole_secret() -> None:
         {"backup.restoreFrom": "s3://me:$TOKEN@etcd/prod/latest", "backup.bucket": BUCKET},
     ],
 )
-def test_a_variable_in_an_address_is_not_expanded_in_messages(
+def test_a_variable_in_a_url_is_not_expanded_in_messages(
     values: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("TOKEN", "hush" * 30)
 
-    assert "has 1 problem" in _said(values)
-    assert "hush" not in _said(values)
+    assert "has 1 problem" in _messages(values)
+    assert "hush" not in _messages(values)
 
 
 def test_a_failed_download_shows_no_credentials(tmp_path: Path) -> None:
@@ -137,7 +137,7 @@ def test_a_failed_download_shows_no_credentials(tmp_path: Path) -> None:
     assert "hush" not in str(reason)
 
 
-def _offered(directory: Path) -> list[str]:
+def _unignored_files(directory: Path) -> list[str]:
     """The files that `git add` would add."""
     subprocess.run(["git", "init", "-q"], cwd=directory, check=True)
     command = ["git", "ls-files", "--others", "--exclude-standard"]
@@ -145,7 +145,7 @@ def _offered(directory: Path) -> list[str]:
 
 
 @pytest.mark.parametrize("directory", ["backups/etcd", "."])
-def test_git_is_offered_no_snapshot(directory: str, tmp_path: Path) -> None:
+def test_git_ignores_etcd_snapshots(directory: str, tmp_path: Path) -> None:
     (tmp_path / ".gitignore").write_text("/private")
     snapshots = tmp_path / directory
 
@@ -156,14 +156,16 @@ def test_git_is_offered_no_snapshot(directory: str, tmp_path: Path) -> None:
         (snapshots / name).touch()
     (tmp_path / "private").touch()
 
-    assert _offered(tmp_path) == [".gitignore", str(Path(directory, "notes.md"))]
+    assert _unignored_files(tmp_path) == [".gitignore", str(Path(directory, "notes.md"))]
     assert (snapshots / ".gitignore").read_text().count("*.db") == 1
 
 
 @pytest.mark.parametrize("project", [ROOT, ROOT / "template"], ids=["checkout", "template"])
-def test_git_is_offered_no_credentials_of_the_manual(project: Path, tmp_path: Path) -> None:
+def test_git_ignores_the_credential_files_that_the_manual_uses(
+    project: Path, tmp_path: Path
+) -> None:
     (tmp_path / ".gitignore").write_text((project / ".gitignore").read_text())
     for name in ("ci.yaml", "people.yaml", "tailscale.yaml", "etcd.db.part", "secrets.yaml"):
         (tmp_path / name).touch()
 
-    assert _offered(tmp_path) == [".gitignore"]
+    assert _unignored_files(tmp_path) == [".gitignore"]

@@ -20,8 +20,7 @@ from oxide_components.common.facts.firewall_rules import FOR_CURRENT
 from oxide_components.engine.properties import load
 from oxide_components.errors import ConfigError
 from oxide_components.provider.hetzner.temporary_access import TemporaryFirewalls
-from oxide_components.provider.identity import admin_address
-from oxide_components.provider.identity import cluster_identity as identity
+from oxide_components.provider.identity import admin_address, cluster_identity
 from oxide_components.provider.identity.props import IdentityProps
 from oxide_components.provider.identity.temporary_address import detection_refusal
 from oxide_components.settings.cluster_config import ClusterConfig
@@ -69,7 +68,7 @@ def test_the_firewall_allows_the_address_of_this_run(
 
 
 @pytest.mark.parametrize("answer", ["<html>", "10.0.0.1", "2606:2800:220:1::5"])
-def test_a_failed_look_up_ends_the_run(monkeypatch: pytest.MonkeyPatch, answer: str) -> None:
+def test_a_failed_ip_lookup_fails_the_run(monkeypatch: pytest.MonkeyPatch, answer: str) -> None:
     monkeypatch.setattr(admin_address, "_fetch", lambda _url: answer)
 
     with pytest.raises(Exception, match=r"admin_cidrs: current: .* replace current with"):
@@ -91,7 +90,9 @@ def test_a_failed_look_up_ends_the_run(monkeypatch: pytest.MonkeyPatch, answer: 
         ),
     ],
 )
-def test_bad_settings_are_rejected(settings: dict[str, Any], message: str) -> None:
+def test_invalid_cidrs_and_misuses_of_current_are_rejected(
+    settings: dict[str, Any], message: str
+) -> None:
     with pytest.raises(ConfigError, match=message):
         ClusterConfig.parse(raw(settings))
 
@@ -122,21 +123,23 @@ def test_a_new_address_alone_is_no_change_in_a_plan(
 def test_a_refresh_from_a_new_address_names_the_command_that_opens_the_firewall(
     monkeypatch: pytest.MonkeyPatch, address: str, warns: bool
 ) -> None:
-    said: list[str] = []
+    warnings: list[str] = []
     monkeypatch.setattr(admin_address, "_fetch", lambda _url: address)
-    monkeypatch.setattr(identity, "log_warning", lambda _urn, text: said.append(text))
+    monkeypatch.setattr(cluster_identity, "log_warning", lambda _urn, text: warnings.append(text))
     inputs = _program("current").named("demo-identity").inputs
     with running(Settings(token=TOKEN, action_seconds=0)) as root:
         this_run().account = Account(token=TOKEN, endpoint=f"{root}/v1")
         rule = FirewallRule("in", "tcp", source_ips=[f"{HOME}/32"], port="50000")
         client(root).firewalls.create("demo-control-plane", rules=[rule])
-        DictLifeCycle(identity.ClusterIdentityLifeCycle()).read("demo", inputs)
+        DictLifeCycle(cluster_identity.ClusterIdentityLifeCycle()).read("demo", inputs)
 
-    assert ["pulumi up --target '**Firewall**'" in one for one in said] == [True] * warns
+    assert ["pulumi up --target '**Firewall**'" in warning for warning in warnings] == [
+        True
+    ] * warns
 
 
 @pytest.fixture
-def opened(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
+def temporary_access_url(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
     """The URL of an emulator in which this machine has temporary access."""
     with running(Settings(token=TOKEN, action_seconds=0)) as root:
         monkeypatch.setenv("HCLOUD_TOKEN", TOKEN)
@@ -151,23 +154,25 @@ def _sources(*admin_cidrs: str) -> set[str]:
     return {cidr for rule in rules for cidr in rule["sourceIps"]}
 
 
-def test_a_temporary_address_does_not_become_current(opened: str) -> None:
+def test_a_temporary_address_does_not_become_current(temporary_access_url: str) -> None:
     assert _sources(OFFICE, "current") == {OFFICE}
 
     rule = FirewallRule("in", "tcp", [f"{HOTEL}/32"], "50000", description=f"Talos{FOR_CURRENT}")
-    client(opened).firewalls.create("demo-control-plane", [rule], {"cluster": "demo"})
+    client(temporary_access_url).firewalls.create("demo-control-plane", [rule], {"cluster": "demo"})
     assert _sources("current") == {f"{HOTEL}/32"}
 
 
-@pytest.mark.usefixtures("opened")
-def test_the_access_of_another_machine_changes_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.usefixtures("temporary_access_url")
+def test_temporary_access_of_another_machine_does_not_affect_current(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(admin_address, "_fetch", lambda _url: HOTEL)
 
     assert _sources("current") == {f"{HOTEL}/32"}
 
 
 def test_only_a_temporary_address_is_refused_as_the_default(
-    opened: str, monkeypatch: pytest.MonkeyPatch
+    temporary_access_url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     inputs = _program(OFFICE).named("demo-identity").inputs
     news = replace(load(IdentityProps, inputs), detect_admin_cidrs=True, run=this_run())
@@ -177,31 +182,33 @@ def test_only_a_temporary_address_is_refused_as_the_default(
         elsewhere.setattr(admin_address, "_fetch", lambda _url: HOTEL)
         assert detection_refusal(None, news) is None
 
-    TemporaryFirewalls(client(opened), "oxide.test", []).accesses()[0].remove()
+    TemporaryFirewalls(client(temporary_access_url), "oxide.test", []).accesses()[0].remove()
     assert detection_refusal(None, news) is None
 
 
-@pytest.mark.usefixtures("opened")
-def test_a_cluster_needs_a_lasting_address() -> None:
+@pytest.mark.usefixtures("temporary_access_url")
+def test_a_cluster_needs_a_permanent_admin_address() -> None:
     with pytest.raises(Exception, match="has no IPv4 address besides current"):
         _program("current")
 
 
-def test_an_update_does_not_guess_whether_the_address_is_temporary(opened: str) -> None:
+def test_an_update_fails_if_temporary_firewalls_cannot_be_listed(temporary_access_url: str) -> None:
     fault = {"kind": "error", "path": "firewalls", "status": 403, "code": "forbidden"}
-    ask("POST", f"{opened}/_lab/faults", fault)
+    ask("POST", f"{temporary_access_url}/_lab/faults", fault)
 
     with pytest.raises(Exception, match="temporary firewalls: Hetzner"):
         _program(OFFICE, "current")
 
 
-def test_temporary_access_ends_the_warnings(opened: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    said: list[str] = []
-    monkeypatch.setattr(identity, "log_warning", lambda _urn, text: said.append(text))
+def test_temporary_access_suppresses_the_new_address_warnings(
+    temporary_access_url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    warnings: list[str] = []
+    monkeypatch.setattr(cluster_identity, "log_warning", lambda _urn, text: warnings.append(text))
     inputs = _program(OFFICE, "current").named("demo-identity").inputs
-    client(opened).firewalls.create("demo-control-plane")
-    DictLifeCycle(identity.ClusterIdentityLifeCycle()).read("demo", inputs)
-    assert said == []
+    client(temporary_access_url).firewalls.create("demo-control-plane")
+    DictLifeCycle(cluster_identity.ClusterIdentityLifeCycle()).read("demo", inputs)
+    assert warnings == []
 
     def warn_twice() -> None:
         recorded = pulumi.Output.from_input([OFFICE])
@@ -209,12 +216,12 @@ def test_temporary_access_ends_the_warnings(opened: str, monkeypatch: pytest.Mon
         admin_address.warn_of_new_address(recorded, lambda: [f"{HOTEL}/32"])
 
     monkeypatch.setattr(admin_address, "stranger_address", lambda _cidrs: HOME)
-    monkeypatch.setattr(pulumi.log, "warn", said.append)
+    monkeypatch.setattr(pulumi.log, "warn", warnings.append)
     record(warn_twice)
-    assert ["`oxide firewall open`" in text for text in said] == [True]
+    assert ["`oxide firewall open`" in text for text in warnings] == [True]
 
 
-def test_an_address_whose_access_has_expired_becomes_current(opened: str) -> None:
-    TemporaryFirewalls(client(opened), "oxide.test", ["demo"]).allow(HOME, expiry=1)
+def test_an_address_whose_access_has_expired_becomes_current(temporary_access_url: str) -> None:
+    TemporaryFirewalls(client(temporary_access_url), "oxide.test", ["demo"]).allow(HOME, expiry=1)
 
     assert _sources(OFFICE, "current") == {OFFICE, f"{HOME}/32"}

@@ -68,18 +68,18 @@ class _Built:
     def hosts(self) -> dict[str, str]:
         """Host of each context; the current one under ''."""
         parsed = yaml.safe_load(resolve(self.control_plane.kubeconfig)[0])
-        found = {
+        hosts = {
             entry["name"]: entry["cluster"]["server"].removeprefix("https://")
             for entry in parsed["clusters"]
         }
-        return {**found, "": found[parsed["current-context"].removeprefix("admin@")]}
+        return {**hosts, "": hosts[parsed["current-context"].removeprefix("admin@")]}
 
     def patches(self) -> list[str]:
         """All patches of the first control plane's config."""
         calls = [
-            a
-            for t, a in self.recorder.invokes
-            if t.endswith("machine/getConfiguration:getConfiguration")
+            args
+            for token, args in self.recorder.invokes
+            if token.endswith("machine/getConfiguration:getConfiguration")
         ]
         return list(calls[0]["configPatches"])
 
@@ -117,7 +117,7 @@ def test_every_control_plane_is_a_target_by_its_private_address(
     assert all("labelSelector" not in target.inputs for target in targets)
 
 
-def test_people_use_a_public_load_balancer_first_and_certificates_name_it(
+def test_a_public_load_balancer_is_the_default_context_and_in_the_cert_sans(
     cluster: ClusterArgs, client_configuration: dict[str, str]
 ) -> None:
     built = _Built(cluster, client_configuration, balancer=True)
@@ -132,7 +132,7 @@ def test_people_use_a_public_load_balancer_first_and_certificates_name_it(
     assert "203.0.113." not in resolve(built.control_plane.provider_kubeconfig)[0]
 
 
-def test_a_private_load_balancer_is_not_the_first_choice_of_people_outside(
+def test_a_private_load_balancer_is_not_the_default_with_public_nodes(
     cluster: ClusterArgs, client_configuration: dict[str, str]
 ) -> None:
     hosts = _Built(cluster, client_configuration, balancer=False).hosts()
@@ -170,12 +170,12 @@ def test_ipv6_can_be_left_out(cluster: ClusterArgs, client_configuration: dict[s
     (public,) = recorder.named("cp-1", SERVER).inputs["publicNets"]
 
     assert (public["ipv4Enabled"], public["ipv6Enabled"]) == (True, False)
-    assert sorted(r.inputs["dnsPtr"] for r in recorder.of_type("hcloud:index/rdns:Rdns")) == [
-        f"demo-cp-{index}.example.com" for index in (1, 2, 3)
-    ]
+    assert sorted(
+        resource.inputs["dnsPtr"] for resource in recorder.of_type("hcloud:index/rdns:Rdns")
+    ) == [f"demo-cp-{index}.example.com" for index in (1, 2, 3)]
 
 
-def test_private_workers_have_neither_addresses_nor_firewalls(join: JoinArgs) -> None:
+def test_private_workers_have_neither_public_ips_nor_firewalls(join: JoinArgs) -> None:
     pools: list[WorkerPool] = []
     recorder = record(
         lambda: pools.append(
@@ -210,11 +210,13 @@ def _network(**more: Any) -> Recorder:
     return record(lambda: Network("net", args))
 
 
-def test_an_existing_network_gets_subnets_and_a_route_and_is_not_the_stacks_own() -> None:
+def test_an_existing_network_gets_subnets_and_a_route_but_is_not_managed() -> None:
     recorder = _network(network_id=7, nat_gateway="10.0.2.2")
 
     assert recorder.of_type("hcloud:index/network:Network") == []
-    assert {r.inputs["networkId"] for r in recorder.registrations if r.custom} == {7}
+    assert {
+        resource.inputs["networkId"] for resource in recorder.registrations if resource.custom
+    } == {7}
     assert recorder.named("net-nat").inputs == {
         "networkId": 7,
         "destination": "0.0.0.0/0",
@@ -222,11 +224,11 @@ def test_an_existing_network_gets_subnets_and_a_route_and_is_not_the_stacks_own(
     }
 
 
-def test_a_network_has_no_route_unless_it_is_asked_for() -> None:
+def test_a_network_has_no_route_by_default() -> None:
     assert _network().of_type("hcloud:index/networkRoute:NetworkRoute") == []
 
 
-def test_another_location_replaces_no_load_balancer() -> None:
+def test_a_location_change_does_not_replace_the_load_balancer() -> None:
     # It must not be replaced: the old one still has the name, and users depend on its IP address.
     (balancer,) = record(lambda: _balancer(public=True)).of_type(LOAD_BALANCER)
 

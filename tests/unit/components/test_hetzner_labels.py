@@ -33,23 +33,31 @@ SMALL: Any = {"control_planes": 1, "workers": 1}
 
 @pytest.fixture
 def warnings(monkeypatch: pytest.MonkeyPatch) -> Iterator[list[str]]:
-    said: list[str] = []
-    monkeypatch.setattr(pulumi.log, "warn", lambda text, *_, **__: said.append(text))
-    yield said
+    logged: list[str] = []
+    monkeypatch.setattr(pulumi.log, "warn", lambda text, *_, **__: logged.append(text))
+    yield logged
     # Forget the test's stack transformations.
     pulumi.runtime.settings.set_root_resource(None)
 
 
-def _custom(made: Recorder) -> dict[str, dict[str, str]]:
+def _custom_labels(recorder: Recorder) -> dict[str, dict[str, str]]:
     """The labels with the keys of `SHOP`, by type and name of each resource that can have some."""
-    own = (NODE, "oxide:index:SshKey", "oxide:index:TalosImage", "oxide:index:AutoscaledPool")
-    found = {
-        f"{one.type} {one.name}": one.inputs.get("hetzner_labels" if one.type in own else "labels")
-        for one in made.registrations
-        if one.type in (*KINDS, *own)
+    oxide_types = (
+        NODE,
+        "oxide:index:SshKey",
+        "oxide:index:TalosImage",
+        "oxide:index:AutoscaledPool",
+    )
+    labels_by_resource = {
+        f"{resource.type} {resource.name}": resource.inputs.get(
+            "hetzner_labels" if resource.type in oxide_types else "labels"
+        )
+        for resource in recorder.registrations
+        if resource.type in (*KINDS, *oxide_types)
     }
     return {
-        name: {k: v for k, v in (one or {}).items() if k in SHOP} for name, one in found.items()
+        name: {k: v for k, v in (labels or {}).items() if k in SHOP}
+        for name, labels in labels_by_resource.items()
     }
 
 
@@ -63,12 +71,14 @@ def _with_outputs() -> None:
     pool = {"name": "db", "count": 1}
     args = {"api": {"load_balancer": "private"}, "worker_pools": [pool]}
     config = ClusterConfig.of("demo", SMALL | args)
-    own = config.worker_pools[0].with_values(
+    labelled_pool = config.worker_pools[0].with_values(
         hetzner_labels=pulumi.Output.from_input({"team": "data"})
     )
     oxide.Cluster(
         "demo",
-        config.with_values(hetzner_labels=pulumi.Output.from_input(SHOP), worker_pools=(own,)),
+        config.with_values(
+            hetzner_labels=pulumi.Output.from_input(SHOP), worker_pools=(labelled_pool,)
+        ),
     )
 
 
@@ -94,18 +104,22 @@ def _joined() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("program", [_cluster, _with_outputs, _composed, _joined])
 def test_all_resources_get_the_labels_and_those_of_a_pool_win(program: Callable[[], None]) -> None:
-    found = _custom(recording.record(program))
+    labels_by_resource = _custom_labels(recording.record(program))
 
-    assert {name.split()[0] for name in found} > {*KINDS, NODE}
-    assert sum("db-" in name for name in found) == 3
-    assert found == {name: DATA if "db-" in name else SHOP for name in found}
+    assert {name.split()[0] for name in labels_by_resource} > {*KINDS, NODE}
+    assert sum("db-" in name for name in labels_by_resource) == 3
+    assert labels_by_resource == {
+        name: DATA if "db-" in name else SHOP for name in labels_by_resource
+    }
 
 
-def test_without_the_setting_no_resource_and_no_join_mentions_it(warnings: list[str]) -> None:
+def test_unset_hetzner_labels_are_absent_from_inputs_and_join(warnings: list[str]) -> None:
     joins = []
-    made = recording.record(lambda: joins.append(oxide.Cluster("demo", SMALL).join))
+    recorder = recording.record(lambda: joins.append(oxide.Cluster("demo", SMALL).join))
 
-    assert not [one.name for one in made.registrations if "hetzner_labels" in one.inputs]
+    assert not [
+        resource.name for resource in recorder.registrations if "hetzner_labels" in resource.inputs
+    ]
     assert "hetzner_labels" not in joins[0]
     assert not [text for text in warnings if "transform" in text]
 
@@ -120,10 +134,10 @@ def test_labels_can_be_an_output_and_never_replace_oxides() -> None:
         parent = pulumi.ComponentResource("test:index:Part", "part", None, options)
         hcloud.Firewall("wall", labels={}, opts=pulumi.ResourceOptions(parent=parent))
 
-    made = recording.record(program)
+    recorder = recording.record(program)
 
-    assert [*_custom(made).values()] == [SHOP] * 4
-    (server,) = made.of_type(SERVER)
+    assert [*_custom_labels(recorder).values()] == [SHOP] * 4
+    (server,) = recorder.of_type(SERVER)
     assert server.inputs["labels"]["role"] == "worker"
     assert journal.LABEL not in server.inputs["labels"]
 
@@ -137,16 +151,16 @@ def test_the_autoscaler_gets_the_labels_and_its_nodes_stay_up_to_date(
     def declared(**labels: str) -> tuple[dict[str, Any], dict[str, str]]:
         pool = {"name": "burst", "autoscale": {"max": 2}, "hetzner_labels": labels}
         args = {"worker_pools": [pool], "addons": {"cloud_controller": True}}
-        made = recording.record(lambda: oxide.Cluster("demo", SMALL | args))
-        file = made.named("demo-autoscaler-config").inputs["stringData"]["cluster.json"]
+        recorder = recording.record(lambda: oxide.Cluster("demo", SMALL | args))
+        file = recorder.named("demo-autoscaler-config").inputs["stringData"]["cluster.json"]
         (group,) = json.loads(file)["nodeConfigs"].values()
-        return made.named("demo-burst-nodes").inputs, group["serverLabels"]
+        return recorder.named("demo-burst-nodes").inputs, group["serverLabels"]
 
-    (before, own) = declared()
+    (before, oxide_labels) = declared()
     (after, labels) = declared(**SHOP)
 
     assert after == {**before, "hetzner_labels": SHOP}
-    assert labels == {**own, **SHOP}
+    assert labels == {**oxide_labels, **SHOP}
 
 
 # Transformations
@@ -167,13 +181,13 @@ def _transformed(
     return recording.record(program)
 
 
-def _existing(monkeypatch: pytest.MonkeyPatch, kind: str, **outputs: Any) -> None:
+def _override_outputs(monkeypatch: pytest.MonkeyPatch, kind: str, **outputs: Any) -> None:
     """Give all resources of a type these outputs, whatever their inputs are."""
     mocked = recording._ProviderMocks.new_resource
 
     def new_resource(self: Any, args: Any) -> tuple[str, dict[str, Any]]:
-        id_, found = mocked(self, args)
-        return id_, found | outputs if args.typ == kind else found
+        id_, state = mocked(self, args)
+        return id_, state | outputs if args.typ == kind else state
 
     monkeypatch.setattr(recording._ProviderMocks, "new_resource", new_resource)
 
@@ -187,18 +201,18 @@ def _existing(monkeypatch: pytest.MonkeyPatch, kind: str, **outputs: Any) -> Non
     ],
 )
 def test_labels_of_a_transformation_reach_the_node(labels: Any, warnings: list[str]) -> None:
-    made = _transformed(lambda props: {"labels": labels(props["labels"])})
+    recorder = _transformed(lambda props: {"labels": labels(props["labels"])})
 
-    assert [one.inputs["hetzner_labels"] for one in made.of_type(NODE)] == [SHOP] * 3
-    assert {one.inputs["labels"]["cluster"] for one in made.of_type(SERVER)} == {"demo"}
+    assert [node.inputs["hetzner_labels"] for node in recorder.of_type(NODE)] == [SHOP] * 3
+    assert {server.inputs["labels"]["cluster"] for server in recorder.of_type(SERVER)} == {"demo"}
     assert not [text for text in warnings if "transform" in text]
 
 
 def test_a_transformation_cannot_set_reserved_labels(warnings: list[str]) -> None:
     reserved = {"managed-by": "pulumi", journal.LABEL: "remove"}
-    made = _transformed(lambda props: {"labels": {**props["labels"], **reserved}})
+    recorder = _transformed(lambda props: {"labels": {**props["labels"], **reserved}})
 
-    for server in made.of_type(SERVER):
+    for server in recorder.of_type(SERVER):
         assert server.inputs["labels"]["managed-by"] == "oxide"
         assert journal.LABEL not in server.inputs["labels"]
     assert sum("reserves: managed-by, oxide/change" in text for text in warnings) == 2
@@ -206,7 +220,7 @@ def test_a_transformation_cannot_set_reserved_labels(warnings: list[str]) -> Non
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("change", "state", "named"),
+    ("change", "state", "input_name"),
     [
         (lambda _: {"backups": True}, {"backups": False}, "backups"),
         (lambda _: {"backups": True}, {}, None),
@@ -223,17 +237,21 @@ def test_a_transformation_cannot_set_reserved_labels(warnings: list[str]) -> Non
         (lambda _: {"shutdown_before_deletion": True}, {"shutdownBeforeDeletion": False}, None),
     ],
 )
-def test_other_inputs_that_servers_do_not_get_are_named_once_per_pool(
-    monkeypatch: pytest.MonkeyPatch, warnings: list[str], change: Any, state: Any, named: str | None
+def test_an_ineffective_server_transformation_warns_once_per_pool(
+    monkeypatch: pytest.MonkeyPatch,
+    warnings: list[str],
+    change: Any,
+    state: Any,
+    input_name: str | None,
 ) -> None:
-    _existing(monkeypatch, SERVER, **state)
+    _override_outputs(monkeypatch, SERVER, **state)
     _transformed(change)
 
-    found = [text.split("`")[1] for text in warnings if "transform" in text]
-    assert found == ([named] * 2 if named else [])
+    warned_inputs = [text.split("`")[1] for text in warnings if "transform" in text]
+    assert warned_inputs == ([input_name] * 2 if input_name else [])
 
 
-def test_a_transformation_of_placement_groups_is_not_taken_for_a_transform(
+def test_a_transformation_of_placement_group_labels_causes_no_warning(
     warnings: list[str],
 ) -> None:
     _transformed(lambda props: {"labels": {**props["labels"], **SHOP}}, PLACEMENT_GROUP)
@@ -251,7 +269,7 @@ def _change(living: Living, **changes: Any) -> tuple[dict[str, Any], dict[str, A
     return olds, {**olds, "hetzner_labels": {"team": "data"}, **changes}
 
 
-def test_a_change_of_labels_asks_no_node(living: Living) -> None:
+def test_a_hetzner_label_change_contacts_no_node(living: Living) -> None:
     olds, news = _change(living)
 
     assert living.preview(Owner(), olds, news)
@@ -268,7 +286,7 @@ def test_unknown_labels_are_a_change(living: Living) -> None:
     assert "are not known until the update" in living.said[0]
 
 
-def test_a_failed_change_of_labels_is_not_an_unfinished_change_of_the_node(
+def test_a_failed_label_change_does_not_mark_the_node_as_pending(
     living: Living, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def fail(**_labels: Any) -> None:
@@ -281,7 +299,7 @@ def test_a_failed_change_of_labels_is_not_an_unfinished_change_of_the_node(
     assert living.recorded == []
 
 
-def test_a_skipped_node_remembers_which_labels_to_remove(living: Living) -> None:
+def test_a_skipped_node_keeps_its_old_labels_in_the_state(living: Living) -> None:
     olds, news = _change(living, skip_nodes=[WORKER])
 
     assert not living.preview(Owner(), olds, news)

@@ -41,13 +41,13 @@ def test_each_cluster_of_a_program_gets_update_warnings_in_its_own_form(
 ) -> None:
     hooks = {}
 
-    def note(args: pulumi.ResourceTransformationArgs) -> None:
+    def record_hook(args: pulumi.ResourceTransformationArgs) -> None:
         if args.type_ == FIREWALL and args.name.endswith("control-plane"):
             (hooks[args.name],) = args.opts.hooks.before_update
 
     def program() -> None:
         # Tests share the root resource, so a registered transformation would outlive this test.
-        monkeypatch.setattr(pulumi.runtime.get_root_resource(), "_transformations", [note])
+        monkeypatch.setattr(pulumi.runtime.get_root_resource(), "_transformations", [record_hook])
         for declare in PROGRAMS.values():
             declare(ADMINS)
 

@@ -17,7 +17,7 @@ from oxide_components import (
 from tests.support.recording import Recorder, record, resolve
 
 
-def test_a_network_has_two_subnets_and_only_itself_is_protected() -> None:
+def test_a_network_is_protected_and_its_two_subnets_are_not() -> None:
     recorder = record(
         lambda: Network(
             "net",
@@ -37,7 +37,7 @@ def test_a_network_has_two_subnets_and_only_itself_is_protected() -> None:
         ("hcloud:index/networkSubnet:NetworkSubnet", "net-control"),
         ("hcloud:index/networkSubnet:NetworkSubnet", "net-worker"),
     ]
-    assert [r.name for r in recorder.registrations if r.protect] == ["net"]
+    assert [resource.name for resource in recorder.registrations if resource.protect] == ["net"]
     assert recorder.named("net-control").inputs["ipRange"] == "10.0.0.0/24"
     assert recorder.named("net-worker").inputs["ipRange"] == "10.0.1.0/24"
 
@@ -67,7 +67,7 @@ def test_the_apis_are_open_to_administrators_only() -> None:
     assert worker.keys() == {"50000", "80", "443"}
 
 
-def test_control_planes_that_take_pods_open_the_ingress_ports() -> None:
+def test_schedulable_control_planes_open_the_ingress_ports() -> None:
     opened = _open_ports(_firewalls(control_plane_ingress_ports=[443]), "fw-control-plane")
 
     assert opened["443"] == ["0.0.0.0/0", "::/0"]
@@ -88,7 +88,7 @@ def test_a_firewall_without_a_cluster_warns_of_risky_rules(
         assert caplog.text.count(risk) == 1
 
 
-def test_more_rules_go_to_the_nodes_that_they_name() -> None:
+def test_extra_firewall_rules_apply_to_their_role() -> None:
     recorder = _firewalls(
         extra_rules=[
             ExtraRule(
@@ -119,17 +119,17 @@ def test_more_rules_go_to_the_nodes_that_they_name() -> None:
     assert inbound not in extra("fw-control-plane")
 
 
-def test_secrets_are_secret_and_never_follow_a_changed_version() -> None:
-    made: list[TalosSecrets] = []
+def test_talos_secrets_are_secret_and_ignore_version_changes() -> None:
+    components: list[TalosSecrets] = []
     recorder = record(
-        lambda: made.append(TalosSecrets("s", TalosSecretsArgs(config_contract="v1.13")))
+        lambda: components.append(TalosSecrets("s", TalosSecretsArgs(config_contract="v1.13")))
     )
     secrets = recorder.named("s", "talos:machine/secrets:Secrets")
 
     assert recorder.children_of("s") == [("talos:machine/secrets:Secrets", "s")]
     assert secrets.ignore_changes == ["talosVersion"]
-    assert resolve(made[0].machine_secrets)[1]
-    assert resolve(made[0].client_configuration)[1]
+    assert resolve(components[0].machine_secrets)[1]
+    assert resolve(components[0].client_configuration)[1]
 
 
 def test_cilium_is_one_release_and_the_policy_waits_for_it() -> None:
@@ -152,7 +152,7 @@ def test_cilium_is_one_release_and_the_policy_waits_for_it() -> None:
 
 
 @pytest.mark.parametrize("restored", [True, False])
-def test_helm_takes_cilium_over_from_others_in_a_restored_cluster_alone(*, restored: bool) -> None:
+def test_helm_takes_ownership_of_cilium_only_in_a_restored_cluster(*, restored: bool) -> None:
     args = CiliumReleaseArgs(version="1.19.6", values={}, take_ownership=restored)
     recorder = record(lambda: CiliumRelease("cilium", args))
     release = recorder.named("cilium", "kubernetes:helm.sh/v3:Release")
@@ -173,7 +173,7 @@ def test_secret_values_of_cilium_stay_secret() -> None:
     assert "values" in recorder.named("cilium", "kubernetes:helm.sh/v3:Release").secret_inputs
 
 
-def test_children_wait_for_what_their_component_waits_for() -> None:
+def test_children_inherit_the_depends_on_of_their_component() -> None:
     def build() -> None:
         first = TalosSecrets("first", TalosSecretsArgs(config_contract="v1.13"))
         Firewall(

@@ -49,52 +49,60 @@ def test_outputs_give_the_same_resources_as_plain_values() -> None:
 
 
 def test_the_sample_arguments_cover_every_setting_that_may_be_an_output() -> None:
-    def missing(kind: Any, given: list[dict[str, Any]], above: str) -> Iterator[str]:
-        for one in settings_of(kind):
-            values = [entry[one.name] for entry in given if one.name in entry]
-            if INPUT in one.notes and "wrapped" not in json.dumps(values):
-                yield f"{above}{one.name}"
-            elif one.members:
-                yield from missing(one.type, values, f"{above}{one.name}.")
-            elif one.kind == "array" and one.entry.members:
+    def missing(kind: Any, samples: list[dict[str, Any]], prefix: str) -> Iterator[str]:
+        for setting in settings_of(kind):
+            values = [entry[setting.name] for entry in samples if setting.name in entry]
+            if INPUT in setting.notes and "wrapped" not in json.dumps(values):
+                yield f"{prefix}{setting.name}"
+            elif setting.members:
+                yield from missing(setting.type, values, f"{prefix}{setting.name}.")
+            elif setting.kind == "array" and setting.entry.members:
                 entries = [entry for value in values for entry in value]
-                yield from missing(one.entry.type, entries, f"{above}{one.name}.")
+                yield from missing(setting.entry.type, entries, f"{prefix}{setting.name}.")
 
     assert list(missing(Settings, [everything(lambda _: "wrapped")], "")) == []
 
 
 def test_a_secret_stays_secret_and_hides_nothing_else() -> None:
     def args() -> dict[str, Any]:
-        given = everything(output)
-        given["talos"]["patches"]["all"] = [{"machine": {"env": {"TOKEN": secret(PLANTED)}}}]
-        given["cilium"] = {"values": {"podLabels": {"token": secret(PLANTED)}}}
-        given["worker_pools"][0]["annotations"] = {"token": secret(PLANTED)}
-        given["backup"]["bucket"]["prefix"] = secret(PLANTED)
-        return given
+        arguments = everything(output)
+        arguments["talos"]["patches"]["all"] = [{"machine": {"env": {"TOKEN": secret(PLANTED)}}}]
+        arguments["cilium"] = {"values": {"podLabels": {"token": secret(PLANTED)}}}
+        arguments["worker_pools"][0]["annotations"] = {"token": secret(PLANTED)}
+        arguments["backup"]["bucket"]["prefix"] = secret(PLANTED)
+        return arguments
 
-    found = cluster(args)
+    recorder = cluster(args)
     holders = [
-        (one, key)
-        for one in found.registrations
-        for key, value in one.inputs.items()
+        (resource, key)
+        for resource in recorder.registrations
+        for key, value in resource.inputs.items()
         if PLANTED in json.dumps(value)
     ]
 
-    assert {one.type.rpartition(":")[2] for one, _ in holders} >= {"Server", "Release", "CronJob"}
-    assert [(one.name, key) for one, key in holders if key not in one.secret_inputs] == []
-    assert [one.secret_inputs for one in found.of_type(FIREWALL)] == [set(), set()]
+    assert {resource.type.rpartition(":")[2] for resource, _ in holders} >= {
+        "Server",
+        "Release",
+        "CronJob",
+    }
+    assert [
+        (resource.name, key) for resource, key in holders if key not in resource.secret_inputs
+    ] == []
+    assert [firewall.secret_inputs for firewall in recorder.of_type(FIREWALL)] == [set(), set()]
 
 
 def test_only_the_identity_depends_on_the_resources_of_the_outputs() -> None:
     """Pulumi deletes a server before it replaces a resource that one of its inputs came from."""
 
     def args() -> dict[str, Any]:
-        own = hcloud.Volume("own", size=10).id
-        return everything(lambda value: own.apply(lambda _: value))
+        volume_id = hcloud.Volume("own", size=10).id
+        return everything(lambda value: volume_id.apply(lambda _: value))
 
-    found = cluster(args)
+    recorder = cluster(args)
 
-    assert [one.name for one in found.registrations if "own" in one.dependencies] == ["c-identity"]
+    assert [
+        resource.name for resource in recorder.registrations if "own" in resource.dependencies
+    ] == ["c-identity"]
 
 
 @pytest.mark.slow
@@ -163,10 +171,10 @@ def test_current_is_recorded_beside_an_output(monkeypatch: pytest.MonkeyPatch) -
     monkeypatch.setattr(
         "oxide_components.components.assembly.foundation.current_cidr", lambda: "192.0.2.9/32"
     )
-    found = cluster(lambda: {"admin_cidrs": ["current", output("203.0.113.7")]})
+    recorder = cluster(lambda: {"admin_cidrs": ["current", output("203.0.113.7")]})
 
-    assert found.named("c-identity").inputs["allows_current"] is True
-    assert "192.0.2.9/32" in json.dumps(found.named("c-firewall-worker").inputs["rules"])
+    assert recorder.named("c-identity").inputs["allows_current"] is True
+    assert "192.0.2.9/32" in json.dumps(recorder.named("c-firewall-worker").inputs["rules"])
 
 
 def test_a_running_cluster_keeps_a_tolerated_rule_when_it_gets_or_loses_an_output(
@@ -177,8 +185,8 @@ def test_a_running_cluster_keeps_a_tolerated_rule_when_it_gets_or_loses_an_outpu
 
     def props(wrap: Wrap, name: str) -> ConfigCheckProps:
         firewall = {"admin_cidrs": [wrap("203.0.113.7")], "extra_rules": [rule]}
-        found = record(lambda: compose(firewall=firewall)).named(name)
-        return ConfigCheckProps(node_profiles=found.inputs["node_profiles"], **validated)
+        resource = record(lambda: compose(firewall=firewall)).named(name)
+        return ConfigCheckProps(node_profiles=resource.inputs["node_profiles"], **validated)
 
     # As in a cluster whose servers exist, the settings' own validation only warns.
     monkeypatch.setattr(Report, "problems", lambda *_, **__: ([], []))
@@ -203,26 +211,29 @@ def with_bastion(address: Callable[[hcloud.Server], Any]) -> None:
     patch = {"machine": {"env": {"PROXY": bastion.ipv4_address}}}
     firewall = oxide.Firewall("fw", {"admin_cidrs": [address(bastion)]})
     parts = {"image": oxide.Image("image", {}), "secrets": oxide.TalosSecrets("secrets", {})}
-    own = {"cluster_name": "c", "count": 1, "cluster_config_patches": [patch]}
-    plane = oxide.ControlPlane("cp", {"network": network, "firewall": firewall, **parts, **own})
+    args = {"cluster_name": "c", "count": 1, "cluster_config_patches": [patch]}
+    plane = oxide.ControlPlane("cp", {"network": network, "firewall": firewall, **parts, **args})
     oxide.WorkerPool("worker", {"control_plane": plane, "count": 1})
     oxide.CiliumRelease("cilium", {"control_plane": plane})
 
 
 def test_an_output_can_depend_on_the_network_of_its_own_cluster() -> None:
-    found = record(lambda: with_bastion(lambda server: server.ipv4_address))
-    address = found.named("bastion").outputs["ipv4Address"]
+    recorder = record(lambda: with_bastion(lambda server: server.ipv4_address))
+    address = recorder.named("bastion").outputs["ipv4Address"]
 
-    assert f"{address}/32" in found.named("fw-worker").inputs["rules"][0]["sourceIps"]
-    assert address in found.named("worker-1", SERVER).inputs["userData"]
-    assert "bastion" in found.named("cp-config-check").dependencies
+    assert f"{address}/32" in recorder.named("fw-worker").inputs["rules"][0]["sourceIps"]
+    assert address in recorder.named("worker-1", SERVER).inputs["userData"]
+    assert "bastion" in recorder.named("cp-config-check").dependencies
 
 
 def test_a_bad_output_stops_a_composed_cluster_after_its_network() -> None:
     lines, created = program_failure(lambda: with_bastion(lambda server: server.server_type))
 
     assert lines[1].startswith("Firewall fw:admin_cidrs[0]: cx23 is not a valid CIDR")
-    assert {one for one in created if not one.startswith("c-network")} == {"cp-identity", "bastion"}
+    assert {name for name in created if not name.startswith("c-network")} == {
+        "cp-identity",
+        "bastion",
+    }
 
 
 def test_a_composed_cluster_without_outputs_has_no_additional_resource() -> None:
@@ -231,12 +242,12 @@ def test_a_composed_cluster_without_outputs_has_no_additional_resource() -> None
 
 def test_a_pool_with_join_accepts_and_validates_outputs() -> None:
     def pool(wrap: Wrap, tier: str = "db", count: int = 1) -> None:
-        own = {"labels": {"tier": wrap(tier)}, "config_patches": wrap([PATCH])}
+        args = {"labels": {"tier": wrap(tier)}, "config_patches": wrap([PATCH])}
         # Pools of one cluster wait for each other, also across tests.
         join = {**JOIN, "name": "outputs"}
-        oxide.WorkerPool("batch", {"join": join, "count": count, **own})
+        oxide.WorkerPool("batch", {"join": join, "count": count, **args})
 
-    assert inputs(record(lambda: pool(output))) == inputs(record(lambda: pool(lambda one: one)))
+    assert inputs(record(lambda: pool(output))) == inputs(record(lambda: pool(lambda value: value)))
     for count in (0, 1):
         lines, created = program_failure(lambda: pool(output, "a b", count))  # noqa: B023
         assert lines[1].startswith('WorkerPool batch:labels.tier: "a b" is not a label value')

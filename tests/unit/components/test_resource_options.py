@@ -13,7 +13,7 @@ from tests.support.recording import JOIN, record
 pytestmark = pytest.mark.usefixtures("offline")
 
 PARTS = ["network", "firewall", "image", "secrets", "cp", "worker", "cilium"]
-OPEN = {"deletion_protection": False, "credentials": {"generation": 2}}
+UNPROTECTED = {"deletion_protection": False, "credentials": {"generation": 2}}
 
 
 def _composed(name: str, **options: Any) -> None:
@@ -25,13 +25,13 @@ def _composed(name: str, **options: Any) -> None:
         "image": oxide.Image("image", {}, opts["image"]),
         "secrets": oxide.TalosSecrets("secrets", {}, opts["secrets"]),
     }
-    plane = oxide.ControlPlane("cp", {**parts, **OPEN, "count": 3}, opts["cp"])
+    plane = oxide.ControlPlane("cp", {**parts, **UNPROTECTED, "count": 3}, opts["cp"])
     oxide.WorkerPool("worker", {"control_plane": plane, "count": 1}, opts["worker"])
     oxide.CiliumRelease("cilium", {"control_plane": plane}, opts["cilium"])
 
 
-def _whole(name: str, **options: Any) -> None:
-    oxide.Cluster(name, {**OPEN, "admin_cidrs": ADMINS}, pulumi.ResourceOptions(**options))
+def _cluster(name: str, **options: Any) -> None:
+    oxide.Cluster(name, {**UNPROTECTED, "admin_cidrs": ADMINS}, pulumi.ResourceOptions(**options))
 
 
 def _joined(name: str, **options: Any) -> None:
@@ -56,7 +56,7 @@ def _balancer(name: str, **options: Any) -> None:
 
 COMPONENTS = {
     **dict.fromkeys(PARTS, _composed),
-    "whole": _whole,
+    "whole": _cluster,
     "joined": _joined,
     "standalone": _secrets,
     "balancer": _balancer,
@@ -66,13 +66,17 @@ each_component = pytest.mark.parametrize(("name", "declare"), COMPONENTS.items()
 
 @each_component
 def test_protect_covers_every_child(name: str, declare: Callable[..., None]) -> None:
-    found = record(lambda: declare(name, protect=True)).registrations
-    components = (one for one in found if one.name == name and not one.custom)
-    (component,) = (one for one in components if one.type != "oxide:index:Operations")
+    registrations = record(lambda: declare(name, protect=True)).registrations
+    components = (
+        resource for resource in registrations if resource.name == name and not resource.custom
+    )
+    (component,) = (
+        resource for resource in components if resource.type != "oxide:index:Operations"
+    )
 
-    children = [one for one in found if f"{component.type}$" in one.urn]
+    children = [resource for resource in registrations if f"{component.type}$" in resource.urn]
     assert children
-    assert [one.name for one in children if not one.protect] == []
+    assert [child.name for child in children if not child.protect] == []
 
 
 def test_protected_secrets_protect_the_rotated_cas() -> None:
@@ -111,7 +115,9 @@ def test_an_option_that_pulumi_ignores_causes_one_warning(
     ],
     ids=lambda option: next(iter(option)),
 )
-def test_the_other_ignored_options(option: dict[str, Any], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_each_ignored_resource_option_is_named_in_a_warning(
+    option: dict[str, Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
     logged: list[str] = []
     monkeypatch.setattr(pulumi.log, "warn", lambda text, *_: logged.append(text))
 

@@ -57,7 +57,9 @@ def test_the_program_ends_if_the_engine_skips_new_resources(
     addition: str, as_unknown: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     before = _small_cluster().registrations
-    existing = {one.urn for one in before if addition in ADDITIONS or "Firewall" in one.type}
+    existing = {
+        resource.urn for resource in before if addition in ADDITIONS or "Firewall" in resource.type
+    }
     register = Recorder.RegisterResource
     skipped = []
 
@@ -72,9 +74,9 @@ def test_the_program_ends_if_the_engine_skips_new_resources(
         return response
 
     monkeypatch.setattr(Recorder, "RegisterResource", register_or_skip)
-    said = []
+    messages = []
     clusters = []
-    monkeypatch.setattr(pulumi.log, "info", lambda text, *_: said.append(text))
+    monkeypatch.setattr(pulumi.log, "info", lambda text, *_: messages.append(text))
     arguments = {**SMALL, **ADDITIONS.get(addition, {})}
     if addition not in ADDITIONS:
         # The engine would reject the Kubernetes providers, which depend on the skipped resources.
@@ -91,10 +93,10 @@ def test_the_program_ends_if_the_engine_skips_new_resources(
     for provider in after.of_type("pulumi:providers:kubernetes"):
         assert set(provider.dependencies).isdisjoint(skipped)
         assert isinstance(provider.inputs["kubeconfig"], str)
-    outputs = {name: resolve(_known(one))[0] for name, one in clusters[0].outputs.items()}
+    outputs = {name: resolve(_known(output))[0] for name, output in clusters[0].outputs.items()}
     assert [name for name, value in outputs.items() if value is None] == []
     assert "//None" not in outputs["kubeconfig"]
-    assert any(text.startswith("demo: 1 control plane and 1 worker, ") for text in said)
+    assert any(text.startswith("demo: 1 control plane and 1 worker, ") for text in messages)
 
 
 def _known(value: Any) -> pulumi.Output[Any]:

@@ -41,7 +41,7 @@ def test_a_pool_has_one_server_per_worker_and_one_group_per_ten(join: JoinArgs) 
             for name in (*range(1, 12), "group-1", "group-2")
         ]
     )
-    groups = {r.inputs["name"]: r for r in recorder.of_type(GROUP)}
+    groups = {group.inputs["name"]: group for group in recorder.of_type(GROUP)}
     assert set(groups) == {"demo-db-1", "demo-db-2"}
     first = recorder.named("db-1", SERVER)
     eleventh = recorder.named("db-11", SERVER)
@@ -53,11 +53,11 @@ def test_a_pool_without_one_worker_keeps_the_names_of_the_others(join: JoinArgs)
     args = WorkerPoolArgs(join=join, count=3, without=[2])
     recorder = record(lambda: WorkerPool("db", args))
 
-    servers = {one.name: one.inputs["name"] for one in recorder.of_type(SERVER)}
+    servers = {server.name: server.inputs["name"] for server in recorder.of_type(SERVER)}
     assert servers == {"db-1": "demo-db-1", "db-3": "demo-db-3"}
 
 
-def test_an_empty_pool_makes_nothing(join: JoinArgs) -> None:
+def test_an_empty_pool_declares_no_resources(join: JoinArgs) -> None:
     assert _pool(join, 0).children_of("db") == []
 
 
@@ -65,8 +65,8 @@ def test_growing_a_pool_changes_no_worker_that_exists(join: JoinArgs) -> None:
     def servers(count: int) -> dict[str, dict[str, object]]:
         # Ids of groups are the mocks' own counters.
         return {
-            r.name: {k: v for k, v in r.inputs.items() if k != "placementGroupId"}
-            for r in _pool(join, count).of_type(SERVER)
+            server.name: {k: v for k, v in server.inputs.items() if k != "placementGroupId"}
+            for server in _pool(join, count).of_type(SERVER)
         }
 
     small = servers(2)
@@ -86,7 +86,7 @@ def test_no_setting_of_a_live_worker_can_replace_or_power_off_its_server(
     assert not server.protect
 
 
-def test_what_people_set_at_hetzner_beside_oxide_is_left_alone(join: JoinArgs) -> None:
+def test_manual_changes_to_a_server_at_hetzner_are_ignored(join: JoinArgs) -> None:
     server = _pool(join, 1).named("db-1", SERVER)
 
     assert {
@@ -95,7 +95,7 @@ def test_what_people_set_at_hetzner_beside_oxide_is_left_alone(join: JoinArgs) -
     } <= set(server.ignore_changes)
 
 
-def test_a_worker_is_firewalled_and_labelled_from_its_first_second(join: JoinArgs) -> None:
+def test_a_worker_is_created_with_its_firewall_and_labels(join: JoinArgs) -> None:
     server = _pool(join, 1).named("db-1", SERVER)
 
     assert server.inputs["name"] == "demo-db-1"
@@ -111,7 +111,7 @@ def test_a_worker_is_firewalled_and_labelled_from_its_first_second(join: JoinArg
     assert server.inputs["networks"] == [{"subnetId": "12-10.0.1.0/24"}]
 
 
-def test_a_pool_without_a_server_type_has_that_of_a_stack(join: JoinArgs) -> None:
+def test_a_pool_without_a_server_type_gets_the_default_worker_type(join: JoinArgs) -> None:
     recorder = record(lambda: WorkerPool("db", {"join": join, "count": 1}))
 
     assert recorder.named("db-1", SERVER).inputs["serverType"] == Settings.worker_server_type

@@ -83,15 +83,15 @@ def _change(sdk, files, pattern, replacement):
 
 def _run(sdk, *programs):
     """Return the error and the registered types of each program."""
-    done = subprocess.run(
+    process = subprocess.run(
         [sys.executable, "-c", DRIVER, *programs],
         env={**os.environ, "PYTHONPATH": f"{sdk.parent}:{ROOT}"},
         capture_output=True,
         text=True,
         timeout=240,
     )
-    assert done.returncode == 0, done.stderr
-    return [json.loads(line) for line in done.stdout.splitlines()]
+    assert process.returncode == 0, process.stderr
+    return [json.loads(line) for line in process.stdout.splitlines()]
 
 
 def _is_unsupported(error):
@@ -122,7 +122,7 @@ def test_renamed_functions_do_not_hide_a_late_pool(sdk):
     ],
     ids=["own task", "hidden error"],
 )
-def test_an_unobservable_end_rejects_only_composed_clusters(sdk, pattern, replacement):
+def test_an_sdk_that_hides_the_program_end_fails_only_composed_clusters(sdk, pattern, replacement):
     _change(sdk, "runtime/stack.py", pattern, replacement)
 
     (error, types), (no_error, all_types) = _run(sdk, "failing", "joined")
@@ -134,7 +134,7 @@ def test_an_unobservable_end_rejects_only_composed_clusters(sdk, pattern, replac
 
 
 @pytest.mark.slow
-def test_a_moved_urn_rejects_only_pools_that_join(sdk):
+def test_an_sdk_with_a_moved_urn_fails_only_joined_pools(sdk):
     _change(sdk, "**/*.py", r'__dict__\["urn"\]', '__dict__["_urn"]')
 
     (error, _), (no_error, _) = _run(sdk, "joined", "whole")
@@ -151,7 +151,9 @@ def test_a_moved_urn_rejects_only_pools_that_join(sdk):
     ],
     ids=["copied transformations", "renamed method of Output"],
 )
-def test_no_server_is_registered_without_what_all_need(sdk, files, pattern, replacement):
+def test_an_incompatible_sdk_fails_before_any_server_is_registered(
+    sdk, files, pattern, replacement
+):
     _change(sdk, files, pattern, replacement)
 
     ((error, types),) = _run(sdk, "whole")

@@ -74,35 +74,41 @@ def _leave_no_traces(monkeypatch: pytest.MonkeyPatch, no_hetzner: None) -> None:
 
 
 @pytest.mark.parametrize("topology", TOPOLOGIES)
-def test_a_stack_consists_of_these_resources(topology: str) -> None:
+def test_the_urns_of_a_stack_match_the_golden_file(topology: str) -> None:
     """
     A changed URN replaces a resource in users' clusters.
 
     It needs an alias in the same commit as the changed golden file. Under mocks, each URN starts
     with the stack's own type; the rest matches a real stack.
     """
-    urns = sorted(r.urn.split("::", 2)[2] for r in _run(TOPOLOGIES[topology]).registrations)
+    urns = sorted(
+        resource.urn.split("::", 2)[2] for resource in _run(TOPOLOGIES[topology]).registrations
+    )
 
     golden = GOLDEN / f"urns-{topology}.txt"
     assert urns == golden.read_text().splitlines()
 
 
-def test_a_project_of_the_template_can_take_a_stack_of_this_one_over() -> None:
-    ours = _default_stack()
-    theirs = _run({}, ROOT / "template")
+def test_the_template_and_the_checkout_declare_the_same_urns() -> None:
+    checkout = _default_stack()
+    template = _run({}, ROOT / "template")
 
-    assert {r.urn for r in theirs.registrations} == {r.urn for r in ours.registrations}
+    assert {resource.urn for resource in template.registrations} == {
+        resource.urn for resource in checkout.registrations
+    }
 
 
-def test_without_placement_groups_servers_join_none_and_no_resource_goes() -> None:
+def test_disabling_placement_groups_ungroups_servers_and_deletes_nothing() -> None:
     spread = _default_stack()
-    free = _run({"placementGroups": "false"})
+    ungrouped = _run({"placementGroups": "false"})
 
-    assert {r.urn for r in free.registrations} == {r.urn for r in spread.registrations}
-    for made, has_group in ((spread, True), (free, False)):
-        servers = made.of_type("hcloud:index/server:Server")
-        assert ["placementGroupId" in one.inputs for one in servers] == [has_group] * 5
-        assert all("placementGroupId" in one.ignore_changes for one in servers)
+    assert {resource.urn for resource in ungrouped.registrations} == {
+        resource.urn for resource in spread.registrations
+    }
+    for recorder, has_group in ((spread, True), (ungrouped, False)):
+        servers = recorder.of_type("hcloud:index/server:Server")
+        assert ["placementGroupId" in server.inputs for server in servers] == [has_group] * 5
+        assert all("placementGroupId" in server.ignore_changes for server in servers)
 
 
 def test_scaling_workers_adds_resources_and_changes_only_the_roster() -> None:
@@ -123,19 +129,26 @@ def test_scaling_workers_adds_resources_and_changes_only_the_roster() -> None:
     assert len(five.keys() - two.keys()) == 12
 
 
-def test_only_what_its_owner_takes_along_is_not_deleted_by_itself() -> None:
+def test_deleted_with_is_set_only_where_the_owner_deletes_the_resource() -> None:
     """`deleted_with` on anything that Hetzner bills would leave it behind after a destroy."""
     registrations = _default_stack().registrations
-    own = {r.type for r in registrations if r.deleted_with == f"{r.name}-deletion"}
-    carriers = {
-        r.type: r.deleted_with
-        for r in registrations
-        if r.deleted_with not in ("", f"{r.name}-deletion")
+    types_with_deletion = {
+        resource.type
+        for resource in registrations
+        if resource.deleted_with == f"{resource.name}-deletion"
+    }
+    deleted_with = {
+        resource.type: resource.deleted_with
+        for resource in registrations
+        if resource.deleted_with not in ("", f"{resource.name}-deletion")
     }
 
     # Their `Deletion` deletes them at Hetzner.
-    assert own == {"hcloud:index/server:Server", "hcloud:index/placementGroup:PlacementGroup"}
-    assert carriers == {
+    assert types_with_deletion == {
+        "hcloud:index/server:Server",
+        "hcloud:index/placementGroup:PlacementGroup",
+    }
+    assert deleted_with == {
         # The engine passes it down to the component's children: the release and the policy.
         "oxide:index:CiliumRelease": "cluster-identity",
         # Hetzner deletes them with it.
@@ -143,16 +156,20 @@ def test_only_what_its_owner_takes_along_is_not_deleted_by_itself() -> None:
     }
 
 
-def test_subnets_in_a_network_of_another_user_are_deleted_by_themselves() -> None:
+def test_subnets_in_an_existing_network_are_deleted_explicitly() -> None:
     registrations = _run({"network.id": "17"}).registrations
 
-    subnets = [r for r in registrations if r.type.endswith(":NetworkSubnet")]
+    subnets = [resource for resource in registrations if resource.type.endswith(":NetworkSubnet")]
     assert len(subnets) == 2
-    assert not any(r.deleted_with for r in subnets)
+    assert not any(resource.deleted_with for resource in subnets)
 
 
-def test_deletion_protection_covers_what_neither_scaling_nor_replacing_removes() -> None:
-    protected = {r.name for r in _default_stack().registrations if r.protect and r.custom}
+def test_deletion_protection_covers_only_the_permanent_resources() -> None:
+    protected = {
+        resource.name
+        for resource in _default_stack().registrations
+        if resource.protect and resource.custom
+    }
 
     assert protected == {
         "cluster-identity",
@@ -162,14 +179,20 @@ def test_deletion_protection_covers_what_neither_scaling_nor_replacing_removes()
         # It is deleted first, so that all unprotected resources wait for it.
         "cluster-destroy-guard",
     }
-    assert not any(r.protect for r in _run({"deletionProtection": "false"}).registrations)
+    assert not any(
+        resource.protect for resource in _run({"deletionProtection": "false"}).registrations
+    )
 
 
 def test_the_identity_records_how_pods_are_routed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HCLOUD_TOKEN", "planted")
 
     def recorded(settings: dict[str, str]) -> object:
-        (identity,) = (r for r in _run(settings).registrations if r.name == "cluster-identity")
+        (identity,) = (
+            resource
+            for resource in _run(settings).registrations
+            if resource.name == "cluster-identity"
+        )
         return identity.inputs["routing_mode"]
 
     native = {
@@ -183,12 +206,20 @@ def test_the_identity_records_how_pods_are_routed(monkeypatch: pytest.MonkeyPatc
 
 def test_everything_waits_for_the_identity_so_that_its_rejection_comes_first() -> None:
     recorder = _default_stack()
-    first = next(r.type for r in recorder.registrations if r.custom and "provider" not in r.type)
+    first = next(
+        resource.type
+        for resource in recorder.registrations
+        if resource.custom and "provider" not in resource.type
+    )
 
     assert first == "oxide:index:ClusterIdentity"
     for name in ("network", "secrets", "firewall-control-plane", "cp-1-ipv4"):
-        found = [r for r in recorder.registrations if r.name == f"cluster-{name}" and r.custom]
-        assert "cluster-identity" in found[0].dependencies, name
+        resources = [
+            resource
+            for resource in recorder.registrations
+            if resource.name == f"cluster-{name}" and resource.custom
+        ]
+        assert "cluster-identity" in resources[0].dependencies, name
 
 
 def test_a_bad_configuration_ends_the_program_before_any_resource(monkeypatch) -> None:
@@ -205,7 +236,7 @@ def test_a_bad_configuration_ends_the_program_before_any_resource(monkeypatch) -
     assert recorder.registrations == []
 
 
-def test_what_the_configuration_permits_the_components_take() -> None:
+def test_the_components_accept_firewall_rules_that_the_settings_allow() -> None:
     rules = [
         {"protocol": "tcp", "port": 50000, "sourceCidrs": ["::/0"]},
         {"protocol": "icmp", "direction": "out", "destinationCidrs": ["0.0.0.0/0"]},
@@ -223,7 +254,7 @@ def test_what_the_configuration_permits_the_components_take() -> None:
     assert len(recorder.named("cluster-firewall-worker").inputs["rules"]) == 6
 
 
-def test_credentials_leave_the_stack_as_secrets_only(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_credentials_are_exported_only_as_secrets(monkeypatch: pytest.MonkeyPatch) -> None:
     exported: dict[str, Any] = {}
     monkeypatch.setattr(pulumi, "export", exported.__setitem__)
     _run({})
@@ -241,14 +272,14 @@ def test_credentials_leave_the_stack_as_secrets_only(monkeypatch: pytest.MonkeyP
         assert not planted.search(str(resolve(pulumi.Output.from_input(exported[name]))[0])), name
 
 
-def test_a_pool_of_another_program_joins_with_what_the_stack_exports() -> None:
+def test_a_pool_of_another_program_joins_through_the_stack_outputs() -> None:
     text = (ROOT / "docs" / "components.md").read_text().partition("## Add a worker pool")[2]
     example = text.partition("```python\n")[2].partition("```")[0]
 
     recorder = record(lambda: exec(compile(example, "components.md", "exec"), {}))  # noqa: S102
 
     # No resource that the cluster's own program has already created.
-    assert {r.type for r in recorder.registrations} == {
+    assert {resource.type for resource in recorder.registrations} == {
         "pulumi:providers:oxide",
         "oxide:index:WorkerPool",
         "oxide:index:ConfigCheck",
@@ -265,7 +296,7 @@ def test_a_pool_of_another_program_joins_with_what_the_stack_exports() -> None:
     assert server.inputs["name"] == "demo-batch-1"
     assert server.inputs["networks"] == [{"subnetId": "12-10.0.1.0/24"}]
     assert (server.inputs["image"], server.inputs["firewallIds"]) == ("4711", [79])
-    (config, _) = (a for t, a in recorder.invokes if "getConfiguration" in t)
+    (config, _) = (args for token, args in recorder.invokes if "getConfiguration" in token)
     assert config["machineSecrets"]["trustdinfo"] == {"token": "planted-trustd-token"}
     # Previews show the new resources, and credentials stay secret.
     assert "userData" in server.secret_inputs
@@ -289,15 +320,15 @@ def _waits_for(recorder: Recorder, name: str) -> set[str]:
     Names of a resource's transitive dependencies. A component and its main child share one name.
     """
     edges: dict[str, set[str]] = {}
-    for r in recorder.registrations:
-        edges.setdefault(r.name, set()).update(r.dependencies)
-    found: set[str] = set()
+    for resource in recorder.registrations:
+        edges.setdefault(resource.name, set()).update(resource.dependencies)
+    dependencies: set[str] = set()
     todo = [name]
     while todo:
-        for other in edges.get(todo.pop(), set()) - found:
-            found.add(other)
+        for other in edges.get(todo.pop(), set()) - dependencies:
+            dependencies.add(other)
             todo.append(other)
-    return found
+    return dependencies
 
 
 def test_the_cloud_controller_comes_before_cilium_and_the_other_addons_after_the_nodes() -> None:
@@ -307,13 +338,17 @@ def test_the_cloud_controller_comes_before_cilium_and_the_other_addons_after_the
     for name in ("cluster-csi", "cluster-metrics-server"):
         assert "cluster-cloud-nodes" in _waits_for(recorder, name)
     # The nodes carry the names of their servers.
-    (node,) = (r for r in recorder.of_type("oxide:index:Node") if r.name == "cluster-cp-1")
+    (node,) = (
+        resource
+        for resource in recorder.of_type("oxide:index:Node")
+        if resource.name == "cluster-cp-1"
+    )
     assert "cluster-certificate-approver-rollout" in node.dependencies
 
 
-def test_the_clearing_is_deleted_after_the_servers_and_before_the_subnets() -> None:
+def test_cloud_cleanup_is_deleted_after_the_servers_and_before_the_subnets() -> None:
     recorder = _with_addons()
-    servers = [r.name for r in recorder.of_type("hcloud:index/server:Server")]
+    servers = [resource.name for resource in recorder.of_type("hcloud:index/server:Server")]
 
     assert len(servers) == 5
     for name in servers:
@@ -330,30 +365,34 @@ def test_a_destroy_deletes_all_servers_at_once() -> None:
     (`ScheduleDeletes`).
     """
     steps: dict[str, int] = {}
-    servers = set()
-    for one in _default_stack().registrations:
-        needed = {one.parent, *one.dependencies} - {one.name}
+    server_steps = set()
+    for resource in _default_stack().registrations:
+        needed = {resource.parent, *resource.dependencies} - {resource.name}
         step = 1 + max((steps.get(name, 0) for name in needed), default=0)
-        steps[one.name] = max(step, steps.get(one.name, 0))
-        if one.type == "hcloud:index/server:Server":
-            servers.add(step)
+        steps[resource.name] = max(step, steps.get(resource.name, 0))
+        if resource.type == "hcloud:index/server:Server":
+            server_steps.add(step)
 
-    assert len(servers) == 1
+    assert len(server_steps) == 1
 
 
-def test_everything_inside_the_cluster_goes_with_it_whatever_becomes_of_its_api() -> None:
-    carriers = {
-        r.name for r in _with_addons().registrations if r.deleted_with == "cluster-identity"
+def test_kubernetes_objects_are_deleted_with_the_cluster() -> None:
+    deleted_with_cluster = {
+        resource.name
+        for resource in _with_addons().registrations
+        if resource.deleted_with == "cluster-identity"
     }
 
     # The engine passes it down to the components' children.
-    assert carriers >= {
+    assert deleted_with_cluster >= {
         *("cluster-hcloud", "cluster-cloud-controller", "cluster-csi", "cluster-metrics-server"),
         *("cluster-certificate-approver-deployment", "cluster-cilium"),
     }
 
 
-def test_no_token_is_an_error_of_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_missing_token_is_an_error_that_names_the_setting(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.delenv("HCLOUD_TOKEN", raising=False)
     with pytest.raises(pulumi.RunError, match=r"^no Hetzner Cloud token: .* hcloud:token"):
         _run(ADDONS)
@@ -372,16 +411,27 @@ def test_two_clusters_of_one_program_share_nothing() -> None:
 
     urns = [resource.urn for resource in registered]
     assert len(set(urns)) == len(urns)
-    assert {r.name for r in registered if r.type == "oxide:index:Cluster"} == {"one", "two"}
+    assert {resource.name for resource in registered if resource.type == "oxide:index:Cluster"} == {
+        "one",
+        "two",
+    }
     # The stack and the plugin's provider exist only once.
-    own = [r for r in registered if not r.type.startswith("pulumi:") or "kubernetes" in r.type]
-    assert all(r.name.startswith(("one", "two")) for r in own)
-    servers = {r.inputs["name"]: r.inputs for r in registered if r.type.endswith(":Server")}
+    per_cluster = [
+        resource
+        for resource in registered
+        if not resource.type.startswith("pulumi:") or "kubernetes" in resource.type
+    ]
+    assert all(resource.name.startswith(("one", "two")) for resource in per_cluster)
+    servers = {
+        resource.inputs["name"]: resource.inputs
+        for resource in registered
+        if resource.type.endswith(":Server")
+    }
     assert {"one-cp-1", "one-worker-1", "second-cp-3", "second-db-1"} <= servers.keys()
     assert servers["second-db-1"]["serverType"] == "cx43"
 
 
-def test_wrong_arguments_of_a_cluster_are_one_error_without_commands_for_stacks() -> None:
+def test_invalid_cluster_arguments_are_one_error_without_config_commands() -> None:
     with pytest.raises(pulumi.RunError) as raised:
         Cluster("one", {"wokers": 3, "cilium": {"version": "v1.19"}, "control_planes": 2})
 
@@ -392,7 +442,7 @@ def test_wrong_arguments_of_a_cluster_are_one_error_without_commands_for_stacks(
     ]
 
 
-def test_what_is_none_is_not_set_and_values_for_helm_are_secret() -> None:
+def test_none_arguments_count_as_unset_and_helm_values_are_secret() -> None:
     args = {
         "cluster_name": None,
         "talos_version": None,
@@ -405,7 +455,7 @@ def test_what_is_none_is_not_set_and_values_for_helm_are_secret() -> None:
     assert "values" in recorder.named("one-cilium", "kubernetes:helm.sh/v3:Release").secret_inputs
 
 
-def test_a_cluster_waits_for_what_its_options_name() -> None:
+def test_a_cluster_respects_depends_on() -> None:
     def build() -> None:
         gateway = pulumi.CustomResource("test:index:Gateway", "nat", {})
         first = pulumi.ResourceOptions(depends_on=[gateway])
@@ -419,16 +469,16 @@ def test_the_sdk_finds_a_request_to_wait_for_at_the_end_of_a_program() -> None:
     Without one, it scans all outputs after each response, which dominates the run time with a
     hundred nodes.
     """
-    found = []
+    rpcs = []
 
     def program() -> None:
         with_own_provider("cluster", None)
-        found.extend(runtime._get_rpc_manager().rpcs)
+        rpcs.extend(runtime._get_rpc_manager().rpcs)
 
     prepare()
     asyncio.get_event_loop().run_until_complete(run_pulumi_func(program))
 
-    assert found
+    assert rpcs
 
 
 @pytest.mark.slow
@@ -437,13 +487,13 @@ def test_a_worker_adds_few_outputs_to_a_program(monkeypatch: pytest.MonkeyPatch)
     The SDK creates an output for each entry of each value in `Output.all`, which took seconds with
     a hundred nodes.
     """
-    made = []
+    tracked = []
     track = pulumi.Output._track
-    monkeypatch.setattr(pulumi.Output, "_track", lambda output: (made.append(1), track(output)))
+    monkeypatch.setattr(pulumi.Output, "_track", lambda output: (tracked.append(1), track(output)))
 
     def outputs(workers: int) -> int:
-        made.clear()
+        tracked.clear()
         _run({"workers": str(workers)})
-        return len(made)
+        return len(tracked)
 
     assert (outputs(5) - outputs(2)) / 3 < 240

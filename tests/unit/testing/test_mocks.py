@@ -38,7 +38,7 @@ SMALL: Any = {"control_planes": 1, "workers": 1}
 
 
 @pytest.fixture
-def contacts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[list[str]]:
+def http_requests(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[list[str]]:
     """A shell with a token and talosctl. Lists the requests to Hetzner, S3 and icanhazip."""
     seen: list[str] = []
 
@@ -90,18 +90,18 @@ def _python(*arguments: str) -> subprocess.CompletedProcess[str]:
 
 
 @pytest.mark.slow
-def test_the_test_of_the_manual_passes_as_printed(project: Path, contacts: list[str]) -> None:
+def test_the_example_test_in_the_manual_passes(project: Path, http_requests: list[str]) -> None:
     (project / "test_cluster.py").write_text(TEST)
 
-    done = _python("-m", "pytest", "-q", "-W", "error")
+    process = _python("-m", "pytest", "-q", "-W", "error")
 
-    assert (done.returncode, done.stderr) == (0, ""), done.stdout
-    assert "1 passed" in done.stdout
+    assert (process.returncode, process.stderr) == (0, ""), process.stdout
+    assert "1 passed" in process.stdout
     assert len(TEST.splitlines()) <= 10
-    assert contacts == []
+    assert http_requests == []
 
 
-def test_the_mocks_of_the_manual_answer_as_printed(project: Path) -> None:
+def test_the_example_mocks_in_the_manual_return_their_values(project: Path) -> None:
     (project / "__main__.py").write_text(
         "import pulumi, pulumi_hcloud\n"
         "kind = 'random:index/randomPassword:RandomPassword'\n"
@@ -118,15 +118,17 @@ def test_the_mocks_of_the_manual_answer_as_printed(project: Path) -> None:
 
 
 def test_the_server_counts_the_requests_of_a_program_that_is_not_offline(
-    contacts: list[str],
+    http_requests: list[str],
 ) -> None:
     record(lambda: oxide.Cluster("demo", {**SMALL, "admin_cidrs": ["203.0.113.7/32"]}))
 
-    assert contacts
+    assert http_requests
 
 
 @pytest.mark.parametrize("admin_cidrs", [None, ["current"]])
-def test_a_cluster_with_everything_contacts_nothing(contacts: list[str], admin_cidrs: Any) -> None:
+def test_a_mocked_cluster_with_all_features_sends_no_requests(
+    http_requests: list[str], admin_cidrs: Any
+) -> None:
     keys = {"accessKey": {"secure": "v1:abc"}, "secretKey": {"secure": "v1:def"}}
     bucket = {"endpoint": os.environ["HCLOUD_ENDPOINT"], "bucket": "etcd", **keys}
     config = {
@@ -148,7 +150,7 @@ def test_a_cluster_with_everything_contacts_nothing(contacts: list[str], admin_c
 
     stack = testing.run(program, config=config)
 
-    assert contacts == []
+    assert http_requests == []
     assert len(stack.of_type(SERVER)) == 3
     assert REAL_TOKEN not in str(stack.registrations)
     assert stack.named("demo-hcloud").secret_inputs
@@ -184,7 +186,7 @@ except pulumi.RunError as error:
 @pytest.mark.slow
 @pytest.mark.parametrize("preview", [False, True])
 def test_the_mocks_of_pulumis_guide_get_advice_that_works(
-    contacts: list[str], preview: bool
+    http_requests: list[str], preview: bool
 ) -> None:
     plain, advised = (
         _python("-c", GUIDE.format(mocks=mocks, preview=preview))
@@ -194,7 +196,7 @@ def test_the_mocks_of_pulumis_guide_get_advice_that_works(
     assert plain.returncode == 0, plain.stderr
     assert "set_mocks(oxide_components.testing.Mocks())" in plain.stdout
     assert (advised.stdout, advised.returncode) == ("cx33\n", 0), advised.stderr
-    assert contacts == []
+    assert http_requests == []
 
 
 def test_own_resources_get_outputs_beside_a_composed_cluster() -> None:
@@ -203,8 +205,8 @@ def test_own_resources_get_outputs_beside_a_composed_cluster() -> None:
         plane = runpy.run_path(str(example), run_name="__main__")["plane"]
         networks = [hcloud.ServerNetworkArgs(subnet_id=plane.join["subnet_id"])]
         bastion = hcloud.Server("bastion", server_type="cx23", networks=networks)
-        inside = kubernetes.Provider("apps", kubeconfig=plane.kubeconfig)
-        shop = kubernetes.core.v1.Namespace("shop", opts=pulumi.ResourceOptions(provider=inside))
+        provider = kubernetes.Provider("apps", kubeconfig=plane.kubeconfig)
+        shop = kubernetes.core.v1.Namespace("shop", opts=pulumi.ResourceOptions(provider=provider))
         pulumi.export("own", [bastion.name, shop.metadata.name, bastion.ipv4_address])
 
     mocks = testing.Mocks({"bastion": {"ipv4Address": "192.0.2.9"}})
@@ -229,14 +231,14 @@ def test_workers_get_addresses_of_their_subnet() -> None:
     assert ip_address(stack.outputs["nodes"][1]["privateAddress"]) in ip_network("10.0.4.0/24")
 
 
-def test_the_files_of_the_project_are_the_config(project: Path) -> None:
+def test_the_config_is_read_from_the_project_and_stack_files(project: Path) -> None:
     stack = testing.run("__main__.py", stack="prod", config={"workers": 2})
 
-    names = sorted(one.inputs["name"] for one in stack.of_type(SERVER))
+    names = sorted(server.inputs["name"] for server in stack.of_type(SERVER))
     assert names == ["prod-cp-1", "prod-worker-1", "prod-worker-2"]
     assert stack.named("cluster-csi").type == "kubernetes:helm.sh/v3:Release"
     assert stack.named("cluster-oxide").inputs["hcloud_token"] == "mock-secret"
-    assert not any("plain text" in one for one in stack.warnings)
+    assert not any("plain text" in warning for warning in stack.warnings)
     with pytest.raises(pulumi.RunError, match=r"stack: pord has no file .*Pulumi\.pord\.yaml"):
         testing.run("__main__.py", stack="pord")
 
@@ -267,7 +269,7 @@ def test_each_run_imports_the_modules_of_the_project_again(project: Path) -> Non
 
     runs = [testing.run("__main__.py", config={"size": size}) for size in ("s", "m")]
 
-    assert [(one.outputs["size"], one.warnings) for one in runs] == [("s", ["hm"]), ("m", ["hm"])]
+    assert [(run.outputs["size"], run.warnings) for run in runs] == [("s", ["hm"]), ("m", ["hm"])]
 
 
 def test_an_asynchronous_program_is_awaited() -> None:

@@ -17,18 +17,22 @@ def _remove(demo: SurveyedCluster, *names: str) -> None:
     for name in names:
         demo.cloud.servers.get_by_name(name).delete()
         del demo.kubernetes.objects[f"/api/v1/nodes/{name}"]
-    demo.resources[:] = [one for one in demo.resources if not one["urn"].endswith(names)]
-    demo.roster["nodes"] = [one for one in demo.roster["nodes"] if one["name"] not in names]
+    demo.resources[:] = [
+        resource for resource in demo.resources if not resource["urn"].endswith(names)
+    ]
+    demo.roster["nodes"] = [node for node in demo.roster["nodes"] if node["name"] not in names]
 
 
-def _rescale(demo: SurveyedCluster, name: str, kind: str, *, upgrade_disk: bool) -> None:
+def _rescale(demo: SurveyedCluster, name: str, server_type: str, *, upgrade_disk: bool) -> None:
     server = demo.cloud.servers.get_by_name(name)
     server.power_off().wait_until_finished()
-    server.change_type(ServerType(name=kind), upgrade_disk=upgrade_disk).wait_until_finished()
+    server.change_type(
+        ServerType(name=server_type), upgrade_disk=upgrade_disk
+    ).wait_until_finished()
     server.power_on().wait_until_finished()
 
 
-def test_the_outputs_from_before_a_failed_run_raise_no_alarm(demo: SurveyedCluster) -> None:
+def test_stale_outputs_after_a_failed_run_cause_no_finding(demo: SurveyedCluster) -> None:
     images = demo.outputs["join"]["images"]
     demo.outputs["join"]["name"] = "demo"
     demo.record("TalosImage", "image", architecture="x86", image_id=str(images["x86"]))
@@ -46,7 +50,7 @@ def test_an_image_that_a_failed_run_has_built_is_checked(demo: SurveyedCluster) 
     assert "404404 is gone" in demo.findings()["Talos image for x86"]
 
 
-def test_the_firewall_of_a_failed_run_counts(demo: SurveyedCluster) -> None:
+def test_the_firewall_rules_that_a_failed_run_recorded_are_checked(demo: SurveyedCluster) -> None:
     demo.close_firewall()
     demo.own_address = "203.0.113.7"
     rule = {"port": "50000", "description": "Talos API for administrators"}
@@ -55,12 +59,12 @@ def test_the_firewall_of_a_failed_run_counts(demo: SurveyedCluster) -> None:
     assert "your IP address 203.0.113.7, only 192.0.2.1/32" in demo.findings()["firewall"]
 
 
-def test_a_dead_worker_is_reset_before_it_is_erased(demo: SurveyedCluster) -> None:
+def test_a_reset_is_advised_before_a_replacement_for_a_dead_worker(demo: SurveyedCluster) -> None:
     demo.node(WORKER_1)["status"]["conditions"] = NOT_READY
     demo.machine(WORKER_1)["refuses"] = True
-    said = demo.findings()[WORKER_1]
+    finding = demo.findings()[WORKER_1]
 
-    assert said.index(f"`hcloud server reset {WORKER_1}`") < said.index("oxide replace")
+    assert finding.index(f"`hcloud server reset {WORKER_1}`") < finding.index("oxide replace")
 
 
 @pytest.mark.parametrize(
@@ -79,14 +83,14 @@ def test_the_boot_menu_is_advised_only_during_a_talos_upgrade(demo, entry, is_ad
 @pytest.mark.parametrize("upgrade_disk", [False, True])
 def test_a_rescaled_server_can_keep_its_type(demo: SurveyedCluster, upgrade_disk: bool) -> None:
     _rescale(demo, WORKER_1, "cx43", upgrade_disk=upgrade_disk)
-    said = demo.findings()[WORKER_1]
+    finding = demo.findings()[WORKER_1]
 
-    assert "-> to keep cx43, add it to fallbackServerTypes" in said
-    assert ("To restart the node as cx33" in said) != upgrade_disk
-    assert (f"`oxide replace {WORKER_1} --new-server`" in said) == upgrade_disk
+    assert "-> to keep cx43, add it to fallbackServerTypes" in finding
+    assert ("To restart the node as cx33" in finding) != upgrade_disk
+    assert (f"`oxide replace {WORKER_1} --new-server`" in finding) == upgrade_disk
 
 
-def test_the_only_control_plane_is_never_to_be_replaced(demo: SurveyedCluster) -> None:
+def test_replacing_the_only_control_plane_is_never_advised(demo: SurveyedCluster) -> None:
     _remove(demo, CP_2, CP_3)
     _rescale(demo, CP_1, "cpx32", upgrade_disk=False)
     inputs = demo.resource("Node", CP_1)["inputs"]
@@ -94,40 +98,47 @@ def test_the_only_control_plane_is_never_to_be_replaced(demo: SurveyedCluster) -
     inputs["machine_configuration"] += (
         "\n---\n{apiVersion: v1alpha1, kind: VolumeConfig, name: STATE, encryption: {provider: luks2}}"
     )
-    said = demo.findings()[CP_1]
+    finding = demo.findings()[CP_1]
 
-    assert "remove cpx32 from fallbackServerTypes and run `pulumi up`" in said
-    assert "unencrypted system disk" in said
-    assert "oxide replace" not in said
+    assert "remove cpx32 from fallbackServerTypes and run `pulumi up`" in finding
+    assert "unencrypted system disk" in finding
+    assert "oxide replace" not in finding
 
 
 @pytest.mark.parametrize("kinds", [(), ("Roster", "Server")])
-def test_a_first_run_that_failed(demo: SurveyedCluster, kinds: tuple[str, ...]) -> None:
+def test_a_failed_first_run_is_reported_as_an_unfinished_creation(
+    demo: SurveyedCluster, kinds: tuple[str, ...]
+) -> None:
     first = demo.outputs["nodes"][0]
-    way = {"private_address": first["privateAddress"], "public_address": first["publicAddress"]}
+    addresses = {
+        "private_address": first["privateAddress"],
+        "public_address": first["publicAddress"],
+    }
     demo.roster |= {"talosconfig": demo.outputs["talosconfig"]}
-    demo.roster["control_planes"] = [{"name": CP_1, **way}]
+    demo.roster["control_planes"] = [{"name": CP_1, **addresses}]
     demo.machine(CP_1)["etcd"] = "Waiting to join the cluster"
     for name in NAMES[bool(kinds) :]:
         demo.cloud.servers.get_by_name(name).delete()
     demo.resources[:] = [
-        one
-        for one in demo.resources
-        if one["type"].endswith(("ClusterIdentity", *kinds))
-        and not one["urn"].endswith(tuple(NAMES[1:]))
+        resource
+        for resource in demo.resources
+        if resource["type"].endswith(("ClusterIdentity", *kinds))
+        and not resource["urn"].endswith(tuple(NAMES[1:]))
     ]
     demo.outputs.clear()
-    found = demo.findings()
+    findings = demo.findings()
 
-    assert list(found) == ["cluster"]
-    assert found["cluster"].startswith("problem: its creation has not finished")
-    assert "-> run `pulumi up`" in found["cluster"]
+    assert list(findings) == ["cluster"]
+    assert findings["cluster"].startswith("problem: its creation has not finished")
+    assert "-> run `pulumi up`" in findings["cluster"]
     missing = "demo-cp-2..3, demo-worker-1..2: its server has not been created yet"
-    assert (missing in found["cluster"]) == bool(kinds)
+    assert (missing in findings["cluster"]) == bool(kinds)
     assert demo.run("status", "--timeout=20")[1].startswith("Cluster demo: unhealthy")
 
 
-def test_kubelets_that_wait_for_a_certificate(demo: SurveyedCluster) -> None:
+def test_a_pending_kubelet_csr_is_a_problem_if_the_node_needs_a_certificate(
+    demo: SurveyedCluster,
+) -> None:
     def request(node: str, minutes: float, **status: str) -> None:
         created = (datetime.now(UTC) - timedelta(minutes=minutes)).isoformat()
         metadata = {"name": f"{node}-{minutes}", "creationTimestamp": created}
@@ -143,18 +154,20 @@ def test_kubelets_that_wait_for_a_certificate(demo: SurveyedCluster) -> None:
 
     flag = "# rotate-server-certificates\n"
     demo.resource("Node", WORKER_1)["inputs"]["machine_configuration"] += flag
-    (said,) = demo.findings().values()
-    assert said.startswith(f"problem: the requests of {WORKER_1} are pending")
+    (finding,) = demo.findings().values()
+    assert finding.startswith(f"problem: the requests of {WORKER_1} are pending")
 
     inputs = demo.resource("Node", WORKER_1)["inputs"]
     inputs["machine_configuration"] = inputs["machine_configuration"].replace(
         flag, "# serverTLSBootstrap\n"
     )
-    (said,) = demo.findings().values()
-    assert "talos.signedKubeletCertificates true" in said
+    (finding,) = demo.findings().values()
+    assert "talos.signedKubeletCertificates true" in finding
 
 
-def test_each_try_of_the_backup_job_has_a_new_name(demo: SurveyedCluster, monkeypatch) -> None:
+def test_the_advised_backup_job_gets_a_new_name_on_each_try(
+    demo: SurveyedCluster, monkeypatch
+) -> None:
     failed = Backups(last_success=None, is_suspended=False, failure="wrong region")
     monkeypatch.setattr("oxide_components.commands.survey.cluster.backups_of", lambda _: failed)
     command = demo.findings()["backups"].split("`")[-2]

@@ -6,56 +6,58 @@ FULL = "memberID:11 alarm:NOSPACE , memberID:12  alarm:NOSPACE"
 DEFRAG = " && ".join(f"talosctl -n 10.0.0.{last} etcd defrag" for last in (11, 12, 13))
 
 
-def _report(demo: SurveyedCluster, size: str, in_use: str, errors: str = "") -> None:
+def _set_etcd_status(demo: SurveyedCluster, size: str, in_use: str, errors: str = "") -> None:
     for name in NAMES[:3]:
         status = {"DB SIZE": size, "IN USE": f"{in_use} (1.00%)", "ERRORS": errors}
         demo.machine(name)["status"] = status
 
 
 def test_a_full_database_is_the_only_finding(demo: SurveyedCluster) -> None:
-    _report(demo, "2.1 GB", "300 MB", FULL)
+    _set_etcd_status(demo, "2.1 GB", "300 MB", FULL)
 
-    (said,) = demo.findings().values()
-    assert said.startswith("problem: etcd is full")
-    assert said.endswith(f"run `{DEFRAG} && talosctl -n 10.0.0.11 etcd alarm disarm`\n")
-    assert [one["is_etcd_healthy"] for one in demo.status()["nodes"][:3]] == [False] * 3
+    (finding,) = demo.findings().values()
+    assert finding.startswith("problem: etcd is full")
+    assert finding.endswith(f"run `{DEFRAG} && talosctl -n 10.0.0.11 etcd alarm disarm`\n")
+    assert [node["is_etcd_healthy"] for node in demo.status()["nodes"][:3]] == [False] * 3
 
 
 def test_a_database_that_is_all_in_use_needs_a_larger_quota(demo: SurveyedCluster) -> None:
-    _report(demo, "2.1 GB", "2.0 GB", FULL)
+    _set_etcd_status(demo, "2.1 GB", "2.0 GB", FULL)
 
-    (said,) = demo.findings().values()
-    assert 'set cluster.etcd.extraArgs.quota-backend-bytes to "4294967296"' in said
+    (finding,) = demo.findings().values()
+    assert 'set cluster.etcd.extraArgs.quota-backend-bytes to "4294967296"' in finding
 
 
 def test_the_warning_starts_at_four_fifths_of_the_quota(demo: SurveyedCluster) -> None:
-    _report(demo, "1.7 GB", "300 MB")
+    _set_etcd_status(demo, "1.7 GB", "300 MB")
     assert demo.findings() == {}
 
-    _report(demo, "1.8 GB", "300 MB")
-    (said,) = demo.findings().values()
-    assert said.startswith("warning: takes 1800 MB of its quota of 2147 MB")
-    assert said.endswith(f"run `{DEFRAG}`\n")
+    _set_etcd_status(demo, "1.8 GB", "300 MB")
+    (finding,) = demo.findings().values()
+    assert finding.startswith("warning: takes 1800 MB of its quota of 2147 MB")
+    assert finding.endswith(f"run `{DEFRAG}`\n")
 
 
 def test_an_alarm_does_not_hide_a_lost_quorum(demo: SurveyedCluster) -> None:
-    _report(demo, "2.1 GB", "300 MB", f"etcdserver: no leader, {FULL}")
+    _set_etcd_status(demo, "2.1 GB", "300 MB", f"etcdserver: no leader, {FULL}")
 
     assert "has no quorum" in demo.findings()["etcd"]
 
 
 def test_each_alarm_is_a_finding(demo: SurveyedCluster) -> None:
-    _report(demo, "2.1 GB", "300 MB", f"{FULL} , memberID:11 alarm:CORRUPT")
-    found = demo.findings()
+    _set_etcd_status(demo, "2.1 GB", "300 MB", f"{FULL} , memberID:11 alarm:CORRUPT")
+    findings = demo.findings()
 
-    assert list(found) == ["etcd database", "etcd data"]
-    assert "the data of demo-cp-1 differs" in found["etcd data"]
-    assert "`talosctl -n 10.0.0.12 etcd alarm disarm`, then `oxide replace demo-cp-1`" in str(found)
+    assert list(findings) == ["etcd database", "etcd data"]
+    assert "the data of demo-cp-1 differs" in findings["etcd data"]
+    assert "`talosctl -n 10.0.0.12 etcd alarm disarm`, then `oxide replace demo-cp-1`" in str(
+        findings
+    )
 
 
 def test_no_member_is_erased_if_etcd_does_not_name_the_corrupt_one(demo: SurveyedCluster) -> None:
-    _report(demo, "20 MB", "10 MB", "alarm:CORRUPT")
+    _set_etcd_status(demo, "20 MB", "10 MB", "alarm:CORRUPT")
 
-    (said,) = demo.findings().values()
-    assert "alarm CORRUPT" in said
-    assert "oxide replace" not in said
+    (finding,) = demo.findings().values()
+    assert "alarm CORRUPT" in finding
+    assert "oxide replace" not in finding

@@ -8,14 +8,14 @@ from oxide_components.engine.life_cycle import INTERRUPTED
 from tests.support.surveyed_cluster import NAMES, NOT_READY, TALOS, SurveyedCluster
 
 CP_1, CP_2, CP_3, WORKER_1, WORKER_2 = NAMES
-NEW = "v1.14.9"
+NEW_TALOS = "v1.14.9"
 
 
 @pytest.fixture
 def upgrading(demo: SurveyedCluster) -> SurveyedCluster:
     """A Talos upgrade has finished the first node."""
-    demo.identity["talos_version"] = NEW
-    demo.machine(CP_1)["version"] = NEW
+    demo.identity["talos_version"] = NEW_TALOS
+    demo.machine(CP_1)["version"] = NEW_TALOS
     for name in NAMES:
         version = demo.machine(name)["version"]
         demo.resource("Node", name)["inputs"] |= {"talos_version": version, "is_chosen": False}
@@ -31,25 +31,25 @@ def stop_at(demo: SurveyedCluster, name: str, *, by_user: bool = True) -> None:
 
 
 def only_finding(demo: SurveyedCluster, command: str = "pulumi up") -> str:
-    (said,) = "".join(demo.findings().values()).splitlines()
-    assert re.findall("`(?:.*/)?(.*?)`", said) == [command]
-    return said
+    (finding,) = "".join(demo.findings().values()).splitlines()
+    assert re.findall("`(?:.*/)?(.*?)`", finding) == [command]
+    return finding
 
 
-def test_ctrl_c_while_a_node_reboots(upgrading):
+def test_ctrl_c_during_a_reboot_is_reported_as_an_interrupted_update(upgrading):
     stop_at(upgrading, CP_2)
 
-    said = only_finding(upgrading)
+    finding = only_finding(upgrading)
 
-    assert said.startswith(f"problem: was interrupted at {CP_2}. Nodes up to date: 1 of 5")
-    assert f"{CP_3}, demo-worker-1..2: has Talos {TALOS} instead of {NEW}" in said
+    assert finding.startswith(f"problem: was interrupted at {CP_2}. Nodes up to date: 1 of 5")
+    assert f"{CP_3}, demo-worker-1..2: has Talos {TALOS} instead of {NEW_TALOS}" in finding
 
 
-def test_ctrl_c_between_two_nodes(upgrading):
+def test_ctrl_c_between_two_nodes_is_reported_as_an_unfinished_update(upgrading):
     assert "did not finish. Nodes up to date: 1 of 5" in only_finding(upgrading)
 
 
-def test_a_killed_upgrade(upgrading):
+def test_a_killed_upgrade_is_one_finding_that_advises_recover(upgrading):
     upgrading.pending.append({"resource": upgrading.resource("Node", CP_2)})
     upgrading.cloud.servers.get_by_name(CP_2).power_off()
 
@@ -57,7 +57,7 @@ def test_a_killed_upgrade(upgrading):
 
 
 @pytest.mark.parametrize(("has_server", "command"), [(False, "pulumi up"), (True, "oxide recover")])
-def test_ctrl_c_while_workers_are_added(demo, has_server, command):
+def test_ctrl_c_during_a_scale_up_is_one_finding(demo, has_server, command):
     demo.add_node("demo-worker-3")
     stop_at(demo, "demo-worker-3")
     demo.roster["nodes"].append({"name": "demo-worker-4", "role": "worker", "pool": "worker"})
@@ -78,7 +78,7 @@ def test_problems_of_other_nodes_keep_their_own_fixes(upgrading):
 def test_a_node_at_which_the_update_failed_keeps_its_fix(upgrading):
     stop_at(upgrading, WORKER_1, by_user=False)
 
-    found = upgrading.findings()
+    findings = upgrading.findings()
 
-    assert list(found) == ["last update", WORKER_1]
-    assert "hcloud server reset" in found[WORKER_1]
+    assert list(findings) == ["last update", WORKER_1]
+    assert "hcloud server reset" in findings[WORKER_1]

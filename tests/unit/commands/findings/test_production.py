@@ -15,7 +15,7 @@ CRON_JOB = "kubernetes:batch/v1:CronJob"
 
 
 @pytest.fixture
-def ready(demo: SurveyedCluster) -> SurveyedCluster:
+def production(demo: SurveyedCluster) -> SurveyedCluster:
     """A cluster that meets the checklist."""
     demo.resource("ClusterIdentity", "identity")["protect"] = True
     demo.record(CRON_JOB, "backup", metadata={"namespace": "kube-system", "name": "etcd-backup"})
@@ -23,34 +23,37 @@ def ready(demo: SurveyedCluster) -> SurveyedCluster:
     return demo
 
 
-def _keep(cluster: SurveyedCluster, *names: str) -> None:
-    cluster.roster["nodes"][:] = [one for one in cluster.roster["nodes"] if one["name"] in names]
+def _keep_nodes(cluster: SurveyedCluster, *names: str) -> None:
+    cluster.roster["nodes"][:] = [node for node in cluster.roster["nodes"] if node["name"] in names]
 
 
 def _gaps(cluster: SurveyedCluster) -> dict[str, str]:
-    return {one["name"]: one["next_step"] for one in cluster.status()["production_gaps"]}
+    return {gap["name"]: gap["next_step"] for gap in cluster.status()["production_gaps"]}
 
 
 CAUSES: dict[str, tuple[Callable[[SurveyedCluster], object], str]] = {
-    "one control plane": (lambda it: _keep(it, NAMES[0], *NAMES[3:]), "set controlPlanes 3`"),
-    "one worker": (lambda it: _keep(it, *NAMES[:4]), "set workers 2`"),
-    "no scheduled backup": (lambda it: it.resources.pop(), "docs/backups.md"),
-    "local state": (lambda it: setattr(it, "backend", "file://~"), "to a bucket"),
+    "one control plane": (
+        lambda cluster: _keep_nodes(cluster, NAMES[0], *NAMES[3:]),
+        "set controlPlanes 3`",
+    ),
+    "one worker": (lambda cluster: _keep_nodes(cluster, *NAMES[:4]), "set workers 2`"),
+    "no scheduled backup": (lambda cluster: cluster.resources.pop(), "docs/backups.md"),
+    "local state": (lambda cluster: setattr(cluster, "backend", "file://~"), "to a bucket"),
     "unpinned versions": (
-        lambda it: it.identity.update(unpinned={"cilium.version": "1.20.5"}),
+        lambda cluster: cluster.identity.update(unpinned={"cilium.version": "1.20.5"}),
         "run `pulumi config set --path 'cilium.version' 1.20.5` and `pulumi up`",
     ),
     "no deletion protection": (
-        lambda it: it.resource("ClusterIdentity", "identity").pop("protect"),
+        lambda cluster: cluster.resource("ClusterIdentity", "identity").pop("protect"),
         "set deletionProtection true`",
     ),
     "adminCidrs not set": (
-        lambda it: it.identity.update(detect_admin_cidrs=True),
+        lambda cluster: cluster.identity.update(detect_admin_cidrs=True),
         """set adminCidrs '["203.0.113.7/32"]'`""",
     ),
-    "open APIs": (lambda it: it.outputs["adminCidrs"].append("::/0"), "replace ::/0 in"),
+    "open APIs": (lambda cluster: cluster.outputs["adminCidrs"].append("::/0"), "replace ::/0 in"),
     "no API endpoint": (
-        lambda it: it.outputs.update(kubeconfig=kubeconfig(300, *it.hosts)),
+        lambda cluster: cluster.outputs.update(kubeconfig=kubeconfig(300, *cluster.hosts)),
         "set apiHostname",
     ),
 }
@@ -58,23 +61,27 @@ CAUSES: dict[str, tuple[Callable[[SurveyedCluster], object], str]] = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", RISKS)
-def test_each_gap_is_found_alone(ready: SurveyedCluster, name: str) -> None:
+def test_each_production_gap_is_reported_with_its_fix(
+    production: SurveyedCluster, name: str
+) -> None:
     cause, fix = CAUSES[name]
-    cause(ready)
-    gaps = _gaps(ready)
+    cause(production)
+    gaps = _gaps(production)
 
     assert list(gaps) == [name]
     assert fix in gaps[name]
 
 
-def test_a_cluster_without_gaps_is_told_what_oxide_cannot_check(ready: SurveyedCluster) -> None:
-    ready.identity.update(detect_admin_cidrs=True, access="private")
+def test_status_cites_the_checklist_if_there_are_no_production_gaps(
+    production: SurveyedCluster,
+) -> None:
+    production.identity.update(detect_admin_cidrs=True, access="private")
 
-    assert f"\nProduction:   no gaps found; {PAGE} " in ready.run("status", "--timeout=20")[1]
-    assert PAGE not in ready.run("diagnose")[1]
+    assert f"\nProduction:   no gaps found; {PAGE} " in production.run("status", "--timeout=20")[1]
+    assert PAGE not in production.run("diagnose")[1]
 
 
-def test_gaps_are_no_findings_and_change_no_exit_code(demo: SurveyedCluster) -> None:
+def test_production_gaps_are_not_findings_and_exit_with_0(demo: SurveyedCluster) -> None:
     code, text = demo.run("status", "--timeout=20")
     assert code == 0
     assert "\nProduction:   no scheduled backup, no deletion protection, no API endpoint\n" in text
@@ -89,7 +96,7 @@ def test_gaps_are_no_findings_and_change_no_exit_code(demo: SurveyedCluster) -> 
     assert demo.findings() == {}
 
 
-def test_the_stack_of_a_pool_answers_only_for_its_state(demo: SurveyedCluster) -> None:
+def test_a_pool_stack_is_checked_only_for_local_state(demo: SurveyedCluster) -> None:
     demo.resources.remove(demo.resource("ClusterIdentity", "identity"))
     for name in NAMES:
         demo.resource("Node", name)["inputs"]["talos_version"] = TALOS
@@ -98,7 +105,7 @@ def test_the_stack_of_a_pool_answers_only_for_its_state(demo: SurveyedCluster) -
     assert list(_gaps(demo)) == ["local state"]
 
 
-def test_the_manual_has_the_checklist_of_the_code() -> None:
+def test_the_documented_checklist_matches_the_code() -> None:
     page = (ROOT / PAGE).read_text().partition("## What Oxide checks")[2]
     _head, *rows = re.findall(r"^\| (.+?) \| (.+?) \|", page, re.MULTILINE)
 
@@ -124,8 +131,8 @@ def test_the_example_meets_the_checklist() -> None:
     assert [name for name in RISKS if not is_met[name]] == []
 
 
-def test_a_count_is_not_advised_if_it_may_add_no_worker(ready: SurveyedCluster) -> None:
+def test_a_worker_count_is_not_advised_if_it_may_add_no_worker(production: SurveyedCluster) -> None:
     """With `workersWithout: [1]`, `workers` is already 2."""
-    _keep(ready, *NAMES[:3], NAMES[4])
+    _keep_nodes(production, *NAMES[:3], NAMES[4])
 
-    assert "config set" not in _gaps(ready)["one worker"]
+    assert "config set" not in _gaps(production)["one worker"]

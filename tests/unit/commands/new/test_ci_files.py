@@ -18,7 +18,7 @@ from oxide_components.common.facts.versions import Minor, Version
 from oxide_components.settings.checks.version_skew import skew_problems
 
 STACK = "acme/08"
-FILE = """\
+STACK_FILE = """\
 config:
   prod:addons:
     csi:
@@ -43,8 +43,8 @@ def _steps(file: Path) -> list[dict[str, Any]]:
     return job["steps"]
 
 
-def test_the_files_are_inactive_and_say_that_they_are_untried(ci: Path) -> None:
-    assert [one.name for one in ci.parent.iterdir()] == ["ci"]
+def test_the_ci_files_are_inactive_and_marked_as_untried(ci: Path) -> None:
+    assert [path.name for path in ci.parent.iterdir()] == ["ci"]
     for file in (*ci.glob("*.yml"), ci / "renovate.json"):
         assert "Untried on GitHub" in file.read_text()
     assert not [file for file in ci.iterdir() if re.search("@[A-Z]+@", file.read_text())]
@@ -68,7 +68,9 @@ def test_the_workflows_run_valid_commands_without_expressions(ci: Path, name: st
     ],
     ids=["text", "empty", "long"],
 )
-def test_the_comment_is_the_plan_as_it_is(ci: Path, plan: str, comment: str) -> None:
+def test_the_pull_request_comment_has_the_plan_verbatim_or_a_reason(
+    ci: Path, plan: str, comment: str
+) -> None:
     (ci / "plan.md").write_text(plan)
     script = f'gh() {{ cat "${{@: -1}}"; }}\n{_steps(ci / "plan.yml")[-1]["run"]}'
     env = {"RUNNER_TEMP": str(ci), "PATH": os.defpath}
@@ -77,7 +79,7 @@ def test_the_comment_is_the_plan_as_it_is(ci: Path, plan: str, comment: str) -> 
 
 
 @pytest.mark.parametrize(
-    ("cilium", "found"),
+    ("cilium", "cilium_versions"),
     [
         ("\n    encryption: wireguard\n    version: 1.20.5", ["1.20.5"]),
         ("\n    values:\n      version: 9.9.9\n\n    # new\n    version: '1.20.5'", ["1.20.5"]),
@@ -85,17 +87,19 @@ def test_the_comment_is_the_plan_as_it_is(ci: Path, plan: str, comment: str) -> 
         ("\n    encryption: wireguard", []),
     ],
 )
-def test_renovate_finds_only_the_three_versions(ci: Path, cilium: str, found: list[str]) -> None:
+def test_renovate_finds_only_the_three_versions(
+    ci: Path, cilium: str, cilium_versions: list[str]
+) -> None:
     managers = json.loads((ci / "renovate.json").read_text())["customManagers"]
 
     assert {
-        one["depNameTemplate"]: [
+        manager["depNameTemplate"]: [
             version
-            for pattern in one["matchStrings"]
-            for version in re.findall(pattern.replace("(?<", "(?P<"), FILE % cilium)
+            for pattern in manager["matchStrings"]
+            for version in re.findall(pattern.replace("(?<", "(?P<"), STACK_FILE % cilium)
         ]
-        for one in managers
-    } == {"talos": ["v1.14.9"], "kubernetes": ["1.36.8"], "cilium": found}
+        for manager in managers
+    } == {"talos": ["v1.14.9"], "kubernetes": ["1.36.8"], "cilium": cilium_versions}
 
 
 def _newest_allowed(ci: Path, name: str, current: str) -> Minor:
@@ -127,17 +131,17 @@ def test_renovate_stops_at_the_newest_versions_that_oxide_accepts(ci: Path) -> N
     assert [is_accepted(name) for name in ("", *names)] == [True, False, False, False]
 
 
-def test_an_update_replaces_only_oxides_limits(ci: Path) -> None:
+def test_an_update_replaces_only_oxides_renovate_rules(ci: Path) -> None:
     fresh = json.loads((ci / "renovate.json").read_text())
-    own = {"matchDepNames": ["cilium"], "enabled": False}
-    old = {"description": "Oxide: this release supports talos up to 1.2"}
+    user_rule = {"matchDepNames": ["cilium"], "enabled": False}
+    old_rule = {"description": "Oxide: this release supports talos up to 1.2"}
     enabled = ci.parent / ".github" / "renovate.json"
     enabled.parent.mkdir()
-    enabled.write_text(json.dumps(fresh | {"labels": ["x"], "packageRules": [old, own]}))
+    enabled.write_text(json.dumps(fresh | {"labels": ["x"], "packageRules": [old_rule, user_rule]}))
     (ci.parent / "renovate.json").write_text("{}")
 
     update_renovate(ci.parent)
 
-    rules = [*fresh["packageRules"], own]
+    rules = [*fresh["packageRules"], user_rule]
     assert json.loads(enabled.read_text()) == fresh | {"labels": ["x"], "packageRules": rules}
     assert (ci.parent / "renovate.json").read_text() == "{}"

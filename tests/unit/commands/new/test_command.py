@@ -78,14 +78,14 @@ class User:
         self.patch = patch
         self.project = folder / "my clusters" / "prod"
         self.metadata = folder / "site" / "oxide_components-9.0.0+1.gabc.dist-info"
-        self.asked: list[str] = []
+        self.prompts: list[str] = []
 
     def new(self, *options: str, answers: list[Any] | None = None) -> int:
-        left = list(answers or ())
+        remaining_answers = list(answers or ())
 
         def answer(question: str) -> str:
-            self.asked.append(question)
-            if isinstance(text := left.pop(0), BaseException):
+            self.prompts.append(question)
+            if isinstance(text := remaining_answers.pop(0), BaseException):
                 raise text
             return text
 
@@ -93,7 +93,7 @@ class User:
         self.patch.setattr("builtins.input", answer)
         self.patch.setattr(questions, "getpass", answer)
         code = main(["new", str(self.project), *options])
-        assert left == []
+        assert remaining_answers == []
         return code
 
     def installed_from(self, url: str, **origin: object) -> None:
@@ -109,7 +109,7 @@ class User:
         return literal_eval((self.project / "config.txt").read_text())
 
     @property
-    def chosen(self) -> dict[str, str]:
+    def chosen_settings(self) -> dict[str, str]:
         usual = {*first_settings({}), "controlPlanes", "workers", "hcloud:token"}
         return {key: value for key, value in self.config.items() if key not in usual}
 
@@ -160,7 +160,7 @@ def user(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, hetzner: str) -> User:
 
 
 @pytest.fixture
-def existing(user: User) -> Path:
+def existing_project(user: User) -> Path:
     """A project of an earlier release, with a dependency of its own."""
     user.project.mkdir(parents=True)
     (user.project / "Pulumi.yaml").touch()
@@ -198,9 +198,9 @@ def test_force_keeps_the_users_stack_file(user: User) -> None:
     assert (user.project / "Pulumi.prod.yaml").read_text().endswith(".json\n\nconfig: {a:b: c}\n")
 
 
-def test_an_update_refreshes_the_schema_but_adds_none(user: User, existing: Path) -> None:
-    schema = existing / "stack.schema.json"
-    (existing / "Pulumi.yaml").write_text("name: shop\n")
+def test_an_update_refreshes_the_schema_but_adds_none(user: User, existing_project: Path) -> None:
+    schema = existing_project / "stack.schema.json"
+    (existing_project / "Pulumi.yaml").write_text("name: shop\n")
     assert user.new() == 0
     assert not schema.exists()
 
@@ -223,7 +223,7 @@ def test_without_uv_a_new_project_uses_pip(user: User, capsys: pytest.CaptureFix
     assert (user.project / "oxide-constraints.txt").read_text() == lock
 
 
-def test_the_copy_is_a_wheel_with_a_new_version_and_no_local_path(user: User) -> None:
+def test_the_vendored_wheel_has_a_new_version_and_no_local_path(user: User) -> None:
     user.new()
 
     (wheel,) = user.project.glob("*.whl")
@@ -263,14 +263,14 @@ def test_the_copy_is_a_wheel_with_a_new_version_and_no_local_path(user: User) ->
         ("file:///home/me/oxide", GIT, None),
     ],
 )
-def test_a_project_gets_a_fixed_url_without_credentials_or_else_a_copy(
-    user: User, existing: Path, url: str, origin: dict[str, Any], source: str | None
+def test_the_dependency_is_a_pinned_url_without_credentials_or_a_wheel(
+    user: User, existing_project: Path, url: str, origin: dict[str, Any], source: str | None
 ) -> None:
     user.installed_from(url, **origin)
 
     assert user.new() == 0
 
-    copies = [f"./{wheel.name}" for wheel in existing.glob("*.whl")]
+    copies = [f"./{wheel.name}" for wheel in existing_project.glob("*.whl")]
     assert len(copies) == (0 if source else 1)
     line = f"oxide-components @ {source}" if source else copies[0]
     assert user.requirements == ["-c oxide-constraints.txt", line, "pulumi-random"]
@@ -297,11 +297,13 @@ def test_the_name_on_pypi_is_used_only_by_a_published_oxide(
 
 
 @pytest.fixture
-def with_uv(existing: Path) -> Path:
-    (existing / "Pulumi.yaml").write_text("runtime: {name: python, options: {toolchain: uv}}")
-    (existing / "requirements.txt").unlink()
-    (existing / "pyproject.toml").write_text('dependencies = ["oxide-components"]\n')
-    return existing
+def uv_project(existing_project: Path) -> Path:
+    (existing_project / "Pulumi.yaml").write_text(
+        "runtime: {name: python, options: {toolchain: uv}}"
+    )
+    (existing_project / "requirements.txt").unlink()
+    (existing_project / "pyproject.toml").write_text('dependencies = ["oxide-components"]\n')
+    return existing_project
 
 
 @pytest.mark.parametrize(
@@ -315,41 +317,41 @@ def with_uv(existing: Path) -> Path:
     ],
 )
 def test_an_existing_project_keeps_its_toolchain(
-    user: User, existing: Path, options: str, lock: str | None, uses_uv: bool
+    user: User, existing_project: Path, options: str, lock: str | None, uses_uv: bool
 ) -> None:
-    described = f"runtime:\n  name: python\n  options:\n    {options}\n"
-    (existing / "Pulumi.yaml").write_text(described)
-    (existing / "pyproject.toml").write_text('dependencies = ["oxide-components"]\n')
+    project_yaml = f"runtime:\n  name: python\n  options:\n    {options}\n"
+    (existing_project / "Pulumi.yaml").write_text(project_yaml)
+    (existing_project / "pyproject.toml").write_text('dependencies = ["oxide-components"]\n')
     if lock:
-        (existing / lock).touch()
+        (existing_project / lock).touch()
 
     assert user.new() == 0
 
-    assert (existing / "uv.calls").exists() == uses_uv
-    assert (existing / "oxide-constraints.txt").exists() != uses_uv
-    assert (existing / "Pulumi.yaml").read_text() == described
-    assert not (existing / OLD_WHEEL).exists()
+    assert (existing_project / "uv.calls").exists() == uses_uv
+    assert (existing_project / "oxide-constraints.txt").exists() != uses_uv
+    assert (existing_project / "Pulumi.yaml").read_text() == project_yaml
+    assert not (existing_project / OLD_WHEEL).exists()
 
 
 def test_a_failed_update_with_uv_keeps_the_old_package(
-    user: User, with_uv: Path, capsys: pytest.CaptureFixture[str]
+    user: User, uv_project: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     user.patch.setenv("FAILS", "uv add")
     user.patch.setattr(dependency, "requirement", lambda _: "oxide-components==9.0.0")
-    before = (with_uv / "pyproject.toml").read_text()
+    before = (uv_project / "pyproject.toml").read_text()
 
     assert user.new() == 1
 
     assert user.uv_calls[0] == "remove --frozen oxide-components"
-    assert (with_uv / "pyproject.toml").read_text() == before
-    assert (with_uv / OLD_WHEEL).exists()
-    said = capsys.readouterr().err
-    assert "planted" in said
-    assert "s3cret" not in said
+    assert (uv_project / "pyproject.toml").read_text() == before
+    assert (uv_project / OLD_WHEEL).exists()
+    stderr = capsys.readouterr().err
+    assert "planted" in stderr
+    assert "s3cret" not in stderr
 
 
-def test_a_project_that_needs_uv_says_so(
-    user: User, with_uv: Path, capsys: pytest.CaptureFixture[str]
+def test_updating_a_uv_project_without_uv_is_an_error(
+    user: User, uv_project: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     (user.folder / "uv").unlink()
 
@@ -371,41 +373,41 @@ def _scripts(project: Path) -> dict[str, bytes]:
 
 @pytest.mark.parametrize("is_edited", [False, True])
 def test_an_update_replaces_the_scripts_of_the_last_release_unless_one_is_edited(
-    user: User, existing: Path, capsys: pytest.CaptureFixture[str], is_edited: bool
+    user: User, existing_project: Path, capsys: pytest.CaptureFixture[str], is_edited: bool
 ) -> None:
-    (existing / "bin").mkdir()
+    (existing_project / "bin").mkdir()
     with ZipFile(WHEELS[LAST]) as wheel:
-        for name in (one for one in wheel.namelist() if "/template/bin/" in one):
-            (existing / "bin" / Path(name).name).write_bytes(wheel.read(name))
+        for name in (member for member in wheel.namelist() if "/template/bin/" in member):
+            (existing_project / "bin" / Path(name).name).write_bytes(wheel.read(name))
     if is_edited:
-        (existing / "bin" / "oxide").write_text("mine")
-    before = _scripts(existing)
+        (existing_project / "bin" / "oxide").write_text("mine")
+    before = _scripts(existing_project)
 
     assert user.new() == 0
 
-    assert _scripts(existing) == (before if is_edited else _scripts(ROOT / "template"))
+    assert _scripts(existing_project) == (before if is_edited else _scripts(ROOT / "template"))
     assert ("oxide was edited" in capsys.readouterr().out) == is_edited
 
 
-def test_a_failed_update_keeps_the_old_package(user: User, existing: Path) -> None:
-    (existing / "requirements.new").mkdir()
+def test_a_failed_update_keeps_the_old_package(user: User, existing_project: Path) -> None:
+    (existing_project / "requirements.new").mkdir()
 
     assert user.new() == 1
 
     assert user.requirements == [f"./{OLD_WHEEL}", "pulumi-random"]
-    assert (existing / OLD_WHEEL).exists()
+    assert (existing_project / OLD_WHEEL).exists()
 
 
 def test_a_project_without_oxide_is_left_alone(
-    user: User, existing: Path, capsys: pytest.CaptureFixture[str]
+    user: User, existing_project: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    (existing / "requirements.txt").write_text("pulumi\n")
+    (existing_project / "requirements.txt").write_text("pulumi\n")
 
     assert user.new() == 1
     assert "add the line `oxide-components @ new`" in capsys.readouterr().err
-    assert [wheel.name for wheel in existing.glob("*.whl")] == [OLD_WHEEL]
+    assert [wheel.name for wheel in existing_project.glob("*.whl")] == [OLD_WHEEL]
     for line in ("oxide-components @ new", "oxide-components==8.0.0"):
-        (existing / "requirements.txt").write_text(f"pulumi\n{line}\n")
+        (existing_project / "requirements.txt").write_text(f"pulumi\n{line}\n")
         assert user.new() == 0
         assert user.requirements[2].startswith("./oxide_components-9.0.0+20")
 
@@ -434,7 +436,7 @@ def test_the_users_settings_take_precedence(
     assert (user.config["talos.diskEncryption"] == "false") == ("Encryption" in str(options))
 
 
-def test_the_first_settings_have_room_for_100_nodes() -> None:
+def test_the_initial_settings_have_room_for_100_nodes() -> None:
     config = ClusterConfig.parse(raw(first_settings({"workers": "97"})))
 
     assert config.control_planes + config.workers == 100
@@ -465,11 +467,11 @@ def test_the_answers_set_the_location_a_different_type_and_a_fallback(
 ) -> None:
     assert user.new("-ccontrolPlanes=3", "-cworkers=2", *options, answers=[TOKEN, *answers]) == 0
 
-    assert user.chosen == {"location": "nbg1", **chosen}
+    assert user.chosen_settings == {"location": "nbg1", **chosen}
 
 
 @pytest.mark.slow
-def test_hetzners_stock_list_changes_nothing_and_a_fallback_has_a_price(
+def test_the_prompts_ignore_hetzners_stock_list_and_show_fallback_prices(
     user: User, capsys: pytest.CaptureFixture[str]
 ) -> None:
     screens = []
@@ -484,7 +486,7 @@ def test_hetzners_stock_list_changes_nothing_and_a_fallback_has_a_price(
     assert "sold out" not in screens[0]
 
 
-def test_without_a_terminal_it_prints_the_cost_and_chooses_nothing(
+def test_new_without_a_terminal_prints_the_cost_and_uses_defaults(
     user: User, capsys: pytest.CaptureFixture[str]
 ) -> None:
     user.patch.setenv("HCLOUD_TOKEN", TOKEN)
@@ -492,16 +494,16 @@ def test_without_a_terminal_it_prints_the_cost_and_chooses_nothing(
     assert user.new() == 0
 
     assert capsys.readouterr().out.startswith("The cluster will cost 44.95 EUR a month")
-    assert user.chosen == {}
+    assert user.chosen_settings == {}
     assert "hcloud:token" not in user.config
 
 
-def test_the_token_is_asked_first_and_again_if_it_is_wrong(
+def test_the_token_prompt_comes_first_and_invalid_answers_repeat_a_prompt(
     user: User, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert user.new(answers=["x" * 64, TOKEN, TOKEN, "", TOKEN, "2", "1", "100", "", ""]) == 0
 
-    subjects = " ".join(question.split()[0].rstrip(":,") for question in user.asked)
+    subjects = " ".join(question.split()[0].rstrip(":,") for question in user.prompts)
     assert subjects == (
         "Hetzner Hetzner Location Location Control Control Control Workers Workers Fallback"
     )
@@ -576,7 +578,7 @@ def test_bad_input_gets_one_message_before_any_question_or_file(
         ("location=ash", "is not available in ash; use one that ash has: c"),
     ],
 )
-def test_what_hetzner_rejects_creates_nothing(
+def test_a_setting_that_hetzner_rejects_creates_no_project(
     user: User, capsys: pytest.CaptureFixture[str], option: str, message: str
 ) -> None:
     user.patch.setenv("HCLOUD_TOKEN", TOKEN)
@@ -616,17 +618,17 @@ def test_the_suggested_flags_work(
         "-cbackup.bucket.endpoint=https://s3.test -cbackup.bucket.bucket=abc -cbackup.bucket.accessKey=a",
     ],
 )
-def test_correct_input_that_looks_wrong_is_accepted(user: User, options: str) -> None:
+def test_unusual_but_valid_options_are_accepted(user: User, options: str) -> None:
     assert user.new(*options.split()) == 0
 
 
-def test_force_does_not_ask_for_or_reject_what_the_stack_file_has(user: User) -> None:
+def test_force_accepts_existing_settings_without_prompting_for_them(user: User) -> None:
     user.project.mkdir(parents=True)
     text = "config:\n  prod:location: hel1\n  prod:backup: {secure: abc}\n"
     (user.project / "Pulumi.prod.yaml").write_text(text)
 
     assert user.new("-f", answers=[TOKEN, "", "", ""]) == 0
-    assert user.chosen == {}
+    assert user.chosen_settings == {}
 
 
 @pytest.mark.parametrize("mode", ["--yes", "--generate-only"])
@@ -651,7 +653,7 @@ def test_secrets_are_encrypted_and_never_shown(
     assert re.search(f"config set --secret (--path )?'?{re.escape(path)}", visible)
 
 
-def test_a_switch_that_is_named_like_a_secret_stays_a_boolean(user: User) -> None:
+def test_a_boolean_that_is_named_like_a_secret_is_not_encrypted(user: User) -> None:
     assert user.new("-caddons.csi.values.automountServiceAccountToken=false") == 0
 
     assert "--secret " not in str(user.calls)
@@ -681,7 +683,7 @@ def test_a_token_on_the_command_line_is_passed_on_as_a_secret(user: User, flag: 
 @pytest.mark.parametrize(
     ("backend", "answers"), [("s3://b", ["", "a", "b", "c", "c"]), ("https://b", [])]
 )
-def test_a_passphrase_is_asked_if_the_backend_needs_one(
+def test_new_prompts_for_a_passphrase_if_the_backend_needs_one(
     user: User, capsys: pytest.CaptureFixture[str], backend: str, answers: list[str]
 ) -> None:
     user.patch.delenv("PULUMI_CONFIG_PASSPHRASE")
@@ -689,39 +691,39 @@ def test_a_passphrase_is_asked_if_the_backend_needs_one(
 
     assert user.new(answers=[*answers, "", "", "", ""]) == 0
 
-    said = capsys.readouterr().out
+    stdout = capsys.readouterr().out
     assert os.getenv("PULUMI_CONFIG_PASSPHRASE") == ("c" if answers else None)
-    assert ("export PULUMI_CONFIG_PASSPHRASE" in said) == bool(answers)
-    assert "\n    pulumi config set --secret hcloud:token\n" in said
+    assert ("export PULUMI_CONFIG_PASSPHRASE" in stdout) == bool(answers)
+    assert "\n    pulumi config set --secret hcloud:token\n" in stdout
 
 
 @pytest.mark.parametrize(
     "failing", ["whoami", "new", "uv add", "stack init", "config set-all", "config set "]
 )
-def test_a_failure_leaves_nothing_and_keeps_an_existing_stack(
+def test_a_failure_removes_the_new_project_but_no_existing_stack(
     user: User, capsys: pytest.CaptureFixture[str], failing: str
 ) -> None:
     user.patch.setenv("FAILS", failing)
 
     assert user.new(f"--config=hcloud:token={TOKEN}") == 1
 
-    said = capsys.readouterr().err
-    assert "planted" in said
-    assert TOKEN not in said
+    stderr = capsys.readouterr().err
+    assert "planted" in stderr
+    assert TOKEN not in stderr
     assert not user.project.parent.exists()
     assert ("stack rm --yes --stack prod" in user.calls) == failing.startswith("config")
 
 
-@pytest.mark.parametrize("end", [KeyboardInterrupt(), EOFError()])
+@pytest.mark.parametrize("interrupt", [KeyboardInterrupt(), EOFError()])
 @pytest.mark.parametrize("answered", range(5))
 def test_ctrl_c_at_a_question_leaves_only_the_users_files(
-    user: User, end: BaseException, answered: int
+    user: User, interrupt: BaseException, answered: int
 ) -> None:
     (user.project / ".git").mkdir(parents=True)
 
-    assert user.new(answers=[*[TOKEN, "", "", ""][:answered], end]) == 130
+    assert user.new(answers=[*[TOKEN, "", "", ""][:answered], interrupt]) == 130
 
-    assert [one.name for one in user.project.iterdir()] == [".git"]
+    assert [path.name for path in user.project.iterdir()] == [".git"]
     assert user.calls == ["whoami --json"]
 
 
@@ -741,13 +743,15 @@ def test_a_failed_installation_keeps_the_project(
 
     assert user.new(f"-chcloud:token={TOKEN}") == 1
 
-    said = capsys.readouterr().out
-    assert "error: planted" in said
-    assert "\n    pulumi install\n    pulumi up" in said
+    stdout = capsys.readouterr().out
+    assert "error: planted" in stdout
+    assert "\n    pulumi install\n    pulumi up" in stdout
     assert user.config["hcloud:token"] == TOKEN
 
 
-def test_an_uninstalled_oxide_names_bin_new(user: User, capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_error_points_to_bin_new_if_oxide_is_not_installed(
+    user: User, capsys: pytest.CaptureFixture[str]
+) -> None:
     shutil.rmtree(user.metadata)
 
     assert user.new() == 1
@@ -765,15 +769,15 @@ def test_the_help_of_bin_new_creates_nothing(tmp_path: Path, arguments: list[str
 @pytest.mark.parametrize("flag", ["--version", "--help"])
 def test_version_and_help_import_no_slow_library(flag: str) -> None:
     command = [sys.executable, "-X", "importtime", "-m", "oxide_components.commands", flag]
-    done = subprocess.run(command, cwd=ROOT, check=True, capture_output=True, text=True)
+    process = subprocess.run(command, cwd=ROOT, check=True, capture_output=True, text=True)
 
-    imported = {line.rpartition("|")[2].strip() for line in done.stderr.splitlines()}
+    imported = {line.rpartition("|")[2].strip() for line in process.stderr.splitlines()}
     assert "argparse" in imported
     clients = {"pulumi", "grpc", "hcloud", "requests", "urllib3", "cryptography", "boto3"}
     assert imported & {*clients, "yaml", "rich", "shtab"} == set()
 
 
-def test_the_name_of_the_enclosing_project_leads_to_its_update(
+def test_new_inside_a_project_of_the_same_name_suggests_an_update(
     user: User, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert user.new() == 0

@@ -13,7 +13,7 @@ import yaml
 from oxide_components.commands import dispatch
 from oxide_components.commands.__main__ import main
 from oxide_components.commands.replace import command as replace_command
-from oxide_components.commands.survey import cluster as survey
+from oxide_components.commands.survey import cluster
 from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
 from oxide_components.common.process.progress import comes_true
 from oxide_components.engine.compression import pack
@@ -29,16 +29,16 @@ PLANS = ["plan", "plan --json", "plan --markdown"]
 PATCH = "machine: {nodeLabels: {zqkey: zqvalue}, env: {A: 'B=zqenv', C: 'https://me:zqurl@host'}}"
 
 
-def _recorded(value):
+def _state_secret(value):
     return {**SECRET_SIGNATURE, "plaintext": json.dumps(value)}
 
 
-def _configure(demo, *secrets):
+def _set_secrets(demo, *secrets):
     for index, secret in enumerate(secrets):
         demo.config[f"demo:key{index}"] = {"secret": True, "value": secret}
 
 
-def _fail(demo, error, severity="warning"):
+def _record_error(demo, error, severity="warning"):
     demo.resource("Release", "cilium")["initErrors"] = [error]
     demo.preview = {"diagnostics": [{"severity": severity, "message": error}]}
 
@@ -57,10 +57,10 @@ def test_no_format_has_a_secret_an_object_or_a_control_character(
     monkeypatch.setattr(sys.stdout, "isatty", lambda: in_color)
     monkeypatch.setenv("TERM", "xterm")
     monkeypatch.delenv("NO_COLOR", raising=False)
-    _configure(demo, 'zq<"a&*', "zqfirst\nzqsecond")
+    _set_secrets(demo, 'zq<"a&*', "zqfirst\nzqsecond")
     quoted = json.dumps(json.dumps({"env": [{"value": "zqforeign"}]}))
     error = f'Invalid value: {quoted}: unmarshal zq<"a&* "zqfirst\\nzqsecond" \x1b[2J\x9b\u202e'
-    _fail(demo, error, severity)
+    _record_error(demo, error, severity)
 
     _, text = demo.run(*command.split())
 
@@ -76,28 +76,32 @@ def test_secrets_that_only_the_state_or_the_environment_has_are_masked(demo, mon
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "zqvariable")
     partly_secret = {"text": "a: zqpart", "is_secret": False, "has_secret_values": True}
     profiles = [{"patches": [{"text": PATCH, "is_secret": True}, partly_secret]}]
-    demo.identity["node_profiles"] = _recorded(pack(json.dumps(profiles)))
-    demo.resource("Release", "cilium")["inputs"]["values"] = _recorded({"a": ["my-secret-value"]})
-    demo.record("kubernetes:core/v1:Secret", "own", data=_recorded({"a": "enFkYXRh"}))
-    demo.record("NodeConfig", "old", machine_configuration=_recorded(pack("a:\n password: zqold")))
-    demo.pending = [{"resource": {"urn": "new", "inputs": {"pin": _recorded(73915528)}}}]
+    demo.identity["node_profiles"] = _state_secret(pack(json.dumps(profiles)))
+    demo.resource("Release", "cilium")["inputs"]["values"] = _state_secret(
+        {"a": ["my-secret-value"]}
+    )
+    demo.record("kubernetes:core/v1:Secret", "own", data=_state_secret({"a": "enFkYXRh"}))
+    demo.record(
+        "NodeConfig", "old", machine_configuration=_state_secret(pack("a:\n password: zqold"))
+    )
+    demo.pending = [{"resource": {"urn": "new", "inputs": {"pin": _state_secret(73915528)}}}]
     secrets = ["zqvariable", "zqkey", "zqvalue", "zqenv", "zqurl", "my-secret-value", "zqdata"]
     secrets += ["zqold", "zqpart", "73915528", SECRETS["trustdinfo"]["token"]]
-    _fail(demo, " + ".join(secrets))
+    _record_error(demo, " + ".join(secrets))
 
     assert " + ".join(["[secret]"] * len(secrets)) in demo.findings()["last update"]
 
 
 def test_a_plan_does_not_name_the_keys_of_a_secret_patch(demo):
-    _configure(demo, PATCH)
-    _fail(demo, "changes machine.nodeLabels.zqkey")
+    _set_secrets(demo, PATCH)
+    _record_error(demo, "changes machine.nodeLabels.zqkey")
 
     assert "changes machine.nodeLabels.[secret]" in demo.run("plan", "--markdown")[1]
 
 
 @pytest.mark.parametrize("command", REPORTS)
 def test_drift_does_not_name_the_keys_of_a_secret_patch(demo, command):
-    _configure(demo, PATCH)
+    _set_secrets(demo, PATCH)
     machine = demo.machine("demo-worker-1")
     config = yaml.safe_load(machine["config"])
     config["machine"]["nodeLabels"] = {"zqkey": "zqvalue"}
@@ -111,21 +115,21 @@ def test_drift_does_not_name_the_keys_of_a_secret_patch(demo, command):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("command", REPORTS + PLANS)
-def test_ordinary_values_in_a_secret_change_nothing(demo, command):
+def test_ordinary_values_in_a_secret_are_not_masked(demo, command):
     demo.node("demo-worker-1")["status"]["conditions"] = NOT_READY
-    _fail(demo, f"run `kubectl -n kube-system get pods -s https://{demo.hosts[0]}:6443`")
+    _record_error(demo, f"run `kubectl -n kube-system get pods -s https://{demo.hosts[0]}:6443`")
     demo.preview["steps"] = json.loads((FOLDER / "generation.json").read_text())["steps"]
     before = demo.run(*command.split())
     words = ["true", "null", "1", "6443", "kube-system", "demo-worker-1", "mo-worker-1"]
     words += ["production", "pulumi", "problem", "demo", "v1.14.8", demo.hosts[0], "", " ", '"']
     words += re.findall(r"lab-worker-g2-\d", before[1])
     words += ["worker", "name", "subject", "unhealthy", "created", "pods"]
-    _configure(demo, *words, json.dumps({"machine": words}))
+    _set_secrets(demo, *words, json.dumps({"machine": words}))
 
     assert demo.run(*command.split()) == before
 
 
-STORED = {
+SECRET_FORMS = {
     "a setting": "{}",
     "a patch": "kind: RegistryAuthConfig\nname: registry.example.com\npassword: {}",
     "Helm values": '{{"auth": {{"password": "{}"}}}}',
@@ -133,12 +137,12 @@ STORED = {
 }
 
 
-@pytest.mark.parametrize("place", STORED)
-def test_a_word_is_masked_even_if_the_stack_also_has_it_in_plain_text(demo, place):
+@pytest.mark.parametrize("form", SECRET_FORMS)
+def test_a_word_is_masked_even_if_the_stack_also_has_it_in_plain_text(demo, form):
     words = ["admin", "production", "demo", "kubernetes"]
     demo.config["demo:stage"] = {"value": "production"}
-    _configure(demo, *map(STORED[place].format, words))
-    _fail(demo, f"wrong password or name: {' '.join(words)}")
+    _set_secrets(demo, *map(SECRET_FORMS[form].format, words))
+    _record_error(demo, f"wrong password or name: {' '.join(words)}")
 
     assert f"wrong password or name:{' [secret]' * 4}" in demo.run("plan")[1]
 
@@ -146,12 +150,12 @@ def test_a_word_is_masked_even_if_the_stack_also_has_it_in_plain_text(demo, plac
 @pytest.mark.parametrize("command", REPORTS + PLANS)
 def test_the_same_word_is_readable_as_a_name_and_masked_as_a_value(demo, monkeypatch, command):
     monkeypatch.setenv("COLUMNS", "500")
-    _configure(demo, "bookshop", "demo", STORED["a URL"].format("admin"))
+    _set_secrets(demo, "bookshop", "demo", SECRET_FORMS["a URL"].format("admin"))
     budget = {"metadata": {"name": "admin", "namespace": "bookshop"}, "status": {"expectedPods": 1}}
     demo.kubernetes.add("/apis/policy/v1/poddisruptionbudgets", budget)
     claims = [("bookshop", "data-orders-postgresql-0"), ("bookshop", "admin")]
     refusal = Placement(erased=dict.fromkeys(claims, "demo-worker-1")).erased_reason()
-    _fail(demo, f"{refusal}. Rejected bookshop, admin, demo")
+    _record_error(demo, f"{refusal}. Rejected bookshop, admin, demo")
 
     _, text = demo.run(*command.split(), "--stack=bookshop")
 
@@ -161,8 +165,10 @@ def test_the_same_word_is_readable_as_a_name_and_masked_as_a_value(demo, monkeyp
 
 
 @pytest.mark.parametrize("options", [[], ["--yes"]])
-def test_replace_names_what_it_would_erase(demo, monkeypatch, capsys, options):
-    _configure(demo, "bookshop", "demo", "erase", "replace", STORED["a URL"].format("admin"))
+def test_replace_does_not_mask_the_pvcs_that_it_would_erase(demo, monkeypatch, capsys, options):
+    _set_secrets(
+        demo, "bookshop", "demo", "erase", "replace", SECRET_FORMS["a URL"].format("admin")
+    )
     demo.run("--help")
     target = SimpleNamespace(wanted=SimpleNamespace(name="demo-worker-1", talos_version="v1"))
     loss = Loss(volumes={"bookshop/admin", "bookshop/data-orders-postgresql-0"})
@@ -184,8 +190,8 @@ def test_the_reason_for_a_missing_check_is_masked(demo, monkeypatch, command):
     def reject(*_):
         raise OxideError("rejected:zqsecret")
 
-    _configure(demo, "zqsecret")
-    monkeypatch.setattr(survey, "components_of", reject)
+    _set_secrets(demo, "zqsecret")
+    monkeypatch.setattr(cluster, "components_of", reject)
 
     _, text = demo.run(*command.split())
 
@@ -199,10 +205,10 @@ def test_plain_arguments_and_defaults_in_encrypted_helm_values_stay_readable(dem
     values["storageClasses"] = [{"name": "hcloud-volumes", "reclaimPolicy": "Delete"}]
     values["additionalTolerations"] = [{"key": "node.kubernetes.io/not-ready"}]
     release = demo.resource("Release", "cilium")
-    release["inputs"]["values"] = _recorded(values)
-    release["outputs"] = {"__inputs": _recorded({"description": "bookshop"})}
+    release["inputs"]["values"] = _state_secret(values)
+    release["outputs"] = {"__inputs": _state_secret({"description": "bookshop"})}
     plain = "demo kubernetes.io/hostname wireguard hcloud:token bookshop Delete hcloud-volumes"
-    _fail(demo, f"{plain} admin")
+    _record_error(demo, f"{plain} admin")
 
     assert f"{plain} [secret]" in demo.run("plan")[1]
 
@@ -232,7 +238,7 @@ esac
     return file
 
 
-def test_a_command_only_has_to_print(pulumi, monkeypatch, capsys):
+def test_secrets_are_masked_in_everything_that_a_command_prints(pulumi, monkeypatch, capsys):
     def command(*_):
         print("zqse", "cret", sep="")
         print(json.dumps({"a": ["zqsecret", 1]}))

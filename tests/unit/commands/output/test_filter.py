@@ -99,7 +99,7 @@ def test_parts_of_secrets_are_masked(secret, text, expected):
         "&Secret{Data:map[string][]byte{a: [122 113],},}",
     ],
 )
-def test_an_object_is_dropped_and_the_reason_stays(quoted):
+def test_an_object_dump_is_omitted_and_the_reason_is_kept(quoted):
     assert publishable(f'a: {quoted}: env[2] "b"') == 'a: [object omitted]: env[2] "b"'
     assert publishable(f"a: {quoted[:-2]}\nnext") == "a: [object omitted]\nnext"
 
@@ -116,7 +116,7 @@ def test_an_object_is_dropped_and_the_reason_stays(quoted):
         "the last update did not finish",
     ],
 )
-def test_advice_and_coincidences_stay(text):
+def test_advice_and_text_that_resembles_a_secret_are_not_masked(text):
     assert _published(text, "cilium-operator-config", "lastupdate", "zq: did not finish it") == text
 
 
@@ -138,18 +138,18 @@ def test_advice_and_coincidences_stay(text):
         'cannot pull example.com/VALUE/api or "VALUE/api"',
     ],
 )
-def test_the_place_of_a_word_tells_a_name_from_a_value(text, word):
+def test_a_secret_word_is_masked_as_a_value_but_not_as_a_resource_name(text, word):
     text = text.replace("NAME", word)
 
     assert _published(text.replace("VALUE", word), word) == text.replace("VALUE", "[secret]")
 
 
 @pytest.mark.parametrize("text", ["pod {}", "`kubectl get {}`", "{}/name"])
-def test_a_key_that_cannot_be_a_name_is_masked_in_the_place_of_one(text):
+def test_a_random_key_is_masked_even_in_the_position_of_a_name(text):
     assert _published(text.format(KEY), KEY) == text.format("[secret]")
 
 
-def test_the_issuer_in_a_certificate_is_no_secret():
+def test_the_issuer_in_a_certificate_is_not_masked():
     assert _published("talos.patches", _base64("\x13\x05talos")) == "talos.patches"
 
 
@@ -163,7 +163,7 @@ def test_the_troubleshooting_page_passes_unchanged():
 @pytest.mark.parametrize(
     "unit", ["a", "A1", "\\", " ", '{"spec":', "map[", "`kubectl ", "a.", "://a:", "token=", "YWFh"]
 )
-def test_time_is_linear(unit):
+def test_filtering_takes_linear_time(unit):
     def seconds(length):
         text = unit * (length // len(unit))
         start = time.process_time()

@@ -27,11 +27,12 @@ def _plan(name: str) -> Plan:
 def _rows(name: str) -> list[tuple[str, str, str, str]]:
     """The node, effect, predecessors and etcd votes of every step."""
     return [
-        (one.node, one.effect, ", ".join(one.after), one.votes_text) for one in _plan(name).nodes
+        (step.node, step.effect, ", ".join(step.after), step.votes_text)
+        for step in _plan(name).nodes
     ]
 
 
-def test_a_new_talos_reboots_one_node_after_another_and_etcd_keeps_its_quorum() -> None:
+def test_a_talos_upgrade_reboots_one_node_at_a_time_and_keeps_the_quorum() -> None:
     assert _rows("talos") == [
         ("lab-cp-1", Effect.REBOOTED, "", "2 of 3"),
         ("lab-cp-2", Effect.REBOOTED, "lab-cp-1", "2 of 3"),
@@ -42,13 +43,13 @@ def test_a_new_talos_reboots_one_node_after_another_and_etcd_keeps_its_quorum() 
 
 
 def test_type_talos_and_config_of_a_node_change_in_one_row() -> None:
-    (change,) = (one.change for one in _plan("together").nodes if one.node == "lab-worker-1")
+    (change,) = (step.change for step in _plan("together").nodes if step.node == "lab-worker-1")
 
     assert change.startswith("cx33 -> cx43, keeping its disk size")
     assert "; Talos v1.14.6 -> v1.14.8; machine.udev.rules" in change
 
 
-def test_the_old_generation_leaves_after_the_new_one_has_come() -> None:
+def test_the_old_generation_is_deleted_after_the_new_one_is_created() -> None:
     assert _rows("generation") == [
         ("lab-worker-g2-1", Effect.CREATED, "", ""),
         ("lab-worker-g2-2", Effect.CREATED, "", ""),
@@ -57,26 +58,28 @@ def test_the_old_generation_leaves_after_the_new_one_has_come() -> None:
     ]
 
 
-def test_control_planes_that_leave_are_no_members_any_more() -> None:
+def test_deleted_control_planes_no_longer_count_as_etcd_members() -> None:
     assert _rows("control-planes")[:2] == [
         ("lab-cp-3", Effect.DELETED, "", "2 of 2"),
         ("lab-cp-2", Effect.DELETED, "lab-cp-3", "1 of 1"),
     ]
 
 
-def test_nodes_beside_a_canary_wait_and_hold_up_nobody() -> None:
+def test_nodes_outside_the_canary_wait_and_do_not_block_it() -> None:
     rows = _rows("canary")
 
     assert [row[0] for row in rows if row[1] == Effect.WAITING] == [*CONTROL_PLANES, WORKERS[0]]
     assert ("lab-worker-2", Effect.REBOOTED, "", "") in rows
 
 
-def test_the_reboot_of_the_only_control_plane_takes_the_api_away() -> None:
+def test_rebooting_the_only_control_plane_shows_an_api_outage() -> None:
     text = (FOLDER / "talos.json").read_text()
-    alone = json.loads(text)
-    alone["steps"] = [s for s in alone["steps"] if not s["urn"].endswith(("-cp-2", "-cp-3"))]
+    preview = json.loads(text)
+    preview["steps"] = [
+        step for step in preview["steps"] if not step["urn"].endswith(("-cp-2", "-cp-3"))
+    ]
 
-    (first, *_) = plan_of(read(json.dumps(alone))).nodes
+    (first, *_) = plan_of(read(json.dumps(preview))).nodes
 
     assert (first.node, first.votes_text) == ("lab-cp-1", "0 of 1, no Kubernetes API")
 
@@ -90,14 +93,14 @@ def test_the_reboot_of_the_only_control_plane_takes_the_api_away() -> None:
         ("server-type", [44.95, 59.95]),
     ],
 )
-def test_the_price_is_that_of_all_servers_before_and_after(name: str, prices: list[float]) -> None:
+def test_the_plan_has_the_monthly_price_before_and_after(name: str, prices: list[float]) -> None:
     assert _plan(name).monthly_price == prices
 
 
 @pytest.mark.parametrize(
     ("name", "minutes"), [("label", 0), ("scale", 2), ("generation", 4), ("talos", 17)]
 )
-def test_the_time_is_that_of_the_longest_way(name: str, minutes: int) -> None:
+def test_the_estimated_duration_follows_the_critical_path(name: str, minutes: int) -> None:
     assert _plan(name).minutes == minutes
 
 
@@ -120,7 +123,7 @@ def test_nodes_that_the_cluster_has_not_counted_are_added_to_its_cost() -> None:
     assert "- Monthly cost: 50.00 -> 68.99 to 208.99 EUR (" in text
 
 
-def test_a_price_that_hetzner_has_not_told_is_unknown() -> None:
+def test_the_cost_is_unknown_without_prices_from_hetzner() -> None:
     preview = json.loads((FOLDER / "scale.json").read_text())
     preview["diagnostics"] = []
 
@@ -128,8 +131,8 @@ def test_a_price_that_hetzner_has_not_told_is_unknown() -> None:
 
 
 @pytest.mark.parametrize("name", SETTINGS)
-def test_the_text_alone_says_what_will_happen(name: str) -> None:
-    said = {
+def test_the_markdown_plan_describes_each_kind_of_change(name: str) -> None:
+    expected = {
         "scale": "**Nodes: 1 created**|lab-worker-3|new server: cx33",
         "generation": "**Nodes: 2 created, 2 drained and deleted**",
         "label": '**Nodes: 2 changed with no reboot**|machine.nodeLabels["example.com/disk"]',
@@ -142,13 +145,13 @@ def test_the_text_alone_says_what_will_happen(name: str) -> None:
     }
     text = as_text(_plan(name), markdown=True)
 
-    for part in said[name].split("|"):
+    for part in expected[name].split("|"):
         assert part in text
     # Pulumi's own prefix, which precedes each error, is removed.
     assert "has a problem" not in text
 
 
-def test_a_cell_of_markdown_ends_no_column() -> None:
+def test_a_pipe_in_a_markdown_cell_is_escaped() -> None:
     preview = (FOLDER / "label.json").read_text().replace("example.com/disk", "a|b")
 
     assert 'nodeLabels["a\\|b"]' in as_text(plan_of(read(preview)), markdown=True)
@@ -168,7 +171,7 @@ class _Pulumi(PulumiCli):
 
 
 @pytest.mark.parametrize(
-    ("name", "code", "options", "result"),
+    ("name", "code", "options", "exit_code"),
     [
         ("scale", 0, [], 0),
         ("scale", 0, ["--detailed-exitcode"], 2),
@@ -179,18 +182,18 @@ class _Pulumi(PulumiCli):
         ("", 255, [], 1),
     ],
 )
-def test_exit_codes_are_those_that_pipelines_know(
+def test_plan_exits_with_1_on_errors_and_optionally_with_2_on_changes(
     name: str,
     code: int,
     options: list[str],
-    result: int,
+    exit_code: int,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     output = Path(FOLDER, f"{name}.json").read_text() if name else ""
     monkeypatch.setattr(dispatch, "PulumiCli", lambda *_: _Pulumi(output, code))
 
-    assert main(["plan", *options]) == result
+    assert main(["plan", *options]) == exit_code
     printed = capsys.readouterr()
     if name != "refused" and code:
         assert (printed.out, printed.err) == ("", "oxide: Pulumi: no such stack\n")
@@ -198,9 +201,9 @@ def test_exit_codes_are_those_that_pipelines_know(
 
 def test_a_stack_without_changes_and_one_without_a_cluster_have_a_plan() -> None:
     preview = json.loads((FOLDER / "label.json").read_text())
-    still = [{**one, "op": "same"} for one in preview["steps"]]
+    unchanged_steps = [{**step, "op": "same"} for step in preview["steps"]]
 
-    unchanged = plan_of(read(json.dumps({"steps": still})))
+    unchanged = plan_of(read(json.dumps({"steps": unchanged_steps})))
     empty = plan_of(read("{}"))
 
     assert (unchanged.nodes, unchanged.has_changes) == ([], False)
@@ -213,7 +216,7 @@ def test_a_drain_without_a_restart_is_shown() -> None:
     assert "**Nodes: 2 drained**" in as_text(plan_of(read(preview)), markdown=True)
 
 
-def test_other_changes_have_the_names_that_users_know() -> None:
+def test_other_changes_are_listed_by_their_physical_names() -> None:
     def step(
         kind: str, logical: str, parent: str = "oxide:index:Cluster$", **inputs: object
     ) -> dict:
@@ -227,9 +230,9 @@ def test_other_changes_have_the_names_that_users_know() -> None:
     def text(*steps: dict) -> str:
         return as_text(plan_of(read(json.dumps({"steps": steps}))), markdown=True)
 
-    inner = step("oxide:index:CloudNodes", "cluster-cloud-nodes")
+    internal_step = step("oxide:index:CloudNodes", "cluster-cloud-nodes")
     steps = (
-        inner,
+        internal_step,
         step("hcloud:index/loadBalancer:LoadBalancer", "cluster-api", name="prod-api"),
         step("kubernetes:helm.sh/v3:Release", "cluster-csi", name="hcloud-csi"),
         step("kubernetes:core/v1:Secret", "cluster-token", metadata={"name": "hcloud"}),
@@ -240,7 +243,9 @@ def test_other_changes_have_the_names_that_users_know() -> None:
         "- Other changes: update load balancer prod-api, update Helm release hcloud-csi, "
         "update Secret hcloud, update Bucket backups"
     )
-    assert text(inner).endswith("- The update only saves changed settings in the Pulumi state")
+    assert text(internal_step).endswith(
+        "- The update only saves changed settings in the Pulumi state"
+    )
     # For example, a new label or firewall. The node itself does not change.
     server = step("hcloud:index/server:Server", "cluster-cp-1", name="prod-cp-1")
     assert text(server).endswith("- Other changes: update server prod-cp-1")
@@ -250,7 +255,7 @@ def test_a_node_whose_server_exists_gets_no_new_server() -> None:
     """A failed run has created the server, or the `Node` resource has a new name."""
     preview = json.loads((FOLDER / "label.json").read_text())
     preview["diagnostics"] = []
-    (node,) = (one for one in preview["steps"] if one["urn"].endswith(":Node::cluster-worker-2"))
+    (node,) = (step for step in preview["steps"] if step["urn"].endswith(":Node::cluster-worker-2"))
     node["op"] = "create"
     del node["oldState"]
 

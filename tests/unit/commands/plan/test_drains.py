@@ -52,14 +52,14 @@ def waits(api, *steps):
 
 @pytest.mark.parametrize("effect", [Effect.REBOOTED, Effect.DELETED])
 def test_a_pod_that_no_other_node_accepts_is_not_waited_for(effect):
-    first = step("worker-1", effect)
-    one = Api(node("worker-1"))
-    two = Api(node("worker-1"), node("worker-2"))
+    drain = step("worker-1", effect)
+    one_worker = Api(node("worker-1"))
+    two_workers = Api(node("worker-1"), node("worker-2"))
 
-    assert waits(one, first) == []
-    assert waits(two, first) == [WAIT]
-    assert waits(two, step("worker-2", Effect.DELETED), first) == []
-    assert waits(one, step("worker-2", Effect.CREATED), first) == [WAIT]
+    assert waits(one_worker, drain) == []
+    assert waits(two_workers, drain) == [WAIT]
+    assert waits(two_workers, step("worker-2", Effect.DELETED), drain) == []
+    assert waits(one_worker, step("worker-2", Effect.CREATED), drain) == [WAIT]
 
 
 def test_a_new_taint_waits_also_for_a_pod_that_no_other_node_accepts():
@@ -74,7 +74,7 @@ def test_a_node_that_is_down_is_not_waited_for():
     assert waits(api, step("worker-1", Effect.DELETED)) == []
 
 
-def test_two_budgets_can_block_a_pod_although_both_allow_disruptions():
+def test_two_pdbs_can_block_a_pod_although_both_allow_disruptions():
     api = Api(node("worker-1"), node("worker-2"), budgets=(1, 1))
 
     assert waits(api, step("worker-1", Effect.REBOOTED)) == [WAIT]

@@ -39,22 +39,22 @@ from tests.support import ROOT
 class _Listing:
     """Objects given as ID, name, and cluster name, optionally followed by the cluster's uid."""
 
-    def __init__(self, *found: tuple[int, str, str]) -> None:
-        self._found = found
+    def __init__(self, *objects: tuple[int, str, str]) -> None:
+        self._objects = objects
 
     def get_all(self, label_selector: str | None = None) -> list[Any]:
         # No object is an image.
-        wanted = {one for one in (label_selector or "").split(",") if one and one[0] != "!"}
+        wanted = {term for term in (label_selector or "").split(",") if term and term[0] != "!"}
         return [
             SimpleNamespace(
                 id=id_,
-                name=found,
+                name=name,
                 labels=labels,
                 private_net=[],
                 placement_group=None,
                 public_net=SimpleNamespace(primary_ipv4=None, firewalls=[]),
             )
-            for id_, found, owner in self._found
+            for id_, name, owner in self._objects
             for labels in [dict(zip(("cluster", LABEL_UID), owner.split(), strict=False))]
             if wanted <= {f"{key}={value}" for key, value in labels.items()}
         ]
@@ -123,10 +123,10 @@ def test_only_creations_are_pending_creates() -> None:
         }
     }
 
-    assert [one["inputs"] for one in pending_resources(deployment)] == [{"name": "n"}]
+    assert [resource["inputs"] for resource in pending_resources(deployment)] == [{"name": "n"}]
 
 
-def test_a_stack_without_pending_operations_has_none() -> None:
+def test_a_stack_without_pending_operations_has_no_pending_creates() -> None:
     assert pending_resources({"deployment": {"pending_operations": None}}) == []
 
 
@@ -139,13 +139,13 @@ def test_another_clusters_object_is_never_adopted(server: tuple[int, str, str]) 
     assert _existing_id(_pending("demo-cp-1"), _client(server)) is None
 
 
-@pytest.mark.parametrize(("uid", "found"), [("ours", "7"), ("theirs", None)])
-def test_of_clusters_with_the_same_name_the_uid_tells_whose_an_object_is(
-    uid: str, found: str | None
+@pytest.mark.parametrize(("uid", "expected"), [("ours", "7"), ("theirs", None)])
+def test_an_object_is_adopted_only_if_the_cluster_uid_matches(
+    uid: str, expected: str | None
 ) -> None:
     pending = _pending("demo-cp-1", labels={"cluster": "demo", LABEL_UID: "ours"})
 
-    assert _existing_id(pending, _client((7, "demo-cp-1", f"demo {uid}"))) == found
+    assert _existing_id(pending, _client((7, "demo-cp-1", f"demo {uid}"))) == expected
 
 
 def test_an_object_without_our_label_in_the_plan_is_never_adopted() -> None:
@@ -179,7 +179,7 @@ def test_a_subnet_is_found_by_its_network_and_range(ip_range: str, expected: str
         ("loadBalancerTarget:LoadBalancerTarget", {"serverId": 8}, None),
     ],
 )
-def test_a_part_of_an_object_is_found_in_it(
+def test_routes_and_load_balancer_parts_are_found_in_their_parent(
     kind: str, inputs: dict[str, Any], expected: str | None
 ) -> None:
     pending = PendingCreate(
@@ -193,7 +193,7 @@ def test_a_part_of_an_object_is_found_in_it(
     assert _existing_id(pending, client) == expected
 
 
-def test_a_load_balancer_that_was_to_be_private_is_so_before_it_is_adopted() -> None:
+def test_a_private_load_balancer_loses_its_public_interface_before_adoption() -> None:
     balancer = _Balancer(public=True)
     client = _client()
     client.load_balancers = SimpleNamespace(get_by_id=lambda _id: balancer)
@@ -207,26 +207,26 @@ def test_a_load_balancer_that_was_to_be_private_is_so_before_it_is_adopted() -> 
     assert not balancer.public_net.enabled
 
 
-def test_every_kind_of_object_that_oxide_makes_at_hetzner_is_known() -> None:
+def test_recover_covers_every_hetzner_type_that_oxide_creates() -> None:
     golden = "".join(file.read_text() for file in ROOT.glob("tests/golden/urns-*.txt"))
     declared = set(re.findall(r"hcloud:index/\w+:\w+", golden))
     sources = "".join(file.read_text() for file in ROOT.glob("oxide_components/**/*.py"))
-    made = {
+    kinds_in_source = {
         kind
         for kind in re.findall(r"\bhcloud\.([A-Z]\w+)(?:\(|,\s+(?:name|\*\*|\w+=))", sources)
         if kind[-4:] != "Args"
     }
 
     # The golden files' stacks contain every type.
-    assert {kind.split(":")[-1] for kind in declared} == made
+    assert {kind.split(":")[-1] for kind in declared} == kinds_in_source
     assert declared == {*KINDS, *PARTS, *SAFE_TO_RECREATE}
 
 
-def test_kinds_that_hetzner_does_not_know_are_forgotten() -> None:
+def test_a_pending_create_outside_hetzner_is_not_adopted() -> None:
     assert _existing_id(_pending("x", "kubernetes:core/v1:Secret"), _client()) is None
 
 
-def test_labelled_objects_outside_the_state_are_named_with_the_command_that_removes_them() -> None:
+def test_a_labelled_server_outside_the_state_gets_a_warning() -> None:
     resources = [
         {"type": SERVER, "id": "7", "inputs": {"labels": {"cluster": "demo"}}},
         {"type": "pulumi:pulumi:Stack"},
@@ -239,7 +239,7 @@ def test_labelled_objects_outside_the_state_are_named_with_the_command_that_remo
     assert "hcloud server delete 8" in line
 
 
-def test_what_exists_becomes_a_resource_and_the_rest_stays_pending() -> None:
+def test_existing_objects_are_adopted_and_other_creates_stay_pending() -> None:
     def operation(urn: str) -> dict[str, Any]:
         inputs = {"name": urn, "userData": {"ciphertext": "x"}, "networks": [{"ip": "10.0.0.11"}]}
         return {"type": "creating", "resource": {"urn": urn, "type": SERVER, "inputs": inputs}}
@@ -252,30 +252,28 @@ def test_what_exists_becomes_a_resource_and_the_rest_stays_pending() -> None:
         },
     }
 
-    result = taken_over(deployment, {"made": "7"})["deployment"]
+    state = taken_over(deployment, {"made": "7"})["deployment"]
 
-    assert [r["urn"] for r in result["resources"]] == ["old", "made"]
-    assert [o["resource"]["urn"] for o in result["pending_operations"]] == ["not-made"]
-    made = result["resources"][1]
-    assert made["id"] == "7"
-    assert made["inputs"] == {"name": "made", "networks": [{"ip": "10.0.0.11"}]}
+    assert [resource["urn"] for resource in state["resources"]] == ["old", "made"]
+    assert [pending["resource"]["urn"] for pending in state["pending_operations"]] == ["not-made"]
+    adopted = state["resources"][1]
+    assert adopted["id"] == "7"
+    assert adopted["inputs"] == {"name": "made", "networks": [{"ip": "10.0.0.11"}]}
     # The official provider looks for the id there.
-    assert made["outputs"] == {**made["inputs"], "id": "7"}
+    assert adopted["outputs"] == {**adopted["inputs"], "id": "7"}
     # The original stays as it was: it may be needed when the import fails.
     assert len(deployment["deployment"]["pending_operations"]) == 2
 
 
-def test_an_address_that_a_control_plane_has_got_at_hetzner_takes_the_place_of_its_old_one() -> (
-    None
-):
+def test_a_new_ip_address_of_a_control_plane_is_recorded_in_the_state() -> None:
     """
     The old IP address was blocked. The credentials in the state are updated too, because a refresh
     uses them.
     """
     labels = naming.labels("demo", role="control-plane", pool="cp", index=1)
     address = {"urn": "ip", "type": PRIMARY_IP, "id": "30", "inputs": {"labels": labels}}
-    places = {"public_address": "192.0.2.1", "private_address": "10.0.0.11"}
-    node = {"node_name": "demo-cp-1", "server_id": "7", "role": "control-plane", **places}
+    addresses = {"public_address": "192.0.2.1", "private_address": "10.0.0.11"}
+    node = {"node_name": "demo-cp-1", "server_id": "7", "role": "control-plane", **addresses}
     gate = {"kubeconfig": {"plaintext": "https://192.0.2.1:6443 192.0.2.11"}}
     resources = [
         address,
@@ -287,7 +285,7 @@ def test_an_address_that_a_control_plane_has_got_at_hetzner_takes_the_place_of_i
     old = SimpleNamespace(name="demo-cp-1-ipv4", update=lambda name: renamed.append(name))
     client = _client()
 
-    def serving(id_: int, ip: str) -> None:
+    def assign_ip(id_: int, ip: str) -> None:
         public = SimpleNamespace(
             ipv4=SimpleNamespace(ip=ip), primary_ipv4=SimpleNamespace(id=id_), firewalls=[]
         )
@@ -296,18 +294,18 @@ def test_an_address_that_a_control_plane_has_got_at_hetzner_takes_the_place_of_i
         client.primary_ips = SimpleNamespace(get_by_id=lambda _id: old)
 
     def with_addresses() -> dict[str, Any]:
-        accounts = Accounts(_Commands(), deployment)
+        accounts = Accounts(_FakePulumi(), deployment)
         with mock.patch.object(hetzner_api, "client", return_value=client):
             return recover._with_addresses(deployment, accounts, accounts.of_stack)
 
-    serving(30, "192.0.2.1")
+    assign_ip(30, "192.0.2.1")
     assert with_addresses() == deployment
     assert renamed == []
 
-    serving(31, "198.51.100.9")
-    ip, found, api = with_addresses()["deployment"]["resources"]
+    assign_ip(31, "198.51.100.9")
+    ip, updated_node, api = with_addresses()["deployment"]["resources"]
     assert (ip["id"], ip["outputs"]["id"]) == ("31", "31")
-    assert found["inputs"]["public_address"] == "198.51.100.9"
+    assert updated_node["inputs"]["public_address"] == "198.51.100.9"
     assert api["inputs"]["kubeconfig"]["plaintext"] == "https://198.51.100.9:6443 192.0.2.11"
     assert renamed == ["demo-cp-1-ipv4-30"]
     # A refresh has dropped the old IP, and a run would create a third.
@@ -322,11 +320,11 @@ class _RestartingApi:
 
     def __init__(self, refusals: int) -> None:
         self.refusals = refusals
-        self.asked: list[str] = []
+        self.probed_servers: list[str] = []
 
     def not_ready_reason(self, server: str) -> str | None:
-        self.asked.append(server)
-        return "Connection refused" if len(self.asked) <= self.refusals else None
+        self.probed_servers.append(server)
+        return "Connection refused" if len(self.probed_servers) <= self.refusals else None
 
 
 @pytest.fixture
@@ -368,13 +366,13 @@ def test_an_api_that_restarts_after_a_killed_run_is_waited_for(
     )
 
 
-def test_a_control_plane_that_serves_costs_one_question(
+def test_a_ready_api_is_probed_once_per_server_without_a_wait(
     monkeypatch: pytest.MonkeyPatch, clock: list[float], capsys: pytest.CaptureFixture[str]
 ) -> None:
     api = _RestartingApi(refusals=0)
 
     assert wait_for_api(_with_gate(monkeypatch, api))
-    assert api.asked == list(api.servers)
+    assert api.probed_servers == list(api.servers)
     assert clock == [0.0]
     assert capsys.readouterr().out == ""
 
@@ -399,7 +397,7 @@ def test_a_dead_api_is_waited_for_long_only_after_a_killed_run(
 
 
 @pytest.mark.parametrize("resources", [None, [], [{"type": SERVER}]])
-def test_before_the_api_has_ever_served_nothing_waits_for_it(
+def test_recover_does_not_wait_for_an_api_that_was_never_up(
     clock: list[float], resources: list[dict[str, str]] | None
 ) -> None:
     wait_for_api({"deployment": {"resources": resources}})
@@ -407,7 +405,7 @@ def test_before_the_api_has_ever_served_nothing_waits_for_it(
     assert clock == [0.0]
 
 
-def test_a_server_that_takes_anothers_place_stands_where_that_one_is_recorded() -> None:
+def test_an_adopted_server_replaces_the_entry_that_is_pending_replacement() -> None:
     new = {"urn": "server", "type": SERVER, "inputs": {"name": "demo-cp-1"}}
     deployment = {
         "deployment": {
@@ -420,27 +418,27 @@ def test_a_server_that_takes_anothers_place_stands_where_that_one_is_recorded() 
         }
     }
 
-    found = taken_over(deployment, {"server": "9"})["deployment"]
+    state = taken_over(deployment, {"server": "9"})["deployment"]
 
-    assert [(one["urn"], one.get("id")) for one in found["resources"]] == [
+    assert [(resource["urn"], resource.get("id")) for resource in state["resources"]] == [
         ("network", None),
         ("server", "9"),
         ("node", None),
     ]
-    assert "pendingReplacement" not in found["resources"][1]
-    assert found["pending_operations"] == []
+    assert "pendingReplacement" not in state["resources"][1]
+    assert state["pending_operations"] == []
 
 
-def test_a_server_that_comes_before_the_old_one_goes_stands_beside_it() -> None:
+def test_a_create_before_delete_server_is_adopted_beside_the_old_one() -> None:
     new = {"urn": "server", "type": SERVER, "inputs": {"name": "demo-worker-1"}}
     pending = [{"type": "creating", "resource": new}]
     deployment = {"deployment": {"resources": [{**new, "id": "5"}], "pending_operations": pending}}
 
-    found = taken_over(deployment, {"server": "9"})["deployment"]
-    assert [one["id"] for one in found["resources"]] == ["5", "9"]
+    state = taken_over(deployment, {"server": "9"})["deployment"]
+    assert [resource["id"] for resource in state["resources"]] == ["5", "9"]
 
 
-class _Commands:
+class _FakePulumi:
     """
     A fake Pulumi with these resources and a program that would create others. It records commands.
     """
@@ -451,19 +449,21 @@ class _Commands:
     def __init__(self, *resources: dict[str, Any], wanted: Sequence[dict[str, Any]] = ()) -> None:
         self.deployment: dict[str, Any] = {"deployment": {"resources": list(resources)}}
         self.wanted = wanted
-        self.told: list[str] = []
+        self.commands: list[str] = []
 
     def read(self, *arguments: str) -> str:
         if arguments[:2] == ("stack", "export"):
             return json.dumps(self.deployment)
         if arguments[0] == "config":
             return json.dumps({"hcloud:token": {"value": "right"}})
-        self.told.append(arguments[0])
+        self.commands.append(arguments[0])
         if arguments[0] != "preview":
             return ""
-        known = {one["urn"] for one in self.deployment["deployment"]["resources"]}
+        known = {resource["urn"] for resource in self.deployment["deployment"]["resources"]}
         steps = [
-            {"op": "create", "newState": one} for one in self.wanted if one["urn"] not in known
+            {"op": "create", "newState": resource}
+            for resource in self.wanted
+            if resource["urn"] not in known
         ]
         text = json.dumps({"steps": steps})
         if self.refuses:
@@ -475,12 +475,12 @@ class _Commands:
         self.deployment = json.loads(text)
 
     def show(self, *arguments: str) -> int:
-        self.told.append(" ".join(arguments))
+        self.commands.append(" ".join(arguments))
         return 0
 
 
 @pytest.fixture
-def recovered(monkeypatch: pytest.MonkeyPatch) -> Callable[[_Commands, Any], int]:
+def run_recover(monkeypatch: pytest.MonkeyPatch) -> Callable[[_FakePulumi, Any], int]:
     """Runs the command on a stack and a project."""
     monkeypatch.setattr(recover, "end_orphans", list)
 
@@ -492,85 +492,95 @@ def recovered(monkeypatch: pytest.MonkeyPatch) -> Callable[[_Commands, Any], int
 
 
 def test_a_confirmed_recovery_does_not_skip_the_preview(
-    recovered: Callable[[_Commands, Any], int],
+    run_recover: Callable[[_FakePulumi, Any], int],
 ) -> None:
-    stack = _Commands()
+    stack = _FakePulumi()
 
-    assert recovered(stack, _client()) == 0
-    assert stack.told[-1] == "up --yes"
+    assert run_recover(stack, _client()) == 0
+    assert stack.commands[-1] == "up --yes"
 
 
-def test_an_address_alone_that_has_changed_is_recorded(
-    recovered: Callable[[_Commands, Any], int], monkeypatch: pytest.MonkeyPatch
+def test_the_state_is_imported_if_only_an_ip_address_has_changed(
+    run_recover: Callable[[_FakePulumi, Any], int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(recover, "_with_addresses", lambda *_: {"deployment": {"resources": []}})
-    stack = _Commands(_server("demo-cp-1", "7"))
+    stack = _FakePulumi(_server("demo-cp-1", "7"))
 
-    assert recovered(stack, _client((7, "demo-cp-1", "demo"))) == 0
+    assert run_recover(stack, _client((7, "demo-cp-1", "demo"))) == 0
     assert stack.deployment["deployment"]["resources"] == []
 
 
 def _server(name: str, id_: str | None = None, **inputs: Any) -> dict[str, Any]:
-    made = {"id": id_} if id_ else {}
+    id_field = {"id": id_} if id_ else {}
     inputs = {"name": name, "labels": {"cluster": "demo"}, **inputs}
-    return {"urn": name, "type": SERVER, "custom": True, "provider": "p", "inputs": inputs, **made}
+    return {
+        "urn": name,
+        "type": SERVER,
+        "custom": True,
+        "provider": "p",
+        "inputs": inputs,
+        **id_field,
+    }
 
 
 def test_with_another_projects_token_nothing_is_changed(
-    recovered: Callable[[_Commands, Any], int],
+    run_recover: Callable[[_FakePulumi, Any], int],
 ) -> None:
-    stack = _Commands(_server("demo-cp-1", "7"))
+    stack = _FakePulumi(_server("demo-cp-1", "7"))
 
     with pytest.raises(OxideError, match="Set the correct token"):
-        recovered(stack, _client((8, "demo-cp-1", "demo")))
-    assert stack.told == []
+        run_recover(stack, _client((8, "demo-cp-1", "demo")))
+    assert stack.commands == []
 
 
 @pytest.mark.parametrize("refuses", [False, True])
-def test_a_server_that_the_state_has_lost_is_in_it_again_before_the_refresh(
-    recovered: Callable[[_Commands, Any], int], refuses: bool
+def test_a_server_missing_from_the_state_is_adopted_before_the_refresh(
+    run_recover: Callable[[_FakePulumi, Any], int], refuses: bool
 ) -> None:
     node = {"urn": "node", "type": "oxide:index:Node", "inputs": {"server_id": "8"}}
     lost = _server("demo-cp-2", userData="[secret]", image=UNKNOWN, networks=[{"ip": "10.0.0.12"}])
-    unclear = _server("demo-cp-3", networks=[{"subnetId": UNKNOWN}])
-    stack = _Commands(_server("demo-cp-1", "7"), node, wanted=[lost, unclear])
+    unresolved = _server("demo-cp-3", networks=[{"subnetId": UNKNOWN}])
+    stack = _FakePulumi(_server("demo-cp-1", "7"), node, wanted=[lost, unresolved])
     stack.refuses = refuses
     servers = [(7, "demo-cp-1", "demo"), (8, "demo-cp-2", "demo"), (9, "demo-cp-3", "demo")]
 
-    assert recovered(stack, _client(*servers)) == 0
+    assert run_recover(stack, _client(*servers)) == 0
 
-    *_, found = stack.deployment["deployment"]["resources"]
-    assert found["id"] == found["outputs"]["id"] == "8"
+    *_, adopted = stack.deployment["deployment"]["resources"]
+    assert adopted["id"] == adopted["outputs"]["id"] == "8"
     # The refresh reads the image, and only where one is recorded.
-    assert found["inputs"] == _server("", networks=[{"ip": "10.0.0.12"}])["inputs"] | {
+    assert adopted["inputs"] == _server("", networks=[{"ip": "10.0.0.12"}])["inputs"] | {
         "name": "demo-cp-2",
         "image": "0",
     }
-    assert stack.told[-2:] == ["refresh --yes --skip-preview --clear-pending-creates", "up --yes"]
+    assert stack.commands[-2:] == [
+        "refresh --yes --skip-preview --clear-pending-creates",
+        "up --yes",
+    ]
 
 
 @pytest.mark.parametrize(("refuses", "previews"), [(False, 1), (True, 2)])
-def test_a_preview_after_everything_was_found_is_only_for_programs_that_failed(
-    recovered: Callable[[_Commands, Any], int], refuses: bool, previews: int
+def test_the_preview_is_repeated_after_adoption_only_if_it_failed(
+    run_recover: Callable[[_FakePulumi, Any], int], refuses: bool, previews: int
 ) -> None:
     node = {"urn": "node", "type": "oxide:index:Node", "inputs": {"server_id": "8"}}
-    stack = _Commands(_server("demo-cp-1", "7"), node, wanted=[_server("demo-cp-2")])
+    stack = _FakePulumi(_server("demo-cp-1", "7"), node, wanted=[_server("demo-cp-2")])
     stack.refuses = refuses
 
-    recovered(stack, _client((7, "demo-cp-1", "demo"), (8, "demo-cp-2", "demo")))
+    run_recover(stack, _client((7, "demo-cp-1", "demo"), (8, "demo-cp-2", "demo")))
 
-    assert stack.told.count("preview") == previews
+    assert stack.commands.count("preview") == previews
 
 
-def test_a_found_resource_names_only_what_the_state_has() -> None:
+def test_an_adopted_resource_has_no_dangling_parent_or_dependency() -> None:
     known = {"urn": "pool", "type": "oxide:index:WorkerPool"}
     wanted = {**_server("worker"), "parent": "pool", "dependencies": ["pool", "gone"]}
     orphan = {**_server("other"), "parent": "gone", "dependencies": ["worker"]}
     deployment = {"deployment": {"resources": [known]}}
 
-    found = with_lost(deployment, [wanted, orphan], {"worker": "1", "other": "2"})
+    updated = with_lost(deployment, [wanted, orphan], {"worker": "1", "other": "2"})
 
-    _, worker, other = found["deployment"]["resources"]
+    _, worker, other = updated["deployment"]["resources"]
     assert (worker["parent"], worker["dependencies"]) == ("pool", ["pool"])
     assert ("parent" in other, other["dependencies"]) == (False, ["worker"])
 
@@ -591,38 +601,43 @@ def _identity(provider: dict[str, Any]) -> dict[str, Any]:
     return _with_provider({"urn": f"{kind}::{provider['urn']}", "type": kind}, provider)
 
 
-def _tokens(stack: _Commands) -> dict[str, str]:
+def _tokens(stack: _FakePulumi) -> dict[str, str]:
     return {
-        one["urn"].rpartition("::")[2]: json.loads(value["plaintext"])
-        for one in stack.deployment["deployment"]["resources"]
-        for key, value in one.get("inputs", {}).items()
+        resource["urn"].rpartition("::")[2]: json.loads(value["plaintext"])
+        for resource in stack.deployment["deployment"]["resources"]
+        for key, value in resource.get("inputs", {}).items()
         if key.endswith("token")
     }
 
 
 def test_a_refresh_does_not_use_the_token_of_an_earlier_run(
-    recovered: Callable[[_Commands, Any], int],
+    run_recover: Callable[[_FakePulumi, Any], int],
 ) -> None:
-    own = _provider("oxide", "cluster-oxide", "wrong")
-    stack = _Commands(
+    oxide_provider = _provider("oxide", "cluster-oxide", "wrong")
+    stack = _FakePulumi(
         _provider("hcloud", "default_1", "wrong"),
-        own,
+        oxide_provider,
         _provider("hcloud", "default_2", "right"),
         _provider("hcloud", "default_from_environment", ""),
-        _identity(own),
+        _identity(oxide_provider),
     )
-    recovered(stack, _client())
+    run_recover(stack, _client())
 
     assert _tokens(stack) == dict.fromkeys(("default_1", "cluster-oxide", "default_2"), "right")
 
 
 def test_recover_keeps_the_token_of_the_users_own_provider(
-    recovered: Callable[[_Commands, Any], int],
+    run_recover: Callable[[_FakePulumi, Any], int],
 ) -> None:
-    own = _provider("oxide", "cluster-oxide", "wrong")
-    users = _provider("hcloud", "dns", "theirs")
-    stack = _Commands(own, users, _identity(own), _with_provider(_server("mail", "7"), users))
-    recovered(stack, _client())
+    oxide_provider = _provider("oxide", "cluster-oxide", "wrong")
+    user_provider = _provider("hcloud", "dns", "theirs")
+    stack = _FakePulumi(
+        oxide_provider,
+        user_provider,
+        _identity(oxide_provider),
+        _with_provider(_server("mail", "7"), user_provider),
+    )
+    run_recover(stack, _client())
 
     assert _tokens(stack) == {"cluster-oxide": "right", "dns": "theirs"}
 
@@ -631,11 +646,13 @@ def test_recover_uses_the_token_of_the_clusters_explicit_provider(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     explicit = _provider("hcloud", "blue", "blue")
-    own = _provider("oxide", "blue-oxide", "outdated", hcloud_provider=explicit["urn"])
-    stack: Any = _Commands(_provider("hcloud", "default", "users"), explicit, own, _identity(own))
+    oxide_provider = _provider("oxide", "blue-oxide", "outdated", hcloud_provider=explicit["urn"])
+    stack: Any = _FakePulumi(
+        _provider("hcloud", "default", "users"), explicit, oxide_provider, _identity(oxide_provider)
+    )
     used = set()
     monkeypatch.setattr(recover, "end_orphans", list)
-    monkeypatch.setattr(hetzner_api, "client", lambda one: used.add(one.token) or _client())
+    monkeypatch.setattr(hetzner_api, "client", lambda account: used.add(account.token) or _client())
 
     recover.recover(stack, confirmed=True)
 

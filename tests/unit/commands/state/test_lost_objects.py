@@ -40,12 +40,12 @@ def _server(
 
 
 class _Listing:
-    def __init__(self, found: list[SimpleNamespace]) -> None:
-        self._found = found
+    def __init__(self, objects: list[SimpleNamespace]) -> None:
+        self._objects = objects
 
     def get_all(self, label_selector: str | None = None) -> list[SimpleNamespace]:
         key, _, value = (label_selector or "").split(",")[0].partition("=")
-        return [one for one in self._found if not key or one.labels.get(key) == value]
+        return [obj for obj in self._objects if not key or obj.labels.get(key) == value]
 
     def get_by_id(self, id_: int) -> SimpleNamespace:
         return SimpleNamespace(id=id_, subnets=[SimpleNamespace(ip_range="10.0.1.0/24")])
@@ -74,7 +74,7 @@ def _planned(type_token: str, name: str, uid: str | None = None, **inputs: Any) 
     )
 
 
-ALL = [
+PLANNED = [
     _planned(NETWORK, "demo"),
     _planned("hcloud:index/firewall:Firewall", "demo-worker"),
     _planned(SERVER, "demo-cp-1"),
@@ -82,7 +82,7 @@ ALL = [
 ]
 
 
-def test_a_project_without_any_object_of_the_state_is_another_one() -> None:
+def test_a_project_without_any_recorded_object_is_detected_as_wrong() -> None:
     recorded = {"type": SERVER, "id": "1", "inputs": {"labels": {"cluster": "demo"}}}
     other = _project(servers=[_server(7, "demo-cp-1", network=8, group=9)])
 
@@ -93,33 +93,35 @@ def test_a_project_without_any_object_of_the_state_is_another_one() -> None:
     assert not View([IDENTITY, NODE], CLUSTER).is_elsewhere
 
 
-def test_before_anything_is_recorded_no_project_is_a_wrong_one() -> None:
+def test_any_project_is_accepted_before_an_object_is_recorded() -> None:
     assert not View([IDENTITY], _project()).is_elsewhere
 
 
-def test_all_that_a_node_hangs_on_is_found_again() -> None:
-    found = View([IDENTITY, NODE], CLUSTER).lost(ALL)
+def test_the_lost_server_network_and_firewall_of_a_node_are_found() -> None:
+    lost_ids = View([IDENTITY, NODE], CLUSTER).lost(PLANNED)
 
-    assert found == {"demo": "10", "demo-worker": "40", "demo-cp-1": "1"}
+    assert lost_ids == {"demo": "10", "demo-worker": "40", "demo-cp-1": "1"}
 
 
-def test_a_cluster_of_the_same_name_loses_nothing_to_this_one() -> None:
+def test_objects_of_another_cluster_with_the_same_name_are_not_adopted() -> None:
     """
     A second stack has created objects that the first lacks, and then failed on a name conflict.
     """
     group = {"type": GROUP, "id": "99", "inputs": {"labels": {"cluster": "demo"}}}
 
-    assert View([IDENTITY, group], CLUSTER).lost(ALL) == {}
+    assert View([IDENTITY, group], CLUSTER).lost(PLANNED) == {}
 
 
-@pytest.mark.parametrize(("uid", "found"), [("ours", {"demo": "10"}), ("theirs", {})])
-def test_the_clusters_uid_is_proof_enough(uid: str, found: dict[str, str]) -> None:
+@pytest.mark.parametrize(("uid", "expected"), [("ours", {"demo": "10"}), ("theirs", {})])
+def test_a_matching_cluster_uid_is_enough_to_adopt_an_object(
+    uid: str, expected: dict[str, str]
+) -> None:
     project = _project(networks=[_object(10, "demo", uid)])
 
-    assert View([IDENTITY], project).lost([_planned(NETWORK, "demo", "ours")]) == found
+    assert View([IDENTITY], project).lost([_planned(NETWORK, "demo", "ours")]) == expected
 
 
-def test_an_object_with_another_uid_is_never_the_clusters() -> None:
+def test_an_object_with_another_uid_is_never_adopted() -> None:
     project = _project(servers=[_server(1, "demo-cp-1", network=10, group=31, uid="theirs")])
     planned = [_planned(SERVER, "demo-cp-1", "ours")]
 
@@ -127,7 +129,9 @@ def test_an_object_with_another_uid_is_never_the_clusters() -> None:
 
 
 @pytest.mark.parametrize(("resource", "id_"), [(NODE, "10-10.0.1.0/24"), (IDENTITY, None)])
-def test_a_part_is_the_clusters_if_the_whole_is(resource: dict[str, Any], id_: str | None) -> None:
+def test_a_subnet_is_adopted_only_if_its_network_belongs_to_the_cluster(
+    resource: dict[str, Any], id_: str | None
+) -> None:
     subnet = PendingCreate(
         urn="subnet", type=SUBNET, inputs={"networkId": 10, "ipRange": "10.0.1.0/24"}
     )
@@ -144,17 +148,17 @@ UID = {LABEL_UID: "ours"}
 
 def test_the_address_of_another_clusters_server_is_never_adopted() -> None:
     labels = naming.labels("demo", role="control-plane", pool="cp", index=1)
-    theirs = _server(1, "demo-cp-1", network=10, group=31)
-    theirs.labels = {**labels, LABEL_UID: "theirs"}
-    theirs.public_net.primary_ipv4 = SimpleNamespace(id=9)
+    foreign_server = _server(1, "demo-cp-1", network=10, group=31)
+    foreign_server.labels = {**labels, LABEL_UID: "theirs"}
+    foreign_server.public_net.primary_ipv4 = SimpleNamespace(id=9)
     planned = PendingCreate(urn="ip", type=PRIMARY_IP, inputs={"labels": {**labels, **UID}})
 
-    assert View([IDENTITY], _project(servers=[theirs])).lost([planned]) == {}
+    assert View([IDENTITY], _project(servers=[foreign_server])).lost([planned]) == {}
 
 
 def test_renamed_objects_are_found_by_their_labels() -> None:
     """Users have swapped the names of two servers, and renamed all other objects."""
-    places = [{"role": "worker", "pool": "worker", "index": index} for index in (1, 2)]
+    node_labels = [{"role": "worker", "pool": "worker", "index": index} for index in (1, 2)]
     group = {"role": "worker", "pool": "worker"}
     project = _project(
         networks=[_labelled(10, "office")],
@@ -164,9 +168,9 @@ def test_renamed_objects_are_found_by_their_labels() -> None:
         ],
         placement_groups=[_labelled(30, "a", **group), _labelled(31, "demo-worker-1", **group)],
         servers=[
-            _labelled(id_, name, **place)
-            for id_, name, place in zip(
-                (1, 2), ("demo-worker-2", "demo-worker-1"), places, strict=True
+            _labelled(id_, name, **labels)
+            for id_, name, labels in zip(
+                (1, 2), ("demo-worker-2", "demo-worker-1"), node_labels, strict=True
             )
         ],
     )
@@ -179,25 +183,27 @@ def test_renamed_objects_are_found_by_their_labels() -> None:
         inputs = {"name": name, "labels": naming.labels("demo", **labels) | UID}
         return PendingCreate(urn=f"{type_token} {name}", type=type_token, inputs=inputs)
 
-    all_ = [
+    creates = [
         planned(NETWORK, "demo"),
         planned(FIREWALL, "demo-worker", role="worker"),
         planned(GROUP, "demo-worker-2", **group),
         planned(GROUP, "demo-worker-1", **group),
-        planned(SERVER, "demo-worker-1", **places[0]),
-        planned(SERVER, "demo-worker-2", **places[1]),
-        planned(SERVER, "demo-worker-3", **places[1] | {"index": 3}),
+        planned(SERVER, "demo-worker-1", **node_labels[0]),
+        planned(SERVER, "demo-worker-2", **node_labels[1]),
+        planned(SERVER, "demo-worker-3", **node_labels[1] | {"index": 3}),
     ]
     ids = {"10": 0, "40": 1, "30": 2, "31": 3, "1": 4, "2": 5}
-    expected = {all_[place].urn: id_ for id_, place in ids.items()}
+    expected = {creates[index].urn: id_ for id_, index in ids.items()}
 
-    assert View([IDENTITY], project).lost(all_) == expected
+    assert View([IDENTITY], project).lost(creates) == expected
     # A killed engine's pending creations are matched in the same way.
-    assert existing_ids(all_, project) == expected
-    assert existing_ids(all_, project, [(SERVER, "1")]).keys() == expected.keys() - {all_[4].urn}
+    assert existing_ids(creates, project) == expected
+    assert existing_ids(creates, project, [(SERVER, "1")]).keys() == expected.keys() - {
+        creates[4].urn
+    }
 
 
-def test_a_node_has_the_server_on_record_whatever_people_have_done_to_it() -> None:
+def test_a_node_keeps_its_recorded_server_despite_changed_name_and_labels() -> None:
     recorded = [
         {"type": SERVER, "urn": "urn:1", "id": "7", "inputs": {}},
         {
@@ -211,18 +217,18 @@ def test_a_node_has_the_server_on_record_whatever_people_have_done_to_it() -> No
             },
         },
     ]
-    bare = SimpleNamespace(id=7, name="demo-cp-2", labels={})
-    place = {"role": "control-plane", "pool": "cp", "index": 2}
-    project = _project(servers=[bare, _labelled(8, "demo-cp-1", **place)])
+    unlabelled = SimpleNamespace(id=7, name="demo-cp-2", labels={})
+    labels = {"role": "control-plane", "pool": "cp", "index": 2}
+    project = _project(servers=[unlabelled, _labelled(8, "demo-cp-1", **labels)])
     view = View(recorded, project)
 
-    assert {node: one.id for node, one in view.servers_of_nodes.items()} == {
+    assert {node: server.id for node, server in view.servers_of_nodes.items()} == {
         "demo-cp-1": 7,
         "demo-cp-2": 8,
     }
     assert not view.is_elsewhere
 
 
-def test_servers_and_load_balancers_tell_what_they_hang_on() -> None:
-    """Their types are those that Hetzner lists."""
+def test_networks_servers_load_balancers_and_placement_groups_are_listed() -> None:
+    """`KINDS` has the types that are listed at Hetzner."""
     assert {NETWORK, SERVER, LOAD_BALANCER, GROUP} <= KINDS.keys()

@@ -6,14 +6,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from oxide_components.commands.survey import cluster as survey
+from oxide_components.commands.survey import cluster
 from tests.support.stored_objects import APPS, SYSTEM
 
 LABELS = {"k8s-app": "cilium"}
 
 
 @pytest.fixture
-def short(demo):
+def degraded(demo):
     """The status of Cilium's DaemonSet counts one of two pods as ready."""
     daemon_set = demo.kubernetes.objects[f"{APPS}/daemonsets/cilium"]
     daemon_set["spec"]["selector"] = {"matchLabels": LABELS}
@@ -38,29 +38,29 @@ def _during_pauses(monkeypatch, event=lambda: None):
         event()
 
     clock = SimpleNamespace(sleep=sleep, monotonic=lambda: time.monotonic() + sum(pauses))
-    monkeypatch.setattr(survey, "time", clock)
+    monkeypatch.setattr(cluster, "time", clock)
     return pauses
 
 
-def test_ready_pods_count_although_the_status_of_their_workload_is_outdated(short):
-    _set_pod(short, "cilium-b", "True", age=5)
+def test_ready_pods_count_although_the_status_of_their_workload_is_outdated(degraded):
+    _set_pod(degraded, "cilium-b", "True", age=5)
 
-    assert short.status()["health"] == "healthy"
+    assert degraded.status()["health"] == "healthy"
 
 
-def test_terminating_pods_and_those_of_other_workloads_do_not_count(short):
-    _set_pod(short, "cilium-b", "True", age=3600, deletionTimestamp="2026-01-01T00:00:00Z")
-    _set_pod(short, "coredns", "True", age=3600, labels={"k8s-app": "kube-dns"})
+def test_terminating_pods_and_those_of_other_workloads_do_not_count(degraded):
+    _set_pod(degraded, "cilium-b", "True", age=3600, deletionTimestamp="2026-01-01T00:00:00Z")
+    _set_pod(degraded, "coredns", "True", age=3600, labels={"k8s-app": "kube-dns"})
 
-    assert "has 1 of 2 pods ready" in short.findings()["DaemonSet cilium"]
+    assert "has 1 of 2 pods ready" in degraded.findings()["DaemonSet cilium"]
 
 
 @pytest.mark.parametrize("command", [("status", "--timeout=20"), ("diagnose",)])
-def test_a_pod_that_is_starting_is_awaited(short, monkeypatch, command):
-    _set_pod(short, "cilium-b", "False", age=5)
-    _during_pauses(monkeypatch, lambda: _set_pod(short, "cilium-b", "True", age=0))
+def test_a_pod_that_is_starting_is_awaited(degraded, monkeypatch, command):
+    _set_pod(degraded, "cilium-b", "False", age=5)
+    _during_pauses(monkeypatch, lambda: _set_pod(degraded, "cilium-b", "True", age=0))
 
-    code, text = short.run(*command)
+    code, text = degraded.run(*command)
 
     assert code == 0, text
 
@@ -75,19 +75,21 @@ def test_a_pdb_whose_pod_is_starting_after_a_drain_is_awaited(demo, monkeypatch)
     assert demo.status()["health"] == "healthy"
 
 
-def test_a_pod_that_does_not_start_is_reported_after_the_wait(short, monkeypatch):
-    _set_pod(short, "cilium-b", "False", age=5)
+def test_a_pod_that_does_not_start_is_reported_after_the_wait(degraded, monkeypatch):
+    _set_pod(degraded, "cilium-b", "False", age=5)
     pauses = _during_pauses(monkeypatch)
 
-    assert "has 1 of 2 pods ready" in short.findings()["DaemonSet cilium"]
-    assert 0 < sum(pauses) <= survey.STARTING_TIMEOUT
+    assert "has 1 of 2 pods ready" in degraded.findings()["DaemonSet cilium"]
+    assert 0 < sum(pauses) <= cluster.STARTING_TIMEOUT
 
 
 @pytest.mark.parametrize(("age", "node_ready"), [(600, "True"), (5, "Unknown")])
-def test_an_old_failure_and_a_failed_node_are_reported_at_once(short, monkeypatch, age, node_ready):
-    _set_pod(short, "cilium-b", "False", age=age)
-    short.node("demo-worker-2")["status"]["conditions"][0]["status"] = node_ready
+def test_an_old_failure_and_a_failed_node_are_reported_at_once(
+    degraded, monkeypatch, age, node_ready
+):
+    _set_pod(degraded, "cilium-b", "False", age=age)
+    degraded.node("demo-worker-2")["status"]["conditions"][0]["status"] = node_ready
     pauses = _during_pauses(monkeypatch)
 
-    assert "has 1 of 2 pods ready" in short.findings()["DaemonSet cilium"]
+    assert "has 1 of 2 pods ready" in degraded.findings()["DaemonSet cilium"]
     assert pauses == []

@@ -50,7 +50,7 @@ def test_a_healthy_cluster_passes_only_the_checks_that_ran(demo: VerifiedCluster
 
     rows = {row[0]: row[1] for row in map(str.split, text.splitlines()[1 : len(Check) + 1])}
     skipped = ["encryption", "user-volumes", "backup", "backup-content", "volume", "load-balancer"]
-    assert rows == {one: "skipped" if one in skipped else "passed" for one in Check}
+    assert rows == {check: "skipped" if check in skipped else "passed" for check in Check}
     assert text.count(" UEFI ") == len(NAMES)
     assert text.endswith("Cluster demo: 10 passed, 0 failed, 6 skipped.\n")
     assert "deleting" not in text
@@ -124,12 +124,12 @@ def test_dropped_large_packets_are_located(
         ("metadata", "1 wget: server returned error: 404", "metadata", "pods can reach"),
     ],
 )
-def test_a_probe_fails_its_check(
+def test_a_failed_probe_fails_its_check(
     demo: VerifiedCluster, probe: str, answer: str, check: str, text: str
 ) -> None:
     coredns = {"metadata": {"name": "coredns"}, "spec": {"replicas": 2}}
     demo.kubernetes.add(f"{APPS}/deployments", coredns)
-    demo.probe = lambda *asked: answer if asked == ("demo-cp-1", probe) else None
+    demo.probe = lambda *request: answer if request == ("demo-cp-1", probe) else None
 
     result = demo.verify("pod-network", check)[check]
 
@@ -144,14 +144,14 @@ def test_the_metadata_check_passes_only_with_evidence(demo: VerifiedCluster) -> 
     assert "was not sent: sh: wget: not found" in demo.verify("pod-network", "metadata")["metadata"]
 
 
-def test_a_pod_without_results_passes_nothing(demo: VerifiedCluster) -> None:
+def test_a_pod_without_results_leaves_its_checks_incomplete(demo: VerifiedCluster) -> None:
     demo.states["client-demo-cp-2"] = {"terminated": {"exitCode": 0}}
 
     for result in demo.verify("pod-network", "dns", "service", "egress").values():
         assert result.startswith("skipped: could not be completed: demo-cp-2\n")
 
 
-def test_a_blocked_address_is_named(demo: VerifiedCluster) -> None:
+def test_an_ip_address_that_the_registry_blocks_is_reported(demo: VerifiedCluster) -> None:
     error = "HEAD request to https://registry.k8s.io/v2/busybox/manifests/1: 403 Forbidden"
     demo.states["server-demo-worker-1"] = {"waiting": {"reason": "ErrImagePull", "message": error}}
 
@@ -188,7 +188,7 @@ def test_malformed_yaml_from_talos_leaves_a_check_incomplete(
         assert "demo-cp-1 did not return its " in result
 
 
-def test_time_mtu_and_volumes_of_the_nodes(demo: VerifiedCluster) -> None:
+def test_a_bad_clock_mtu_or_volume_is_reported_for_its_node(demo: VerifiedCluster) -> None:
     checks = ("time", "mtu", "encryption", "user-volumes")
     for name in ("demo-cp-1", "demo-cp-2"):
         demo.resource("Node", name)["inputs"]["machine_configuration"] = ENCRYPTED
@@ -211,10 +211,10 @@ def test_time_mtu_and_volumes_of_the_nodes(demo: VerifiedCluster) -> None:
     assert "demo-cp-2: its partition STATE is not encrypted" in results["encryption"]
     assert "demo-worker-1: its private link eth1 has the MTU 1500, not 1450" in results["mtu"]
     assert "demo-worker-2: its user volume data is waiting" in results["user-volumes"]
-    assert [len(_subjects(one)) for one in results.values()] == [1, 1, 1, 1]
+    assert [len(_subjects(result)) for result in results.values()] == [1, 1, 1, 1]
 
 
-def test_a_silent_node_or_a_disabled_sync_is_no_pass(demo: VerifiedCluster) -> None:
+def test_an_unreachable_node_or_disabled_time_sync_skips_the_check(demo: VerifiedCluster) -> None:
     for machine in demo.talos.values():
         machine["timestatus"]["node"]["syncDisabled"] = True
     assert demo.verify("time") == {"time": "skipped: time sync is disabled"}
@@ -231,10 +231,10 @@ def storage(demo: VerifiedCluster) -> Iterator[ObjectStorage]:
         yield server
 
 
-def _store(storage: ObjectStorage, data: bytes, days: int = 0, lost: int = 0) -> None:
+def _store(storage: ObjectStorage, data: bytes, days: int = 0, lost_bytes: int = 0) -> None:
     content = pyrage.encrypt(data, [KEY.to_public()])
     name = f"demo/demo-{datetime.now(UTC) - timedelta(days=days):%Y-%m-%dT%H:%M:%SZ}.snap.age"
-    storage.put("backups", name, content[: len(content) - lost])
+    storage.put("backups", name, content[: len(content) - lost_bytes])
 
 
 def _with_authority(config: str) -> bytes:
@@ -254,13 +254,13 @@ def test_a_good_backup_passes(
     _store(storage, _with_authority(demo.outputs["kubeconfig"]))
     _store(storage, b"uploaded later, but older", days=3)
 
-    assert [one[:7] for one in _backups(demo, tmp_path)] == ["passed:", "passed:"]
+    assert [result[:7] for result in _backups(demo, tmp_path)] == ["passed:", "passed:"]
     assert demo.verify("backup-content") == {"backup-content": "skipped: needs --age-key"}
     assert "for another key" in _backups(demo, tmp_path, pyrage.x25519.Identity.generate())[1]
 
 
 @pytest.mark.parametrize(
-    ("data", "lost", "problem"),
+    ("data", "lost_bytes", "problem"),
     [
         (etcd_snapshot(), 100, ".snap.age: is truncated or corrupt, so it cannot be decrypted"),
         (etcd_snapshot()[:-100], 0, ".snap.age: is truncated ->"),
@@ -273,10 +273,10 @@ def test_a_bad_backup_fails(
     storage: ObjectStorage,
     tmp_path: Path,
     data: bytes,
-    lost: int,
+    lost_bytes: int,
     problem: str,
 ) -> None:
-    _store(storage, data, lost=lost)
+    _store(storage, data, lost_bytes=lost_bytes)
 
     recent, content = _backups(demo, tmp_path)
 
@@ -293,7 +293,7 @@ def test_an_old_or_missing_backup_fails(demo: VerifiedCluster, storage: ObjectSt
     assert "backups: the newest is too old" in demo.verify("backup")["backup"]
 
 
-def test_a_new_schedule_or_a_closed_bucket_is_no_pass(
+def test_a_new_schedule_or_an_unreadable_bucket_skips_the_backup_check(
     demo: VerifiedCluster, storage: ObjectStorage
 ) -> None:
     keys = {"AWS_ACCESS_KEY_ID": ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": SECRET_KEY}
@@ -316,13 +316,15 @@ def test_a_new_schedule_or_a_closed_bucket_is_no_pass(
         ("0 0 30 2 *", None),
     ],
 )
-def test_the_last_due_time(schedule: str, due: str | None) -> None:
-    found = last_due(schedule, datetime(2026, 12, 29, 2, 59, tzinfo=UTC))
+def test_the_last_due_time_follows_the_cron_schedule(schedule: str, due: str | None) -> None:
+    due_time = last_due(schedule, datetime(2026, 12, 29, 2, 59, tzinfo=UTC))
 
-    assert (found and f"{found:%Y-%m-%dT%H:%M}") == due
+    assert (due_time and f"{due_time:%Y-%m-%dT%H:%M}") == due
 
 
-def test_a_volume_moves_within_its_location(demo: VerifiedCluster) -> None:
+def test_the_volume_check_writes_and_reads_on_two_nodes_of_one_location(
+    demo: VerifiedCluster,
+) -> None:
     assert demo.verify("volume") == {"volume": "skipped: needs --billed"}
     assert "not one of addons.csi" in demo.verify("volume", options=("--billed",))["volume"]
 
@@ -361,7 +363,7 @@ def test_a_load_balancer_needs_healthy_targets(
     assert demo.cloud.load_balancers.get_all() == []
 
 
-def test_ctrl_c_leaves_nothing(demo: VerifiedCluster) -> None:
+def test_ctrl_c_deletes_the_verify_namespace(demo: VerifiedCluster) -> None:
     def interrupt(name: str) -> None:
         if name == "client-demo-cp-2":
             os.kill(os.getpid(), signal.SIGINT)
@@ -373,7 +375,7 @@ def test_ctrl_c_leaves_nothing(demo: VerifiedCluster) -> None:
     assert NAMESPACE_PATH not in demo.objects
 
 
-def test_only_its_own_leftovers_are_deleted(demo: VerifiedCluster) -> None:
+def test_verify_deletes_only_its_own_leftovers(demo: VerifiedCluster) -> None:
     demo.add_volume("own", "oxide-verify")
     demo.add_volume("of-a-user", "default")
     demo.add_volume("of-a-namesake", "oxide-verify", network="8")
@@ -382,11 +384,16 @@ def test_only_its_own_leftovers_are_deleted(demo: VerifiedCluster) -> None:
 
     demo.verify()
 
-    assert [one.name for one in demo.cloud.volumes.get_all()] == ["of-a-user", "of-a-namesake"]
-    assert [one.name for one in demo.cloud.load_balancers.get_all()] == ["oxide-verify-demo-8"]
+    assert [volume.name for volume in demo.cloud.volumes.get_all()] == [
+        "of-a-user",
+        "of-a-namesake",
+    ]
+    assert [balancer.name for balancer in demo.cloud.load_balancers.get_all()] == [
+        "oxide-verify-demo-8"
+    ]
 
 
-def test_a_cleanup_that_hangs_names_what_is_billed(
+def test_a_cleanup_timeout_lists_the_billed_leftovers(
     demo: VerifiedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(verify_leftovers, "TIMEOUT", 0)

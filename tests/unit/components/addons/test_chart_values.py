@@ -16,7 +16,7 @@ from tests.support.chart_values import CREDENTIALS, controller, csi
 pytestmark = pytest.mark.usefixtures("no_hetzner")
 
 
-def test_the_controller_starts_where_no_network_is_yet() -> None:
+def test_the_cloud_controller_can_start_before_the_cni() -> None:
     values = controller()
 
     assert values["networking"]["enabled"] is True
@@ -39,7 +39,7 @@ def test_pod_routes_exist_with_native_routing_only(settings: dict[str, Any], tex
     assert environment["HCLOUD_NETWORK_ROUTES_ENABLED"] == {"value": text}
 
 
-def test_load_balancers_reach_nodes_through_the_subnet_by_which_a_destroy_finds_them() -> None:
+def test_load_balancers_use_private_ips_in_the_worker_subnet() -> None:
     environment = controller()["env"]
 
     assert environment["HCLOUD_LOAD_BALANCERS_USE_PRIVATE_IP"] == {"value": "true"}
@@ -61,11 +61,11 @@ def test_controllers_have_as_many_pods_as_control_planes_and_at_most_two(
     assert driver["podDisruptionBudget"]["create"] is (pods > 1)
 
 
-def test_volumes_carry_the_cluster_and_its_network() -> None:
+def test_volumes_are_labelled_with_the_cluster_and_its_network() -> None:
     assert csi()["controller"]["volumeExtraLabels"] == {"cluster": "demo", "network": "4711"}
 
 
-def test_the_drivers_nodes_reach_the_metadata_service_and_run_everywhere() -> None:
+def test_csi_node_pods_use_the_host_network_and_tolerate_all_taints() -> None:
     node = csi()["node"]
 
     assert node["hostNetwork"] is True
@@ -76,26 +76,29 @@ def test_the_drivers_nodes_reach_the_metadata_service_and_run_everywhere() -> No
 def test_at_most_one_storage_class_is_the_default(default: str) -> None:
     classes = csi(encrypted_storage_class=True, default_storage_class=default)["storageClasses"]
 
-    assert [one["name"] for one in classes] == ["hcloud-volumes", "hcloud-volumes-encrypted"]
-    assert [one["name"] for one in classes if one["defaultStorageClass"]] == (
-        [default] if default != "none" else []
-    )
+    assert [storage_class["name"] for storage_class in classes] == [
+        "hcloud-volumes",
+        "hcloud-volumes-encrypted",
+    ]
+    assert [
+        storage_class["name"] for storage_class in classes if storage_class["defaultStorageClass"]
+    ] == ([default] if default != "none" else [])
     assert "extraParameters" not in classes[0]
     secret = classes[1]["extraParameters"]["csi.storage.k8s.io/node-publish-secret-name"]
     assert secret == "hcloud-csi-encryption"
 
 
-def test_the_api_of_a_lab_reaches_both_controllers_and_no_others(
+def test_both_controllers_get_hcloud_endpoint_only_if_it_is_set(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     assert "HCLOUD_ENDPOINT" not in controller()["env"]
     assert csi()["controller"]["extraEnvVars"] == []
-    there = "http://127.0.0.1:1/v1"
+    endpoint = "http://127.0.0.1:1/v1"
     monkeypatch.setattr(
-        "tests.support.chart_values.CREDENTIALS", replace(CREDENTIALS, endpoint=there)
+        "tests.support.chart_values.CREDENTIALS", replace(CREDENTIALS, endpoint=endpoint)
     )
-    assert controller()["env"]["HCLOUD_ENDPOINT"] == {"value": there}
-    assert csi()["controller"]["extraEnvVars"] == [{"name": "HCLOUD_ENDPOINT", "value": there}]
+    assert controller()["env"]["HCLOUD_ENDPOINT"] == {"value": endpoint}
+    assert csi()["controller"]["extraEnvVars"] == [{"name": "HCLOUD_ENDPOINT", "value": endpoint}]
 
 
 @pytest.mark.parametrize(("workers", "pods"), [(0, 1), (1, 1), (2, 2), (9, 2)])
@@ -106,17 +109,21 @@ def test_metrics_server_can_always_be_drained(workers: int, pods: int) -> None:
     assert values["podDisruptionBudget"]["enabled"] is (pods > 1)
 
 
-def test_the_approver_may_approve_serving_certificates_alone() -> None:
+def test_the_approver_may_approve_only_kubelet_serving_certificates() -> None:
     (signers,) = (rule for rule in RULES if "signers" in rule["resources"])
 
     assert signers["resourceNames"] == ["kubernetes.io/kubelet-serving"]
     assert not [rule for rule in RULES if "*" in rule["verbs"] or "*" in rule["resources"]]
 
 
-def test_oxides_own_values_undo_no_protection() -> None:
-    made = {
+def test_oxides_own_helm_values_disable_no_protection() -> None:
+    values_by_chart = {
         "hcloud-cloud-controller-manager": controller(),
         "hcloud-csi": csi(),
         "metrics-server": metrics_server_values(schedulable_workers=3),
     }
-    assert [one for name, values in made.items() for one in weaknesses(name, values)] == []
+    assert [
+        weakness
+        for name, values in values_by_chart.items()
+        for weakness in weaknesses(name, values)
+    ] == []

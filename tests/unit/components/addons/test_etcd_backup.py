@@ -20,13 +20,13 @@ BUCKET = {
 }
 
 
-def _made(**backup: Any) -> Recorder:
+def _record_cluster(**backup: Any) -> Recorder:
     args = {"admin_cidrs": ["203.0.113.7/32"], "backup": {"bucket": BUCKET, **backup}}
     return record(lambda: Cluster("x", args))
 
 
 def test_the_keys_of_the_bucket_are_in_a_secret_only() -> None:
-    recorder = _made(schedule="0 3 * * *")
+    recorder = _record_cluster(schedule="0 3 * * *")
     secret = recorder.named("x-etcd-backup-bucket")
     (container,) = recorder.named("x-etcd-backup", CRON_JOB).inputs["spec"]["jobTemplate"]["spec"][
         "template"
@@ -35,10 +35,10 @@ def test_the_keys_of_the_bucket_are_in_a_secret_only() -> None:
     assert secret.inputs["stringData"]["AWS_SECRET_ACCESS_KEY"] == SECRET_KEY
     assert "stringData" in secret.secret_inputs
     assert SECRET_KEY not in str(container)
-    variables = {one["name"]: one["value"] for one in container["env"]}
+    variables = {variable["name"]: variable["value"] for variable in container["env"]}
     assert variables["S3_PREFIX"] == "x"
     assert variables["AGE_RECIPIENT_PUBLIC_KEY"] == BUCKET["age_public_key"]
 
 
-def test_a_bucket_alone_runs_nothing_in_the_cluster() -> None:
-    assert _made().of_type(CRON_JOB) == []
+def test_a_bucket_without_a_schedule_creates_no_cron_job() -> None:
+    assert _record_cluster().of_type(CRON_JOB) == []

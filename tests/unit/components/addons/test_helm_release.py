@@ -24,7 +24,7 @@ def _checked(monkeypatch: pytest.MonkeyPatch, storage: Storage, values: dict[str
     return _refuse_new_weaknesses("cilium", values, "kubeconfig")
 
 
-def test_a_value_that_newly_undoes_a_protection_is_rejected(
+def test_a_helm_value_that_newly_disables_a_protection_is_rejected(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     for storage in (Storage("deployed", config={"debug": {"enabled": True}}), Storage()):
@@ -32,7 +32,7 @@ def test_a_value_that_newly_undoes_a_protection_is_rejected(
             _checked(monkeypatch, storage, AUDITED)
 
 
-def test_a_weakness_that_the_release_has_is_accepted(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_weakness_that_is_already_deployed_is_accepted(monkeypatch: pytest.MonkeyPatch) -> None:
     storage = Storage("deployed", config=AUDITED)
 
     assert _checked(monkeypatch, storage, {**AUDITED, "debug": {}}) == {**AUDITED, "debug": {}}
@@ -41,14 +41,16 @@ def test_a_weakness_that_the_release_has_is_accepted(monkeypatch: pytest.MonkeyP
     assert "policyAuditMode" not in str(raised.value)
 
 
-def test_a_cluster_that_does_not_answer_rejects_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_helm_values_are_accepted_if_the_deployed_release_is_unreadable(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     storage = Storage("deployed")
     storage.secrets["sh.helm.release.v1.cilium.v1"]["data"]["release"] = "unreadable"
 
     assert _checked(monkeypatch, storage, AUDITED) == AUDITED
 
 
-def _upgrades(monkeypatch: pytest.MonkeyPatch, storage: Storage) -> None:
+def _run_upgrade_hook(monkeypatch: pytest.MonkeyPatch, storage: Storage) -> None:
     """The hook that the engine calls before Helm upgrades Cilium."""
     hooks = {}
 
@@ -65,7 +67,7 @@ def _upgrades(monkeypatch: pytest.MonkeyPatch, storage: Storage) -> None:
     resolve(pulumi.Output.from_input(hooks["x-before-upgrade"](None)))
 
 
-def test_secrets_that_a_job_renews_are_helms_and_outlast_the_chart(
+def test_hubble_secrets_get_helm_ownership_and_the_keep_policy(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     storage = Storage("deployed")
@@ -74,11 +76,11 @@ def test_secrets_that_a_job_renews_are_helms_and_outlast_the_chart(
         "data": {},
     }
 
-    _upgrades(monkeypatch, storage)
+    _run_upgrade_hook(monkeypatch, storage)
 
-    shared = storage.secrets["hubble-server-certs"]["metadata"]
-    assert shared["labels"] == {"app.kubernetes.io/managed-by": "Helm"}
-    assert shared["annotations"] == {
+    metadata = storage.secrets["hubble-server-certs"]["metadata"]
+    assert metadata["labels"] == {"app.kubernetes.io/managed-by": "Helm"}
+    assert metadata["annotations"] == {
         "meta.helm.sh/release-name": "cilium",
         "meta.helm.sh/release-namespace": "kube-system",
         "helm.sh/resource-policy": "keep",
@@ -86,19 +88,19 @@ def test_secrets_that_a_job_renews_are_helms_and_outlast_the_chart(
     assert "hubble-relay-client-certs" not in storage.secrets
 
 
-def test_an_operation_of_another_user_has_as_much_time_as_helm(
+def test_another_users_pending_upgrade_blocks_until_helms_timeout(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     storage = Storage("deployed", "pending-upgrade", ours=False)
 
-    def began(minutes: int) -> None:
+    def set_age(minutes: int) -> None:
         moment = datetime.now(UTC) - timedelta(minutes=minutes)
         for secret in storage.secrets.values():
             secret["metadata"]["creationTimestamp"] = moment.isoformat()
 
-    began(14)
+    set_age(14)
     with pytest.raises(OxideError, match="revision 2"):
-        _upgrades(monkeypatch, storage)
-    began(16)
-    _upgrades(monkeypatch, storage)
+        _run_upgrade_hook(monkeypatch, storage)
+    set_age(16)
+    _run_upgrade_hook(monkeypatch, storage)
     assert storage.statuses() == ["superseded", "deployed"]

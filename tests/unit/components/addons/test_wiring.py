@@ -22,39 +22,45 @@ def _token(monkeypatch: pytest.MonkeyPatch, no_hetzner: None) -> None:
     monkeypatch.setenv("HCLOUD_TOKEN", TOKEN)
 
 
-def _made(**addons: Any) -> Recorder:
+def _record_cluster(**addons: Any) -> Recorder:
     args = {"admin_cidrs": ["203.0.113.7/32"], "location": "fsn1", "addons": addons}
     return record(lambda: Cluster("x", args))
 
 
 def test_the_token_is_in_one_secret_and_nowhere_in_plain_text() -> None:
-    recorder = _made(csi=True)
+    recorder = _record_cluster(csi=True)
     secret = recorder.named("x-hcloud", SECRET)
 
     assert secret.inputs["metadata"] == {"name": "hcloud", "namespace": "kube-system"}
     assert secret.inputs["stringData"]["token"] == TOKEN
     assert "stringData" in secret.secret_inputs
-    others = [r.inputs for r in recorder.registrations if r.name not in ("x-hcloud", "x-oxide")]
+    others = [
+        resource.inputs
+        for resource in recorder.registrations
+        if resource.name not in ("x-hcloud", "x-oxide")
+    ]
     assert TOKEN not in str(others)
 
 
-def test_another_token_has_another_fingerprint_that_tells_nothing_of_it() -> None:
-    found = []
+def test_the_token_fingerprint_is_not_secret_and_not_part_of_the_token() -> None:
+    credentials = []
 
     def build() -> None:
-        found.append(hcloud_credentials("one", Account(), 4711, pulumi.ResourceOptions()))
+        credentials.append(hcloud_credentials("one", Account(), 4711, pulumi.ResourceOptions()))
 
     record(build)
-    fingerprint, hidden = resolve(found[0].fingerprint)
+    fingerprint, is_secret = resolve(credentials[0].fingerprint)
 
-    assert not hidden
+    assert not is_secret
     assert len(fingerprint) == 16
     assert fingerprint not in TOKEN
 
 
 def test_the_controller_reads_the_token_from_the_secret() -> None:
     values = {"env": {"HCLOUD_LOAD_BALANCERS_TYPE": {"value": "lb21"}}}
-    release = _made(cloud_controller={"values": values}).named("x-cloud-controller", RELEASE)
+    release = _record_cluster(cloud_controller={"values": values}).named(
+        "x-cloud-controller", RELEASE
+    )
 
     assert release.inputs["skipAwait"] is True
     assert release.inputs["namespace"] == "kube-system"
@@ -66,25 +72,25 @@ def test_the_controller_reads_the_token_from_the_secret() -> None:
 
 
 def test_the_controller_is_waited_for_before_and_after_the_nodes() -> None:
-    recorder = _made(cloud_controller=True)
+    recorder = _record_cluster(cloud_controller=True)
 
     for wait in ("x-cilium-rollout", "x-addons-rollout"):
         revisions = recorder.named(wait).inputs["revisions"]
         assert sorted(revisions) == ["cilium", "hcloud-cloud-controller-manager"]
 
 
-def test_the_driver_is_waited_for_and_has_no_passphrase_unless_it_encrypts() -> None:
-    recorder = _made(csi={"chart": "./charts/hcloud-csi"})
+def test_the_csi_driver_is_awaited_and_has_no_passphrase_by_default() -> None:
+    recorder = _record_cluster(csi={"chart": "./charts/hcloud-csi"})
     release = recorder.named("x-csi", RELEASE)
 
     assert release.inputs["name"] in recorder.named("x-addons-rollout").inputs["revisions"]
     # A chart with a path has no repository.
     assert "repositoryOpts" not in release.inputs
-    assert [r.name for r in recorder.of_type(SECRET)] == ["x-hcloud"]
+    assert [resource.name for resource in recorder.of_type(SECRET)] == ["x-hcloud"]
 
 
-def test_an_encrypted_class_comes_after_its_passphrase() -> None:
-    recorder = _made(csi={"encrypted_storage_class": True})
+def test_an_encrypted_storage_class_depends_on_its_passphrase() -> None:
+    recorder = _record_cluster(csi={"encrypted_storage_class": True})
     secret = recorder.named("x-csi-encryption", SECRET)
 
     assert "x-csi-encryption" in recorder.named("x-csi", RELEASE).dependencies
@@ -96,8 +102,8 @@ def test_an_encrypted_class_comes_after_its_passphrase() -> None:
     assert guarded == ["csi", "csi.encryptedStorageClass"]
 
 
-def test_objects_that_a_snapshot_has_brought_are_adopted() -> None:
-    provider = _made().named("x-kubernetes")
+def test_objects_restored_from_a_snapshot_are_adopted() -> None:
+    provider = _record_cluster().named("x-kubernetes")
 
     assert (provider.inputs["upsertExistingObjects"], provider.inputs["enablePatchForce"]) == (
         "true",
@@ -105,8 +111,8 @@ def test_objects_that_a_snapshot_has_brought_are_adopted() -> None:
     )
 
 
-def test_the_approver_lets_no_client_become_a_node() -> None:
-    recorder = _made(metrics_server=True)
+def test_the_approver_cannot_approve_client_certificates() -> None:
+    recorder = _record_cluster(metrics_server=True)
     role = recorder.named("x-certificate-approver-clusterrole")
 
     (signers,) = (rule for rule in role.inputs["rules"] if rule["resources"] == ["signers"])
@@ -115,13 +121,16 @@ def test_the_approver_lets_no_client_become_a_node() -> None:
 
 
 def test_the_approver_runs_before_the_cloud_controller_has_initialized_a_node() -> None:
-    deployment = _made(metrics_server=True).named("x-certificate-approver-deployment")
+    deployment = _record_cluster(metrics_server=True).named("x-certificate-approver-deployment")
 
-    tolerated = {one["key"] for one in deployment.inputs["spec"]["template"]["spec"]["tolerations"]}
+    tolerated = {
+        toleration["key"]
+        for toleration in deployment.inputs["spec"]["template"]["spec"]["tolerations"]
+    }
     assert "node.cloudprovider.kubernetes.io/uninitialized" in tolerated
 
 
-def _scaled(**settings: Any) -> Recorder:
+def _record_autoscaled(**settings: Any) -> Recorder:
     pool = {"name": "batch", "autoscale": {"min": 1, "max": 5}, "server_type": "cax21"}
     args = {
         "admin_cidrs": ["203.0.113.7/32"],
@@ -132,8 +141,8 @@ def _scaled(**settings: Any) -> Recorder:
     return record(lambda: Cluster("x", args))
 
 
-def test_the_autoscaler_learns_how_servers_are_made_from_a_secret_alone() -> None:
-    recorder = _scaled()
+def test_the_autoscaler_gets_its_node_configs_only_from_a_secret() -> None:
+    recorder = _record_autoscaled()
     secret = recorder.named("x-autoscaler-config", SECRET)
     deployment = recorder.named("x-autoscaler")
     (group, config), *others = json.loads(secret.inputs["stringData"]["cluster.json"])[
@@ -153,7 +162,7 @@ def test_the_autoscaler_learns_how_servers_are_made_from_a_secret_alone() -> Non
 
 
 def test_the_autoscaler_gets_a_group_of_lower_priority_for_each_fallback_type() -> None:
-    recorder = _scaled(fallback_server_types=["cpx32", "cax31"])
+    recorder = _record_autoscaled(fallback_server_types=["cpx32", "cax31"])
     secret = recorder.named("x-autoscaler-config", SECRET)
     configs = json.loads(secret.inputs["stringData"]["cluster.json"])["nodeConfigs"]
     first, second = sorted(configs)
@@ -177,14 +186,14 @@ def test_the_autoscaler_gets_a_group_of_lower_priority_for_each_fallback_type() 
     ]
 
 
-def test_the_autoscaler_knows_every_label_and_taint_before_there_is_a_node() -> None:
+def test_the_autoscalers_node_template_has_every_label_and_taint() -> None:
     """It scales up an empty pool only for pods that would fit its nodes."""
     register = {"register-with-taints": "gpu=:NoSchedule", "node-labels": "rack=r1,kind=none"}
     patches = [
         {"machine": {"nodeLabels": {"disk": "ssd", "kind": "all"}}},
         {"machine": {"nodeLabels": {"kind": "worker"}, "kubelet": {"extraArgs": register}}},
     ]
-    secret = _scaled(
+    secret = _record_autoscaled(
         talos={
             "patches": {"all": [json.dumps(patches[0])], "workers": [json.dumps(patches[1])]},
             "extensions": ["siderolabs/gvisor"],
@@ -217,26 +226,28 @@ def test_the_autoscaler_knows_every_label_and_taint_before_there_is_a_node() -> 
     assert config["taints"] == [{"key": "gpu", "value": "", "effect": "NoSchedule"}]
 
 
-def test_the_autoscaler_expects_no_zone_where_the_cloud_controller_gives_none() -> None:
-    switch = {"HCLOUD_INSTANCES_ZONE_LABEL_ENABLED": {"value": "false"}}
-    controller = {"values": {"env": switch}}
-    secret = _scaled(addons={"cloud_controller": controller}).named("x-autoscaler-config", SECRET)
+def test_the_node_template_has_no_zone_if_zone_labels_are_disabled() -> None:
+    environment = {"HCLOUD_INSTANCES_ZONE_LABEL_ENABLED": {"value": "false"}}
+    controller = {"values": {"env": environment}}
+    secret = _record_autoscaled(addons={"cloud_controller": controller}).named(
+        "x-autoscaler-config", SECRET
+    )
     (config,) = json.loads(secret.inputs["stringData"]["cluster.json"])["nodeConfigs"].values()
 
     assert "topology.kubernetes.io/region" in config["labels"]
     assert not [key for key in config["labels"] if key.endswith("/zone")]
 
 
-def test_the_autoscaler_gets_the_id_of_an_image_that_the_user_has_made() -> None:
+def test_the_autoscaler_gets_the_id_of_a_custom_image() -> None:
     arm = {"control_plane_server_type": "cax21", "worker_server_type": "cax21"}
-    secret = _scaled(talos={"image": "815"}, **arm).named("x-autoscaler-config", SECRET)
+    secret = _record_autoscaled(talos={"image": "815"}, **arm).named("x-autoscaler-config", SECRET)
     (config,) = json.loads(secret.inputs["stringData"]["cluster.json"])["nodeConfigs"].values()
 
     assert config["imagesForArch"] == {"arm64": "815"}
 
 
-def test_the_nodes_of_an_autoscaled_pool_wait_for_the_autoscaler_and_go_with_the_cluster() -> None:
-    recorder = _scaled()
+def test_an_autoscaled_pool_awaits_the_autoscaler_and_is_deleted_with_the_cluster() -> None:
+    recorder = _record_autoscaled()
     nodes = recorder.named("x-batch-nodes")
     secret = recorder.named("x-autoscaler-config", SECRET)
     group = json.loads(secret.inputs["stringData"]["cluster.json"])["nodeConfigs"].popitem()[1]
@@ -250,7 +261,7 @@ def test_the_nodes_of_an_autoscaled_pool_wait_for_the_autoscaler_and_go_with_the
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("rollout", "held"),
+    ("rollout", "hold_reason"),
     [
         ({}, ""),
         ({"canary": ["batch"]}, ""),
@@ -258,28 +269,34 @@ def test_the_nodes_of_an_autoscaled_pool_wait_for_the_autoscaler_and_go_with_the
         ({"pause": True, "canary": ["batch"]}, "rollout.pause"),
     ],
 )
-def test_a_pause_holds_the_nodes_of_an_autoscaled_pool_also_where_it_is_the_canary(
-    rollout: dict[str, Any], held: str
+def test_a_paused_rollout_holds_an_autoscaled_pool_even_as_the_canary(
+    rollout: dict[str, Any], hold_reason: str
 ) -> None:
-    assert _scaled(rollout=rollout).named("x-batch-nodes").inputs["held"] == held
+    assert _record_autoscaled(rollout=rollout).named("x-batch-nodes").inputs["held"] == hold_reason
 
 
-def test_what_changes_nodes_gets_the_times_that_the_settings_give() -> None:
-    times = {"drain_timeout": 111, "node_timeout": 222, "max_unavailable": 3}
-    made = _scaled(rollout=times).registrations
-    for key, value in times.items():
-        found = {one.type: one.inputs[key] for one in made if key in one.inputs}
+def test_nodes_and_autoscaled_pools_get_the_rollout_settings() -> None:
+    rollout = {"drain_timeout": 111, "node_timeout": 222, "max_unavailable": 3}
+    registrations = _record_autoscaled(rollout=rollout).registrations
+    for key, value in rollout.items():
+        values_by_type = {
+            resource.type: resource.inputs[key]
+            for resource in registrations
+            if key in resource.inputs
+        }
 
-        assert set(found.values()) == {value}
-        assert found.keys() >= {"oxide:index:AutoscaledPool", "oxide:index:Node"}
+        assert set(values_by_type.values()) == {value}
+        assert values_by_type.keys() >= {"oxide:index:AutoscaledPool", "oxide:index:Node"}
 
 
 def test_private_workers_of_the_autoscaler_have_no_firewall() -> None:
     settings = {"network": {"public_nodes": "controlPlanes", "nat_gateway": "10.0.2.2"}}
     (container,) = (
-        _scaled(**settings).named("x-autoscaler").inputs["spec"]["template"]["spec"]["containers"]
+        _record_autoscaled(**settings)
+        .named("x-autoscaler")
+        .inputs["spec"]["template"]["spec"]["containers"]
     )
-    environment = {one["name"]: one.get("value") for one in container["env"]}
+    environment = {variable["name"]: variable.get("value") for variable in container["env"]}
 
     assert "HCLOUD_FIREWALL" not in environment
     assert (environment["HCLOUD_PUBLIC_IPV4"], environment["HCLOUD_PUBLIC_IPV6"]) == (

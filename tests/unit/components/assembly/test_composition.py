@@ -42,29 +42,36 @@ SERVER = "hcloud:index/server:Server"
 def _comparable(recorder: Recorder) -> Counter[str]:
     """Return each custom resource with its options and inputs, without the ids of the mocks."""
     # A resource that `Cluster` names `c-x` is named `c-cp-x` in a composed cluster.
-    shared = {one.name for one in recorder.registrations if "Operations$" in one.urn}
+    shared = {resource.name for resource in recorder.registrations if "Operations$" in resource.urn}
     shared = {name for name in shared if not re.fullmatch(r"c-\w+-\d", name)} | {"c-cp-oxide"}
 
     def name(text: str) -> str:
         return text.replace("c-cp-", "c-") if text in shared else text
 
-    def text(one: recording.Registration) -> str:
-        options = one.protect, one.ignore_changes, name(one.deleted_with), one.secret_inputs
-        differ = ("server_urn", "is_composed", "settings_form")
-        inputs = {key: value for key, value in sorted(one.inputs.items()) if key not in differ}
-        needs = sorted(map(name, one.dependencies))
-        if "c-network-worker" in needs:
+    def text(resource: recording.Registration) -> str:
+        options = (
+            resource.protect,
+            resource.ignore_changes,
+            name(resource.deleted_with),
+            resource.secret_inputs,
+        )
+        ignored_keys = ("server_urn", "is_composed", "settings_form")
+        inputs = {
+            key: value for key, value in sorted(resource.inputs.items()) if key not in ignored_keys
+        }
+        dependencies = sorted(map(name, resource.dependencies))
+        if "c-network-worker" in dependencies:
             # The network implies it.
-            needs = [other for other in needs if other != "c-identity"]
-        return f"{one.type} {name(one.name)} {options[:3]} {sorted(options[3])} {needs} {inputs}"
+            dependencies = [other for other in dependencies if other != "c-identity"]
+        return f"{resource.type} {name(resource.name)} {options[:3]} {sorted(options[3])} {dependencies} {inputs}"
 
-    return Counter(text(one) for one in recorder.registrations if one.custom)
+    return Counter(text(resource) for resource in recorder.registrations if resource.custom)
 
 
 def test_a_composed_cluster_has_the_resources_inputs_and_order_of_a_cluster() -> None:
     pool = {"count": 1, "server_type": "cax21", "labels": {"tier": "db"}}
     shared = {"addons": {"cloud_controller": True}, "rollout": {"max_unavailable": 2}}
-    whole: Any = {
+    cluster_args: Any = {
         **shared,
         "admin_cidrs": ADMINS,
         "workers": 2,
@@ -91,7 +98,7 @@ def test_a_composed_cluster_has_the_resources_inputs_and_order_of_a_cluster() ->
         "pools": {"worker": {"count": 2}, "db": pool},
         "cilium": {"encryption": "ipsec"},
     }
-    expected = _comparable(record(lambda: oxide.Cluster("c", whole)))
+    expected = _comparable(record(lambda: oxide.Cluster("c", cluster_args)))
     composed = _comparable(record(lambda: compose(**specs)))
 
     assert len(expected) > 60
@@ -99,16 +106,18 @@ def test_a_composed_cluster_has_the_resources_inputs_and_order_of_a_cluster() ->
 
 
 def test_every_setting_is_an_argument_of_one_component() -> None:
-    def leaves(kind: Any, above: str) -> Iterator[str]:
-        for one in settings_of(kind):
-            path = f"{above}{one.key}"
-            yield from leaves(one.type, f"{path}.") if one.members else [path]
+    def leaves(kind: Any, prefix: str) -> Iterator[str]:
+        for setting in settings_of(kind):
+            path = f"{prefix}{setting.key}"
+            yield from leaves(setting.type, f"{path}.") if setting.members else [path]
 
-    paths = [*POOL_SETTINGS, *(one.path for one in all_arguments())]
-    names = [(one.component, one.name) for one in all_arguments()]
-    lost = [one for one in leaves(Settings, "") if not any(map(f"{one}.".startswith, paths))]
+    paths = [*POOL_SETTINGS, *(argument.path for argument in all_arguments())]
+    names = [(argument.component, argument.name) for argument in all_arguments()]
+    uncovered = [
+        path for path in leaves(Settings, "") if not any(map(f"{path}.".startswith, paths))
+    ]
 
-    assert lost == []
+    assert uncovered == []
     assert len(names) == len(set(names))
     assert spec_types.spec_types() == spec_types.MODULE.read_text(), (
         "run `.venv/bin/python -m scripts.settings_reference`"
@@ -180,7 +189,7 @@ def test_one_message_names_the_problems_of_all_components() -> None:
         ),
     ],
 )
-def test_an_argument_that_cannot_work_is_rejected(specs: dict[str, Any], problem: str) -> None:
+def test_an_invalid_component_argument_is_rejected(specs: dict[str, Any], problem: str) -> None:
     lines, _ = program_failure(lambda: compose(**specs))
 
     assert problem in "\n".join(lines)
@@ -228,12 +237,12 @@ def test_talos_and_api_can_be_nested() -> None:
         "talos": {"disk_encryption": True, "patches": {"control_planes": [PATCH]}},
         "api": {"load_balancer": "private"},
     }
-    plain, one, other = (
+    plain, from_flat, from_nested = (
         _comparable(record(lambda: compose(plane=args)))  # noqa: B023
         for args in ({}, flat, nested)
     )
 
-    assert plain != one == other
+    assert plain != from_flat == from_nested
 
 
 def test_all_components_need_the_same_hetzner_project() -> None:
@@ -289,7 +298,7 @@ def test_a_program_can_reuse_its_arguments_for_the_next_pool() -> None:
         oxide.WorkerPool("web", args)
         oxide.CiliumRelease("cilium", {"control_plane": plane})
 
-    servers = sorted(one.inputs["name"] for one in record(program).of_type(SERVER))
+    servers = sorted(server.inputs["name"] for server in record(program).of_type(SERVER))
 
     assert servers == ["c-cp-1", "c-db-1", "c-db-2", "c-web-2", "c-web-3"]
 
@@ -304,13 +313,15 @@ def test_renaming_cilium_or_the_image_deletes_nothing() -> None:
             plane = declare_control_plane(image_name=name)
             oxide.CiliumRelease(name, {"control_plane": plane, **access})
 
-        return {one.urn: one for one in record(program).registrations if one.custom}
+        return {
+            resource.urn: resource for resource in record(program).registrations if resource.custom
+        }
 
     before = resources("old")
 
     assert before.keys() == resources("new").keys()
     # A new parent changes the URNs.
-    retained = sorted(one.name for one in before.values() if one.is_retained)
+    retained = sorted(resource.name for resource in before.values() if resource.is_retained)
     assert retained == ["c-cilium", "c-cilium-metadata-policy"]
 
 
@@ -320,16 +331,18 @@ def test_a_pool_cannot_switch_between_control_plane_and_join() -> None:
     def joined() -> None:
         oxide.WorkerPool("c-db", {"join": compose(pools={}).join, "name": "db", "count": 1})
 
-    one, other = (
+    with_join, with_control_plane = (
         record(program).named("c-db-1-deletion")
         for program in (joined, lambda: compose(pools={"db": {"count": 1}}))
     )
 
-    assert one.urn == other.urn
-    for olds, news in permutations((one, other)):
+    assert with_join.urn == with_control_plane.urn
+    for olds, news in permutations((with_join, with_control_plane)):
         (refusal,) = _refusals(olds, news)
         assert "cannot switch between control_plane and join" in refusal
-    assert _refusals(one, one) == _refusals(other, other) == []
+    assert (
+        _refusals(with_join, with_join) == _refusals(with_control_plane, with_control_plane) == []
+    )
 
 
 def test_a_pool_cannot_get_a_new_name() -> None:
@@ -347,7 +360,7 @@ def _named_pool(name: str) -> None:
 
 
 def _refusals(*deletions: recording.Registration) -> list[str]:
-    olds, news = (load(DeletionProps, one.inputs) for one in deletions)
+    olds, news = (load(DeletionProps, deletion.inputs) for deletion in deletions)
     return list(DeletionLifeCycle().check(olds, news))
 
 
@@ -424,10 +437,10 @@ def test_an_exported_component_does_not_show_its_arguments() -> None:
 
 def test_two_composed_clusters_share_a_program_but_no_component() -> None:
     recorder = record(lambda: compose("a") and compose("b", pools={}))
-    servers = sorted(one.inputs["name"] for one in recorder.of_type(SERVER))
+    servers = sorted(server.inputs["name"] for server in recorder.of_type(SERVER))
 
     assert servers == ["a-cp-1", "a-worker-1", "b-cp-1"]
-    assert len({one.urn for one in recorder.registrations}) == len(recorder.registrations)
+    assert len({resource.urn for resource in recorder.registrations}) == len(recorder.registrations)
 
     def sharing() -> None:
         spec: Any = compose("a").spec
@@ -495,6 +508,6 @@ def test_standalone_components_update_control_planes_then_workers_then_kubernete
         oxide.WorkerPool("worker", {"join": join, "count": 1}, after)
 
     steps = ("oxide:index:Node", "oxide:index:KubernetesVersion")
-    order = [one.name for one in record(program).registrations if one.type in steps]
+    order = [resource.name for resource in record(program).registrations if resource.type in steps]
 
     assert order == ["cp-1", "cp-2", "cp-3", "worker-1", "cp-kubernetes-version"]

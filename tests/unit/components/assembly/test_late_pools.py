@@ -1,4 +1,4 @@
-"""A composed program that has not ended well never removes the nodes of a pool."""
+"""A composed program that has failed or not finished never removes the nodes of a pool."""
 
 import asyncio
 import sys
@@ -20,7 +20,7 @@ from oxide_components.components.assembly import composition
 from oxide_components.components.base import part
 from oxide_components.engine import program_end
 from oxide_components.engine.properties import load
-from oxide_components.provider.identity import cluster_identity as identity
+from oxide_components.provider.identity import cluster_identity
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
 from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
 from oxide_components.provider.nodes.resources.roster_props import RosterProps
@@ -112,8 +112,8 @@ def test_a_program_that_waits_for_its_cluster_runs_but_removes_only_an_empty_poo
 
         return _identity(program)
 
-    monkeypatch.setattr(identity, "client_problem", lambda _: None)
-    monkeypatch.setattr(identity, "config_refusals", lambda *_: [])
+    monkeypatch.setattr(cluster_identity, "client_problem", lambda _: None)
+    monkeypatch.setattr(cluster_identity, "config_refusals", lambda *_: [])
     both = waiting(web=1, db=1)
     without = waiting(web=1)
     empty = waiting(web=1, db=0)
@@ -180,7 +180,7 @@ def _in_apply(body: Any) -> None:
 @pytest.mark.parametrize(
     ("start", "pools"), [(pulumi.run, None), (_in_task, ["web"]), (_in_apply, ["web"])]
 )
-def test_a_program_may_await_between_components_but_only_its_main_task_has_a_certain_end(
+def test_a_program_may_await_but_only_its_main_task_finalizes_the_pools(
     start: Any, pools: list[str] | None
 ) -> None:
     async def body() -> None:
@@ -220,7 +220,7 @@ def test_a_late_pool_in_a_task_creates_nothing(monkeypatch: pytest.MonkeyPatch) 
     assert "ClusterIdentity" not in engine.inputs
 
 
-def test_a_program_that_leaves_a_task_running_has_no_certain_end() -> None:
+def test_the_pool_list_is_not_final_while_a_task_is_running() -> None:
     def program() -> None:
         compose()
         pulumi.Output.from_input(
@@ -246,7 +246,9 @@ def test_a_pool_in_an_apply_stops_a_roster_that_has_not_started() -> None:
     assert not [name for name in created if name.endswith("roster")]
 
 
-def test_a_program_that_awaits_its_incomplete_cluster_ends(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_program_that_awaits_its_incomplete_cluster_fails_without_hanging(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     async def program() -> None:
         await oxide.Network("network", {}).network_id.future()
 
@@ -256,7 +258,7 @@ def test_a_program_that_awaits_its_incomplete_cluster_ends(monkeypatch: pytest.M
         testing.run(program)
 
 
-def test_a_task_that_only_sleeps_does_not_make_the_end_uncertain() -> None:
+def test_the_pool_list_is_final_despite_a_sleeping_task() -> None:
     """Oxide starts such a task itself."""
 
     def program() -> None:

@@ -22,15 +22,17 @@ OLD = "urn:pulumi:test::project::own:index:Platform$oxide:index:WorkerPool::old"
     ],
     ids=["URN", "output", "name", "parent"],
 )
-def test_the_nodes_get_the_alias(
+def test_nodes_inherit_the_alias_of_their_pool(
     alias: Callable[[], Any], name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     sent = {}
     register = testing.Recorder.RegisterResource
 
-    def noting(self: testing.Recorder, request: Any) -> Any:
+    def record_request(self: testing.Recorder, request: Any) -> Any:
         if request.aliases and "Operations" in request.parent:
-            sent[request.type, request.name] = [one.spec.name for one in request.aliases]
+            sent[request.type, request.name] = [
+                sent_alias.spec.name for sent_alias in request.aliases
+            ]
         return register(self, request)
 
     def program() -> None:
@@ -46,7 +48,7 @@ def test_the_nodes_get_the_alias(
         oxide.WorkerPool("web-big", pool)
         oxide.CiliumRelease("cilium", {"control_plane": plane})
 
-    monkeypatch.setattr(testing.Recorder, "RegisterResource", noting)
+    monkeypatch.setattr(testing.Recorder, "RegisterResource", record_request)
     testing.run(program)
 
     assert sent == {(f"oxide:index:{kind}", "web-g2-1"): [name] for kind in ("Node", "NodeConfig")}

@@ -20,7 +20,7 @@ def _cluster(generation: int, **provider: Any) -> Recorder:
     return record(build)
 
 
-def test_generation_1_adds_nothing() -> None:
+def test_credentials_generation_1_adds_no_rotation_resources() -> None:
     recorded = _cluster(1)
 
     assert recorded.of_type(AUTHORITIES) == recorded.of_type("oxide:index:RotationPass") == []

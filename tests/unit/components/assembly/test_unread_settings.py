@@ -1,4 +1,4 @@
-"""A new cluster is told which settings of its stack differ from the program's arguments."""
+"""A new cluster warns of stack settings that differ from the program's arguments."""
 
 import re
 import shutil
@@ -37,7 +37,7 @@ def _differences(settings, arguments):
 
 
 @pytest.mark.slow
-def test_the_warning_ends_with_the_first_update(tmp_path):
+def test_only_the_first_update_warns_of_unread_settings(tmp_path):
     (tmp_path / "__main__.py").write_text(COMPOSED)
 
     first = testing.run("__main__.py", config=SETTINGS)
@@ -61,7 +61,7 @@ def test_the_warning_ends_with_the_first_update(tmp_path):
         ({"workerPools": [{"name": "a", "count": 1}]}, {}, "workerPools"),
     ],
 )
-def test_a_setting_that_the_cluster_lacks_is_named(settings, arguments, path):
+def test_a_setting_that_the_program_does_not_pass_is_reported(settings, arguments, path):
     assert _differences(settings, arguments) == [path]
 
 
@@ -76,7 +76,7 @@ def test_a_setting_that_the_cluster_lacks_is_named(settings, arguments, path):
         ({"location": "westeurope", "network": "default", "backup": {"days": 3}}, {}),
     ],
 )
-def test_passed_settings_and_keys_with_another_purpose_are_not_named(settings, arguments):
+def test_passed_settings_and_unrelated_keys_are_not_reported(settings, arguments):
     assert _differences(settings, arguments) == []
 
 
@@ -89,7 +89,7 @@ def test_a_program_that_passes_all_settings_gets_no_warning(file, monkeypatch):
     assert _differences(settings, settings) == []
 
 
-def test_declared_defaults_are_not_named(tmp_path):
+def test_project_defaults_are_not_reported_as_unread(tmp_path):
     shutil.copy(ROOT / "Pulumi.yaml", tmp_path)
 
     assert _differences({"controlPlanes": 3, "workers": 5}, {"control_planes": 1}) == ["workers"]

@@ -27,13 +27,13 @@ class Plane(Part):
     ],
     ids=["URN", "output", "type and name", "name"],
 )
-def test_operations_gets_the_alias(
+def test_the_operations_component_inherits_the_control_planes_alias(
     alias: Callable[[], Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     sent = {}
     register = Recorder.RegisterResource
 
-    def noting(self: Recorder, request: Any) -> Any:
+    def record_request(self: Recorder, request: Any) -> Any:
         sent[request.type] = request
         return register(self, request)
 
@@ -41,10 +41,10 @@ def test_operations_gets_the_alias(
         opts = pulumi.ResourceOptions(aliases=[alias()])
         operations.Operations(Plane("new", opts))
 
-    monkeypatch.setattr(Recorder, "RegisterResource", noting)
+    monkeypatch.setattr(Recorder, "RegisterResource", record_request)
     record(program)
     request = sent["oxide:index:Operations"]
-    (found,) = [*request.aliasURNs, *map(str, request.aliases)]
+    (sent_alias,) = [*request.aliasURNs, *map(str, request.aliases)]
 
-    assert "old" in found
-    assert "ControlPlane" not in found
+    assert "old" in sent_alias
+    assert "ControlPlane" not in sent_alias

@@ -42,7 +42,7 @@ class Program:
         self.hooks: dict[tuple[str, str], list[Any]] = {}
         config = ClusterConfig.parse(raw(SMALL | settings), secret_keys=["backup"], stack="demo")
 
-        def note(args: pulumi.ResourceTransformationArgs) -> None:
+        def record_hooks(args: pulumi.ResourceTransformationArgs) -> None:
             bound = args.opts.hooks or pulumi.ResourceHookBinding()
             hooks = [*(bound.before_create or ()), *(bound.before_update or ())]
             self.hooks[args.type_, args.name] = [
@@ -50,11 +50,13 @@ class Program:
             ]
 
         def build() -> None:
-            pulumi.runtime.register_stack_transformation(note)
+            pulumi.runtime.register_stack_transformation(record_hooks)
             Cluster("cluster", config)
 
         recorder = record(build)
-        self.inputs = {(one.type, one.name): one.inputs for one in recorder.registrations}
+        self.inputs = {
+            (resource.type, resource.name): resource.inputs for resource in recorder.registrations
+        }
 
     def run_hooks(self, key: tuple[str, str], olds: Any, news: Any) -> None:
         kind, name = key
@@ -76,10 +78,10 @@ def _inputs(settings: str) -> dict[tuple[str, str], Any]:
 
 class Preview:
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.said: list[str] = []
+        self.messages: list[str] = []
         self.at_hetzner: dict[str, list[Any] | None] = {}
         monkeypatch.setenv("HCLOUD_TOKEN", "planted")
-        monkeypatch.setattr(pulumi.log, "info", lambda text, *_: self.said.append(text))
+        monkeypatch.setattr(pulumi.log, "info", lambda text, *_: self.messages.append(text))
         monkeypatch.setattr(pulumi.log, "warn", lambda text, *_: self._warn(text))
         monkeypatch.setattr(hooks, "existing", self._existing)
 
@@ -87,21 +89,21 @@ class Preview:
         return self.of_update(_state(before), Program(after))
 
     def of_update(self, state: dict[tuple[str, str], Any], program: Program) -> list[str]:
-        self.said.clear()
+        self.messages.clear()
         for key, news in program.inputs.items():
             olds = state.get(key)
             if olds is None or olds == news:
                 continue
             if life_cycle := load_life_cycles().get(key[0]):
-                both = (load(life_cycle.kind, one) for one in (olds, news))
+                both = (load(life_cycle.kind, inputs) for inputs in (olds, news))
                 for text in update_warnings(key[0], *both):
                     self._warn(text)
             else:
                 program.run_hooks(key, olds, news)
-        return list(dict.fromkeys(self.said))
+        return list(dict.fromkeys(self.messages))
 
     def _warn(self, text: str) -> None:
-        self.said.append(f"warning: {text}")
+        self.messages.append(f"warning: {text}")
 
     async def _existing(self, _component: Any, kind: str) -> list[Any] | None:
         return self.at_hetzner.get(kind, [])
@@ -136,7 +138,7 @@ CHANGES = {
     "backup.bucket": ({"backup.bucket": BUCKET}, {}),
     "backup.bucket.agePublicKey": (
         {"backup.bucket": BUCKET},
-        {"backup.bucket": {key: one for key, one in BUCKET.items() if key != "agePublicKey"}},
+        {"backup.bucket": {key: value for key, value in BUCKET.items() if key != "agePublicKey"}},
     ),
     "backup.directory": ({}, {"backup.directory": ""}),
     "rollout.waitFor": ({"rollout.waitFor": _WAIT}, {}),
@@ -154,12 +156,15 @@ CHANGES = {
 @pytest.mark.parametrize(
     "setting",
     [
-        pytest.param(one.setting, marks=() if one.setting in AGAINST_DELETION else pytest.mark.slow)
-        for one in PROTECTIONS
+        pytest.param(
+            protection.setting,
+            marks=() if protection.setting in AGAINST_DELETION else pytest.mark.slow,
+        )
+        for protection in PROTECTIONS
     ],
 )
 def test_only_turning_a_protection_off_is_a_warning(preview: Preview, setting: str) -> None:
-    protected, unprotected = (Program(one) for one in CHANGES[setting])
+    protected, unprotected = (Program(settings) for settings in CHANGES[setting])
 
     (warning,) = preview.of_update(protected.inputs, unprotected)
 
@@ -167,7 +172,7 @@ def test_only_turning_a_protection_off_is_a_warning(preview: Preview, setting: s
     assert preview.of_update(unprotected.inputs, protected) == []
 
 
-def test_a_different_kind_of_encryption_is_no_warning(preview: Preview) -> None:
+def test_switching_the_kind_of_encryption_causes_no_warning(preview: Preview) -> None:
     before = {"cilium.encryption": "wireguard"}
     after = {"cilium.encryption": "ipsec"}
 
@@ -177,7 +182,7 @@ def test_a_different_kind_of_encryption_is_no_warning(preview: Preview) -> None:
 def test_secret_admin_cidrs_are_not_shown(preview: Preview) -> None:
     state = _state({})
     program = Program({"adminCidrs": ["198.51.100.7"]})
-    for inputs in (one for (kind, _), one in program.inputs.items() if kind == FIREWALL):
+    for inputs in (props for (kind, _), props in program.inputs.items() if kind == FIREWALL):
         inputs["rules"] = pulumi.Output.secret(inputs["rules"])
 
     (warning,) = preview.of_update(state, program)
@@ -197,7 +202,9 @@ def test_an_unknown_input_is_not_taken_for_a_lost_protection(preview: Preview) -
 
 @pytest.mark.slow
 @pytest.mark.parametrize("first", [{}, {"workers": 0, "workerPools": [{"name": "a", "count": 1}]}])
-def test_the_first_worker_is_announced(preview: Preview, first: dict[str, Any]) -> None:
+def test_adding_the_first_worker_warns_that_control_planes_lose_ingress(
+    preview: Preview, first: dict[str, Any]
+) -> None:
     (warning,) = preview.of_change({"workers": 0}, first)
 
     assert "out of load balancers and closes firewall.workerPorts on them" in warning
@@ -217,8 +224,8 @@ def _firewall(state: dict[tuple[str, str], Any], *added: FirewallRule) -> Any:
     del state[FIREWALL, "cluster-firewall-worker"]
     inputs = state[FIREWALL, "cluster-firewall-control-plane"]
     rules = [
-        FirewallRule(one["direction"], one["protocol"], one["sourceIps"], one["port"])
-        for one in inputs["rules"]
+        FirewallRule(rule["direction"], rule["protocol"], rule["sourceIps"], rule["port"])
+        for rule in inputs["rules"]
     ]
     return SimpleNamespace(id=1, labels=inputs["labels"], rules=[*rules, *added])
 
@@ -250,7 +257,7 @@ def test_a_rule_from_the_console_is_named_and_the_fix_keeps_it(
     assert preview.of_update(state, Program({**narrower, "firewall.rules": rules})) == []
 
 
-def test_an_address_that_was_added_to_an_api_belongs_in_admin_cidrs(preview: Preview) -> None:
+def test_the_warning_for_a_manual_api_rule_suggests_admin_cidrs(preview: Preview) -> None:
     state = _state({})
     rule = FirewallRule("in", "tcp", ["198.51.100.7/32"], "6443")
     preview.at_hetzner["firewall"] = [_firewall(state, rule)]
@@ -279,14 +286,16 @@ def test_labels_from_the_console_are_named_and_the_fix_keeps_them(preview: Previ
     kinds = {kind for token, kind in KINDS.items() if token != SERVER}
     preview.at_hetzner = {kind: [SimpleNamespace(id=1, labels={"team": "web"})] for kind in kinds}
 
-    said = preview.of_update(state, Program({**settings, "hetznerLabels": {"a": "b"}}))
+    messages = preview.of_update(state, Program({**settings, "hetznerLabels": {"a": "b"}}))
 
-    assert {kind for kind in kinds if any(f"added to the {kind} " in one for one in said)} == kinds
-    assert all(one.endswith('add {"team": "web"} to hetznerLabels') for one in said)
+    assert {
+        kind for kind in kinds if any(f"added to the {kind} " in message for message in messages)
+    } == kinds
+    assert all(message.endswith('add {"team": "web"} to hetznerLabels') for message in messages)
     assert preview.of_update(state, Program({**settings, "hetznerLabels": {"team": "web"}})) == []
 
 
-def test_the_update_of_a_deleted_object_names_the_refresh(preview: Preview) -> None:
+def test_updating_a_deleted_firewall_fails_and_advises_a_refresh(preview: Preview) -> None:
     preview.at_hetzner["network"] = [SimpleNamespace(id=1, labels={"cluster": "demo"})]
 
     with pytest.raises(pulumi.RunError, match=r"the firewall demo-.*`pulumi up --refresh`"):
@@ -299,24 +308,24 @@ def test_a_token_of_another_project_gets_no_advice_to_refresh(preview: Preview) 
     assert preview.of_change({}, {"adminCidrs": ["203.0.113.7"]}) == []
 
 
-def test_a_failed_listing_is_not_taken_for_no_manual_changes(preview: Preview) -> None:
+def test_a_failed_check_for_manual_changes_is_a_warning(preview: Preview) -> None:
     preview.at_hetzner["firewall"] = None
 
-    said = preview.of_change({}, {"adminCidrs": ["203.0.113.7"]})
+    messages = preview.of_change({}, {"adminCidrs": ["203.0.113.7"]})
 
-    assert said[0].startswith("warning: could not check the firewall demo-")
+    assert messages[0].startswith("warning: could not check the firewall demo-")
 
 
-def test_the_first_preview_states_what_is_permanent(
+def test_the_first_preview_lists_the_permanent_choices(
     preview: Preview, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     program = Program({"location": "hel1"})
     monkeypatch.setattr(pulumi.runtime, "is_dry_run", lambda: True)
-    preview.said.clear()
+    preview.messages.clear()
 
     program.run_hooks(("oxide:index:ClusterIdentity", "cluster-identity"), None, {})
 
-    (text,) = preview.said
+    (text,) = preview.messages
     assert text.splitlines() == [
         "demo is a new cluster. These choices are permanent (docs/production.md):",
         "  location: hel1, in the network zone eu-central",
@@ -338,9 +347,11 @@ def test_a_users_rule_is_not_taken_for_oxides_by_its_description(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("odd", ["text", 7, [None], [{"sourceIps": pulumi.UNKNOWN}], {"a": None}])
+@pytest.mark.parametrize(
+    "unusual_input", ["text", 7, [None], [{"sourceIps": pulumi.UNKNOWN}], {"a": None}]
+)
 def test_an_unusual_input_neither_fails_the_update_nor_hides_another_warning(
-    preview: Preview, odd: Any
+    preview: Preview, unusual_input: Any
 ) -> None:
     state = _state({})
     program = Program({"deletionProtection": False})
@@ -348,7 +359,7 @@ def test_an_unusual_input_neither_fails_the_update_nor_hides_another_warning(
     for key, inputs in program.inputs.items():
         if key[0] == FIREWALL or not key[0].startswith("hcloud:"):
             names = inputs.keys() & {"rules", "values", "spec", "node_profiles"}
-            inputs.update(dict.fromkeys(names, odd))
+            inputs.update(dict.fromkeys(names, unusual_input))
 
     (warning,) = preview.of_update(state, program)
 

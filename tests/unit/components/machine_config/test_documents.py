@@ -55,7 +55,9 @@ WORKER = NodeFacts(
         ),
     ],
 )
-def test_documents_are_those_of_the_golden_file(file: str, documents: list[object]) -> None:
+def test_machine_config_documents_match_the_golden_files(
+    file: str, documents: list[object]
+) -> None:
     golden = list(yaml.safe_load_all((GOLDEN / file).read_text()))
 
     assert documents == golden
@@ -68,9 +70,12 @@ def test_the_same_documents_give_the_same_patch_text() -> None:
     assert len(patches) == 1
 
 
-def test_a_node_without_public_addresses_goes_out_through_the_network_and_nowhere_else() -> None:
+def test_a_private_node_routes_only_through_the_network_gateway() -> None:
     node = replace(WORKER, public=False)
-    documents = {(d.get("kind"), d.get("name")): d for d in worker_documents(PRIVATE, node)}
+    documents = {
+        (document.get("kind"), document.get("name")): document
+        for document in worker_documents(PRIVATE, node)
+    }
 
     link = documents["LinkConfig", "eth0"]
     assert link["routes"] == [{"gateway": "10.0.0.1"}]
@@ -79,9 +84,12 @@ def test_a_node_without_public_addresses_goes_out_through_the_network_and_nowher
     assert documents["ResolverConfig", None]["nameservers"]
 
 
-def test_no_lease_can_take_the_place_of_the_metadata_route() -> None:
+def test_the_metadata_route_takes_precedence_over_dhcp_routes() -> None:
     lease_metric = 1024
-    documents = {(d.get("kind"), d.get("name")): d for d in worker_documents(CLUSTER, WORKER)}
+    documents = {
+        (document.get("kind"), document.get("name")): document
+        for document in worker_documents(CLUSTER, WORKER)
+    }
 
     (route,) = documents["LinkConfig", "eth0"]["routes"]
     assert route["metric"] < lease_metric
@@ -95,16 +103,20 @@ def test_the_load_balancers_addresses_are_added_to_the_certificate() -> None:
 
 
 def test_every_node_resolves_the_endpoint_to_every_control_plane() -> None:
-    hosts = [d for d in worker_documents(CLUSTER, WORKER) if d.get("kind") == "StaticHostConfig"]
+    hosts = [
+        document
+        for document in worker_documents(CLUSTER, WORKER)
+        if document.get("kind") == "StaticHostConfig"
+    ]
 
-    assert {d["name"]: d["hostnames"] for d in hosts} == {
+    assert {document["name"]: document["hostnames"] for document in hosts} == {
         address: ["api.demo.internal"] for address in CLUSTER["control_plane_addresses"]
     }
 
 
 def test_without_workers_control_planes_take_pods_and_load_balancer_traffic() -> None:
-    alone = ClusterFacts(**CLUSTER, schedulable_control_planes=True)
-    main = control_plane_documents(alone, CONTROL_PLANE)[0]
+    without_workers = ClusterFacts(**CLUSTER, schedulable_control_planes=True)
+    main = control_plane_documents(without_workers, CONTROL_PLANE)[0]
 
     assert main["cluster"]["allowSchedulingOnControlPlanes"] is True
     assert main["machine"]["nodeLabels"][
@@ -143,18 +155,22 @@ def test_the_encrypted_data_volume_allows_discards_only_if_it_is_trimmed(is_trim
         control_plane_documents(cluster, CONTROL_PLANE),
         worker_documents(cluster, WORKER),
     ):
-        volumes = {d["name"]: d["encryption"] for d in documents if d.get("kind") == "VolumeConfig"}
+        volumes = {
+            document["name"]: document["encryption"]
+            for document in documents
+            if document.get("kind") == "VolumeConfig"
+        }
         assert volumes["EPHEMERAL"].get("allowDiscards", False) is is_trimmed
         assert "allowDiscards" not in volumes["STATE"]
 
 
 def test_a_key_that_oxide_sets_is_rejected_in_patches_unless_it_is_listed_here() -> None:
-    def unowned(values: dict, above: str = "") -> set[str]:
-        found = set()
+    def unowned(values: dict, prefix: str = "") -> set[str]:
+        paths = set()
         for key, value in values.items():
-            if (path := above + key) not in OWNED_PATHS:
-                found |= unowned(value, f"{path}.") if isinstance(value, dict) else {path}
-        return found
+            if (path := prefix + key) not in OWNED_PATHS:
+                paths |= unowned(value, f"{path}.") if isinstance(value, dict) else {path}
+        return paths
 
     cluster = {**dict.fromkeys(ClusterFacts.__optional_keys__, True), **CLUSTER}
     control_plane = control_plane_documents(cluster, CONTROL_PLANE)[0]

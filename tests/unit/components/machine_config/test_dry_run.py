@@ -29,7 +29,7 @@ def test_the_reported_configs_are_those_of_the_nodes(monkeypatch: pytest.MonkeyP
 
     received = _received(lambda: clusters.append(Cluster("prod", settings)), monkeypatch)
 
-    texts = {one.name: one.text for one in received.configs}
+    texts = {config.name: config.text for config in received.configs}
     assert "oxide/pool: burst" in texts.pop("prod-burst")
     assert {name: (text, True) for name, text in texts.items()} == {
         node["name"]: resolve(node["machine_configuration"]) for node in clusters[0].nodes
@@ -45,13 +45,13 @@ def test_secret_outputs_are_reported_for_masking(monkeypatch: pytest.MonkeyPatch
 
     received = _received(build, monkeypatch)
 
-    (batch,) = (one for one in received.configs if one.pool == "batch")
+    (batch,) = (config for config in received.configs if config.pool == "batch")
     assert (batch.cluster, batch.node) == ("prod", "prod-batch-1")
     assert "planted-annotation" in batch.text
     assert received.secrets == {STORED_AS_SECRET}
 
 
-def test_an_update_sends_nothing() -> None:
+def test_an_ordinary_update_reports_no_machine_configs() -> None:
     with dry_run.receiving() as received:
         record(lambda: Cluster("prod", SETTINGS))
 

@@ -37,11 +37,11 @@ def test_all_nodes_get_the_same_patches_from_both_forms(monkeypatch: pytest.Monk
         secret = pulumi.Output.secret(go_yaml.dump(patch))
         WorkerPool("batch", {"join": joins[-1], "count": 1, "config_patches": [secret]})
 
-    of_old = _provider_patches(record(lambda: build(OLD)))
-    of_new = _provider_patches(record(lambda: build(NEW)))
+    old_form_patches = _provider_patches(record(lambda: build(OLD)))
+    new_form_patches = _provider_patches(record(lambda: build(NEW)))
 
-    assert len(of_new) == 4
-    assert of_new == of_old
+    assert len(new_form_patches) == 4
+    assert new_form_patches == old_form_patches
     assert resolve(joins[-1]["config_patches"]) == ([go_yaml.dump(OLD)], True)
 
 
