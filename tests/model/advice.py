@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from .flaws import BAD, talos_version
-from .node_invariants import is_ill
+from .node_invariants import is_broken_by_flaw
 from .objects import Server
 
 if TYPE_CHECKING:
@@ -31,7 +31,7 @@ _NOT_FOLLOWED = (
 )
 
 _WAITING_DRAIN = re.compile(r"The drain of \S+ will wait")
-_SILENT_NODES = re.compile(r"Check the Hetzner console of (.+?) for the cause")
+_UNREACHABLE_NODES = re.compile(r"Check the Hetzner console of (.+?) for the cause")
 
 PLAIN_UP = "pulumi up"
 
@@ -60,8 +60,8 @@ class Advice:
         if _WAITING_DRAIN.match(self.message):
             # The preview has read the pods from the API.
             return not world.api_serves()
-        if silent := _SILENT_NODES.search(self.message):
-            servers = map(world.server_named, silent[1].split(", "))
+        if unreachable := _UNREACHABLE_NODES.search(self.message):
+            servers = map(world.server_named, unreachable[1].split(", "))
             return all(server and world.is_up(server) for server in servers)
         return False
 
@@ -76,13 +76,13 @@ class Advice:
 
 def advice_in(messages: Iterable[str]) -> list[Advice]:
     """The commands that change something, each once and in the order of the messages."""
-    found: dict[str, Advice] = {}
+    advice_by_command: dict[str, Advice] = {}
     for message in messages:
         for quoted, bare in _COMMAND.findall(message):
             command = quoted or bare
             if not any(re.fullmatch(pattern, command) for pattern in _NOT_FOLLOWED):
-                found.setdefault(command, Advice(command, message))
-    return list(found.values())
+                advice_by_command.setdefault(command, Advice(command, message))
+    return list(advice_by_command.values())
 
 
 def _run(life: "Life", words: list[str], message: str) -> str | None:
@@ -101,11 +101,11 @@ def _run(life: "Life", words: list[str], message: str) -> str | None:
         case ["pulumi", "refresh"]:
             return None if life.refresh().ok else str(life.engine.last.failures)
         case ["pulumi", "config", "set", "talosVersion", version]:
-            number = [talos_version(one) for one in range(BAD + 1)].index(version)
-            life.wish = replace(life.wish, talos=number)
+            number = [talos_version(candidate) for candidate in range(BAD + 1)].index(version)
+            life.spec = replace(life.spec, talos=number)
         case ["pulumi", "config", "set", "kubernetesVersion", version]:
             _, minor, patch = map(int, version.split("."))
-            life.wish = replace(life.wish, kubernetes_minor=minor, kubernetes=patch - 2)
+            life.spec = replace(life.spec, kubernetes_minor=minor, kubernetes=patch - 2)
         case ["oxide", "recover"]:
             life.recover()
         case ["oxide", "replace", *arguments]:
@@ -122,7 +122,7 @@ def _run(life: "Life", words: list[str], message: str) -> str | None:
                 if words[1] == "delete":
                     del world.nodes[name]
         case ["kubectl", "drain", *arguments]:
-            for name in (one for one in arguments if not one.startswith("--")):
+            for name in (argument for argument in arguments if not argument.startswith("--")):
                 if (node := world.nodes.get(name)) is None:
                     return f"no such node: {name}"
                 life.cordoned_by_hand |= set() if node.cordoned else {name}
@@ -144,11 +144,11 @@ def _run(life: "Life", words: list[str], message: str) -> str | None:
 
 def _up(life: "Life", *replaced: str) -> str | None:
     """Run `up`. It may fail for a different reason, but must not be rejected or skip its task."""
-    before = {
+    old_ids = {
         life.world.server_named(name) and life.world.server_named(name).id for name in replaced
     }
-    run = life.up(life.wish, replace=replaced)
-    if run.refused or before & life.world.servers.keys():
+    run = life.up(life.spec, replace=replaced)
+    if run.refused or old_ids & life.world.servers.keys():
         return str(run.failures)
     return None
 
@@ -163,7 +163,7 @@ def _on_server(life: "Life", server: Server, words: list[str]) -> str | None:
         case ["reset"] if not server.on:
             return "the server is off"
         # Each is advised only if the server's console shows that the node does not work.
-        case ["reset" | "poweroff"] if not (server.dead or is_ill(life.world, server)):
+        case ["reset" | "poweroff"] if not (server.dead or is_broken_by_flaw(life.world, server)):
             pass
         case ["reset"]:
             life.world.boot(server)

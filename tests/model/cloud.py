@@ -56,7 +56,7 @@ class Cloud:
         """Create an object, and return its ID and outputs."""
         world = self._world
         world.call()
-        self._require(type_)
+        self._require_api(type_)
         if type_ == SERVER:
             server = self._new_server(inputs)
             world.call()
@@ -82,18 +82,18 @@ class Cloud:
 
     def outputs(self, type_: str, id_: str, inputs: Mapping[str, Any]) -> dict[str, Any]:
         """The provider's outputs for an existing object."""
-        found = dict(inputs)
+        outputs = dict(inputs)
         if type_ == SERVER:
             server = self._world.servers[id_]
-            found |= {
+            outputs |= {
                 "id": id_,
                 "public": server.public,
                 "private": server.private,
                 "serverType": server.type,
             }
         elif type_ == PRIMARY_IP:
-            found["address"] = found["ipAddress"] = self._world.objects[type_, id_]["address"]
-        return found
+            outputs["address"] = outputs["ipAddress"] = self._world.objects[type_, id_]["address"]
+        return outputs
 
     def exists(self, type_: str, id_: str) -> bool:
         """Whether a refresh finds it."""
@@ -106,14 +106,14 @@ class Cloud:
     def update(self, type_: str, id_: str, inputs: Mapping[str, Any], changed: set[str]) -> None:
         """Change an object in place."""
         self._world.call()
-        self._require(type_)
+        self._require_api(type_)
         if type_ == SERVER:
             if id_ not in self._world.servers:
                 raise CloudError(f"server {id_}: not_found")
             server = self._world.servers[id_]
             server.labels = dict(inputs["labels"])
             if changed & {"serverType", "publicNets", "placementGroupId", "networks"}:
-                self._world.stop(server, f"update of {sorted(changed)}", for_good=False)
+                self._world.stop(server, f"update of {sorted(changed)}", permanently=False)
                 self._world.violations.append(f"the provider powered {server.name} off: {changed}")
         else:
             self._world.objects[type_, id_].update(inputs)
@@ -123,14 +123,14 @@ class Cloud:
         """Delete an object. Like the real provider, it fails if a server no longer exists."""
         world = self._world
         world.call()
-        self._refuse_some()
+        self._raise_injected_error()
         if type_ == SERVER:
             if id_ not in world.servers:
                 raise CloudError(f"server {id_}: not_found")
             server = world.servers[id_]
             if server.protected:
                 raise CloudError(f"server {server.name}: protected")
-            world.stop(server, "server deleted", for_good=True)
+            world.stop(server, "server deleted", permanently=True)
             del world.servers[id_]
         elif type_ == GROUP and any(
             server.placement_group == float(id_) for server in world.servers.values()
@@ -165,7 +165,7 @@ class Cloud:
             user_data=inputs["userData"],
             config=inputs["userData"],
             booted_config=inputs["userData"],
-            made_at=world.now,
+            created_at=world.now,
             up_at=world.now + world.random.randint(20, 90),
         )
         world.write_image(server, inputs["image"])
@@ -174,13 +174,13 @@ class Cloud:
         world.touch(server.name, "server created")
         return server
 
-    def _require(self, type_: str) -> None:
-        self._refuse_some()
+    def _require_api(self, type_: str) -> None:
+        self._raise_injected_error()
         in_cluster = type_.startswith("kubernetes:")
         if in_cluster and not self._world.api_serves():
             raise CloudError(f"{type_}: cluster unreachable")
 
-    def _refuse_some(self) -> None:
+    def _raise_injected_error(self) -> None:
         if self._world.cloud_refusals > 0:
             self._world.cloud_refusals -= 1
             raise CloudError("hcloud: server error")
@@ -218,8 +218,8 @@ class _Objects:
         return [
             SimpleNamespace(
                 id=int(id_),
-                name=found["name"] if found.get("is_unused") else f"renamed-{id_}",
-                labels=dict(found.get("labels") or {}),
+                name=fields["name"] if fields.get("is_unused") else f"renamed-{id_}",
+                labels=dict(fields.get("labels") or {}),
                 delete=partial(_delete, self._world, type_, id_),
                 servers=[
                     int(server.id)
@@ -227,22 +227,22 @@ class _Objects:
                     if server.placement_group == float(id_)
                 ],
             )
-            for (type_, id_), found in self._world.objects.items()
+            for (type_, id_), fields in self._world.objects.items()
             if type_ == self._type
-            and name in (None, found["name"])
-            and (not label_selector or labels_match(found.get("labels") or {}, label_selector))
+            and name in (None, fields["name"])
+            and (not label_selector or labels_match(fields.get("labels") or {}, label_selector))
         ]
 
     def get_by_id(self, id_: int) -> SimpleNamespace:
         if self._type != NETWORK:
-            return _only([one for one in self.get_all() if one.id == id_])
+            return _only([resource for resource in self.get_all() if resource.id == id_])
         ranges = [
             subnet["ipRange"]
             for (type_, _), subnet in self._world.objects.items()
             if type_ == SUBNET and int(subnet["networkId"]) == id_
         ]
         return SimpleNamespace(
-            id=id_, subnets=[SimpleNamespace(ip_range=one) for one in ranges], routes=[]
+            id=id_, subnets=[SimpleNamespace(ip_range=ip_range) for ip_range in ranges], routes=[]
         )
 
 
@@ -265,25 +265,25 @@ class _Servers:
 
     def get_by_id(self, id_: int) -> "_BoundServer":
         self._world.call()
-        return _only([one for one in self._matching() if one.id == id_])
+        return _only([server for server in self._matching() if server.id == id_])
 
-    def create(self, name: str, kind: Any, _image: Any, **options: Any) -> SimpleNamespace:
+    def create(self, name: str, server_type: Any, _image: Any, **options: Any) -> SimpleNamespace:
         world = self._world
         world.call()
         assert not options["start_after_create"]
-        if any(one.name == name for one in world.trials.values()):
+        if any(server.name == name for server in world.trials.values()):
             raise APIException("uniqueness_error", name, None)
-        if code := _refusal(world, kind.name, options["location"].name):
+        if code := _refusal(world, server_type.name, options["location"].name):
             raise _api_error(code)
         unused: dict[str, Any] = dict.fromkeys(("private", "public", "user_data", "config"), "")
         server = Server(
             id=world.new_id(),
             name=name,
             labels=options["labels"],
-            type=kind.name,
+            type=server_type.name,
             on=False,
             placement_group=0,
-            made_at=world.now,
+            created_at=world.now,
             up_at=0,
             **unused,
         )
@@ -295,24 +295,26 @@ class _Servers:
 
 
 def _types(world: World) -> list[str]:
-    return [one.type for one in (*world.servers.values(), *world.trials.values()) if one.type]
+    return [
+        server.type for server in (*world.servers.values(), *world.trials.values()) if server.type
+    ]
 
 
-def _refusal(world: World, kind: str, location: str) -> str | None:
+def _refusal(world: World, server_type: str, location: str) -> str | None:
     if world.no_stock > 0:
         world.no_stock -= 1
         return NO_STOCK
-    return world.stock.refusal(kind, location, _types(world))
+    return world.stock.refusal(server_type, location, _types(world))
 
 
 def _api_error(refusal: str) -> APIException:
     return APIException("invalid_input" if refusal == UNSUPPORTED else refusal, refusal, None)
 
 
-def _only(found: list[Any]) -> Any:
-    if not found:
+def _only(matches: list[Any]) -> Any:
+    if not matches:
         raise APIException("not_found", "not found", None)
-    return found[0]
+    return matches[0]
 
 
 def _delete(world: World, type_: str, id_: str) -> None:
@@ -322,7 +324,7 @@ def _delete(world: World, type_: str, id_: str) -> None:
         raise APIException(str(error).rpartition(": ")[2], str(error), None) from None
 
 
-_PLACE = SimpleNamespace(name="nbg1")
+_LOCATION = SimpleNamespace(name="nbg1")
 
 
 def _server_type(world: World, name: str) -> SimpleNamespace:
@@ -366,17 +368,17 @@ class _BoundServer:
         self.placement_group = SimpleNamespace(id=int(server.placement_group))
         # The model has one network, and every server is in it.
         self.private_net = [SimpleNamespace(network=SimpleNamespace(id=ANY), ip=server.private)]
-        self._look()
+        self._load_fields()
 
     def reload(self) -> None:
         self._world.call()
-        self._look()
+        self._load_fields()
 
-    def _look(self) -> None:
+    def _load_fields(self) -> None:
         self.status = "running" if self._server.on else "off"
         self.server_type = _server_type(self._world, self._server.type)
         self.primary_disk_size = 0
-        self.location = _PLACE
+        self.location = _LOCATION
         # All servers are renamed at Hetzner, without the nodes noticing.
         self.name, self.labels = f"renamed-{self.id}", dict(self._server.labels)
         self.protection = dict.fromkeys(("delete", "rebuild"), self._server.protected)
@@ -384,7 +386,7 @@ class _BoundServer:
     def update(self, *, labels: dict[str, str]) -> Any:
         self._world.call()
         self._server.labels = dict(labels)
-        self._look()
+        self._load_fields()
         return self
 
     def delete(self) -> "_Action":
@@ -398,11 +400,11 @@ class _BoundServer:
     def shutdown(self) -> "_Action":
         # A hung system ignores the shutdown signal.
         if not self._world.hangs(self._server):
-            self._world.stop(self._server, "shut down", for_good=False)
+            self._world.stop(self._server, "shut down", permanently=False)
         return _Action(self._world)
 
     def power_off(self) -> "_Action":
-        self._world.stop(self._server, "powered off", for_good=False)
+        self._world.stop(self._server, "powered off", permanently=False)
         return _Action(self._world)
 
     def power_on(self) -> "_Action":
@@ -413,7 +415,7 @@ class _BoundServer:
 
     def reset(self) -> "_Action":
         assert self._server.on, "Hetzner resets only servers that run"
-        self._world.stop(self._server, "reset at Hetzner", for_good=False)
+        self._world.stop(self._server, "reset at Hetzner", permanently=False)
         self._world.boot(self._server)
         return _Action(self._world)
 
@@ -426,7 +428,7 @@ class _BoundServer:
         was_on = server.on
         if server.etcd_data and world.member_on(server):
             world.violations.append(f"{server.name} was rebuilt while it was a member of etcd")
-        world.stop(server, "rebuilt", for_good=True)
+        world.stop(server, "rebuilt", permanently=True)
         server.user_data = user_data
         server.config = None
         server.staged = None
@@ -442,7 +444,7 @@ class _BoundServer:
         # The cores of its old type do not count against the limit.
         old = self._server.type
         self._server.type = ""
-        code = _refusal(self._world, server_type.name, _PLACE.name)
+        code = _refusal(self._world, server_type.name, _LOCATION.name)
         self._server.type = old
         if code:
             raise _api_error(code)

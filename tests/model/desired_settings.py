@@ -25,7 +25,7 @@ class Pool:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Wish:
+class ClusterSpec:
     """One stack configuration."""
 
     control_planes: int = 3
@@ -120,9 +120,9 @@ class Wish:
             for index in range(1, self.control_planes + 1)
         }
         for name, pool in self.pools.items():
-            own = (pool.label, pool.taint, pool.pool_sysctl, pool.pool_udev, pool.type)
+            pool_values = (pool.label, pool.taint, pool.pool_sysctl, pool.pool_udev, pool.type)
             for node in pool_nodes(name, pool):
-                nodes[node] = (*common, *own)
+                nodes[node] = (*common, *pool_values)
         return nodes
 
     def taints_of(self, node: str) -> list[str]:
@@ -154,5 +154,5 @@ def node_of(resource: str) -> str | None:
     return f"{CLUSTER}-{name}-{index}" if index.isdigit() and not name.endswith("-group") else None
 
 
-def _patches(values: Wish | Pool, *settings: str) -> list[str]:
+def _patches(values: ClusterSpec | Pool, *settings: str) -> list[str]:
     return [PATCHES[name] % number for name in settings if (number := getattr(values, name))]

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Collection, Sequence
 
-Done = Sequence[tuple[str, str]]
+NodeActions = Sequence[tuple[str, str]]
 
 ERASES = ("reset", "rebuilt", "server deleted")
 
@@ -17,37 +17,45 @@ _ANNOUNCED_AS = {
 }
 
 
-def unannounced(done: Done, preview: Sequence[str]) -> list[tuple[str, str]]:
+def unannounced(actions: NodeActions, preview: Sequence[str]) -> list[tuple[str, str]]:
     """The harmful actions that the preview did not name. A new server has nothing to lose."""
-    new = {name for name, what in done if what == "server created"}
+    new_servers = {name for name, action in actions if action == "server created"}
 
-    def is_announced(name: str, what: str) -> bool:
+    def is_announced(name: str, action: str) -> bool:
         lines = (line for line in preview if re.search(rf"{name}\b|any node", line))
-        return any(re.search(_ANNOUNCED_AS[what], line) for line in lines)
+        return any(re.search(_ANNOUNCED_AS[action], line) for line in lines)
 
-    harmful = (one for one in done if one[1] in _ANNOUNCED_AS and one[0] not in new)
-    return [one for one in harmful if not is_announced(*one)]
+    harmful = (
+        node_action
+        for node_action in actions
+        if node_action[1] in _ANNOUNCED_AS and node_action[0] not in new_servers
+    )
+    return [node_action for node_action in harmful if not is_announced(*node_action)]
 
 
 class Consent:
-    """Follows which disks the user has given up, without Oxide's code."""
+    """Tracks which disks the user has agreed to erase, without Oxide's code."""
 
     def __init__(self) -> None:
         self._removed: set[str] = set()
         """The nodes that a run has begun to remove."""
 
     def check(
-        self, done: Done, wanted: Collection[str], confirmed: Collection[str], volumes: set[str]
+        self,
+        actions: NodeActions,
+        wanted: Collection[str],
+        confirmed: Collection[str],
+        volumes: set[str],
     ) -> None:
         """Fail if a disk was erased without consent. Remove the erased ones from `volumes`."""
-        for name, what in done:
+        for name, action in actions:
             if name not in wanted:
                 self._removed.add(name)
-            if what not in ERASES:
+            if action not in ERASES:
                 continue
             if name not in confirmed:
-                assert name in self._removed, f"erased without consent: {name} {what}"
-                assert name not in volumes, f"a local volume was erased: {name} {what}"
+                assert name in self._removed, f"erased without consent: {name} {action}"
+                assert name not in volumes, f"a local volume was erased: {name} {action}"
             volumes.discard(name)
 
     def settled(self, nodes: Collection[str]) -> None:

@@ -26,18 +26,18 @@ from tests.support.dict_life_cycle import LIFE_CYCLES, new_run
 from .cloud import REPLACED_FOR, Cloud, CloudError, VanishedError
 from .desired_settings import CLUSTER, node_of
 from .disruption_invariants import unannounced
-from .fakes import in_place
+from .fakes import use_fakes
 from .program import (
     IDENTITY,
     IMAGE,
-    OWN,
+    OXIDE_PREFIX,
     PRIMARY_IP,
     ROSTER,
     RUNNING_KUBERNETES,
     SERVER,
     Goal,
-    filled,
     is_known,
+    resolve_tokens,
     with_unknowns,
 )
 from .state import Resource, Run, State, deletion_of, resource_of
@@ -89,9 +89,9 @@ class Engine:
         """
         self._excluded = exclude
         run = self.last = Run()
-        self._goals, first = goals, len(self.world.touched)
+        self._goals, first_action = goals, len(self.world.touched)
         self.world.replacements = list(replace)
-        with self.in_place():
+        with self.use_fakes():
             try:
                 new_run().has_program = True
                 self._preview(goals, run)
@@ -105,27 +105,31 @@ class Engine:
                 run.killed = True
                 self.world.calls_until_kill = None
         # The engine itself shows the servers that it replaces or deletes.
-        done = [one for one in self.world.touched[first:] if one[1] != "server deleted"]
-        self.unannounced += unannounced(done, run.announced)
+        actions = [
+            node_action
+            for node_action in self.world.touched[first_action:]
+            if node_action[1] != "server deleted"
+        ]
+        self.unannounced += unannounced(actions, run.announced)
         return run
 
     def destroy(self) -> Run:
         """`pulumi state unprotect --all`, then `pulumi destroy`."""
         run = self.last = Run()
-        with self.in_place():
+        with self.use_fakes():
             new_run()
             self._delete_rest((), run, None)
         return run
 
-    def in_place(self) -> contextlib.AbstractContextManager[None]:
+    def use_fakes(self) -> contextlib.AbstractContextManager[None]:
         """Replace everything that providers and commands connect to with the model's world."""
-        return in_place(self.world)
+        return use_fakes(self.world)
 
     def refresh(self) -> Run:
         """`pulumi refresh --clear-pending-creates`."""
         run = self.last = Run()
         try:
-            with self.in_place():
+            with self.use_fakes():
                 self._read_all()
         except KilledError:
             run.killed = True
@@ -155,16 +159,16 @@ class Engine:
                 run.failures[resource.name] = "protected"
         unknown = set[str]()
 
-        def known(token: str) -> Any:
-            return None if token in unknown else self._known(token)
+        def resolve(token: str) -> Any:
+            return None if token in unknown else self._resolve_token(token)
 
         for goal in goals:
             if goal.type not in LIFE_CYCLES or goal.urn in self._excluded:
                 continue
             life_cycle = LIFE_CYCLES[goal.type]
             old = self.state.resources.get(goal.urn)
-            inputs = with_unknowns(filled(goal.inputs, known))
-            self.world.said.clear()
+            inputs = with_unknowns(resolve_tokens(goal.inputs, resolve))
+            self.world.messages.clear()
             checked = life_cycle.check(dict(old.inputs) if old else {}, inputs)
             if checked.failures:
                 run.failures[goal.name] = "; ".join(f.reason for f in checked.failures)
@@ -175,7 +179,7 @@ class Engine:
                         unknown.add(f"{goal.name}.superseded")
                 except OxideError as error:
                     run.failures[goal.name] = str(error)
-            run.announced += [f"{node_of(goal.name) or ''}: {text}" for text in self.world.said]
+            run.announced += [f"{node_of(goal.name) or ''}: {text}" for text in self.world.messages]
         run.refused = bool(run.failures)
 
     # Creations and updates
@@ -192,26 +196,26 @@ class Engine:
             for goal in goals
         }
         # After a failure, running steps still finish. Their number is unpredictable.
-        goes_on = self._random.random() < 0.5
+        continues_after_failure = self._random.random() < 0.5
         while waiting:
             ready = [g for g in waiting.values() if not any(d in waiting for d in g.waits_for)]
-            if not ready or (run.failures and not goes_on):
+            if not ready or (run.failures and not continues_after_failure):
                 return
             # Branches that do not depend on each other run in any order.
             goal = self._random.choice(ready)
-            if goal.type == f"{OWN}Node" and goal.inputs["role"] == "worker":
+            if goal.type == f"{OXIDE_PREFIX}Node" and goal.inputs["role"] == "worker":
                 # A worker's update can wait for a server, which the real engine creates meanwhile.
-                goal = next((one for one in ready if one.type == SERVER), goal)
+                goal = next((candidate for candidate in ready if candidate.type == SERVER), goal)
             try:
                 self._step(goal, run, goal.urn in replace)
             except KilledError:
-                self._lose_sight_of([g for g in ready if g is not goal])
+                self._abandon_concurrent_creates([g for g in ready if g is not goal])
                 raise
             except (OxideError, CloudError) as error:
                 run.failures[goal.name] = str(error)
                 # Its dependents keep waiting for it.
                 waiting[goal.urn] = goal
-                for urn in self._after(goal.urn, waiting):
+                for urn in self._with_dependents(goal.urn, waiting):
                     del waiting[urn]
                 continue
             del waiting[goal.urn]
@@ -219,13 +223,13 @@ class Engine:
                 run.interrupted = True
                 return
 
-    def _after(self, urn: str, waiting: dict[str, Goal]) -> set[str]:
-        lost = {urn}
+    def _with_dependents(self, urn: str, waiting: dict[str, Goal]) -> set[str]:
+        blocked = {urn}
         while more := {
-            g.urn for g in waiting.values() if g.urn not in lost and lost & set(g.waits_for)
+            g.urn for g in waiting.values() if g.urn not in blocked and blocked & set(g.waits_for)
         }:
-            lost |= more
-        return lost
+            blocked |= more
+        return blocked
 
     def _step(self, goal: Goal, run: Run, replace: bool) -> None:
         if goal.urn in self._excluded:
@@ -234,14 +238,16 @@ class Engine:
             self._record(goal, goal.name, {}, {})
             return
         old = self.state.resources.get(goal.urn)
-        inputs = filled(goal.inputs, self._known)
+        inputs = resolve_tokens(goal.inputs, self._resolve_token)
         assert is_known(inputs), f"{goal.name} uses an output of something it does not depend on"
         if goal.type in LIFE_CYCLES:
-            self._own_step(goal, old, inputs, run)
+            self._life_cycle_step(goal, old, inputs, run)
         else:
             self._provider_step(goal, old, inputs, run, replace)
 
-    def _own_step(self, goal: Goal, old: Resource | None, inputs: dict[str, Any], run: Run) -> None:
+    def _life_cycle_step(
+        self, goal: Goal, old: Resource | None, inputs: dict[str, Any], run: Run
+    ) -> None:
         life_cycle = LIFE_CYCLES[goal.type]
         checked = life_cycle.check(dict(old.inputs) if old else {}, dict(inputs))
         if checked.failures:
@@ -261,20 +267,22 @@ class Engine:
                 "update",
             )
         else:
-            old.follow(goal, inputs)
+            old.update_metadata(goal, inputs)
 
-    def _call(self, goal: Goal, inputs: dict[str, Any], call: Callable[[], Any], what: str) -> None:
+    def _call(
+        self, goal: Goal, inputs: dict[str, Any], call: Callable[[], Any], operation: str
+    ) -> None:
         old = self.state.resources.get(goal.urn)
         try:
             result = call()
         except KilledError:
-            if what == "create":
+            if operation == "create":
                 self._leave_pending(goal, inputs)
             raise
         except UnfinishedError as error:
             self._record(goal, error.id, inputs, dict(error.outs), [str(error)])
             raise
-        id_ = result.id if what == "create" else old.id if old else ""
+        id_ = result.id if operation == "create" else old.id if old else ""
         self._record(goal, id_, inputs, dict(result.outs))
 
     def _provider_step(
@@ -295,12 +303,12 @@ class Engine:
         }
         if replace or changed & REPLACED_FOR.get(goal.type, frozenset()):
             assert goal.delete_before_replace, f"{goal.name}: a name cannot exist twice"
-            self._ask_before_deletion(old)
+            self._diff_dependents(old)
             run.ops.append(("replace", goal.type, goal.name))
             self.cloud.delete(goal.type, old.id)
             del self.state.resources[goal.urn]
             # A new server gets the current values, even for ignored properties.
-            self._create(goal, filled(goal.inputs, self._known))
+            self._create(goal, resolve_tokens(goal.inputs, self._resolve_token))
         elif (changed or old.init_errors) and goal.type.startswith("hcloud:"):
             run.ops.append(("update", goal.type, goal.name))
             self.cloud.update(goal.type, old.id, inputs, changed)
@@ -310,16 +318,22 @@ class Engine:
             run.ops.append(("update", goal.type, goal.name))
             self._record(goal, old.id, inputs, {**old.outputs, **inputs})
         else:
-            old.follow(goal, inputs)
+            old.update_metadata(goal, inputs)
 
-    def _ask_before_deletion(self, replaced: Resource) -> None:
+    def _diff_dependents(self, replaced: Resource) -> None:
         """Before it deletes a server to replace it, the engine asks its dependents for a diff."""
         for goal in self._goals:
             old = self.state.resources.get(goal.urn)
-            if goal.type == f"{OWN}Bootstrap" and old and replaced.urn in goal.dependencies:
+            if (
+                goal.type == f"{OXIDE_PREFIX}Bootstrap"
+                and old
+                and replaced.urn in goal.dependencies
+            ):
                 # A property that depends on the server is unknown as a whole.
                 token = f"<<{replaced.name}.id>>"
-                unknown = {key: UNKNOWN for key, one in goal.inputs.items() if token in str(one)}
+                unknown = {
+                    key: UNKNOWN for key, value in goal.inputs.items() if token in str(value)
+                }
                 LIFE_CYCLES[goal.type].diff(old.id, dict(old.outputs), old.inputs | unknown)
 
     def _create(self, goal: Goal, inputs: dict[str, Any]) -> None:
@@ -333,7 +347,7 @@ class Engine:
             raise
         self._record(goal, id_, inputs, outputs)
 
-    def _lose_sight_of(self, ready: Sequence[Goal]) -> None:
+    def _abandon_concurrent_creates(self, ready: Sequence[Goal]) -> None:
         """
         Leave each creation that was concurrent with the kill unstarted, started or finished, at
         random.
@@ -342,11 +356,11 @@ class Engine:
         for goal in ready:
             if not goal.type.startswith("hcloud:") or goal.urn in self.state.resources:
                 continue
-            fate = self._random.choice(("not begun", "begun", "done"))
-            if fate == "not begun":
+            stage = self._random.choice(("not begun", "begun", "done"))
+            if stage == "not begun":
                 continue
-            inputs = filled(goal.inputs, self._known)
-            if fate == "done":
+            inputs = resolve_tokens(goal.inputs, self._resolve_token)
+            if stage == "done":
                 try:
                     self.cloud.create(goal.type, goal.name, inputs)
                 except CloudError:
@@ -359,10 +373,10 @@ class Engine:
         waiting = {urn for urn in self.state.resources if urn not in kept}
         # A resource with `deleted_with` leaves the state instantly, so Ctrl-C cannot arrive in
         # between.
-        owed: set[str] = set()
+        due_deletions: set[str] = set()
         while waiting:
             ready = sorted(u for u in waiting if not waiting & set(self.state.dependents(u)))
-            ready = [urn for urn in ready if urn in owed] or ready
+            ready = [urn for urn in ready if urn in due_deletions] or ready
             if not ready:
                 return
             urn = self._random.choice(ready)
@@ -374,10 +388,10 @@ class Engine:
                     # Concurrent deletions still finish, but no new one starts.
                     run.failures[resource.name] = str(error)
                     return
-            if resource.type in LIFE_CYCLES or not resource.type.startswith(OWN):
+            if resource.type in LIFE_CYCLES or not resource.type.startswith(OXIDE_PREFIX):
                 run.ops.append(("delete", resource.type, resource.name))
             if resource.deleted_with in waiting:
-                owed.add(resource.deleted_with)
+                due_deletions.add(resource.deleted_with)
             elif resource.type.startswith("hcloud:"):
                 try:
                     self.cloud.delete(resource.type, resource.id)
@@ -387,7 +401,7 @@ class Engine:
                     continue
             waiting.discard(urn)
             self.state.forget(urn)
-            if _is_interrupted(run, interrupt_after) and not owed & waiting:
+            if _is_interrupted(run, interrupt_after) and not due_deletions & waiting:
                 run.interrupted = True
                 return
 
@@ -407,7 +421,7 @@ class Engine:
     def _leave_pending(self, goal: Goal, inputs: dict[str, Any]) -> None:
         self.state.pending.append(resource_of(goal, "", inputs, {}))
 
-    def _known(self, token: str) -> Any:
+    def _resolve_token(self, token: str) -> Any:
         """An output of a server or a primary IP in the state."""
         name, _, output = token.partition(".")
         if output == "kubernetes":
@@ -416,8 +430,10 @@ class Engine:
                 LIFE_CYCLES[RUNNING_KUBERNETES].call({"cluster_name": CLUSTER})["version"] or None
             )
         if output.startswith("chosen."):
-            found = (r for r in self.state.resources.values() if r.name == name)
-            return next((r.outputs["chosen"].get(output.partition(".")[2]) for r in found), None)
+            resources = (r for r in self.state.resources.values() if r.name == name)
+            return next(
+                (r.outputs["chosen"].get(output.partition(".")[2]) for r in resources), None
+            )
         for type_, outputs in _OUTPUTS.items():
             if output in outputs:
                 for resource in self.state.resources.values():

@@ -11,8 +11,8 @@ from tests.support.fake_cluster import _local_volume
 
 from . import workloads
 from .machine_config_text import kubelet_version
-from .objects import Node, moment
-from .world import MARK, STATIC_PODS, World
+from .objects import Node, to_datetime
+from .world import CONFIG_VERSION_KEY, STATIC_PODS, World
 
 _DRAIN_SECONDS = 15
 _OWNER = {"kind": "ReplicaSet", "name": "web", "uid": "web", "controller": True}
@@ -57,8 +57,8 @@ class FakeKubernetesApi(KubernetesApi):
         world = self.world
         parts = [unquote(part) for part in url.path.strip("/").split("/")]
         query = {key: values[0] for key, values in parse_qs(url.query).items()}
-        if found := workloads.answer(world, method, parts, query.get("labelSelector", "")):
-            return found
+        if response := workloads.answer(world, method, parts, query.get("labelSelector", "")):
+            return response
         match method, parts:
             case "GET", ["readyz"]:
                 return 200, b"ok"
@@ -102,12 +102,12 @@ class FakeKubernetesApi(KubernetesApi):
     def _static_pod(self, pod: str) -> tuple[int, Any]:
         component = next(c for c in STATIC_PODS if pod.startswith(f"{c}-"))
         server = self.world.server_named(pod.removeprefix(f"{component}-"))
-        if server is None or not self.world.is_up(server) or server.waits_to_serve is None:
+        if server is None or not self.world.is_up(server) or server.api_ready_at is None:
             return http.HTTPStatus.NOT_FOUND, {}
         serves = self.world.serves(server)
         version = server.config_version if serves else server.config_version - 1
         return http.HTTPStatus.OK, {
-            "metadata": {"annotations": {MARK: str(version)}},
+            "metadata": {"annotations": {CONFIG_VERSION_KEY: str(version)}},
             "status": {"conditions": [{"type": "Ready", "status": str(serves)}]},
         }
 
@@ -128,12 +128,12 @@ class FakeKubernetesApi(KubernetesApi):
             if "taints" in spec:
                 world.touch(name, "tainted")
                 node.taints = list(spec["taints"] or [])
-            for kind, there in (("annotations", node.annotations), ("labels", node.labels)):
+            for kind, current in (("annotations", node.annotations), ("labels", node.labels)):
                 for key, value in ((body.get("metadata") or {}).get(kind) or {}).items():
                     if value is None:
-                        there.pop(key, None)
+                        current.pop(key, None)
                     else:
-                        there[key] = value
+                        current[key] = value
         return http.HTTPStatus.OK, self._node(node)
 
     def _evict(self, pod: str) -> tuple[int, Any]:
@@ -152,10 +152,10 @@ class FakeKubernetesApi(KubernetesApi):
                     "namespace": "default",
                     "uid": pod,
                     "ownerReferences": [_OWNER],
-                    **({"deletionTimestamp": str(gone)} if gone else {}),
+                    **({"deletionTimestamp": str(terminates_at)} if terminates_at else {}),
                 }
             }
-            for pod, gone in (node.pods if node else {}).items()
+            for pod, terminates_at in (node.pods if node else {}).items()
         ]
 
     def _node(self, node: Node) -> dict[str, Any]:
@@ -165,7 +165,7 @@ class FakeKubernetesApi(KubernetesApi):
                 "name": node.name,
                 "labels": dict(node.labels),
                 "annotations": dict(node.annotations),
-                "creationTimestamp": moment(node.made_at).strftime("%Y-%m-%dT%H:%M:%SZ"),
+                "creationTimestamp": to_datetime(node.created_at).strftime("%Y-%m-%dT%H:%M:%SZ"),
             },
             "spec": {
                 "taints": list(node.taints),
@@ -190,7 +190,7 @@ def _leases(world: World, selector: str) -> list[dict[str, Any]]:
     return [
         {
             "metadata": {"name": name},
-            "spec": {"renewTime": moment(node.last_sign // 10 * 10).isoformat()},
+            "spec": {"renewTime": to_datetime(node.last_heartbeat // 10 * 10).isoformat()},
         }
         for name, node in world.nodes.items()
         if selector in ("", f"metadata.name={name}")

@@ -13,7 +13,7 @@ from tests.support.recording import KUBECONFIG
 
 from .machine_config_text import kubelet_version, needs_1_14, needs_reboot, with_kubernetes
 from .objects import FIRST_TALOS, Server
-from .world import MARK, STATIC_PODS, World
+from .world import CONFIG_VERSION_KEY, STATIC_PODS, World
 
 FORBIDDEN = (
     "unexpected status from HEAD request to https://registry.k8s.io/v2/pause/manifests/3.10: "
@@ -62,8 +62,8 @@ class FakeTalosctl:
         """One command on one node through one control plane."""
         if "," in node:
             return "".join(
-                self.run(*args, node=one, endpoint=endpoint, timeout=timeout)
-                for one in node.split(",")
+                self.run(*args, node=address, endpoint=endpoint, timeout=timeout)
+                for address in node.split(",")
             )
         if args[:2] == ("logs", "controller-runtime"):
             # Counting this read would move the kill points of the recorded lives.
@@ -77,7 +77,9 @@ class FakeTalosctl:
         }
         if world.talos_refusals > 0:
             world.talos_refusals -= 1
-            raise _failed(args, node, "rpc error: code = Unavailable desc = connection refused")
+            raise _talos_error(
+                args, node, "rpc error: code = Unavailable desc = connection refused"
+            )
         if "Talos" in world.locked_out:
             world.sleep(timeout)
             raise NoAnswerError(f"talosctl {args[0]} on {node}: no answer within {timeout:.0f} s")
@@ -85,9 +87,9 @@ class FakeTalosctl:
         server = world.server_at(node)
         if via is None or server is None or not (world.is_up(via) and world.is_up(server)):
             world.sleep(min(timeout, 3))
-            raise _failed(args, node, "rpc error: code = Unavailable desc = no route to host")
+            raise _talos_error(args, node, "rpc error: code = Unavailable desc = no route to host")
         if via.config is None or not via.is_control_plane:
-            raise _failed(args, node, "rpc error: code = Unimplemented desc = no apid proxy")
+            raise _talos_error(args, node, "rpc error: code = Unimplemented desc = no apid proxy")
         handler = getattr(self, f"_{words[0].replace('-', '_')}", None)
         if handler is None:
             raise AssertionError(f"the model knows no talosctl {words[0]}")
@@ -119,7 +121,7 @@ class FakeTalosctl:
             self._pull(server, words[-1])
         elif server.public in self._world.blocked:
             if not server.talos.startswith("v1.13."):
-                raise _failed(["image"], server.private, FORBIDDEN)
+                raise _talos_error(["image"], server.private, FORBIDDEN)
             # Talos 1.13 keeps retrying.
             self._world.sleep(self._timeout)
             raise NoAnswerError(f"talosctl image on {server.private}: no answer")
@@ -133,15 +135,15 @@ class FakeTalosctl:
         schematic, _, version = image.rpartition("/")[2].partition(":")
         if self._world.is_bad_image(server, version, schematic, "installer"):
             reason = f"rpc error: code = NotFound desc = error pulling image: {image}: not found"
-            raise _failed(["image"], server.private, reason)
+            raise _talos_error(["image"], server.private, reason)
         return version, schematic
 
     def _upgrade_k8s(self, _server: Server, _words: Sequence[str], flags: dict[str, str]) -> str:
         world = self._world
         up = {server.name for server in world.servers.values() if world.is_up(server)}
-        if silent := sorted(set(world.nodes) - up):
+        if unreachable := sorted(set(world.nodes) - up):
             # It contacts every node that has a Node object before it upgrades anything.
-            raise _failed(["upgrade-k8s"], silent[0], "no route to host")
+            raise _talos_error(["upgrade-k8s"], unreachable[0], "no route to host")
         for server in world.servers.values():
             if server.name not in up or server.config is None:
                 continue
@@ -155,7 +157,7 @@ class FakeTalosctl:
 
     def _kubeconfig(self, server: Server, _words: Sequence[str], _flags: dict[str, str]) -> str:
         if not server.is_control_plane:
-            raise _failed(["kubeconfig"], server.private, "not a control plane")
+            raise _talos_error(["kubeconfig"], server.private, "not a control plane")
         return KUBECONFIG
 
     def _list(self, server: Server, words: Sequence[str], _flags: dict[str, str]) -> str:
@@ -164,8 +166,8 @@ class FakeTalosctl:
 
     def _bootstrap(self, server: Server, _words: Sequence[str], _flags: dict[str, str]) -> str:
         if server.etcd_data:
-            raise _failed(["bootstrap"], server.private, "rpc error: code = AlreadyExists")
-        self._world.found_etcd(server)
+            raise _talos_error(["bootstrap"], server.private, "rpc error: code = AlreadyExists")
+        self._world.bootstrap_etcd(server)
         return ""
 
     def _get(self, server: Server, words: Sequence[str], _flags: dict[str, str]) -> str:
@@ -180,9 +182,9 @@ class FakeTalosctl:
             metadata = {"name": "schematic", "version": server.schematic}
             return json.dumps({"spec": {"metadata": metadata}})
         assert words[0] == "staticpods", words
-        mark = {"metadata": {"annotations": {MARK: str(server.config_version)}}}
+        pod = {"metadata": {"annotations": {CONFIG_VERSION_KEY: str(server.config_version)}}}
         return "\n---\n".join(
-            json.dumps({"metadata": {"id": component}, "spec": mark}) for component in STATIC_PODS
+            json.dumps({"metadata": {"id": component}, "spec": pod}) for component in STATIC_PODS
         )
 
     def _read(self, server: Server, words: Sequence[str], _flags: dict[str, str]) -> str:
@@ -194,7 +196,7 @@ class FakeTalosctl:
         mode = flags["--mode"]
         if server.talos.startswith("v1.13.") and needs_1_14(config):
             reason = "rpc error: code = InvalidArgument desc = not registered"
-            raise _failed(["apply-config"], server.private, reason)
+            raise _talos_error(["apply-config"], server.private, reason)
         if mode == "staged":
             self._world.touch(server.name, "config staged")
             server.staged = config
@@ -202,36 +204,36 @@ class FakeTalosctl:
         assert mode == "no-reboot", mode
         if self._world.apply_refusals > 0:
             self._world.apply_refusals -= 1
-            raise _failed(["apply-config"], server.private, "rpc error: code = Internal")
+            raise _talos_error(["apply-config"], server.private, "rpc error: code = Internal")
         if needs_reboot(server.config or "", config):
             reason = "rpc error: code = InvalidArgument desc = this config change can't be applied in immediate mode"
-            raise _failed(["apply-config"], server.private, reason)
+            raise _talos_error(["apply-config"], server.private, reason)
         self._world.apply(server, config)
         return ""
 
     def _reboot(self, server: Server, _words: Sequence[str], _flags: dict[str, str]) -> str:
         is_same = (server.installed, server.installed_schematic) == (server.talos, server.schematic)
-        what = "reboot" if is_same else "upgrade"
-        self._world.stop(server, what, for_good=False)
+        action = "reboot" if is_same else "upgrade"
+        self._world.stop(server, action, permanently=False)
         self._world.boot(server)
         return ""
 
     def _etcd(self, server: Server, words: Sequence[str], _flags: dict[str, str]) -> str:
         world = self._world
-        own = world.member_on(server)
-        if own is None or not world.started(own):
+        local_member = world.member_on(server)
+        if local_member is None or not world.is_member_running(local_member):
             # Talos waits for etcd until the caller's timeout.
             world.sleep(self._timeout)
             raise NoAnswerError(f"talosctl etcd on {server.private}: no answer")
         if words[0] == "status":
-            leader = next((m.id for m in world.voters() if world.started(m)), "0")
-            learner = str(world.now < own.votes_at).lower()
+            leader = next((m.id for m in world.voters() if world.is_member_running(m)), "0")
+            learner = str(world.now < local_member.votes_at).lower()
             error = "" if world.has_quorum() else "etcdserver: no leader"
             return _table(
                 [
                     ["NODE", "MEMBER", "LEADER", "LEARNER", "PROTOCOL", "STORAGE", "ERRORS"],
                     [
-                        *(server.private, own.id, leader if not error else "0", learner),
+                        *(server.private, local_member.id, leader if not error else "0", learner),
                         *("3.6.12", "3.6.0", error),
                     ],
                 ]
@@ -240,13 +242,13 @@ class FakeTalosctl:
             Path(words[1]).write_bytes(etcd_snapshot())
             return ""
         if not world.has_quorum():
-            raise _failed(["etcd"], server.private, "etcdserver: request timed out")
+            raise _talos_error(["etcd"], server.private, "etcdserver: request timed out")
         if words[0] == "downgrade":
             # All Talos versions in the model have the same etcd minor version.
             assert words[1] == "cancel", words
             return ""
         if words[0] == "members":
-            heads = ["NODE", "ID", "HOSTNAME", "PEER URLS", "CLIENT URLS", "LEARNER"]
+            headers = ["NODE", "ID", "HOSTNAME", "PEER URLS", "CLIENT URLS", "LEARNER"]
             rows = [
                 [
                     server.private,
@@ -258,17 +260,17 @@ class FakeTalosctl:
                 ]
                 for m in world.members.values()
             ]
-            return _table([heads, *rows])
+            return _table([headers, *rows])
         if words[0] == "leave":
-            member = own
+            member = local_member
         else:
             assert words[0] == "remove-member", words
-            found = world.members.get(words[1])
-            if found is None:
-                raise _failed(["etcd"], server.private, "etcdserver: member not found")
-            member = found
+            requested_member = world.members.get(words[1])
+            if requested_member is None:
+                raise _talos_error(["etcd"], server.private, "etcdserver: member not found")
+            member = requested_member
         if (refusal := world.removal_refusal(member)) is not None:
-            raise _failed(["etcd"], server.private, refusal)
+            raise _talos_error(["etcd"], server.private, refusal)
         world.remove_member(member)
         if words[0] == "leave":
             server.etcd_left = True
@@ -286,9 +288,11 @@ class FakeTalosctl:
             server.registered = False
         if words == ["kubelet"] and self._world.is_broken(server, "kubelet"):
             return service_text(waits="Error running kubelet, going to restart forever")
-        own = self._world.member_on(server)
-        ended = words == ["etcd"] and (own is None or not self._world.started(own))
-        return service_text(waits="etcd is to join" if ended else None)
+        local_member = self._world.member_on(server)
+        etcd_is_down = words == ["etcd"] and (
+            local_member is None or not self._world.is_member_running(local_member)
+        )
+        return service_text(waits="etcd is to join" if etcd_is_down else None)
 
     def _containers(self, server: Server, _words: Sequence[str], _flags: dict[str, str]) -> str:
         name = f"kube-system/kube-apiserver-{server.name}:kube-apiserver:{server.boot}"
@@ -305,11 +309,11 @@ class FakeTalosctl:
             self._world.touch(server.name, "reset failed")
             self._world.boot(server)
             return ""
-        self._world.stop(server, "reset", for_good=True)
+        self._world.stop(server, "reset", permanently=True)
         server.config = server.staged = None
         server.etcd_data = False
         return ""
 
 
-def _failed(args: Sequence[str], node: str, reason: str) -> TalosError:
+def _talos_error(args: Sequence[str], node: str, reason: str) -> TalosError:
     return TalosError(f"talosctl {args[0]} on {node}: {reason}", f"error: {reason}\n")

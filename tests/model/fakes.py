@@ -41,7 +41,7 @@ def _parsed(text: str) -> bytes:
 
 
 @contextlib.contextmanager
-def in_place(world: World) -> Iterator[None]:
+def use_fakes(world: World) -> Iterator[None]:
     """
     Replace talosctl, the Kubernetes API, Hetzner's client and the clock in every Oxide module.
     """
@@ -53,7 +53,7 @@ def in_place(world: World) -> Iterator[None]:
     clock.monotonic = world.monotonic
     clock.time = world.monotonic
     api = type("Api", (FakeKubernetesApi,), {"world": world})
-    instead: dict[int, Any] = {
+    fakes_by_id: dict[int, Any] = {
         id(time): clock,
         id(Talosctl): lambda _talosconfig: FakeTalosctl(world),
         id(KubernetesApi): api,
@@ -76,21 +76,21 @@ def in_place(world: World) -> Iterator[None]:
         id(admin_kubeconfig): lambda _config: KUBECONFIG,
         id(client_problem): lambda _talos_version: None,
     }
-    kept: list[tuple[Any, str, Any]] = []
+    originals: list[tuple[Any, str, Any]] = []
 
-    def put(module: Any, name: str, value: Any) -> None:
-        kept.append((module, name, getattr(module, name)))
+    def patch_attribute(module: Any, name: str, value: Any) -> None:
+        originals.append((module, name, getattr(module, name)))
         setattr(module, name, value)
 
     for module in _modules():
         for name, value in list(vars(module).items()):
-            if id(value) in instead:
-                put(module, name, instead[id(value)])
-    put(progress, "_log", functools.partial(_log, world))
+            if id(value) in fakes_by_id:
+                patch_attribute(module, name, fakes_by_id[id(value)])
+    patch_attribute(progress, "_log", functools.partial(_log, world))
     try:
         yield
     finally:
-        for module, name, value in reversed(kept):
+        for module, name, value in reversed(originals):
             setattr(module, name, value)
 
 
@@ -106,7 +106,7 @@ def _snapshot(world: World, source: image_builder.TalosSource, *_: object) -> st
 
 def _log(world: World, _urn: str | None, message: str, *, severity: int, ephemeral: bool) -> None:
     if not ephemeral:
-        world.said.append(message)
+        world.messages.append(message)
     if severity == engine_pb2.WARNING:
         world.warnings.append(message)
 

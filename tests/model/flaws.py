@@ -8,7 +8,7 @@ from oxide_components.common.facts.image_factory import schematic_id, schematic_
 from .objects import FIRST_TALOS, Server
 
 BAD: Final = 3
-"""The number that stands for a setting's bad value in a `Wish`. Lower ones never break a node."""
+"""The number for a setting's bad value in a `ClusterSpec`. Lower ones never break a node."""
 
 Part = Literal["kubelet", "etcd", "api", "boot", "installer", "upgrade", "service"]
 """
@@ -34,7 +34,7 @@ PATCHES: Final = {
     "pool_sysctl": "machine: {sysctls: {fs.file-max: 'pool-%d'}}",
     "pool_udev": "machine: {udev: {rules: ['pool-rule-%d']}}",
 }
-"""The patch for each setting of a `Wish` or a `Pool`."""
+"""The patch for each setting of a `ClusterSpec` or a `Pool`."""
 
 _BAD_TEXTS: Final = {setting: patch.split("'")[1] % BAD for setting, patch in PATCHES.items()}
 

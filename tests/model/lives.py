@@ -1,7 +1,7 @@
 """
 Random lives, each generated from its number.
 
-Running the program for new settings takes half of a life's time. `FATES` consecutive lives
+Running the program for new settings takes half of a life's time. `VARIANTS` consecutive lives
 therefore share their setting changes, and differ in what those break and in the other events.
 """
 
@@ -12,11 +12,11 @@ from typing import Final
 
 from .desired_settings import CLUSTER
 from .flaws import BAD, Flaw, Part
-from .life import NONE, Life, Trouble
-from .recovery_invariants import is_beyond_reach
+from .life import NO_FAULTS, Faults, Life
+from .recovery_invariants import is_unrepairable
 from .steps import Step
 
-FATES: Final = 10
+VARIANTS: Final = 10
 
 _CHANGES: Final = (
     # Setting, its values, and the pools that have it.
@@ -57,7 +57,7 @@ _EVENTS: Final = (
     *("crash any node", "cordon by hand", "protect or not"),
 )
 
-_TROUBLES: Final = {
+_FAULT_RANGES: Final = {
     "interrupt_after": (0, 20),
     "ctrl_c_at": (0, 300),
     "kill_at": (0, 300),
@@ -84,13 +84,13 @@ class Story:
         """Take the steps and settle. Raises AssertionError where an invariant does not hold."""
         life = Life(self.seed)
         life.skips_recovery = self.skips_recovery
-        if self.seed % FATES:
+        if self.seed % VARIANTS:
             # Skip this advice: every run warns that Kubernetes' support ends, and following it is a
             # whole upgrade.
             life.checked_advice.add("pulumi config set kubernetesVersion")
         for step in self.steps:
             step.on(life)
-            if is_beyond_reach(life):
+            if is_unrepairable(life):
                 return life
         life.settle()
         return life
@@ -111,8 +111,8 @@ class Story:
         return self
 
     def failure_starts_with(self, text: str) -> bool:
-        found = self.failure()
-        return found is not None and found.startswith(text)
+        failure = self.failure()
+        return failure is not None and failure.startswith(text)
 
 
 def _simpler(steps: tuple[Step, ...]) -> Iterator[tuple[Step, ...]]:
@@ -120,25 +120,26 @@ def _simpler(steps: tuple[Step, ...]) -> Iterator[tuple[Step, ...]]:
         yield (*steps[:index], *steps[index + 1 :])
     for index, step in enumerate(steps):
         fewer = [
-            replace(step, also=tuple(o for o in step.also if o is not one)) for one in step.also
+            replace(step, also=tuple(change for change in step.also if change is not dropped))
+            for dropped in step.also
         ]
-        for simpler in (replace(step, trouble=NONE), replace(step, pause=0.0), *fewer):
+        for simpler in (replace(step, faults=NO_FAULTS), replace(step, pause=0.0), *fewer):
             if simpler != step:
                 yield (*steps[:index], simpler, *steps[index + 1 :])
 
 
 def story(number: int) -> Story:
     """The life with this number. In every second one, the user does not recover after a kill."""
-    found, luck = _hazardous_story(number), random.Random(f"haste {number}")  # noqa: S311
-    if luck.random() < 0.5:
-        return found
-    steps = [found.steps[0]]
-    for step in found.steps[1:]:
-        if step.is_change and luck.random() < 0.4:
+    base_story, rng = _hazardous_story(number), random.Random(f"haste {number}")  # noqa: S311
+    if rng.random() < 0.5:
+        return base_story
+    steps = [base_story.steps[0]]
+    for step in base_story.steps[1:]:
+        if step.is_change and rng.random() < 0.4:
             # The change is a mistake: the user kills the run and reverts it.
-            steps.append(replace(step, trouble=Trouble(kill_at=luck.randrange(150))))
-            trouble = Trouble(listing_refusals=luck.choice((0, 0, 0, 3, 99)))
-            steps.append(Step(what="revert", trouble=trouble, pause=step.pause))
+            steps.append(replace(step, faults=Faults(kill_at=rng.randrange(150))))
+            faults = Faults(listing_refusals=rng.choice((0, 0, 0, 3, 99)))
+            steps.append(Step(action="revert", faults=faults, pause=step.pause))
         else:
             steps.append(step)
     return Story(number, tuple(steps), skips_recovery=True)
@@ -146,89 +147,91 @@ def story(number: int) -> Story:
 
 def _hazardous_story(number: int) -> Story:
     """Every second life has lockouts and local volumes."""
-    found, luck = _plain_story(number), random.Random(f"hazards {number}")  # noqa: S311
-    if luck.random() < 0.5:
-        return found
+    base_story, rng = _plain_story(number), random.Random(f"hazards {number}")  # noqa: S311
+    if rng.random() < 0.5:
+        return base_story
     steps = []
-    for step in found.steps:
-        if luck.random() < 0.25:
-            steps.append(replace(step, trouble=Trouble(locked_out=luck.choice(_LOCKOUTS))))
+    for step in base_story.steps:
+        if rng.random() < 0.25:
+            steps.append(replace(step, faults=Faults(locked_out=rng.choice(_LOCKOUTS))))
         steps.append(step)
-        if luck.random() < 0.25:
-            steps.append(Step(what="add a local volume", value=luck.randrange(20)))
+        if rng.random() < 0.25:
+            steps.append(Step(action="add a local volume", value=rng.randrange(20)))
     return Story(number, tuple(steps))
 
 
 def _plain_story(number: int) -> Story:
     """The life with this number, without lockouts and local volumes."""
-    plan, fate = (random.Random(seed) for seed in (f"plan {number // FATES}", number))  # noqa: S311
-    steps = [Step(what="change stock", value=fate.randrange(21))] * (fate.random() < 0.15)
-    for step in _plan(plan):
-        steps.append(_with_fate(step, fate))
-        while fate.random() < 0.35:
-            event = Step(what=fate.choice(_EVENTS), value=fate.randrange(20))
-            steps.append(_with_fate(event, fate))
+    plan_rng, variant_rng = (random.Random(seed) for seed in (f"plan {number // VARIANTS}", number))  # noqa: S311
+    steps = [Step(action="change stock", value=variant_rng.randrange(21))] * (
+        variant_rng.random() < 0.15
+    )
+    for step in _plan(plan_rng):
+        steps.append(_with_random_faults(step, variant_rng))
+        while variant_rng.random() < 0.35:
+            event = Step(action=variant_rng.choice(_EVENTS), value=variant_rng.randrange(20))
+            steps.append(_with_random_faults(event, variant_rng))
     return Story(number, tuple(steps))
 
 
-def _plan(plan: random.Random) -> Iterator[Step]:
+def _plan(plan_rng: random.Random) -> Iterator[Step]:
     """The changes of settings."""
     settings = list(_CAN_BREAK)
-    first = [Step(what="count", value=1, pool="a")] * plan.randrange(2)
-    first += [Step(what="fall-back types", value=2)] * (plan.random() < 0.25)
-    if plan.random() < 0.6:
-        first.append(Step(what="extensions", value=0))
+    first = [Step(action="count", value=1, pool="a")] * plan_rng.randrange(2)
+    first += [Step(action="fall-back types", value=2)] * (plan_rng.random() < 0.25)
+    if plan_rng.random() < 0.6:
+        first.append(Step(action="extensions", value=0))
     else:
         # With the user's own image.
         settings.remove("extensions")
 
     def change(name: str, value: int) -> Step:
-        return Step(what=name, value=value, pool=plan.choice(_CAN_BREAK[name][0]))
+        return Step(action=name, value=value, pool=plan_rng.choice(_CAN_BREAK[name][0]))
 
-    def good() -> Step:
-        if plan.random() < 0.4:
-            return change(plan.choice(settings), plan.randrange(BAD))
-        name, values, pools = plan.choice(_CHANGES)
-        return Step(what=name, value=plan.choice(values), pool=plan.choice(pools))
+    def good_change() -> Step:
+        if plan_rng.random() < 0.4:
+            return change(plan_rng.choice(settings), plan_rng.randrange(BAD))
+        name, values, pools = plan_rng.choice(_CHANGES)
+        return Step(action=name, value=plan_rng.choice(values), pool=plan_rng.choice(pools))
 
-    def others() -> tuple[Step, ...]:
-        return tuple(good() for _ in range(plan.choice((0, 0, 1, 2))))
+    def extra_changes() -> tuple[Step, ...]:
+        return tuple(good_change() for _ in range(plan_rng.choice((0, 0, 1, 2))))
 
-    if plan.random() < 0.1:
-        first.append(change(plan.choice(settings), BAD))
-    yield Step(what="control_planes", value=plan.choice((1, 3, 3)), also=tuple(first))
-    for _ in range(plan.randint(2, 3)):
-        if plan.random() < 0.5:
-            yield replace(good(), also=others())
+    if plan_rng.random() < 0.1:
+        first.append(change(plan_rng.choice(settings), BAD))
+    yield Step(action="control_planes", value=plan_rng.choice((1, 3, 3)), also=tuple(first))
+    for _ in range(plan_rng.randint(2, 3)):
+        if plan_rng.random() < 0.5:
+            yield replace(good_change(), also=extra_changes())
             continue
-        yield replace(change(plan.choice(settings), BAD), also=others())
-        if plan.random() < 0.3:
-            yield good()
-        yield Step(what=plan.choice(("revert", "correct", "settle", "settle with a revert")))
+        yield replace(change(plan_rng.choice(settings), BAD), also=extra_changes())
+        if plan_rng.random() < 0.3:
+            yield good_change()
+        yield Step(action=plan_rng.choice(("revert", "correct", "settle", "settle with a revert")))
 
 
-def _with_fate(step: Step, fate: random.Random) -> Step:
-    trouble = NONE
-    if fate.random() < 0.4:
-        name = fate.choice((*_TROUBLES, "ctrl_c_at", "kill_at"))
-        trouble = Trouble(**{name: fate.randint(*_TROUBLES[name])})
-    also = tuple(_with_flaw(one, fate) for one in step.also)
-    pause = fate.choice((0.0, 5.0, 40.0, 300.0))
-    return replace(_with_flaw(step, fate), also=also, trouble=trouble, pause=pause)
+def _with_random_faults(step: Step, variant_rng: random.Random) -> Step:
+    faults = NO_FAULTS
+    if variant_rng.random() < 0.4:
+        name = variant_rng.choice((*_FAULT_RANGES, "ctrl_c_at", "kill_at"))
+        faults = Faults(**{name: variant_rng.randint(*_FAULT_RANGES[name])})
+    also = tuple(_with_flaw(change, variant_rng) for change in step.also)
+    pause = variant_rng.choice((0.0, 5.0, 40.0, 300.0))
+    return replace(_with_flaw(step, variant_rng), also=also, faults=faults, pause=pause)
 
 
-def _with_flaw(step: Step, fate: random.Random) -> Step:
-    if step.what not in _CAN_BREAK or step.value != BAD:
+def _with_flaw(step: Step, variant_rng: random.Random) -> Step:
+    if step.action not in _CAN_BREAK or step.value != BAD:
         return step
-    part = fate.choice(_CAN_BREAK[step.what][1])
+    part = variant_rng.choice(_CAN_BREAK[step.action][1])
     pools = [step.pool] if step.pool else ["cp"]
-    if step.what in ("sysctl", "udev", "kubelet_argument", "talos", "extensions"):
+    if step.action in ("sysctl", "udev", "kubelet_argument", "talos", "extensions"):
         pools += [] if part in ("etcd", "api") else ["worker"]
-    node = f"{CLUSTER}-{fate.choice(pools)}-{fate.choice((1, 2, 2, 3))}"
+    node = f"{CLUSTER}-{variant_rng.choice(pools)}-{variant_rng.choice((1, 2, 2, 3))}"
     flaw = Flaw(
-        step.what.removeprefix("control_plane_"),
+        step.action.removeprefix("control_plane_"),
         part,
-        fate.choice((None, node)),
-        after_reboot=step.what.endswith("sysctl") and fate.random() < 0.4,
+        variant_rng.choice((None, node)),
+        after_reboot=step.action.endswith("sysctl") and variant_rng.random() < 0.4,
     )
     return replace(step, flaw=flaw)

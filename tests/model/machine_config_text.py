@@ -13,10 +13,10 @@ import yaml
 _Loader: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 _Dumper: Any = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
 
-_OF_1_14 = ("SecurityProfileConfig", "FilesystemTrimConfig", "SysctlConfig", "allowDiscards")
+_NEW_IN_1_14 = ("SecurityProfileConfig", "FilesystemTrimConfig", "SysctlConfig", "allowDiscards")
 
 
-def generated(machine_type: str, kubernetes: str, patches: Sequence[str]) -> str:
+def generate_config(machine_type: str, kubernetes: str, patches: Sequence[str]) -> str:
     """Config of a machine type with strategic merge patches, as several YAML documents."""
     control_plane = machine_type == "controlplane"
     documents: dict[tuple[str, str], dict[str, Any]] = {
@@ -49,7 +49,7 @@ def main_document(config: str) -> dict[str, Any]:
 
 def needs_1_14(config: str) -> bool:
     """Whether a config has one of the kinds and keys of Talos 1.14 that the tests use."""
-    return any(word in config for word in _OF_1_14)
+    return any(word in config for word in _NEW_IN_1_14)
 
 
 def is_encrypted(config: str) -> bool:

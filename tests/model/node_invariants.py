@@ -12,65 +12,75 @@ from .world import World
 _API_SERVER = re.compile(r"image: kube-apiserver:(\S+)")
 
 
-def is_ill(world: World, server: Server) -> bool:
+def is_broken_by_flaw(world: World, server: Server) -> bool:
     """Whether a bad value keeps the server's node from doing its work."""
-    own = ("etcd", "api") if server.labels["role"] == "control-plane" else ()
-    return world.is_broken(server, "boot", "kubelet", "service", *own)
+    control_plane_parts = ("etcd", "api") if server.labels["role"] == "control-plane" else ()
+    return world.is_broken(server, "boot", "kubelet", "service", *control_plane_parts)
 
 
 @dataclass(frozen=True)
-class Before:
+class Baseline:
     """The nodes at the start of a run."""
 
     boots: dict[str, int]
     """The number of boots of each server, by its id."""
-    ill: frozenset[str]
+    flawed: frozenset[str]
     in_service: frozenset[str]
     touched: int
 
     @classmethod
     def of(cls, world: World) -> Self:
         servers = world.servers.values()
-        ill = frozenset(one.id for one in servers if is_ill(world, one))
+        flawed = frozenset(server.id for server in servers if is_broken_by_flaw(world, server))
         ready = {name for name, node in world.nodes.items() if world.node_is_ready(node)}
-        in_service = frozenset(one.id for one in servers if one.registered and one.name in ready)
+        in_service = frozenset(
+            server.id for server in servers if server.registered and server.name in ready
+        )
         # Like a new server, a wiped server needs a first boot, which is not a restart.
-        boots = {one.id: one.boot + (not one.on and one.config is None) for one in servers}
-        return cls(boots, ill, in_service, len(world.touched))
+        boots = {
+            server.id: server.boot + (not server.on and server.config is None) for server in servers
+        }
+        return cls(boots, flawed, in_service, len(world.touched))
 
     def check_one_restart(self, world: World) -> None:
         """An undisturbed run drains a node at most once, and restarts it at most once."""
-        done = Counter(world.touched[self.touched :])
-        twice = [one for one, n in done.items() if n > 1 and one[1] in ("cordoned", "drained")]
+        action_counts = Counter(world.touched[self.touched :])
+        twice = [
+            node_action
+            for node_action, count in action_counts.items()
+            if count > 1 and node_action[1] in ("cordoned", "drained")
+        ]
         assert not twice, f"more than one drain: {twice}"
         for server in world.servers.values():
             boots = server.boot - self.boots.get(server.id, 1)
             assert boots <= 1, f"more than one reboot: {server.name}"
 
-    def check_damage(self, world: World, most: int, *, is_green: bool) -> None:
+    def check_damage(self, world: World, max_unavailable: int, *, succeeded: bool) -> None:
         """A bad value stops at the first nodes that it breaks, and the run fails."""
         broken = [
-            one for one in world.servers.values() if one.id not in self.ill and is_ill(world, one)
+            server
+            for server in world.servers.values()
+            if server.id not in self.flawed and is_broken_by_flaw(world, server)
         ]
-        names = [one.name for one in broken]
-        assert not (broken and is_green), f"the run broke {names} and succeeded"
+        names = [server.name for server in broken]
+        assert not (broken and succeeded), f"the run broke {names} and succeeded"
         # Nodes that are new or down get a value concurrently.
-        old = [one.name for one in broken if one.id in self.in_service]
-        assert len(old) <= most, f"the run went on after it broke a node: {old}"
+        old = [server.name for server in broken if server.id in self.in_service]
+        assert len(old) <= max_unavailable, f"the run went on after it broke a node: {old}"
 
 
-def check_skew(world: World, *, patch_counts: bool) -> None:
+def check_skew(world: World, *, compare_patch: bool) -> None:
     """No kubelet is newer than an API server. In a downgrade the API servers go first."""
-    running = [one for one in world.servers.values() if one.on and one.config]
-    places = 3 if patch_counts else 2
-    apis = [
-        _numbers(found[1])[:places]
-        for one in running
-        if world.member_on(one) and (found := _API_SERVER.search(one.config or ""))
+    running = [server for server in world.servers.values() if server.on and server.config]
+    precision = 3 if compare_patch else 2
+    api_versions = [
+        _numbers(image[1])[:precision]
+        for server in running
+        if world.member_on(server) and (image := _API_SERVER.search(server.config or ""))
     ]
-    for server in running if apis else ():
+    for server in running if api_versions else ():
         kubelet = kubelet_version(server.config)
-        assert _numbers(kubelet)[:places] <= min(apis), (
+        assert _numbers(kubelet)[:precision] <= min(api_versions), (
             f"kubelet {kubelet} of {server.name} is newer than an API server"
         )
 

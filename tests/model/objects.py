@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 from oxide_components.common.facts.image_factory import schematic_id, schematic_of
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
 
-BEGIN = datetime(2026, 1, 1, tzinfo=UTC)
+EPOCH = datetime(2026, 1, 1, tzinfo=UTC)
 """When the model's clock starts."""
 
 FIRST_TALOS = DEFAULT_TALOS_VERSION
@@ -27,7 +27,7 @@ class Server:
     placement_group: float
     user_data: str
     config: str | None
-    made_at: float
+    created_at: float
     up_at: float
     on: bool = True
     dead: bool = False
@@ -49,12 +49,12 @@ class Server:
     staged: str | None = None
     booted_config: str | None = None
     """The config at its last boot."""
-    waits_to_serve: float | None = None
+    api_ready_at: float | None = None
 
     @property
     def created(self) -> datetime:
         """The creation time at Hetzner."""
-        return moment(self.made_at)
+        return to_datetime(self.created_at)
 
     @property
     def boot_id(self) -> str:
@@ -86,23 +86,23 @@ class Node:
 
     name: str
     address: str
-    made_at: float
+    created_at: float
     labels: dict[str, str] = field(default_factory=dict)
     taints: list[dict[str, str]] = field(default_factory=list)
     annotations: dict[str, str] = field(default_factory=dict)
-    of_talos: tuple[set[str], set[str]] = field(default_factory=lambda: (set(), set()))
+    talos_owned_keys: tuple[set[str], set[str]] = field(default_factory=lambda: (set(), set()))
     cordoned: bool = False
     boot_id: str = ""
     kubelet: str = ""
     talos: str = ""
     ready_at: float = 0.0
-    last_sign: float = 0.0
+    last_heartbeat: float = 0.0
     pods: dict[str, float | None] = field(default_factory=dict)
 
 
-def moment(seconds: float) -> datetime:
+def to_datetime(seconds: float) -> datetime:
     """A time on the model's clock, truncated to seconds as the APIs do."""
-    return BEGIN + timedelta(seconds=int(seconds))
+    return EPOCH + timedelta(seconds=int(seconds))
 
 
 def _machine_type(config: str) -> str:

@@ -17,17 +17,17 @@ class PrimaryIps:
 
     def get_all(self, *, name: str | None = None, label_selector: str = "") -> "list[PrimaryIp]":
         return [
-            PrimaryIp(self._world, id_, found)
-            for (type_, id_), found in self._world.objects.items()
+            PrimaryIp(self._world, id_, fields)
+            for (type_, id_), fields in self._world.objects.items()
             if type_ == PRIMARY_IP
-            and name in (None, found["name"])
-            and (not label_selector or labels_match(found.get("labels") or {}, label_selector))
+            and name in (None, fields["name"])
+            and (not label_selector or labels_match(fields.get("labels") or {}, label_selector))
         ]
 
     def get_by_id(self, id_: int) -> "PrimaryIp":
-        for one in self.get_all():
-            if one.id == id_:
-                return one
+        for primary_ip in self.get_all():
+            if primary_ip.id == id_:
+                return primary_ip
         raise APIException("not_found", "not found", None)
 
     def create(self, *, name: str, labels: Any, auto_delete: bool, **_: Any) -> SimpleNamespace:
@@ -38,8 +38,8 @@ class PrimaryIps:
             raise APIException(LIMIT, LIMIT, None)
         id_ = world.new_id()
         address = world.released.pop() if world.released else f"198.51.{id_}.1"
-        found = {"name": name, "address": address, "labels": labels, "autoDelete": auto_delete}
-        world.objects[PRIMARY_IP, id_] = found | {"shown_as": name}
+        fields = {"name": name, "address": address, "labels": labels, "autoDelete": auto_delete}
+        world.objects[PRIMARY_IP, id_] = fields | {"shown_as": name}
         world.call()
         return SimpleNamespace(primary_ip=self.get_by_id(int(id_)))
 
@@ -47,33 +47,37 @@ class PrimaryIps:
         """The IP that comes with a worker's server is among the objects only once it is changed."""
         if not server.public:
             return None
-        own = {"name": f"primary_ip-{server.id}", "address": server.public, "autoDelete": True}
-        listed = (one for one in self.get_all() if one.ip == server.public)
-        return next(listed, PrimaryIp(self._world, f"{server.id}000", own))
+        default_fields = {
+            "name": f"primary_ip-{server.id}",
+            "address": server.public,
+            "autoDelete": True,
+        }
+        listed = (primary_ip for primary_ip in self.get_all() if primary_ip.ip == server.public)
+        return next(listed, PrimaryIp(self._world, f"{server.id}000", default_fields))
 
 
 class PrimaryIp:
-    def __init__(self, world: World, id_: str, found: dict[str, Any]) -> None:
+    def __init__(self, world: World, id_: str, fields: dict[str, Any]) -> None:
         self._world = world
         self._key = (PRIMARY_IP, id_)
-        self._found = found
+        self._fields = fields
         self.id = int(id_)
-        self.ip = found["address"]
-        self.name = found.get("shown_as", f"renamed-{id_}")
-        self.labels = dict(found.get("labels") or {})
-        self.auto_delete = bool(found.get("autoDelete"))
-        self.protection = {"delete": bool(found.get("protected"))}
+        self.ip = fields["address"]
+        self.name = fields.get("shown_as", f"renamed-{id_}")
+        self.labels = dict(fields.get("labels") or {})
+        self.auto_delete = bool(fields.get("autoDelete"))
+        self.protection = {"delete": bool(fields.get("protected"))}
         self.assignee_id = int(server.id) if (server := self._server()) else None
 
     def update(self, *, name: str | None = None, labels: Any = None) -> None:
         changes = {"shown_as": name, "labels": labels}
         self._world.call()
-        self._found.update({key: value for key, value in changes.items() if value is not None})
-        self._world.objects[self._key] = self._found
+        self._fields.update({key: value for key, value in changes.items() if value is not None})
+        self._world.objects[self._key] = self._fields
         self._world.call()
 
     def unassign(self) -> SimpleNamespace:
-        self._world.objects[self._key] = self._found
+        self._world.objects[self._key] = self._fields
         server = self._server()
         assert server, "the IP is not assigned"
         return self._set(server, "")
@@ -93,7 +97,9 @@ class PrimaryIp:
         self._world.call()
 
     def _server(self) -> Server | None:
-        return next((one for one in self._world.servers.values() if one.public == self.ip), None)
+        return next(
+            (server for server in self._world.servers.values() if server.public == self.ip), None
+        )
 
     def _set(self, server: Server, address: str) -> SimpleNamespace:
         self._world.call()

@@ -26,17 +26,17 @@ from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support import recording
 from tests.support.stack_values import raw
 
-from .machine_config_text import generated
+from .machine_config_text import generate_config
 
 SERVER = "hcloud:index/server:Server"
 PRIMARY_IP = "hcloud:index/primaryIp:PrimaryIp"
-OWN = "oxide:index:"
-ROSTER = f"{OWN}Roster"
-IMAGE = f"{OWN}TalosImage"
-RUNNING_KUBERNETES = f"{OWN}RunningKubernetes"
-SERVER_TYPES = f"{OWN}ServerTypes"
-IDENTITY = f"{OWN}ClusterIdentity"
-_MAKERS = (IDENTITY, SERVER_TYPES, RUNNING_KUBERNETES, SERVER, PRIMARY_IP, ROSTER, IMAGE)
+OXIDE_PREFIX = "oxide:index:"
+ROSTER = f"{OXIDE_PREFIX}Roster"
+IMAGE = f"{OXIDE_PREFIX}TalosImage"
+RUNNING_KUBERNETES = f"{OXIDE_PREFIX}RunningKubernetes"
+SERVER_TYPES = f"{OXIDE_PREFIX}ServerTypes"
+IDENTITY = f"{OXIDE_PREFIX}ClusterIdentity"
+_TOKEN_SOURCES = (IDENTITY, SERVER_TYPES, RUNNING_KUBERNETES, SERVER, PRIMARY_IP, ROSTER, IMAGE)
 """Types whose outputs are tokens."""
 
 _TOKEN = re.compile(r"<<([\w-]+\.[\w.]+)>>")
@@ -62,41 +62,41 @@ class Goal:
     inputs: Mapping[str, Any]
 
 
-def wanted(settings: Mapping[str, Any]) -> tuple[Goal, ...]:
+def declared_goals(settings: Mapping[str, Any]) -> tuple[Goal, ...]:
     """
     Everything that the program registers for these stack values, dependencies first.
 
     Raises:
         ConfigError: The values are invalid.
     """
-    return _wanted(json.dumps(settings, sort_keys=True))
+    return _cached_goals(json.dumps(settings, sort_keys=True))
 
 
-def forget() -> None:
+def clear_cache() -> None:
     """Clear the cache, so that the program runs again for every configuration."""
-    _wanted.cache_clear()
+    _cached_goals.cache_clear()
 
 
-def filled(value: Any, known: Callable[[str], Any]) -> Any:
-    """Replace each `<resource>.<output>` token in `value` using `known`. None keeps the token."""
+def resolve_tokens(value: Any, resolve: Callable[[str], Any]) -> Any:
+    """Replace each `<resource>.<output>` token in `value` using `resolve`. None keeps the token."""
     if isinstance(value, str):
         if value.startswith(PACKED):
-            return _pack(filled(_unpack(value), known))
+            return _pack(resolve_tokens(_unpack(value), resolve))
         if "<<" not in value:
             return value
         if (whole := _TOKEN.fullmatch(value)) is not None:
-            said = known(whole.group(1))
-            return value if said is None else said
+            output = resolve(whole.group(1))
+            return value if output is None else output
 
-        def replacement(found: re.Match[str]) -> str:
-            said = known(found.group(1))
-            return found.group() if said is None else str(said)
+        def replacement(token: re.Match[str]) -> str:
+            output = resolve(token.group(1))
+            return token.group() if output is None else str(output)
 
         return _TOKEN.sub(replacement, value)
     if isinstance(value, dict):
-        return {key: filled(entry, known) for key, entry in value.items()}
+        return {key: resolve_tokens(entry, resolve) for key, entry in value.items()}
     if isinstance(value, list):
-        return [filled(entry, known) for entry in value]
+        return [resolve_tokens(entry, resolve) for entry in value]
     return value
 
 
@@ -123,7 +123,7 @@ def with_unknowns(value: Any) -> Any:
 
 
 @functools.lru_cache(maxsize=4096)
-def _wanted(settings: str) -> tuple[Goal, ...]:
+def _cached_goals(settings: str) -> tuple[Goal, ...]:
     recording.shared_loop()
     values = raw(json.loads(settings))
     pulumi.runtime.set_all_config({f"oxide:{key}": value for key, value in values.items()})
@@ -167,37 +167,53 @@ class _Monitor(recording.Recorder):
         return response
 
     def goals(self) -> list[Goal]:
-        urns = {found.urn for found in self.registrations}
-        makers = {one.name: one.urn for one in self.registrations if one.type in _MAKERS}
-        (gate,) = (one for one in self.registrations if one.type == f"{OWN}ApiGate")
+        urns = {registration.urn for registration in self.registrations}
+        source_urns = {
+            registration.name: registration.urn
+            for registration in self.registrations
+            if registration.type in _TOKEN_SOURCES
+        }
+        (gate,) = (
+            registration
+            for registration in self.registrations
+            if registration.type == f"{OXIDE_PREFIX}ApiGate"
+        )
         return [
             Goal(
-                urn=found.urn,
-                type=found.type,
-                name=found.name,
-                custom=found.custom,
-                protect=found.protect,
-                ignore_changes=tuple(found.ignore_changes),
-                delete_before_replace=found.delete_before_replace,
-                deleted_with=found.deleted_with,
-                dependencies=(recorded := tuple(u for u in self._edges[found.urn] if u in urns)),
+                urn=registration.urn,
+                type=registration.type,
+                name=registration.name,
+                custom=registration.custom,
+                protect=registration.protect,
+                ignore_changes=tuple(registration.ignore_changes),
+                delete_before_replace=registration.delete_before_replace,
+                deleted_with=registration.deleted_with,
+                dependencies=(
+                    recorded := tuple(u for u in self._edges[registration.urn] if u in urns)
+                ),
                 waits_for=(
                     *recorded,
-                    *(makers[name] for name in _sources(found.inputs)),
+                    *(source_urns[name] for name in _sources(registration.inputs)),
                     # Credentials are handed out once the API serves.
-                    *([gate.urn] if "kubeconfig" in found.inputs and found != gate else []),
+                    *(
+                        [gate.urn]
+                        if "kubeconfig" in registration.inputs and registration != gate
+                        else []
+                    ),
                 ),
-                inputs=found.inputs,
+                inputs=registration.inputs,
             )
-            for found in sorted(self.registrations, key=lambda found: found.urn)
+            for registration in sorted(
+                self.registrations, key=lambda registration: registration.urn
+            )
         ]
 
 
 def _sources(inputs: Any) -> list[str]:
     """Names of the resources whose outputs are in some inputs."""
-    found: set[str] = set()
-    filled(inputs, lambda output: found.add(output.partition(".")[0]))
-    return sorted(found)
+    names: set[str] = set()
+    resolve_tokens(inputs, lambda output: names.add(output.partition(".")[0]))
+    return sorted(names)
 
 
 class _Tokens(recording._ProviderMocks):
@@ -243,21 +259,27 @@ class _Tokens(recording._ProviderMocks):
         return str(zlib.crc32(f"{args.typ} {args.name}".encode())), outputs
 
     def call(self, args: mocks.MockCallArgs) -> dict[str, Any]:
-        given = recording._plain(args.args)
+        arguments = recording._plain(args.args)
         if args.token == "talos:machine/getConfiguration:getConfiguration":
-            text = generated(
-                given["machineType"], given["kubernetesVersion"], given.get("configPatches") or []
+            text = generate_config(
+                arguments["machineType"],
+                arguments["kubernetesVersion"],
+                arguments.get("configPatches") or [],
             )
-            return {**given, "machineConfiguration": text}
+            return {**arguments, "machineConfiguration": text}
         if args.token == "talos:client/getConfiguration:getConfiguration":
-            endpoints = ",".join(given.get("endpoints") or [])
-            return {**given, "talosConfig": f"endpoints: {endpoints}"}
+            endpoints = ",".join(arguments.get("endpoints") or [])
+            return {**arguments, "talosConfig": f"endpoints: {endpoints}"}
         if args.token == "hcloud:index/getImages:getImages":
-            return {**given, "id": "x", "images": recording.IMAGES}
-        if args.token in (f"{OWN}RunningVersions", f"{OWN}ServerTypes", f"{OWN}previousHistory"):
+            return {**arguments, "id": "x", "images": recording.IMAGES}
+        if args.token in (
+            f"{OXIDE_PREFIX}RunningVersions",
+            f"{OXIDE_PREFIX}ServerTypes",
+            f"{OXIDE_PREFIX}previousHistory",
+        ):
             return {}
         if args.token == RUNNING_KUBERNETES:
-            return {"version": f"<<{given['urn'].rpartition('::')[2]}.kubernetes>>"}
+            return {"version": f"<<{arguments['urn'].rpartition('::')[2]}.kubernetes>>"}
         raise AssertionError(f"unexpected call of {args.token}")
 
 

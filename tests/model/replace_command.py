@@ -8,7 +8,7 @@ from unittest.mock import patch
 
 from oxide_components.commands import __main__ as command_line
 from oxide_components.commands import dispatch
-from oxide_components.commands.replace import command as replace  # noqa: F401  the fakes reach only loaded modules
+from oxide_components.commands.replace import command  # noqa: F401  the fakes reach only loaded modules
 from tests.support.dict_life_cycle import new_run
 
 from .program import Goal
@@ -44,7 +44,7 @@ def oxide_replace(engine: Any, goals: Sequence[Goal], *arguments: str, typed: st
     output = io.StringIO()
     code = None
     with (
-        engine.in_place(),
+        engine.use_fakes(),
         patch.object(dispatch, "PulumiCli", lambda *_: _Cli(engine, tuple(goals))),
         patch("sys.stdin", io.StringIO(typed)),
         contextlib.redirect_stdout(output),

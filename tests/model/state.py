@@ -12,7 +12,7 @@ from pulumi.runtime.rpc import UNKNOWN
 from oxide_components.commands.recovery.recover import recover
 from oxide_components.provider.hetzner.deletion_resource import SUFFIX, Deletion
 
-from .program import Goal, filled, with_unknowns
+from .program import Goal, resolve_tokens, with_unknowns
 
 
 @dataclass(kw_only=True)
@@ -30,7 +30,7 @@ class Resource:
     protect: bool = False
     init_errors: list[str] = field(default_factory=list)
 
-    def follow(self, goal: Goal, inputs: dict[str, Any]) -> None:
+    def update_metadata(self, goal: Goal, inputs: dict[str, Any]) -> None:
         """Update the fields that the engine saves even if the resource is unchanged."""
         self.inputs = inputs
         self.dependencies = list(goal.dependencies)
@@ -69,14 +69,18 @@ class State:
 
     def load(self, exported: dict[str, Any]) -> None:
         """As `pulumi stack import` reads it."""
-        inner = exported["deployment"]
-        self.resources = {found["urn"]: _loaded(found) for found in inner["resources"]}
-        self.pending = [Resource(**found["resource"]) for found in inner["pending_operations"]]
+        deployment = exported["deployment"]
+        self.resources = {
+            resource["urn"]: _loaded(resource) for resource in deployment["resources"]
+        }
+        self.pending = [
+            Resource(**operation["resource"]) for operation in deployment["pending_operations"]
+        ]
 
 
-def _loaded(found: dict[str, Any]) -> Resource:
-    known = {key: value for key, value in found.items() if key not in ("custom", "provider")}
-    return Resource(**{"name": found["urn"].rpartition("::")[2], **known})
+def _loaded(resource: dict[str, Any]) -> Resource:
+    fields = {key: value for key, value in resource.items() if key not in ("custom", "provider")}
+    return Resource(**{"name": resource["urn"].rpartition("::")[2], **fields})
 
 
 def deletion_of(goal: Goal) -> str:
@@ -146,7 +150,7 @@ class Cli:
     def _creations(self) -> Iterator[dict[str, Any]]:
         for goal in self._goals:
             if goal.type.startswith("hcloud:") and goal.urn not in self._engine.state.resources:
-                inputs = with_unknowns(filled(goal.inputs, self._engine._known))
+                inputs = with_unknowns(resolve_tokens(goal.inputs, self._engine._resolve_token))
                 planned = asdict(resource_of(goal, "", {}, {}))
                 planned |= {"custom": True, "provider": "", "inputs": inputs}
                 text = json.dumps(planned, default=lambda _unknown: UNKNOWN)
@@ -158,9 +162,9 @@ class Cli:
         self._engine.state.load(json.loads(text))
 
 
-def recovered(engine: Any, goals: tuple[Goal, ...]) -> bool:
+def oxide_recover(engine: Any, goals: tuple[Goal, ...]) -> bool:
     """Run the real recovery command, and return whether it succeeded."""
-    with engine.in_place(), _quiet():
+    with engine.use_fakes(), _quiet():
         return recover(Cli(engine, goals), confirmed=True) == 0  # type: ignore[arg-type]
 
 

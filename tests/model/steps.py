@@ -5,12 +5,12 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from . import recovery_invariants
-from .desired_settings import Pool, Wish
+from .desired_settings import ClusterSpec, Pool
 from .flaws import Flaw
-from .life import NONE, Life, Trouble
-from .node_invariants import is_ill
+from .life import NO_FAULTS, Faults, Life
+from .node_invariants import is_broken_by_flaw
 from .objects import Server
-from .program import OWN
+from .program import OXIDE_PREFIX
 from .stock import SIZES, UNSUPPORTED, Stock
 
 
@@ -18,24 +18,24 @@ from .stock import SIZES, UNSUPPORTED, Stock
 class Step:
     """One step. Its text is what a failed test shows."""
 
-    what: str
+    action: str
     value: int = 0
     pool: str = ""
     flaw: Flaw | None = None
     """The flaw that the value causes. A setting keeps its first flaw for the whole life."""
     also: tuple["Step", ...] = ()
     """Further changes in the same run."""
-    trouble: Trouble = NONE
+    faults: Faults = NO_FAULTS
     pause: float = 0.0
     skipped: frozenset[str] = frozenset()
 
     def __repr__(self) -> str:
-        return _short(self)
+        return _short_repr(self)
 
     @property
     def is_change(self) -> bool:
         """Whether the step changes settings, and is no event."""
-        return self.what not in _EVENTS
+        return self.action not in _EVENTS
 
     def on(self, life: Life) -> None:
         """Take the step."""
@@ -43,51 +43,53 @@ class Step:
         if self.is_change:
             self._change(life)
         else:
-            _EVENTS[self.what](life, self)
+            _EVENTS[self.action](life, self)
         recovery_invariants.check_advice(life)
 
     def _change(self, life: Life) -> None:
-        wish = life.wish
+        spec = life.spec
         for step in (*self.also, self):
-            wish = step._wish(wish)
-            if step.flaw and all(one.setting != step.flaw.setting for one in life.world.flaws):
+            spec = step._changed_spec(spec)
+            if step.flaw and all(flaw.setting != step.flaw.setting for flaw in life.world.flaws):
                 life.world.flaws.append(step.flaw)
-        calm = self.trouble == NONE and life.must_succeed(wish)
-        run = life.up(wish, self.trouble)
-        if calm and not run.refused:
+        must_succeed = self.faults == NO_FAULTS and life.must_succeed(spec)
+        run = life.up(spec, self.faults)
+        if must_succeed and not run.refused:
             assert run.ok, f"nothing was wrong, and yet: {run.failures}"
 
-    def _wish(self, wish: Wish) -> Wish:
-        if self.what in _OF_CLUSTER:
-            return dataclasses.replace(wish, **{self.what: self.value})
-        if self.what == "fall-back types":
-            return dataclasses.replace(wish, fallback_types=("cpx32", "cpx62")[: self.value])
-        if self.what == "skip":
-            return dataclasses.replace(wish, skip=self.skipped)
-        pools = dict(wish.pools)
-        if self.what == "remove pool":
+    def _changed_spec(self, spec: ClusterSpec) -> ClusterSpec:
+        if self.action in _CLUSTER_SETTINGS:
+            return dataclasses.replace(spec, **{self.action: self.value})
+        if self.action == "fall-back types":
+            return dataclasses.replace(spec, fallback_types=("cpx32", "cpx62")[: self.value])
+        if self.action == "skip":
+            return dataclasses.replace(spec, skip=self.skipped)
+        pools = dict(spec.pools)
+        if self.action == "remove pool":
             pools.pop(self.pool, None)
-        elif self.what == "reorder pools":
+        elif self.action == "reorder pools":
             pools = dict(reversed(pools.items()))
         else:
-            assert self.what in _OF_POOL, self.what
+            assert self.action in _POOL_SETTINGS, self.action
             pool = pools.get(self.pool, Pool(count=1))
-            pools[self.pool] = dataclasses.replace(pool, **{self.what: self.value})
-        return dataclasses.replace(wish, pools=pools)
+            pools[self.pool] = dataclasses.replace(pool, **{self.action: self.value})
+        return dataclasses.replace(spec, pools=pools)
 
 
-def _short(value: object) -> str:
+def _short_repr(value: object) -> str:
     """A dataclass as Python, without the fields that have their default."""
     if not dataclasses.is_dataclass(value):
         return repr(value)
-    given = [
-        one.name for one in dataclasses.fields(value) if getattr(value, one.name) != one.default
+    non_default = [
+        field.name
+        for field in dataclasses.fields(value)
+        if getattr(value, field.name) != field.default
     ]
-    shown = ", ".join(f"{name}={_short(getattr(value, name))}" for name in given)
+    shown = ", ".join(f"{name}={_short_repr(getattr(value, name))}" for name in non_default)
     return f"{type(value).__name__}({shown})"
 
 
-_OF_CLUSTER = (
+_CLUSTER_SETTINGS = (
     "control_planes",
     "sysctl",
     "udev",
@@ -101,7 +103,7 @@ _OF_CLUSTER = (
     "kubernetes_minor",
     "max_unavailable",
 )
-_OF_POOL = ("count", "label", "taint", "pool_sysctl", "pool_udev", "type", "generation")
+_POOL_SETTINGS = ("count", "label", "taint", "pool_sysctl", "pool_udev", "type", "generation")
 
 
 def _lose_a_node(life: Life, step: Step) -> None:
@@ -132,39 +134,42 @@ def _delete_a_node_object(life: Life, step: Step) -> None:
 def _add_a_local_volume(life: Life, step: Step) -> None:
     world = life.world
     usable = [name for name, node in world.nodes.items() if not node.cordoned]
-    if (names := sorted(life.wish.nodes().keys() & set(usable))) and world.api_serves():
+    if (names := sorted(life.spec.nodes().keys() & set(usable))) and world.api_serves():
         world.local_volumes.add(names[step.value % len(names)])
 
 
 def _delete_cilium(life: Life, _step: Step) -> None:
-    if life.good:
+    if life.last_good_spec:
         life.world.has_cilium = False
 
 
 def _change_stock(life: Life, step: Step) -> None:
     """Limit the stock until a run with good settings needs a server that Hetzner cannot supply."""
     types = [server.type for server in life.world.servers.values()]
-    more = step.value % 3
+    spare = step.value % 3
     life.world.stock = (
-        Stock(most={"cx33": types.count("cx33") + more}),
-        Stock(most={"cx33": 0, "cx43": more, "cx53": more}),
-        Stock(most={"cx33": 0}, flags={"cx33": True}, answer=UNSUPPORTED),
+        Stock(capacity={"cx33": types.count("cx33") + spare}),
+        Stock(capacity={"cx33": 0, "cx43": spare, "cx53": spare}),
+        Stock(capacity={"cx33": 0}, flags={"cx33": True}, refusal_code=UNSUPPORTED),
         Stock(flags={"cx33": False, "cx43": False}),
-        Stock(vanishing=1 + more),
-        Stock(servers=len(types) + more),
-        Stock(cores=sum(SIZES[one][0] for one in types) + 4 * more),
+        Stock(vanishing=1 + spare),
+        Stock(servers=len(types) + spare),
+        Stock(cores=sum(SIZES[server_type][0] for server_type in types) + 4 * spare),
     )[step.value % 7]
 
 
 def _oxide_replace(life: Life, step: Step) -> None:
-    if names := sorted(life.wish.nodes().keys() - life.wish.skip):
+    if names := sorted(life.spec.nodes().keys() - life.spec.skip):
         life.replace_node(names[step.value % len(names)], *["--new-server"] * (step.value > 14))
 
 
 def _replace_a_broken_node(life: Life, step: Step) -> None:
     # Until the bootstrap has finished, etcd has nothing to lose and nothing guards its member.
-    is_guarded = any(one.type == f"{OWN}Bootstrap" for one in life.engine.state.resources.values())
-    broken = [one for one in life.broken() if is_guarded or not one.etcd_data]
+    is_guarded = any(
+        resource.type == f"{OXIDE_PREFIX}Bootstrap"
+        for resource in life.engine.state.resources.values()
+    )
+    broken = [server for server in life.broken() if is_guarded or not server.etcd_data]
     _replace(life, step, [server for server in broken if life.is_wanted(server)])
 
 
@@ -177,9 +182,9 @@ def _replace_a_worker(life: Life, step: Step) -> None:
 
 def _replace(life: Life, step: Step, servers: Sequence[Server]) -> None:
     names = [server.name for server in servers[:1]]
-    calm = step.trouble == NONE and life.must_succeed(life.wish, names)
-    run = life.up(life.wish, step.trouble, replace=names)
-    assert run.ok or not calm, f"the replacement of {names} failed: {run.failures}"
+    must_succeed = step.faults == NO_FAULTS and life.must_succeed(life.spec, names)
+    run = life.up(life.spec, step.faults, replace=names)
+    assert run.ok or not must_succeed, f"the replacement of {names} failed: {run.failures}"
 
 
 def _cordon_by_hand(life: Life, step: Step) -> None:
@@ -189,8 +194,10 @@ def _cordon_by_hand(life: Life, step: Step) -> None:
         life.cordoned_by_hand.add(node.name)
 
 
-def _protect(life: Life, step: Step) -> None:
-    wanted = sorted(filter(life.is_wanted, life.world.servers.values()), key=lambda one: one.name)
+def _toggle_protection(life: Life, step: Step) -> None:
+    wanted = sorted(
+        filter(life.is_wanted, life.world.servers.values()), key=lambda server: server.name
+    )
     if wanted:
         server = wanted[step.value % len(wanted)]
         server.protected = not server.protected
@@ -201,15 +208,15 @@ def _settle(life: Life, _step: Step) -> None:
 
 
 def _settle_with_a_revert(life: Life, _step: Step) -> None:
-    life.settle(whole=True)
+    life.settle(full_revert=True)
 
 
 def _revert(life: Life, step: Step) -> None:
-    life.up(life.good_settings(whole=True), step.trouble)
+    life.up(life.good_spec(full_revert=True), step.faults)
 
 
 def _correct(life: Life, step: Step) -> None:
-    life.up(life.good_settings(whole=False), step.trouble)
+    life.up(life.good_spec(full_revert=False), step.faults)
 
 
 def _refresh(life: Life, _step: Step) -> None:
@@ -218,7 +225,7 @@ def _refresh(life: Life, _step: Step) -> None:
 
 def _up_with_refresh(life: Life, step: Step) -> None:
     life.refresh()
-    life.up(life.wish, step.trouble)
+    life.up(life.spec, step.faults)
 
 
 def _skip_broken_nodes(life: Life, step: Step) -> None:
@@ -226,17 +233,23 @@ def _skip_broken_nodes(life: Life, step: Step) -> None:
     Skip broken nodes, except control planes with a bad value: the next would get it too and lose
     the quorum.
     """
-    ill = {one.name for one in life.world.servers.values() if is_ill(life.world, one)}
-    names = frozenset(one.name for one in life.broken()) - (ill & life.wish.control_plane_names())
-    Step(what="skip", skipped=names, trouble=step.trouble).on(life)
+    flawed = {
+        server.name
+        for server in life.world.servers.values()
+        if is_broken_by_flaw(life.world, server)
+    }
+    names = frozenset(server.name for server in life.broken()) - (
+        flawed & life.spec.control_plane_names()
+    )
+    Step(action="skip", skipped=names, faults=step.faults).on(life)
 
 
 def _recover(life: Life, step: Step) -> None:
-    life.recover(step.trouble.kill_at)
+    life.recover(step.faults.kill_at)
 
 
 def _repeat(life: Life, step: Step) -> None:
-    life.up(life.wish, step.trouble)
+    life.up(life.spec, step.faults)
 
 
 _EVENTS: dict[str, Callable[[Life, Step], None]] = {
@@ -244,7 +257,7 @@ _EVENTS: dict[str, Callable[[Life, Step], None]] = {
     "replace a broken node": _replace_a_broken_node,
     "replace a worker": _replace_a_worker,
     "cordon by hand": _cordon_by_hand,
-    "protect or not": _protect,
+    "protect or not": _toggle_protection,
     "settle": _settle,
     "up again": _repeat,
     "skip broken nodes": _skip_broken_nodes,

@@ -24,11 +24,11 @@ LIMIT: Final = "resource_limit_exceeded"
 class Stock:
     """By default everything can be ordered."""
 
-    most: dict[str, int] = field(default_factory=dict)
+    capacity: dict[str, int] = field(default_factory=dict)
     """How many servers of a type can exist in nbg1. Other locations are unlimited."""
     flags: dict[str, bool] = field(default_factory=dict)
     """Overrides of the `available` flag, for types whose flag does not match the stock."""
-    answer: str = NO_STOCK
+    refusal_code: str = NO_STOCK
     """How Hetzner refuses a type: NO_STOCK or UNSUPPORTED."""
     vanishing: int = 0
     """How many of the next accepted orders fail, and leave no server."""
@@ -36,25 +36,27 @@ class Stock:
     cores: int | None = None
     primary_ips: int | None = None
 
-    def is_listed(self, kind: str, location: str, there: Collection[str]) -> bool:
-        """Return the flag `available`. `there` has the type of each server."""
-        return self.flags.get(kind, self._has(kind, location, there))
+    def is_listed(self, server_type: str, location: str, existing_types: Collection[str]) -> bool:
+        """Return the flag `available`. `existing_types` has the type of each server."""
+        return self.flags.get(server_type, self._in_stock(server_type, location, existing_types))
 
-    def refusal(self, kind: str, location: str, there: Collection[str]) -> str | None:
+    def refusal(
+        self, server_type: str, location: str, existing_types: Collection[str]
+    ) -> str | None:
         """Return the answer with which Hetzner refuses one more server, if it does."""
-        cores = sum(SIZES[one][0] for one in (*there, kind))
-        if exceeds(len(there) + 1, self.servers) or exceeds(cores, self.cores):
+        cores = sum(SIZES[type_name][0] for type_name in (*existing_types, server_type))
+        if exceeds(len(existing_types) + 1, self.servers) or exceeds(cores, self.cores):
             return LIMIT
-        return None if self._has(kind, location, there) else self.answer
+        return None if self._in_stock(server_type, location, existing_types) else self.refusal_code
 
     def vanishes(self) -> bool:
         """Whether the order that was just accepted fails after all."""
-        self.vanishing -= (does := self.vanishing > 0)
-        return does
+        self.vanishing -= (vanishes := self.vanishing > 0)
+        return vanishes
 
-    def _has(self, kind: str, location: str, there: Collection[str]) -> bool:
-        count = sum(one == kind for one in there)
-        return location != LOCATIONS[0] or not exceeds(count + 1, self.most.get(kind))
+    def _in_stock(self, server_type: str, location: str, existing_types: Collection[str]) -> bool:
+        count = sum(type_name == server_type for type_name in existing_types)
+        return location != LOCATIONS[0] or not exceeds(count + 1, self.capacity.get(server_type))
 
 
 def exceeds(number: int, limit: int | None) -> bool:

@@ -8,27 +8,27 @@ from oxide_components.provider.nodes.actions import talos_upgrade
 
 from . import fake_talosctl
 from .advice import advice_in
-from .desired_settings import Pool, Wish
+from .desired_settings import ClusterSpec, Pool
 from .flaws import talos_version
-from .life import Life, Trouble, kill_at
+from .life import Faults, Life, kill_at
 
-SINGLE = Wish(control_planes=1, pools={"worker": Pool(count=2)})
+SINGLE = ClusterSpec(control_planes=1, pools={"worker": Pool(count=2)})
 FEWER = replace(SINGLE, pools={"worker": Pool(count=0)})
 FIRST = "demo-worker-1"
 SECOND = "demo-worker-2"
 
 
-def _started(wish):
+def _started(spec):
     life = Life(1)
     life.skips_recovery = True
-    assert life.up(wish).ok
+    assert life.up(spec).ok
     life.world.sleep(100)
     life.world.touched.clear()
     return life
 
 
-def _done(life, name):
-    return [what for node, what in life.world.touched if node == name]
+def _actions_on(life, name):
+    return [action for node, action in life.world.touched if node == name]
 
 
 def _is_not_ready_while(life, monkeypatch, name, condition):
@@ -48,11 +48,11 @@ def test_the_revert_of_a_killed_scale_down_uncordons_the_nodes(monkeypatch, step
 
     assert life.up(SINGLE).ok
 
-    life.check_agreement()
-    life.check_repeated()
+    life.check_consistency()
+    life.check_idempotent()
 
 
-def test_a_node_that_a_removal_has_only_cordoned_keeps_its_disk_when_it_is_off(monkeypatch):
+def test_a_powered_off_node_keeps_its_disk_if_its_removal_only_cordoned_it(monkeypatch):
     life = _started(SINGLE)
     kill_at(life, monkeypatch, SECOND, "drained")
     assert life.up(FEWER).killed
@@ -60,15 +60,15 @@ def test_a_node_that_a_removal_has_only_cordoned_keeps_its_disk_when_it_is_off(m
 
     assert life.up(SINGLE).ok
 
-    assert _done(life, FIRST) == ["cordoned", "powered on", "uncordoned"]
+    assert _actions_on(life, FIRST) == ["cordoned", "powered on", "uncordoned"]
 
 
-def test_a_run_that_cannot_list_the_servers_fails_and_the_next_one_finishes(monkeypatch):
+def test_a_failed_server_listing_fails_the_run_and_a_retry_succeeds(monkeypatch):
     life = _started(SINGLE)
     kill_at(life, monkeypatch, "demo-cp-1", "config staged")
     assert life.up(replace(SINGLE, talos=1)).killed
 
-    run = life.up(SINGLE, Trouble(listing_refusals=99))
+    run = life.up(SINGLE, Faults(listing_refusals=99))
 
     assert "rate_limit_exceeded" in run.failures["cluster-cp-roster"]
     assert life.up(SINGLE).ok
@@ -80,15 +80,15 @@ def test_a_preview_that_cannot_list_the_servers_names_a_possible_rebuild(monkeyp
     assert life.up(FEWER).killed
     preview = life.engine._preview
 
-    def rate_limited(*given):
+    def rate_limited(*arguments):
         life.world.listing_refusals = 99
-        preview(*given)
+        preview(*arguments)
         life.world.listing_refusals = 0
 
     monkeypatch.setattr(life.engine, "_preview", rate_limited)
 
     assert life.up(SINGLE).ok
-    assert "rebuilt" in _done(life, SECOND)
+    assert "rebuilt" in _actions_on(life, SECOND)
 
 
 def test_a_full_etcd_stops_an_unrelated_change_at_once(monkeypatch):
@@ -128,8 +128,8 @@ def test_a_worker_that_fails_between_preview_and_update_is_not_rebooted(monkeypa
     preview = life.engine._preview
     ends = [0.0]
 
-    def before_outage(*given):
-        preview(*given)
+    def before_outage(*arguments):
+        preview(*arguments)
         ends[0] = life.world.now + 240
 
     monkeypatch.setattr(life.engine, "_preview", before_outage)
@@ -137,7 +137,7 @@ def test_a_worker_that_fails_between_preview_and_update_is_not_rebooted(monkeypa
 
     assert life.up(replace(SINGLE, sysctl=1)).ok
 
-    assert _done(life, SECOND) == ["config applied"]
+    assert _actions_on(life, SECOND) == ["config applied"]
 
 
 def test_a_worker_that_recovers_before_its_reboot_is_drained(monkeypatch):
@@ -151,8 +151,8 @@ def test_a_worker_that_recovers_before_its_reboot_is_drained(monkeypatch):
 
     assert life.up(replace(SINGLE, talos=1)).ok
 
-    done = _done(life, FIRST)
-    assert done.index("drained") < done.index("upgrade")
+    actions = _actions_on(life, FIRST)
+    assert actions.index("drained") < actions.index("upgrade")
 
 
 def test_a_node_that_recovers_after_its_preparation_is_prepared_again(monkeypatch):
@@ -173,7 +173,7 @@ def test_a_node_that_recovers_after_its_preparation_is_prepared_again(monkeypatc
 
 
 @pytest.mark.parametrize("flag", ["--erase-local-volumes", "--new-address"])
-def test_without_the_api_a_running_worker_is_rejected_at_once(monkeypatch, flag):
+def test_replace_rejects_a_powered_on_worker_at_once_while_the_api_is_down(monkeypatch, flag):
     life = _started(replace(SINGLE, control_planes=3))
     server = life.world.server_named(SECOND)
     server.dead = True
@@ -192,15 +192,15 @@ def test_without_the_api_a_running_worker_is_rejected_at_once(monkeypatch, flag)
         assert life.replace_node(SECOND, flag).code == 0
 
 
-def test_replace_waits_for_a_control_plane_that_an_update_has_cordoned(monkeypatch):
+def test_replace_is_rejected_while_another_control_plane_is_cordoned(monkeypatch):
     life = _started(replace(SINGLE, control_planes=3))
     kill_at(life, monkeypatch, "demo-cp-1", "cordoned")
-    assert life.up(replace(life.wish, udev=1)).killed
+    assert life.up(replace(life.spec, udev=1)).killed
 
     result = life.replace_node("demo-cp-3")
 
     assert result.code == 1
-    assert _done(life, "demo-cp-3") == []
+    assert _actions_on(life, "demo-cp-3") == []
     advice_in([result.text])[0].follow(life)
     assert life.replace_node("demo-cp-3").code == 0
 

@@ -6,11 +6,11 @@ import pytest
 
 from tests.support.controller_log import KUBELET, TYPO, attempt
 
-from .desired_settings import Wish
+from .desired_settings import ClusterSpec
 from .fake_talosctl import FakeTalosctl
 from .small_clusters import started
 
-GOOD = Wish()
+GOOD = ClusterSpec()
 CHANGED = replace(GOOD, api_argument=1)
 AUDIT = "k8s.RenderConfigsStaticPodController"
 BACK_OFF = 60
@@ -45,7 +45,7 @@ def errors(life, monkeypatch):
     return errors
 
 
-def test_a_new_failure_stops_the_update_and_its_retry_until_the_revert(life, errors):
+def test_a_new_controller_error_fails_every_update_until_the_revert(life, errors):
     errors[AUDIT] = lambda is_changed: TYPO if is_changed else None
 
     for _ in range(2):
@@ -55,7 +55,7 @@ def test_a_new_failure_stops_the_update_and_its_retry_until_the_revert(life, err
     assert TYPO not in str(life.messages)
 
 
-def test_an_older_failure_blocks_no_revert(life, errors):
+def test_an_existing_controller_error_does_not_block_a_revert(life, errors):
     errors[KUBELET] = lambda _: "older"
     errors[AUDIT] = lambda is_changed: TYPO if is_changed else None
     assert TYPO in life.up(CHANGED).failures["cluster-cp-1"]
@@ -76,14 +76,14 @@ def test_a_node_is_not_restarted_with_a_config_that_it_cannot_boot(life, errors)
     ("controller", "warns"),
     [("runtime.KernelParamSpecController", True), ("k8s.KubeletStaticPodController", False)],
 )
-def test_other_controllers_do_not_stop_an_update(life, errors, controller, warns):
+def test_errors_of_noncritical_controllers_do_not_stop_an_update(life, errors, controller, warns):
     errors[controller] = lambda is_changed: "no such file" if is_changed else None
 
     assert life.up(CHANGED).ok
     assert ("no such file" in str(life.messages)) == warns
 
 
-def test_a_failure_that_ends_with_the_next_attempt_is_not_reported(life, errors):
+def test_a_transient_controller_error_is_not_reported(life, errors):
     failures = iter([TYPO])
     errors[AUDIT] = lambda is_changed: next(failures, None) if is_changed else None
 

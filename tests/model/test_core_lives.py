@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from .desired_settings import Pool
-from .life import Trouble
+from .life import Faults
 from .lives import story
 from .small_clusters import SINGLE, THREE, assert_reverts, revert_after_a_kill, started
 
@@ -30,13 +30,13 @@ def test_each_node_is_drained_and_restarted_once(change):
 
     assert life.up(RESTARTS[change]).ok
 
-    assert {name for name, what in life.world.touched if what == "cordoned"} == {*THREE.nodes()}
+    assert {name for name, action in life.world.touched if action == "cordoned"} == {*THREE.nodes()}
     # In the model, only workers have pods.
     assert (WORKER, "drained") in life.world.touched
     assert [server.boot for server in life.world.servers.values()] == [2] * 4
 
 
-def test_control_planes_leave_without_costing_the_quorum():
+def test_a_control_plane_scale_down_keeps_the_quorum():
     life = started(THREE)
 
     assert_reverts(life, SINGLE)
@@ -46,14 +46,14 @@ def test_control_planes_leave_without_costing_the_quorum():
 
 @pytest.mark.parametrize("cause", CORDONS)
 def test_the_journal_returns_a_node_to_service_after_a_kill(cause, monkeypatch):
-    life = revert_after_a_kill(monkeypatch, CORDONS[cause], Trouble())
+    life = revert_after_a_kill(monkeypatch, CORDONS[cause], Faults())
 
     assert life.engine.last.ok
     assert not life.world.nodes[WORKER].cordoned
 
 
 def test_a_run_that_cannot_read_the_journal_does_not_succeed(monkeypatch):
-    life = revert_after_a_kill(monkeypatch, CORDONS["replacement"], Trouble(listing_refusals=99))
+    life = revert_after_a_kill(monkeypatch, CORDONS["replacement"], Faults(listing_refusals=99))
 
     assert not life.engine.last.ok
     assert_reverts(life, SINGLE)

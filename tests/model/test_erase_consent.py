@@ -9,18 +9,18 @@ from .desired_settings import Pool
 from .disruption_invariants import ERASES
 from .fake_kubernetes import FakeKubernetesApi
 from .flaws import BAD, Flaw
-from .life import Life, Trouble, interrupt_at
+from .life import Faults, Life, interrupt_at
 from .small_clusters import SINGLE, THREE, WITH_POOL, assert_reverts, started, with_pool
 
 TWO_WORKERS = replace(SINGLE, pools={"worker": Pool(count=2)})
 
 
 def _erased(life: Life) -> list[str]:
-    return [name for name, what in life.world.touched if what in ERASES]
+    return [name for name, action in life.world.touched if action in ERASES]
 
 
-def _replacement(messages) -> Advice:
-    (fix,) = (one for one in advice_in(messages) if "oxide replace" in one.command)
+def _replace_advice(messages) -> Advice:
+    (fix,) = (advice for advice in advice_in(messages) if "oxide replace" in advice.command)
     return fix
 
 
@@ -41,30 +41,32 @@ def test_a_rollback_names_all_nodes_that_hang_in_one_command(control_plane: str)
     run = life.up(good)
 
     assert life.world.touched == []
-    fix = _replacement(run.failures.values())
+    fix = _replace_advice(run.failures.values())
     assert fix.command == f"oxide replace {control_plane} demo-worker-1"
     fix.follow(life)
     assert _erased(life) == [control_plane, "demo-worker-1"]
     assert_reverts(life, good)
 
 
-def test_a_replacement_says_which_settings_it_uses() -> None:
+def test_replace_prints_the_talos_version_and_config_source() -> None:
     life = started(SINGLE, Flaw("talos", "boot", "demo-worker-1"))
     assert not life.up(replace(SINGLE, talos=BAD)).ok
     assert not life.up(SINGLE).ok
 
-    said = life.replace_node("demo-worker-1").text
+    output = life.replace_node("demo-worker-1").text
 
-    assert f"Talos {life.wish.talos_version} and the machine config of the last `pulumi up`" in said
+    assert (
+        f"Talos {life.spec.talos_version} and the machine config of the last `pulumi up`" in output
+    )
 
 
 def test_a_node_that_hangs_after_a_killed_run_is_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
     life = started(WITH_POOL, Flaw("pool_udev", "boot"))
     touch = life.world.touch
 
-    def killing(name: str, what: str) -> None:
-        touch(name, what)
-        if what == "reboot":
+    def killing(name: str, action: str) -> None:
+        touch(name, action)
+        if action == "reboot":
             life.world.calls_until_kill = 20
 
     with monkeypatch.context() as patch:
@@ -76,16 +78,16 @@ def test_a_node_that_hangs_after_a_killed_run_is_replaced(monkeypatch: pytest.Mo
     run = life.up(WITH_POOL)
 
     assert _erased(life) == []
-    _replacement(run.failures.values()).follow(life)
+    _replace_advice(run.failures.values()).follow(life)
     assert_reverts(life, WITH_POOL)
 
 
-def test_a_node_that_no_update_has_reached_is_replaced() -> None:
+def test_new_nodes_that_never_booted_are_fixed_by_the_advised_replace() -> None:
     life = started(SINGLE, Flaw("pool_udev", "boot"))
     assert not life.up(with_pool(WITH_POOL, pool_udev=BAD)).ok
     assert not life.up(WITH_POOL).ok
 
-    fix = _replacement(life.engine.last.failures.values())
+    fix = _replace_advice(life.engine.last.failures.values())
     assert fix.command == "oxide replace demo-a-1 demo-a-2"
     fix.follow(life)
     assert_reverts(life, WITH_POOL)
@@ -105,13 +107,13 @@ def test_a_node_without_a_node_object_keeps_its_disk(is_off: bool) -> None:
     assert _erased(life) == []
 
 
-@pytest.mark.parametrize("how", ["drained", "deleted"])
-def test_a_replaced_worker_that_the_user_has_powered_off_keeps_its_disk(how: str) -> None:
+@pytest.mark.parametrize("node_state", ["drained", "deleted"])
+def test_a_replaced_worker_that_the_user_has_powered_off_keeps_its_disk(node_state: str) -> None:
     life = started(TWO_WORKERS)
     second = replace(SINGLE, pools={"worker": Pool(count=2, generation=2)})
-    assert not life.up(second, Trouble(no_stock=9)).ok
+    assert not life.up(second, Faults(no_stock=9)).ok
     life.world.server_named("demo-worker-2").on = False
-    if how == "deleted":
+    if node_state == "deleted":
         del life.world.nodes["demo-worker-2"]
     else:
         life.world.nodes["demo-worker-2"].cordoned = True
@@ -130,10 +132,10 @@ def test_a_replaced_worker_that_oxide_has_wiped_is_rebuilt(monkeypatch: pytest.M
     assert_reverts(life, TWO_WORKERS)
 
     assert ("demo-worker-2", "rebuilt") in life.world.touched
-    assert not any("unfinished" in one.labels for one in life.world.servers.values())
+    assert not any("unfinished" in server.labels for server in life.world.servers.values())
 
 
-def test_a_record_of_a_removal_alone_erases_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_removal_label_alone_erases_no_disk(monkeypatch: pytest.MonkeyPatch) -> None:
     life = started(TWO_WORKERS)
     server = life.world.server_named("demo-worker-2")
     interrupt_at(life, monkeypatch, "demo-worker-2", "cordoned")
@@ -153,9 +155,13 @@ def test_several_healthy_nodes_are_replaced_one_at_a_time() -> None:
 
     assert life.replace_node(*names[2:], *names[:2]).code == 0
 
-    steps = [one for one in life.world.touched if one[1] in ("cordoned", "uncordoned")]
-    assert steps == [(name, what) for name in names for what in ("cordoned", "uncordoned")]
-    life.check_agreement()
+    steps = [
+        node_action
+        for node_action in life.world.touched
+        if node_action[1] in ("cordoned", "uncordoned")
+    ]
+    assert steps == [(name, action) for name in names for action in ("cordoned", "uncordoned")]
+    life.check_consistency()
 
 
 @pytest.mark.parametrize("flags", [(), ("--new-server",)])
@@ -168,51 +174,53 @@ def test_two_of_five_control_planes_that_hang_are_replaced(flags) -> None:
     result = life.replace_node(*names, *flags)
 
     assert result.code == 0, result.text
-    life.check_agreement()
+    life.check_consistency()
 
 
-def test_the_command_that_resumes_omits_finished_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_advice_to_resume_a_replace_omits_finished_nodes(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     life = started(TWO_WORKERS)
     interrupt_at(life, monkeypatch, "demo-worker-2", "powered off")
     stopped = life.replace_node("demo-worker-1", "demo-worker-2")
 
-    fix = _replacement([stopped.text])
+    fix = _replace_advice([stopped.text])
     assert fix.command == "oxide replace demo-worker-2"
     fix.follow(life)
-    life.check_agreement()
+    life.check_consistency()
 
 
-def test_one_unknown_name_replaces_no_node() -> None:
+def test_replace_touches_no_node_if_one_name_is_unknown() -> None:
     life = started(TWO_WORKERS)
 
     assert "demo-worker-9 is not a node" in life.replace_node("demo-worker-1", "demo-worker-9").text
     assert life.world.touched == []
 
 
-def test_without_a_quorum_the_advice_is_the_restore() -> None:
+def test_errors_advise_a_snapshot_restore_after_quorum_loss() -> None:
     life = started(SINGLE, Flaw("udev", "boot"))
     assert not life.up(replace(SINGLE, udev=BAD)).ok
 
-    for said in (str(life.up(SINGLE).failures), life.replace_node("demo-cp-1").text):
-        assert "restore an etcd snapshot" in said
-        assert "oxide replace" not in said
-        assert "destroy" not in said
+    for output in (str(life.up(SINGLE).failures), life.replace_node("demo-cp-1").text):
+        assert "restore an etcd snapshot" in output
+        assert "oxide replace" not in output
+        assert "destroy" not in output
 
 
-def test_before_the_bootstrap_the_advice_is_a_destroy() -> None:
+def test_errors_advise_a_destroy_if_nodes_hang_before_the_bootstrap() -> None:
     life = Life(1)
     life.world.flaws.append(Flaw("udev", "boot"))
     assert not life.up(replace(THREE, udev=BAD)).ok
     assert not life.up(THREE).ok
 
-    for said in (str(life.messages), life.replace_node("demo-cp-1").text):
-        assert "`pulumi destroy`" in said
-        assert "restore" not in said
+    for output in (str(life.messages), life.replace_node("demo-cp-1").text):
+        assert "`pulumi destroy`" in output
+        assert "restore" not in output
     assert life.engine.destroy().ok
     assert life.world.servers == {}
 
 
-def test_volumes_of_other_csi_drivers_are_named_and_block_nothing(
+def test_volumes_of_other_csi_drivers_only_cause_a_warning(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     life = started(TWO_WORKERS)
@@ -242,7 +250,7 @@ def test_volumes_of_other_csi_drivers_are_named_and_block_nothing(
 def test_a_removal_that_an_earlier_run_has_deferred_is_announced_again() -> None:
     life = started(SINGLE)
     second = replace(SINGLE, pools={"worker": Pool(count=1, generation=2)})
-    assert not life.up(second, Trouble(no_stock=9)).ok
+    assert not life.up(second, Faults(no_stock=9)).ok
 
     run = life.up(second)
 

@@ -9,10 +9,10 @@ import pytest
 
 from oxide_components.common.process import progress
 
-from .desired_settings import Pool, Wish
+from .desired_settings import ClusterSpec, Pool
 from .life import Life
 
-START = Wish(control_planes=3, pools={"worker": Pool(count=2)})
+START = ClusterSpec(control_planes=3, pools={"worker": Pool(count=2)})
 SMALL = replace(START, control_planes=1)
 
 CHANGES = {
@@ -26,7 +26,9 @@ REPAIRS = {"uncordoned", "powered on", "server type changed"}
 """Steps that bring a node back. A server that is off gets its new type before it starts."""
 
 
-def _interrupted(life: Life, wish: Wish, step: int, patch: pytest.MonkeyPatch) -> list[str] | None:
+def _interrupted(
+    life: Life, spec: ClusterSpec, step: int, patch: pytest.MonkeyPatch
+) -> list[str] | None:
     """
     Press Ctrl-C during a run's step with this number, and return the steps that began later.
 
@@ -36,21 +38,21 @@ def _interrupted(life: Life, wish: Wish, step: int, patch: pytest.MonkeyPatch) -
     touch = life.world.touch
     last = len(world.touched) + step + 1
 
-    def touch_and_interrupt(name: str, what: str) -> None:
-        touch(name, what)
+    def touch_and_interrupt(name: str, action: str) -> None:
+        touch(name, action)
         if len(world.touched) == last:
             progress.interrupt()
 
     with patch.context() as during:
         during.setattr(progress, "_interrupted", threading.Event())
         during.setattr(world, "touch", touch_and_interrupt)
-        life.up(wish)
-    return [what for _, what in world.touched[last:]] if len(world.touched) >= last else None
+        life.up(spec)
+    return [action for _, action in world.touched[last:]] if len(world.touched) >= last else None
 
 
-def _started(wish: Wish) -> Life:
+def _started(spec: ClusterSpec) -> Life:
     life = Life(1)
-    assert life.up(wish).ok
+    assert life.up(spec).ok
     life.world.sleep(100)
     return life
 
@@ -70,11 +72,11 @@ def test_no_disruptive_step_begins_after_ctrl_c(
         assert set(later) <= REPAIRS, f"after step {step}"
         assert "hcloud server reset" not in str(life.engine.last.failures)
         assert life.up(after).ok, life.engine.last.failures
-        life.check_agreement()
+        life.check_consistency()
     assert step >= 8
 
 
-def test_a_control_plane_that_left_etcd_before_ctrl_c_rejoins_with_the_old_number(
+def test_a_control_plane_rejoins_etcd_if_its_interrupted_removal_is_reverted(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     life = _started(START)
@@ -82,4 +84,4 @@ def test_a_control_plane_that_left_etcd_before_ctrl_c_rejoins_with_the_old_numbe
     assert ("demo-cp-3", "remove from etcd") in life.world.touched
 
     assert life.up(START).ok
-    life.check_agreement()
+    life.check_consistency()

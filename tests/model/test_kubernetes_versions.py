@@ -11,27 +11,27 @@ from oxide_components.clients.talos.talosctl import TalosError
 
 from . import cloud
 from .advice import advice_in
-from .desired_settings import Pool, Wish
+from .desired_settings import ClusterSpec, Pool
 from .fake_talosctl import FakeTalosctl
 from .life import Life
 from .machine_config_text import with_kubernetes
-from .program import wanted
+from .program import declared_goals
 from .state import Run
 from .world import KilledError
 
 OLD = "1.35.4"
 NEW = "1.36.1"
-SMALL = Wish(control_planes=1, pools={"worker": Pool(count=1)})
+SMALL = ClusterSpec(control_planes=1, pools={"worker": Pool(count=1)})
 
 
-def _up(life: Life, version: str, wish: Wish = SMALL, **settings: Any) -> Run:
-    values = {**wish.settings(), "kubernetesVersion": version, "cilium.version": "1.20.5"}
-    return life.engine.up(wanted(values | settings))
+def _up(life: Life, version: str, spec: ClusterSpec = SMALL, **settings: Any) -> Run:
+    values = {**spec.settings(), "kubernetesVersion": version, "cilium.version": "1.20.5"}
+    return life.engine.up(declared_goals(values | settings))
 
 
-def _started(wish: Wish = SMALL) -> Life:
+def _started(spec: ClusterSpec = SMALL) -> Life:
     life = Life(1)
-    assert _up(life, OLD, wish).ok
+    assert _up(life, OLD, spec).ok
     life.world.sleep(100)
     return life
 
@@ -69,13 +69,13 @@ MANIFESTS_FAIL = TalosError("talosctl upgrade-k8s: applying manifests: failed")
 
 
 @pytest.mark.parametrize("error", [MANIFESTS_FAIL, KilledError()], ids=["failed", "killed"])
-def test_an_upgrade_that_ends_in_its_last_step_runs_again(
+def test_an_upgrade_that_aborts_in_its_last_step_runs_again(
     upgrades: Upgrades, error: BaseException
 ) -> None:
     life = _started()
     upgrades.error = error
     assert not _up(life, NEW).ok
-    with life.engine.in_place():
+    with life.engine.use_fakes():
         life.engine.refresh()
 
     assert _up(life, NEW).ok
@@ -104,26 +104,26 @@ def test_a_revert_that_fails_in_its_last_step_runs_again(upgrades: Upgrades) -> 
     assert upgrades.calls == 3
 
 
-def _kill_after(life: Life, nodes: int, version: str, wish: Wish) -> None:
+def _kill_after(life: Life, nodes: int, version: str, spec: ClusterSpec) -> None:
     """Kill an upgrade to `version` once it has changed this number of nodes."""
     with patch.object(life.world, "touch", side_effect=[*[None] * nodes, KilledError]):
-        assert _up(life, version, wish).killed
+        assert _up(life, version, spec).killed
 
 
 @pytest.mark.parametrize("is_revert_killed", [False, True])
 def test_a_killed_upgrade_is_reverted_without_a_refresh(is_revert_killed: bool) -> None:
-    life = _started(Wish())
-    _kill_after(life, 2, NEW, Wish())
+    life = _started(ClusterSpec())
+    _kill_after(life, 2, NEW, ClusterSpec())
     if is_revert_killed:
-        _kill_after(life, 1, OLD, Wish())
+        _kill_after(life, 1, OLD, ClusterSpec())
     assert set(_kubelets(life).values()) == {OLD, NEW}
 
-    run = _up(life, OLD, Wish())
+    run = _up(life, OLD, ClusterSpec())
 
     assert run.ok
     assert set(_kubelets(life).values()) == {OLD}
     assert f"Kubernetes {OLD} (no reboot)" in str(run.announced)
-    assert _up(life, OLD, Wish()).ops == []
+    assert _up(life, OLD, ClusterSpec()).ops == []
 
 
 def test_a_revert_succeeds_wherever_the_upgrade_was_killed() -> None:
@@ -159,13 +159,13 @@ def test_a_killed_upgrade_that_cannot_be_reverted_names_the_version_to_set(
     assert _up(life, NEW).killed
 
     for _ in range(2):
-        advice = advice_in(_up(life, OLD).failures.values())
-        assert f"pulumi config set kubernetesVersion {NEW}" in [one.command for one in advice]
+        fixes = advice_in(_up(life, OLD).failures.values())
+        assert f"pulumi config set kubernetesVersion {NEW}" in [fix.command for fix in fixes]
     assert _up(life, NEW).ok
     assert _up(life, NEW).ops == []
 
 
-def test_a_revert_does_not_trust_pods_that_may_lag_behind_a_killed_upgrade(
+def test_a_revert_runs_upgrade_k8s_even_if_pods_still_show_the_old_version(
     upgrades: Upgrades,
 ) -> None:
     life = _started()
@@ -187,7 +187,7 @@ def test_a_dead_worker_does_not_block_the_revert_of_the_upgrade_that_it_stopped(
     assert _up(life, OLD).ops == []
 
 
-def test_an_upgrade_that_hetzner_does_not_record_does_not_start(upgrades: Upgrades) -> None:
+def test_an_upgrade_does_not_start_if_its_journal_entry_is_rejected(upgrades: Upgrades) -> None:
     life = _started()
     refusal = APIException("forbidden", "read-only token", None)
 
@@ -197,26 +197,28 @@ def test_an_upgrade_that_hetzner_does_not_record_does_not_start(upgrades: Upgrad
 
 
 def test_the_advice_for_a_dead_first_control_plane_lets_the_upgrade_finish() -> None:
-    life = _started(Wish())
+    life = _started(ClusterSpec())
     life.world.server_named("demo-cp-1").dead = True
     life.world.sleep(400)
-    wish = Wish(skip=frozenset({"demo-cp-1"}))
-    assert "kubectl delete node demo-cp-1" in str(_up(life, NEW, wish).failures)
+    spec = ClusterSpec(skip=frozenset({"demo-cp-1"}))
+    assert "kubectl delete node demo-cp-1" in str(_up(life, NEW, spec).failures)
 
     del life.world.nodes["demo-cp-1"]
 
-    assert _up(life, NEW, wish).failures == {}
+    assert _up(life, NEW, spec).failures == {}
     assert set(_kubelets(life).values()) == {NEW}
 
 
-GROWN = Wish(control_planes=3, pools={"worker": Pool(count=2)})
+GROWN = ClusterSpec(control_planes=3, pools={"worker": Pool(count=2)})
 
 
-@pytest.mark.parametrize("held", [{"rollout.pause": True}, {"rollout.canary": ["worker"]}])
-def test_new_servers_get_the_running_version_while_the_upgrade_waits(held: dict[str, Any]) -> None:
+@pytest.mark.parametrize("rollout", [{"rollout.pause": True}, {"rollout.canary": ["worker"]}])
+def test_new_servers_get_the_running_version_while_the_upgrade_waits(
+    rollout: dict[str, Any],
+) -> None:
     life = _started()
 
-    assert _up(life, NEW, GROWN, **held).ok
+    assert _up(life, NEW, GROWN, **rollout).ok
     assert _kubelets(life) == dict.fromkeys(GROWN.nodes(), OLD)
 
 
@@ -239,11 +241,11 @@ def test_one_run_scales_and_upgrades() -> None:
 
     assert _up(life, NEW, GROWN).ok
     assert _kubelets(life) == dict.fromkeys(GROWN.nodes(), NEW)
-    upgraded = {name for name, what in life.world.touched if what == "Kubernetes upgraded"}
+    upgraded = {name for name, action in life.world.touched if action == "Kubernetes upgraded"}
     assert upgraded == set(GROWN.nodes())
 
 
-def test_after_an_upgrade_new_servers_get_its_version_and_idle_runs_ask_no_node(
+def test_after_an_upgrade_new_servers_get_its_version_and_noop_runs_skip_talosctl(
     monkeypatch: pytest.MonkeyPatch, upgrades: Upgrades
 ) -> None:
     life = _started()
@@ -265,7 +267,7 @@ def _upgrade_by_hand(life: Life, *names: str) -> None:
         life.world.nodes[name].kubelet = f"v{NEW}"
 
 
-def test_new_control_planes_get_the_version_of_an_upgrade_by_hand() -> None:
+def test_new_control_planes_get_the_version_of_a_manual_upgrade() -> None:
     life = _started()
     _upgrade_by_hand(life, *SMALL.nodes())
 
@@ -274,10 +276,10 @@ def test_new_control_planes_get_the_version_of_an_upgrade_by_hand() -> None:
     assert _up(life, OLD, GROWN).ops == []
 
 
-def test_an_older_control_plane_allows_no_downgrade_after_an_upgrade_by_hand() -> None:
+def test_a_downgrade_is_rejected_after_a_partial_manual_upgrade() -> None:
     life = _started(GROWN)
     _upgrade_by_hand(life, "demo-cp-1", "demo-worker-1")
-    with life.engine.in_place():
+    with life.engine.use_fakes():
         life.engine.refresh()
 
     run = _up(life, OLD, GROWN)
@@ -288,7 +290,7 @@ def test_an_older_control_plane_allows_no_downgrade_after_an_upgrade_by_hand() -
     assert set(_kubelets(life).values()) == {NEW}
 
 
-def test_a_patch_release_does_not_undo_a_partial_upgrade_by_hand() -> None:
+def test_a_patch_release_does_not_undo_a_partial_manual_upgrade() -> None:
     life = _started(GROWN)
     _upgrade_by_hand(life, "demo-cp-1")
 
@@ -299,7 +301,7 @@ def test_a_patch_release_does_not_undo_a_partial_upgrade_by_hand() -> None:
 def test_a_killed_upgrade_is_reverted_after_a_refresh() -> None:
     life = _started(GROWN)
     _kill_after(life, 2, NEW, GROWN)
-    with life.engine.in_place():
+    with life.engine.use_fakes():
         life.engine.refresh()
 
     assert _up(life, OLD, GROWN).ok

@@ -15,20 +15,20 @@ from .lives import Story, story
 from .regressions import REGRESSIONS
 
 _COUNT = int(os.environ.get("OXIDE_LIVES", "500"))
-_FEW = (11, 12, 13, 21, 22, 23, 31, 32, 33)
+_DEFAULT_NUMBERS = (11, 12, 13, 21, 22, 23, 31, 32, 33)
 
 
-@pytest.mark.parametrize("number", range(SEED, SEED + _COUNT) if SOAK else _FEW)
+@pytest.mark.parametrize("number", range(SEED, SEED + _COUNT) if SOAK else _DEFAULT_NUMBERS)
 def test_every_life_of_a_cluster_keeps_the_invariants(number: int) -> None:
-    _live(story(number))
+    _check_story(story(number))
 
 
 @pytest.mark.parametrize("life", REGRESSIONS, ids=lambda life: str(life.seed))
 def test_a_life_that_once_failed_keeps_the_invariants(life: Story) -> None:
-    _live(life)
+    _check_story(life)
 
 
-def _live(life: Story) -> None:
+def _check_story(life: Story) -> None:
     if life.failure() is not None:
         shortest = life.shrunk()
         pytest.fail(f"{shortest.failure()}\n{shortest}", pytrace=False)

@@ -10,9 +10,8 @@ from oxide_components.commands.recovery import recover
 from oxide_components.components import rolling_update
 from oxide_components.components.servers import server
 from oxide_components.errors import OxideError
-from oxide_components.provider.hetzner import deletion_refusals as deletions
-from oxide_components.provider.nodes import decision, gate
-from oxide_components.provider.nodes import rescheduling as places
+from oxide_components.provider.hetzner import deletion_refusals
+from oxide_components.provider.nodes import decision, gate, rescheduling
 from oxide_components.provider.nodes import steps as node_steps
 from oxide_components.provider.nodes.actions import (
     etcd_membership,
@@ -31,7 +30,7 @@ from oxide_components.provider.nodes.servers import Servers
 from . import program, world
 from .cloud import Cloud
 from .desired_settings import Pool
-from .life import Life, Trouble
+from .life import Faults, Life
 from .small_clusters import SINGLE, revert_after_a_kill
 from .steps import Step
 
@@ -41,33 +40,33 @@ Plant = Callable[[pytest.MonkeyPatch], Any]
 @pytest.fixture(autouse=True)
 def _fresh_program() -> Iterator[None]:
     """Clear the program cache, so that a planted bug does not leak into other tests."""
-    program.forget()
+    program.clear_cache()
     yield
-    program.forget()
+    program.clear_cache()
 
 
-def _live(plant: Plant, patch: pytest.MonkeyPatch, steps: Sequence[Step]) -> None:
+def _run_with_bug(plant: Plant, patch: pytest.MonkeyPatch, steps: Sequence[Step]) -> None:
     life = Life(seed=1)
     _step("control_planes", 3).on(life)
     plant(patch)
-    program.forget()
+    program.clear_cache()
     for step in steps:
         step.on(life)
     life.settle()
 
 
-def _step(what: str, value: int = 0, pool: str = "", **trouble: int) -> Step:
-    return Step(what=what, value=value, pool=pool, trouble=Trouble(**trouble))
+def _step(action: str, value: int = 0, pool: str = "", **faults: int) -> Step:
+    return Step(action=action, value=value, pool=pool, faults=Faults(**faults))
 
 
 _SCALE_DOWN = (_step("control_planes", 1),)
 _FEWER_WORKERS = (_step("count", 1, "worker"),)
 _REBOOT = (_step("udev", 1),)
-_LAST = "demo-worker-2"
+_LAST_NODE = "demo-worker-2"
 _BOTH_APIS = ("Talos", "Kubernetes")
 
 
-def _nothing(*_args: Any, **_options: Any) -> None:
+def _noop(*_args: Any, **_options: Any) -> None:
     pass
 
 
@@ -81,18 +80,22 @@ def _forget_a_new_server(patch: pytest.MonkeyPatch) -> None:
     create = Cloud._new_server
 
     def create_and_kill(cloud: Cloud, inputs: Any) -> Any:
-        made = create(cloud, inputs)
+        new_server = create(cloud, inputs)
         cloud._world.calls_until_kill = 0
-        return made
+        return new_server
 
     patch.setattr(Cloud, "_new_server", create_and_kill)
     patch.setattr(recover, "existing_ids", lambda *_: {})
-    patch.setattr(recover, "_find_lost", _nothing)
+    patch.setattr(recover, "_find_lost", _noop)
 
 
 def _leave_the_last_node_cordoned(patch: pytest.MonkeyPatch) -> None:
     put_back = ClusterNode.put_back
-    patch.setattr(ClusterNode, "put_back", lambda one: one.name == _LAST or put_back(one))
+    patch.setattr(
+        ClusterNode,
+        "put_back",
+        lambda cluster_node: cluster_node.name == _LAST_NODE or put_back(cluster_node),
+    )
 
 
 def _read_a_failed_listing_as_empty(patch: pytest.MonkeyPatch) -> None:
@@ -110,14 +113,14 @@ def _read_a_failed_listing_as_empty(patch: pytest.MonkeyPatch) -> None:
 BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
     "a control plane is wiped while it is a member": (
         lambda patch: [
-            patch.setattr(etcd_membership.Membership, "end", _nothing),
-            patch.setattr(gate, "_removal_refusal", _nothing),
+            patch.setattr(etcd_membership.Membership, "end", _noop),
+            patch.setattr(gate, "_removal_refusal", _noop),
         ],
         _SCALE_DOWN,
         "took etcd's quorum",
     ),
     "a removed node keeps its Node object": (
-        lambda patch: patch.setattr(removed_node.RemovedNode, "remove", _nothing),
+        lambda patch: patch.setattr(removed_node.RemovedNode, "remove", _noop),
         _FEWER_WORKERS,
         "Node objects|does not converge",
     ),
@@ -157,27 +160,27 @@ BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
     ),
     "workers of a pool change all together": (
         lambda patch: patch.setattr(
-            rolling_update, "_turns", lambda stages, _most: _in_order(stages, 3)
+            rolling_update, "_turns", lambda stages, _max_unavailable: _original_turns(stages, 3)
         ),
         _REBOOT,
         "could be changed at the same time",
     ),
     "a control plane restarts while another is down": (
-        lambda patch: patch.setattr(gate, "_control_plane_refusal", _nothing),
+        lambda patch: patch.setattr(gate, "_control_plane_refusal", _noop),
         (_step("lose a node", 2), *_REBOOT),
         "took etcd's quorum",
     ),
     "the next control plane does not wait for the API": (
         lambda patch: [
-            patch.setattr(gate, "_control_plane_refusal", _nothing),
-            patch.setattr(readiness, "finish", _nothing),
+            patch.setattr(gate, "_control_plane_refusal", _noop),
+            patch.setattr(readiness, "finish", _noop),
             patch.setattr(world, "API_SECONDS", 100),
         ],
         (_step("api_argument", 1),),
         "nothing served the API",
     ),
     "nodes restart without a drain": (
-        lambda patch: patch.setitem(executor._ACTIONS, Do.DRAIN, _nothing),
+        lambda patch: patch.setitem(executor._ACTIONS, Do.DRAIN, _noop),
         _REBOOT,
         "stopped without a drain",
     ),
@@ -187,7 +190,7 @@ BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
         "demo-worker-2 is still cordoned",
     ),
     "nodes stay cordoned": (
-        lambda patch: patch.setattr(ClusterNode, "put_back", _nothing),
+        lambda patch: patch.setattr(ClusterNode, "put_back", _noop),
         _REBOOT,
         "cordoned|not in service|out of service",
     ),
@@ -195,12 +198,12 @@ BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
         lambda patch: patch.setattr(
             ClusterNode, "put_back", lambda node: node.api.set_unschedulable(node.name, False)
         ),
-        (Step(what="cordon by hand", value=4), *_REBOOT),
+        (Step(action="cordon by hand", value=4), *_REBOOT),
         "cordoned",
     ),
     "protected servers are wiped before Hetzner refuses to delete them": (
-        lambda patch: patch.setattr(deletions, "protection_refusal", _nothing),
-        (Step(what="protect or not", value=4), *_FEWER_WORKERS),
+        lambda patch: patch.setattr(deletion_refusals, "protection_refusal", _noop),
+        (Step(action="protect or not", value=4), *_FEWER_WORKERS),
         "protected at Hetzner, and touched",
     ),
     "recovery forgets what exists": (
@@ -210,22 +213,22 @@ BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
     ),
     "reboots are not announced": (
         lambda patch: [
-            patch.setattr(node, name, _nothing) for name in ("announce", "_preview_effects")
+            patch.setattr(node, name, _noop) for name in ("announce", "_preview_effects")
         ],
         _REBOOT,
         "not in the preview",
     ),
     "local volumes are not checked": (
-        lambda patch: patch.setattr(places, "_local_claims", lambda *_: ()),
+        lambda patch: patch.setattr(rescheduling, "_local_claims", lambda *_: ()),
         (_step("add a local volume", 4), *_FEWER_WORKERS),
         "a local volume was erased",
     ),
     "a node that does not answer counts as down": (
         lambda patch: [
             patch.setattr(gate, "is_known_down", lambda *_, **__: True),
-            patch.setattr(gate, "_vote_refusal", _nothing),
+            patch.setattr(gate, "_vote_refusal", _noop),
         ],
-        (Step(what="control_plane_type", value=1, trouble=Trouble(locked_out=_BOTH_APIS)),),
+        (Step(action="control_plane_type", value=1, faults=Faults(locked_out=_BOTH_APIS)),),
         "a healthy node was stopped",
     ),
     "configs never reach living nodes": (
@@ -235,15 +238,15 @@ BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
     ),
 }
 
-_in_order = rolling_update._turns
+_original_turns = rolling_update._turns
 
 
 @pytest.mark.parametrize("bug", BUGS)
 def test_a_planted_bug_is_found(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    plant, steps, found = BUGS[bug]
+    plant, steps, expected_error = BUGS[bug]
 
-    with pytest.raises(AssertionError, match=found):
-        _live(plant, monkeypatch, steps)
+    with pytest.raises(AssertionError, match=expected_error):
+        _run_with_bug(plant, monkeypatch, steps)
 
 
 @pytest.mark.parametrize(
@@ -252,26 +255,26 @@ def test_a_planted_bug_is_found(bug: str, monkeypatch: pytest.MonkeyPatch) -> No
 def test_a_life_passes_without_its_planted_bug(
     steps: tuple[Step, ...], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    _live(_nothing, monkeypatch, steps)
+    _run_with_bug(_noop, monkeypatch, steps)
 
 
 Mistake = Callable[[Life], object]
 
-BUGS_AFTER_A_KILL: dict[str, tuple[Plant, Mistake, Trouble]] = {
+BUGS_AFTER_A_KILL: dict[str, tuple[Plant, Mistake, Faults]] = {
     "a removal cordons without a journal entry": (
         lambda patch: patch.setattr(removed_node.RemovedNode, "cordon", ClusterNode.cordon),
         lambda life: life.up(replace(SINGLE, pools={"worker": Pool(count=0)})),
-        Trouble(),
+        Faults(),
     ),
     "other changes cordon without a journal entry": (
         lambda patch: patch.setitem(executor._ACTIONS, Do.CORDON, ManagedNode.cordon),
         lambda life: life.replace_node("demo-worker-1"),
-        Trouble(),
+        Faults(),
     ),
     "a failed listing is read as empty": (
         _read_a_failed_listing_as_empty,
         lambda life: life.replace_node("demo-worker-1"),
-        Trouble(listing_refusals=99),
+        Faults(listing_refusals=99),
     ),
 }
 
@@ -279,8 +282,8 @@ BUGS_AFTER_A_KILL: dict[str, tuple[Plant, Mistake, Trouble]] = {
 @pytest.mark.parametrize("bug", BUGS_AFTER_A_KILL)
 def test_a_planted_bug_is_found_after_a_kill(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """`test_core_lives` runs the same steps without the bug."""
-    plant, mistake, trouble = BUGS_AFTER_A_KILL[bug]
+    plant, mistake, faults = BUGS_AFTER_A_KILL[bug]
     plant(monkeypatch)
 
     with pytest.raises(AssertionError, match="demo-worker-1 is still cordoned"):
-        revert_after_a_kill(monkeypatch, mistake, trouble)
+        revert_after_a_kill(monkeypatch, mistake, faults)

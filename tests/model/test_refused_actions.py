@@ -8,19 +8,19 @@ from hcloud import APIException
 from oxide_components.clients.kubernetes import drain
 
 from . import cloud
-from .desired_settings import Pool, Wish
+from .desired_settings import ClusterSpec, Pool
 from .life import Life
-from .program import wanted
+from .program import declared_goals
 from .replace_command import oxide_replace
 
-WISH = Wish(control_planes=3, pools={"worker": Pool(count=2)})
+SPEC = ClusterSpec(control_planes=3, pools={"worker": Pool(count=2)})
 
 
 @pytest.fixture
 def life(monkeypatch):
     monkeypatch.setattr(drain, "has_controller", lambda _pod: True)
     life = Life(1)
-    assert life.up(WISH).ok
+    assert life.up(SPEC).ok
     life.world.sleep(100)
     return life
 
@@ -31,8 +31,10 @@ def _refuse(*_arguments, **_options):
 
 @pytest.mark.parametrize("name", ["demo-worker-1", "demo-cp-2"])
 @pytest.mark.parametrize(("request_", "flags"), [("rebuild", ()), ("delete", ("--new-server",))])
-def test_a_rejected_erase(life, monkeypatch, name, request_, flags):
-    goals = wanted(WISH.settings())
+def test_a_server_is_powered_on_again_after_a_rejected_rebuild_or_delete(
+    life, monkeypatch, name, request_, flags
+):
+    goals = declared_goals(SPEC.settings())
     with monkeypatch.context() as patch:
         patch.setattr(cloud._BoundServer, request_, _refuse)
         result = oxide_replace(life.engine, goals, name, *flags, typed="yes\n")
@@ -40,14 +42,14 @@ def test_a_rejected_erase(life, monkeypatch, name, request_, flags):
     assert result.code == 1
     assert "refused" in result.text
     assert life.world.server_named(name).on
-    again = oxide_replace(life.engine, goals, name, *flags, typed="yes\n")
-    assert again.code == 0, again.text
-    assert life.up(WISH).ok
+    retry = oxide_replace(life.engine, goals, name, *flags, typed="yes\n")
+    assert retry.code == 0, retry.text
+    assert life.up(SPEC).ok
     assert life.world.violations == []
 
 
-def test_a_rejected_journal_entry_before_a_type_change(life, monkeypatch):
-    larger = replace(WISH, pools={"worker": Pool(count=2, type=1)})
+def test_a_server_is_powered_on_again_if_journaling_its_type_change_fails(life, monkeypatch):
+    larger = replace(SPEC, pools={"worker": Pool(count=2, type=1)})
     update = cloud._BoundServer.update
 
     def refuse_if_off(server, **options):

@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from .desired_settings import Pool, Wish
+from .desired_settings import ClusterSpec, Pool
 from .flaws import BAD, Flaw
-from .life import Life, Trouble
+from .life import Faults, Life
 
-SINGLE = Wish(control_planes=1, pools={"worker": Pool(count=1)})
+SINGLE = ClusterSpec(control_planes=1, pools={"worker": Pool(count=1)})
 THREE = replace(SINGLE, control_planes=3)
 GROWN = replace(SINGLE, pools={"worker": Pool(count=2)})
 
@@ -44,8 +44,8 @@ def test_the_only_control_plane_is_repaired_before_a_worker_is_removed(flaw, bad
     assert not life.world.api_serves()
 
     assert life.up(SINGLE).failures == {}
-    life.check_agreement()
-    life.check_repeated()
+    life.check_consistency()
+    life.check_idempotent()
 
 
 @pytest.mark.parametrize(("first", "second"), [("api", "etcd"), ("kubelet", "etcd")])
@@ -79,7 +79,7 @@ def test_an_upgrade_that_rolled_back_in_a_repair_is_not_repeated_in_that_run():
     life = Life(61766)
     bad = replace(THREE, talos=BAD)
     life.world.flaws.append(Flaw("talos", "upgrade"))
-    assert not life.up(bad, Trouble(ctrl_c_at=32)).ok
+    assert not life.up(bad, Faults(ctrl_c_at=32)).ok
     life.world.sleep(40)
 
     run = life.up(replace(bad, sysctl=1))
@@ -90,16 +90,16 @@ def test_an_upgrade_that_rolled_back_in_a_repair_is_not_repeated_in_that_run():
     life.settle()
 
 
-def test_a_revert_that_could_not_reach_the_node_is_tried_again() -> None:
+def test_a_revert_that_could_not_reach_the_node_is_retried() -> None:
     life = Life(1)
-    good = Wish(control_planes=1)
+    good = ClusterSpec(control_planes=1)
     life.world.flaws.append(Flaw("kubelet_argument", "kubelet"))
     assert not life.up(replace(good, kubelet_argument=BAD)).ok
-    assert not life.up(good, Trouble(locked_out=("Talos",))).ok
+    assert not life.up(good, Faults(locked_out=("Talos",))).ok
 
     assert life.up(good).ok
-    life.check_agreement()
-    life.check_repeated()
+    life.check_consistency()
+    life.check_idempotent()
 
 
 def test_a_config_that_a_repair_failed_to_apply_after_a_restart_is_applied_later() -> None:
@@ -110,7 +110,7 @@ def test_a_config_that_a_repair_failed_to_apply_after_a_restart_is_applied_later
     bad = replace(good, pools={**SINGLE.pools, "a": Pool(count=1, type=BAD, label=1)})
     assert not life.up(bad).ok
 
-    assert life.up(good, Trouble(apply_refusals=1)).ok
+    assert life.up(good, Faults(apply_refusals=1)).ok
 
     assert "was not repaired" in str(life.messages)
-    life.check_agreement()
+    life.check_consistency()

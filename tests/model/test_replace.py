@@ -11,11 +11,11 @@ from oxide_components.common.process import progress
 from tests.support.soak import SOAK
 
 from . import cloud
-from .desired_settings import Wish
+from .desired_settings import ClusterSpec
 from .fake_kubernetes import FakeKubernetesApi
 from .flaws import talos_version
 from .life import Life
-from .program import wanted
+from .program import declared_goals
 from .replace_command import Result, oxide_replace
 from .state import State
 from .stock import SIZES, Stock
@@ -24,17 +24,17 @@ WORKER = "demo-worker-1"
 CONTROL_PLANE = "demo-cp-1"
 
 
-def _started(wish: Wish | None = None) -> Life:
+def _started(spec: ClusterSpec | None = None) -> Life:
     life = Life(1)
-    assert life.up(wish or Wish()).ok
+    assert life.up(spec or ClusterSpec()).ok
     life.world.sleep(100)
     life.world.touched.clear()
-    life.world.stock.most = dict.fromkeys(SIZES, 0)
+    life.world.stock.capacity = dict.fromkeys(SIZES, 0)
     return life
 
 
 def _replace(life: Life, *arguments: str, typed: str = "") -> Result:
-    return oxide_replace(life.engine, wanted(life.wish.settings()), *arguments, typed=typed)
+    return oxide_replace(life.engine, declared_goals(life.spec.settings()), *arguments, typed=typed)
 
 
 def _advice(result: Result, index: int = -1) -> list[str]:
@@ -43,11 +43,11 @@ def _advice(result: Result, index: int = -1) -> list[str]:
     return re.findall(r"`oxide replace ([^`]+)`", result.text)[index].split()
 
 
-def _check(life: Life, name: str) -> None:
+def _assert_only_replaced(life: Life, name: str) -> None:
     assert life.world.violations == []
-    assert {one for one, _ in life.world.touched} == {name}
-    life.check_agreement()
-    life.check_repeated()
+    assert {node for node, _ in life.world.touched} == {name}
+    life.check_consistency()
+    life.check_idempotent()
 
 
 @pytest.mark.parametrize(
@@ -65,23 +65,25 @@ def test_a_node_is_rebuilt_on_its_server(
     result = _replace(life, name, typed="yes\n")
 
     assert result.code == 0, result.text
-    done = [what for _, what in life.world.touched if what != "config applied"]
-    assert done == ["cordoned", *steps, "powered off", "rebuilt", "powered on", "uncordoned"]
+    actions = [action for _, action in life.world.touched if action != "config applied"]
+    assert actions == ["cordoned", *steps, "powered off", "rebuilt", "powered on", "uncordoned"]
     assert life.world.server_named(name) is server
-    _check(life, name)
+    _assert_only_replaced(life, name)
     assert life.engine.refresh().ok
-    life.check_repeated()
+    life.check_idempotent()
 
 
 @pytest.mark.parametrize("name", [WORKER, CONTROL_PLANE])
-@pytest.mark.parametrize("end", ["kill", "Ctrl-C"])
-def test_a_replacement_resumes_after_an_end_at_any_call(name: str, end: str) -> None:
+@pytest.mark.parametrize("interruption", ["kill", "Ctrl-C"])
+def test_a_replacement_resumes_after_an_interruption_at_any_call(
+    name: str, interruption: str
+) -> None:
     life = _started()
     world = life.world
     begin = life.world.calls
     assert _replace(life, name, "--yes").code == 0
     for call in range(0, world.calls - begin, 1 if SOAK else 47):
-        if end == "kill":
+        if interruption == "kill":
             world.calls_until_kill = call
         else:
             world.at_call(call, progress.interrupt)
@@ -91,10 +93,10 @@ def test_a_replacement_resumes_after_an_end_at_any_call(name: str, end: str) -> 
         progress._interrupted.clear()
         assert world.has_quorum()
         if first.code != 0:
-            again = _replace(life, name, "--yes")
-            assert again.code == 0, (call, first.text, again.text)
-        life.check_agreement()
-    _check(life, name)
+            retry = _replace(life, name, "--yes")
+            assert retry.code == 0, (call, first.text, retry.text)
+        life.check_consistency()
+    _assert_only_replaced(life, name)
 
 
 @pytest.mark.parametrize("name", [WORKER, CONTROL_PLANE])
@@ -110,22 +112,22 @@ def test_a_dead_node_is_rebuilt_although_another_worker_is_dead_too(name: str) -
     assert result.code == 0, result.text
     world.boot(other)
     world.sleep(100)
-    _check(life, name)
+    _assert_only_replaced(life, name)
 
 
-def test_a_node_gets_the_versions_that_the_cluster_has_reached() -> None:
+def test_a_rebuilt_node_gets_the_current_talos_and_kubernetes_versions() -> None:
     life = _started()
-    assert life.up(replace(life.wish, talos=1, kubernetes=1)).ok
+    assert life.up(replace(life.spec, talos=1, kubernetes=1)).ok
     life.world.touched.clear()
 
     assert _replace(life, WORKER, "--yes").code == 0
 
     node = life.world.nodes[WORKER]
     assert (node.talos, node.kubelet) == (talos_version(1), "v1.35.3")
-    _check(life, WORKER)
+    _assert_only_replaced(life, WORKER)
 
 
-def test_nothing_is_touched_without_consent_or_if_the_cluster_needs_the_node() -> None:
+def test_replace_touches_no_node_without_consent_or_spare_capacity() -> None:
     life = _started()
     world = life.world
     assert _replace(life, WORKER, typed="no\n").code == 1
@@ -142,11 +144,11 @@ def test_nothing_is_touched_without_consent_or_if_the_cluster_needs_the_node() -
 
 def test_a_local_volume_is_erased_only_with_consent(monkeypatch: pytest.MonkeyPatch) -> None:
     life = _started()
-    here = {"key": "kubernetes.io/hostname", "operator": "In", "values": [WORKER]}
+    on_worker = {"key": "kubernetes.io/hostname", "operator": "In", "values": [WORKER]}
     spec = {
         "local": {"path": "/var/mnt/db"},
         "claimRef": {"namespace": "db", "name": "data"},
-        "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [here]}]}},
+        "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [on_worker]}]}},
     }
     items = FakeKubernetesApi.items
 
@@ -176,13 +178,13 @@ def test_a_new_server_is_rejected_only_while_hetzner_refuses_its_type(name: str)
     assert world.server_named(name) is old
 
     # The flag is wrong.
-    world.stock.most = {}
+    world.stock.capacity = {}
     world.stock.flags = {"cx33": False}
     result = _replace(life, name, "--new-server", "--yes")
 
     assert result.code == 0, result.text
     assert world.server_named(name).id != old.id
-    _check(life, name)
+    _assert_only_replaced(life, name)
 
 
 def test_a_project_at_its_limit_replaces_a_server_whose_type_is_listed_as_available() -> None:
@@ -192,10 +194,10 @@ def test_a_project_at_its_limit_replaces_a_server_whose_type_is_listed_as_availa
 
     assert _replace(life, WORKER, "--new-server", "--yes").code == 0
     assert life.world.server_named(WORKER).id != old.id
-    _check(life, WORKER)
+    _assert_only_replaced(life, WORKER)
 
 
-def test_a_project_without_room_for_a_trial_server_gets_a_command_that_works() -> None:
+def test_the_advised_replace_works_if_the_quota_allows_no_trial_server() -> None:
     life = _started()
     world = life.world
     old = life.world.server_named(WORKER)
@@ -206,50 +208,50 @@ def test_a_project_without_room_for_a_trial_server_gets_a_command_that_works() -
 
     assert _replace(life, *_advice(refused)).code == 0
     assert world.server_named(WORKER).id != old.id
-    _check(life, WORKER)
+    _assert_only_replaced(life, WORKER)
 
 
-def test_a_run_that_was_killed_after_the_deletion_orders_the_new_server() -> None:
+def test_a_replace_killed_after_the_deletion_orders_the_server_on_retry() -> None:
     life = _started()
     world = life.world
     stop = life.world.stop
-    world.stock.most = {}
+    world.stock.capacity = {}
 
-    def stop_and_kill(server: Any, what: str, *, for_good: bool) -> None:
-        stop(server, what, for_good=for_good)
-        world.calls_until_kill = 0 if what == "server deleted" else None
+    def stop_and_kill(server: Any, action: str, *, permanently: bool) -> None:
+        stop(server, action, permanently=permanently)
+        world.calls_until_kill = 0 if action == "server deleted" else None
 
     world.stop = stop_and_kill
     assert _replace(life, CONTROL_PLANE, "--new-server", "--yes").code is None
     assert world.server_named(CONTROL_PLANE) is None
 
     assert _replace(life, CONTROL_PLANE, "--new-server", "--yes").code == 0
-    _check(life, CONTROL_PLANE)
+    _assert_only_replaced(life, CONTROL_PLANE)
 
 
 @pytest.mark.parametrize("step", ["remove from etcd", "powered off", "rebuilt"])
-def test_an_update_with_a_refresh_also_brings_the_node_back(step: str) -> None:
+def test_refresh_and_up_restore_a_node_after_a_killed_replace(step: str) -> None:
     life = _started()
     world = life.world
     touch = life.world.touch
 
-    def touch_and_kill(name: str, what: str) -> None:
-        touch(name, what)
-        world.calls_until_kill = 0 if what == step else None
+    def touch_and_kill(name: str, action: str) -> None:
+        touch(name, action)
+        world.calls_until_kill = 0 if action == step else None
 
     world.touch = touch_and_kill
     assert _replace(life, CONTROL_PLANE, "--yes").code is None
     world.touch = touch
 
     assert life.engine.refresh().ok
-    run = life.engine.up(wanted(life.wish.settings()))
+    run = life.engine.up(declared_goals(life.spec.settings()))
 
     assert run.ok, run.failures
-    _check(life, CONTROL_PLANE)
+    _assert_only_replaced(life, CONTROL_PLANE)
 
 
 @pytest.mark.parametrize("name", [WORKER, CONTROL_PLANE])
-def test_a_node_that_is_two_minor_versions_away_returns_to_the_settings(name):
+def test_replace_restores_the_talos_version_of_a_node_two_minors_away(name):
     life = _started()
     server = life.world.server_named(name)
     desired = server.talos
@@ -284,7 +286,7 @@ def test_the_advice_names_the_argument_of_a_composed_program(
 
 
 @pytest.mark.parametrize("flags", [(), ("--new-server",)])
-def test_the_prompt_names_what_is_lost_only_if_the_server_is_deleted(
+def test_the_prompt_warns_of_lost_backups_only_if_the_server_is_deleted(
     flags: tuple[str, ...], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(cloud._BoundServer, "backup_window", "22-02", raising=False)

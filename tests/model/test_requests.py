@@ -6,7 +6,7 @@ from dataclasses import replace
 from tests.support.soak import SOAK
 
 from . import cloud
-from .desired_settings import Pool, Wish
+from .desired_settings import ClusterSpec, Pool
 from .life import Life
 
 NODES = 100 if SOAK else 6
@@ -14,24 +14,24 @@ PAGE = 50
 
 
 def test_a_talos_upgrade_needs_at_most_half_of_the_rate_limit(monkeypatch):
-    settings = Wish.settings
+    settings = ClusterSpec.settings
     monkeypatch.setattr(
-        Wish, "settings", lambda wish: settings(wish) | {"podCidr": "10.0.128.0/17"}
+        ClusterSpec, "settings", lambda spec: settings(spec) | {"podCidr": "10.0.128.0/17"}
     )
     life = Life(1)
-    wish = Wish(pools={"worker": Pool(count=NODES - 3)})
-    assert life.up(wish).ok
+    spec = ClusterSpec(pools={"worker": Pool(count=NODES - 3)})
+    assert life.up(spec).ok
     requests = []
 
     def count(owner, name):
         real = getattr(owner, name)
 
         def counted(*arguments, **options):
-            found = real(*arguments, **options)
+            response = real(*arguments, **options)
             is_list = name == "get_all" and options
             if is_list or name != "get_all":
-                requests.extend([name] * (math.ceil(len(found) / PAGE or 1) if is_list else 1))
-            return found
+                requests.extend([name] * (math.ceil(len(response) / PAGE or 1) if is_list else 1))
+            return response
 
         monkeypatch.setattr(owner, name, counted)
 
@@ -41,7 +41,7 @@ def test_a_talos_upgrade_needs_at_most_half_of_the_rate_limit(monkeypatch):
     count(cloud._BoundServer, "update")
     count(cloud._BoundServer, "reload")
 
-    assert life.up(replace(wish, talos=1)).ok
+    assert life.up(replace(spec, talos=1)).ok
 
     print(f"{len(requests)} requests for {NODES} nodes")
     assert NODES < len(requests) <= 18 * NODES

@@ -8,9 +8,9 @@ from oxide_components.provider.nodes.actions import readiness
 
 from .advice import advice_in
 from .cloud import GROUP
-from .desired_settings import Pool, Wish
+from .desired_settings import ClusterSpec, Pool
 from .flaws import BAD, Flaw
-from .life import Life, Trouble, interrupt_at
+from .life import Faults, Life, interrupt_at
 from .machine_config_text import kubelet_version
 from .small_clusters import SINGLE, THREE, WITH_POOL, assert_reverts, started, with_pool
 from .steps import Step
@@ -18,24 +18,24 @@ from .stock import Stock
 from .world import KilledError
 
 
-def _reverts_with(life: Life, good: Wish, command: str) -> None:
+def _assert_reverts_with(life: Life, good: ClusterSpec, command: str) -> None:
     """`up` stops and names the command. That command and another `up` bring the cluster back."""
     assert not life.up(good).ok
-    assert "rebuilt" not in {what for _, what in life.world.touched}
-    (fix,) = (one for one in advice_in(life.messages) if one.command.startswith(command))
+    assert "rebuilt" not in {action for _, action in life.world.touched}
+    (fix,) = (advice for advice in advice_in(life.messages) if advice.command.startswith(command))
     fix.follow(life)
     assert_reverts(life, good)
 
 
-def _done_to(life: Life, name: str) -> list[str]:
-    return [what for node, what in life.world.touched if node == name]
+def _actions_on(life: Life, name: str) -> list[str]:
+    return [action for node, action in life.world.touched if node == name]
 
 
-@pytest.mark.parametrize("between", [Life.refresh, Life.recover])
-def test_a_bad_patch_is_reverted_after_a_refresh(between) -> None:
+@pytest.mark.parametrize("command", [Life.refresh, Life.recover])
+def test_a_bad_patch_is_reverted_after_a_refresh(command) -> None:
     life = started(WITH_POOL, Flaw("pool_udev", "kubelet"))
     assert not life.up(with_pool(WITH_POOL, pool_udev=BAD)).ok
-    between(life)
+    command(life)
 
     assert_reverts(life, WITH_POOL)
 
@@ -49,12 +49,12 @@ def test_a_bad_patch_is_reverted_after_a_refresh(between) -> None:
     ids=["patch", "type"],
 )
 def test_a_change_that_breaks_the_second_control_plane_is_reverted_there_first(
-    flaw: Flaw, bad: Wish
+    flaw: Flaw, bad: ClusterSpec
 ) -> None:
     life = started(THREE, flaw)
     assert not life.up(bad).ok
-    assert _done_to(life, "demo-cp-1")
-    assert not _done_to(life, "demo-cp-3")
+    assert _actions_on(life, "demo-cp-1")
+    assert not _actions_on(life, "demo-cp-3")
     life.world.touched.clear()
 
     assert_reverts(life, THREE)
@@ -96,23 +96,23 @@ def test_a_talos_version_without_an_installer_drains_nothing() -> None:
 
 
 def test_type_talos_and_config_together_cost_one_drain_and_one_reboot() -> None:
-    life = started(Wish())
+    life = started(ClusterSpec())
     workers = {"worker": Pool(count=2, type=1)}
 
-    assert life.up(Wish(control_plane_type=1, pools=workers, talos=1, udev=1)).ok
+    assert life.up(ClusterSpec(control_plane_type=1, pools=workers, talos=1, udev=1)).ok
     for server in life.world.servers.values():
-        done = _done_to(life, server.name)
-        assert (done.count("cordoned"), server.boot) == (1, 2)
-    life.check_agreement()
+        actions = _actions_on(life, server.name)
+        assert (actions.count("cordoned"), server.boot) == (1, 2)
+    life.check_consistency()
 
 
-def test_a_repair_whose_run_fails_before_the_nodes_turn_is_reverted() -> None:
+def test_a_repair_is_reverted_if_its_run_failed_before_the_nodes_own_update() -> None:
     stays_down = Flaw("kubelet_argument", "kubelet", "demo-cp-2")
     life = started(THREE, Flaw("talos", "upgrade"), stays_down)
     # Without a Node object it is down, goes first, and cannot be marked.
     del life.world.nodes["demo-cp-2"]
     assert not life.up(replace(THREE, talos=BAD, kubelet_argument=BAD)).ok
-    assert "upgrade" in _done_to(life, "demo-cp-2")
+    assert "upgrade" in _actions_on(life, "demo-cp-2")
 
     assert_reverts(life, THREE)
 
@@ -127,16 +127,16 @@ def test_a_server_of_a_failed_run_gets_the_extensions_of_the_next() -> None:
     assert_reverts(life, replace(first, extensions=1))
 
 
-def test_a_server_from_the_old_image_gets_the_extensions_whose_image_was_not_built() -> None:
+def test_a_new_server_gets_its_extensions_although_the_image_build_failed() -> None:
     good = replace(SINGLE, extensions=0)
     # The model builds no image for these extensions, and its other nodes can install them.
     life = started(good, Flaw("extensions", "installer", "demo-other-1"))
     grown = replace(good, extensions=BAD, pools={"worker": Pool(count=2)})
 
     assert life.up(grown).ok
-    life.check_agreement()
+    life.check_consistency()
     assert life.replace_node("demo-worker-1").code == 0
-    life.check_agreement()
+    life.check_consistency()
 
 
 @pytest.mark.parametrize("skip", [frozenset(), frozenset({"demo-worker-1"})], ids=["", "skipped"])
@@ -153,23 +153,23 @@ def test_a_worker_that_missed_a_kubernetes_upgrade_gets_it_when_it_is_back(skip)
     assert_reverts(life, newer)
 
 
-def test_a_worker_is_not_blamed_while_no_control_plane_answers() -> None:
+def test_the_error_names_unreachable_control_planes_instead_of_the_worker() -> None:
     life = started(SINGLE)
     life.world.server_named("demo-cp-1").dead = True
-    said = str(life.up(replace(SINGLE, pools={"worker": Pool(count=2)})).failures)
+    errors = str(life.up(replace(SINGLE, pools={"worker": Pool(count=2)})).failures)
 
-    assert "control planes, and no control plane is healthy" in said
-    assert "oxide replace" not in said
+    assert "control planes, and no control plane is healthy" in errors
+    assert "oxide replace" not in errors
     life.settle()
 
 
-def test_a_server_that_is_deleted_before_the_bootstrap_is_named() -> None:
+def test_up_advises_recover_for_a_server_deleted_before_the_bootstrap() -> None:
     life = Life(1)
-    assert not life.up(SINGLE, Trouble(talos_refusals=9999)).ok
+    assert not life.up(SINGLE, Faults(talos_refusals=9999)).ok
     del life.world.servers[life.world.server_named("demo-cp-1").id]
 
     assert not life.up(SINGLE).ok
-    assert "oxide recover" in [one.command for one in advice_in(life.messages)]
+    assert "oxide recover" in [advice.command for advice in advice_in(life.messages)]
     life.settle()
 
 
@@ -180,7 +180,7 @@ def test_a_replaced_server_that_never_booted_is_reinstalled_after_the_revert() -
     # The Node object belongs to the old server.
     assert "demo-a-1" in life.world.nodes
 
-    _reverts_with(life, WITH_POOL, "oxide replace demo-a-1")
+    _assert_reverts_with(life, WITH_POOL, "oxide replace demo-a-1")
 
 
 def test_a_kubernetes_upgrade_names_the_fix_for_a_deleted_node_object() -> None:
@@ -188,9 +188,11 @@ def test_a_kubernetes_upgrade_names_the_fix_for_a_deleted_node_object() -> None:
     del life.world.nodes["demo-cp-1"]
     run = life.up(replace(THREE, kubernetes=1))
 
-    (fix,) = (one for one in advice_in(run.failures.values()) if "--refresh" in one.command)
+    (fix,) = (
+        advice for advice in advice_in(run.failures.values()) if "--refresh" in advice.command
+    )
     fix.follow(life)
-    life.check_agreement()
+    life.check_consistency()
 
 
 def test_control_planes_that_a_revert_removes_still_count_for_the_repair() -> None:
@@ -198,7 +200,7 @@ def test_control_planes_that_a_revert_removes_still_count_for_the_repair() -> No
     assert not life.up(replace(THREE, talos=BAD)).ok
     assert not life.up(replace(SINGLE, talos=BAD)).ok
 
-    _reverts_with(life, SINGLE, "oxide replace demo-cp-1")
+    _assert_reverts_with(life, SINGLE, "oxide replace demo-cp-1")
 
 
 def test_a_bad_patch_is_reverted_after_a_first_run_without_enough_servers() -> None:
@@ -213,24 +215,26 @@ def test_a_bad_patch_is_reverted_after_a_first_run_without_enough_servers() -> N
     assert_reverts(life, THREE)
 
 
-@pytest.mark.parametrize("wish", [SINGLE, THREE], ids=["one", "three"])
-def test_new_control_planes_that_do_not_boot_on_their_type_get_a_different_one(wish: Wish) -> None:
+@pytest.mark.parametrize("spec", [SINGLE, THREE], ids=["one", "three"])
+def test_new_control_planes_that_do_not_boot_on_their_type_get_a_different_one(
+    spec: ClusterSpec,
+) -> None:
     life = Life(1)
     life.world.flaws.append(Flaw("type", "boot"))
-    run = life.up(replace(wish, control_plane_type=BAD))
+    run = life.up(replace(spec, control_plane_type=BAD))
     assert "set a different controlPlaneServerType" in str(run.failures)
 
-    assert_reverts(life, wish)
+    assert_reverts(life, spec)
 
 
 @pytest.mark.parametrize("count", [3, 5])
-def test_fewer_control_planes_without_the_first_server_name_the_runs_that_work(count: int) -> None:
+def test_a_scale_down_without_the_first_control_plane_advises_recover_first(count: int) -> None:
     life = started(before := replace(SINGLE, control_planes=count))
     del life.world.servers[life.world.server_named("demo-cp-1").id]
     fewer = replace(SINGLE, control_planes=count - 2)
-    said = str(life.up(fewer).failures)
+    errors = str(life.up(fewer).failures)
 
-    assert f"Set controlPlanes back to {count} and run `oxide recover`" in said
+    assert f"Set controlPlanes back to {count} and run `oxide recover`" in errors
     assert life.world.touched == []
     life.refresh()
     assert life.up(before).ok
@@ -239,12 +243,12 @@ def test_fewer_control_planes_without_the_first_server_name_the_runs_that_work(c
 
 def test_a_server_whose_deletion_has_failed_is_recovered_when_it_is_wanted_again() -> None:
     life = started(WITH_POOL)
-    assert not life.up(with_pool(WITH_POOL, count=1), Trouble(cloud_refusals=1)).ok
+    assert not life.up(with_pool(WITH_POOL, count=1), Faults(cloud_refusals=1)).ok
     assert not life.up(WITH_POOL).ok
 
-    (fix,) = (one for one in advice_in(life.messages) if "demo-a-2" in one.message)
+    (fix,) = (advice for advice in advice_in(life.messages) if "demo-a-2" in advice.message)
     fix.follow(life)
-    life.check_agreement()
+    life.check_consistency()
 
 
 def test_a_renamed_placement_group_is_deleted_in_the_run_after_its_servers(
@@ -260,7 +264,7 @@ def test_a_renamed_placement_group_is_deleted_in_the_run_after_its_servers(
     assert_reverts(life, second)
 
 
-def test_three_control_planes_after_a_refresh_without_the_api_need_one_run() -> None:
+def test_a_scale_up_succeeds_after_a_refresh_during_an_api_outage() -> None:
     life = started(SINGLE)
     life.world.api_refusals = 9999
     life.refresh()
@@ -272,27 +276,29 @@ def test_a_taint_of_a_killed_run_is_reverted(monkeypatch: pytest.MonkeyPatch) ->
     life = started(WITH_POOL)
     touch = life.world.touch
 
-    def killing(name: str, what: str) -> None:
-        touch(name, what)
-        if what == "tainted":
+    def killing(name: str, action: str) -> None:
+        touch(name, action)
+        if action == "tainted":
             life.world.calls_until_kill = 0
 
     with monkeypatch.context() as patch:
         patch.setattr(life.world, "touch", killing)
         assert life.up(with_pool(WITH_POOL, taint=1)).killed
     assert life.world.nodes["demo-a-1"].taints
-    life.wish = WITH_POOL
+    life.spec = WITH_POOL
 
     assert_reverts(life, WITH_POOL)
 
 
 @pytest.mark.parametrize("is_upgraded", [False, True])
-def test_a_new_worker_gets_the_running_kubernetes_while_talos_is_silent(is_upgraded: bool) -> None:
+def test_a_new_worker_gets_the_running_kubernetes_while_talos_is_unreachable(
+    is_upgraded: bool,
+) -> None:
     life = started(SINGLE)
     newer = replace(SINGLE, kubernetes=1, sysctl=1)
-    assert life.up(newer, Trouble(apply_refusals=0 if is_upgraded else 9)).ok == is_upgraded
+    assert life.up(newer, Faults(apply_refusals=0 if is_upgraded else 9)).ok == is_upgraded
     more = replace(newer, pools={"worker": Pool(count=2)})
-    life.up(more, Trouble(talos_refusals=9999))
+    life.up(more, Faults(talos_refusals=9999))
 
     config = life.world.server_named("demo-worker-2").config
     assert kubelet_version(config) == ("v1.35.3" if is_upgraded else "v1.35.2")
@@ -301,7 +307,7 @@ def test_a_new_worker_gets_the_running_kubernetes_while_talos_is_silent(is_upgra
 
 def test_a_new_worker_does_not_get_the_version_of_a_reverted_upgrade() -> None:
     life = started(SINGLE)
-    assert not life.up(replace(SINGLE, kubernetes=1, sysctl=1), Trouble(apply_refusals=9)).ok
+    assert not life.up(replace(SINGLE, kubernetes=1, sysctl=1), Faults(apply_refusals=9)).ok
 
     assert_reverts(life, replace(SINGLE, pools={"worker": Pool(count=2)}))
 
@@ -311,7 +317,7 @@ def test_a_type_change_behind_a_closed_firewall_touches_no_node() -> None:
     good = replace(THREE, sysctl=1)
     assert life.up(good).ok
     life.world.touched.clear()
-    closed = Trouble(talos_refusals=10**6, api_refusals=10**6)
+    closed = Faults(talos_refusals=10**6, api_refusals=10**6)
 
     assert not life.up(replace(good, control_plane_type=1), closed).ok
     assert life.world.touched == []
@@ -321,7 +327,7 @@ def test_a_type_change_behind_a_closed_firewall_touches_no_node() -> None:
 def test_a_node_whose_first_update_fails_still_gets_the_new_extensions() -> None:
     life = Life(1)
     first = replace(SINGLE, extensions=0)
-    assert not life.up(first, Trouble(talos_refusals=9999)).ok
+    assert not life.up(first, Faults(talos_refusals=9999)).ok
     second = replace(first, extensions=1)
     server = life.world.server_named("demo-worker-1")
     server.dead = True
@@ -335,7 +341,7 @@ def test_a_node_whose_first_update_fails_still_gets_the_new_extensions() -> None
 def test_a_removed_control_plane_with_a_bad_type_comes_back_with_the_good_one() -> None:
     life = started(THREE, Flaw("type", "boot", "demo-cp-3"))
     assert not life.up(replace(THREE, control_plane_type=BAD)).ok
-    assert not life.up(replace(SINGLE, control_plane_type=BAD), Trouble(apply_refusals=9)).ok
+    assert not life.up(replace(SINGLE, control_plane_type=BAD), Faults(apply_refusals=9)).ok
     assert not life.world.server_named("demo-cp-3").on
 
     assert_reverts(life, THREE)
@@ -362,10 +368,10 @@ def test_a_control_plane_that_hangs_in_a_new_cluster_is_replaced() -> None:
     assert not life.up(bad).ok
     assert not life.up(replace(bad, talos=BAD)).ok
 
-    _reverts_with(life, replace(THREE, extensions=0), "oxide replace demo-cp-1")
+    _assert_reverts_with(life, replace(THREE, extensions=0), "oxide replace demo-cp-1")
 
 
-def test_a_dead_worker_that_is_removed_does_not_hold_up_its_pool() -> None:
+def test_a_dead_worker_being_removed_does_not_block_its_pools_update() -> None:
     life = started(replace(SINGLE, pools={"worker": Pool(count=2)}))
     life.world.server_named("demo-worker-2").dead = True
     life.world.sleep(100)
@@ -373,19 +379,23 @@ def test_a_dead_worker_that_is_removed_does_not_hold_up_its_pool() -> None:
     assert_reverts(life, replace(WITH_POOL, sysctl=1))
 
 
-def test_a_worker_that_waits_for_a_deleted_server_names_the_fix() -> None:
+def test_up_advises_a_refresh_if_a_worker_waits_for_a_deleted_server() -> None:
     life = Life(1)
-    wish = replace(SINGLE, pools={"worker": Pool(count=2)})
-    assert not life.up(wish, Trouble(api_refusals=9999)).ok
+    spec = replace(SINGLE, pools={"worker": Pool(count=2)})
+    assert not life.up(spec, Faults(api_refusals=9999)).ok
     life.world.server_named("demo-worker-1").dead = True
-    assert not life.up(wish).ok
+    assert not life.up(spec).ok
     del life.world.servers[life.world.server_named("demo-worker-2").id]
     life.world.boot(life.world.server_named("demo-worker-1"))
     life.world.sleep(100)
 
-    (fix,) = (x for x in advice_in(life.up(wish).failures.values()) if "--refresh" in x.command)
+    (fix,) = (
+        advice
+        for advice in advice_in(life.up(spec).failures.values())
+        if "--refresh" in advice.command
+    )
     fix.follow(life)
-    life.check_agreement()
+    life.check_consistency()
 
 
 def test_the_advice_to_replace_a_node_lifts_its_protection() -> None:
@@ -394,7 +404,9 @@ def test_the_advice_to_replace_a_node_lifts_its_protection() -> None:
     server.dead = server.protected = True
     run = life.up(replace(SINGLE, sysctl=1))
 
-    (fix,) = (one for one in advice_in(run.failures.values()) if "oxide replace" in one.command)
+    (fix,) = (
+        advice for advice in advice_in(run.failures.values()) if "oxide replace" in advice.command
+    )
     fix.follow(life)
     life.settle()
 
@@ -403,7 +415,7 @@ def test_the_advice_to_replace_a_node_lifts_its_protection() -> None:
 def test_a_replaced_worker_whose_server_is_deleted_leaves_kubernetes(count: int) -> None:
     life = started(WITH_POOL)
     second = replace(WITH_POOL, pools={**WITH_POOL.pools, "worker": Pool(count=1, generation=2)})
-    assert not life.up(with_pool(second, pool_sysctl=1), Trouble(apply_refusals=9)).ok
+    assert not life.up(with_pool(second, pool_sysctl=1), Faults(apply_refusals=9)).ok
     del life.world.servers[life.world.server_named("demo-worker-1").id]
     life.world.sleep(100)
 
@@ -415,7 +427,7 @@ def test_a_type_that_hetzner_rejects_in_a_repair_costs_no_second_restart() -> No
     server = life.world.server_named("demo-worker-1")
     server.dead = True
     life.world.sleep(100)
-    life.world.stock = Stock(most={"cx43": 0})
+    life.world.stock = Stock(capacity={"cx43": 0})
     run = life.up(replace(SINGLE, pools={"worker": Pool(count=1, type=1)}))
 
     assert "resource_unavailable" in str(run.failures)
@@ -461,10 +473,10 @@ def test_a_repair_that_failed_is_not_repeated_once_the_control_planes_are_health
     assert not life.up(replace(WITH_POOL, control_planes=3, control_plane_type=BAD)).ok
     life.world.server_named("demo-cp-2").dead = True
 
-    _reverts_with(life, THREE, "hcloud server poweroff")
+    _assert_reverts_with(life, THREE, "hcloud server poweroff")
 
 
-def test_recover_finishes_a_change_although_its_refresh_cannot_see_the_node(
+def test_up_finishes_a_killed_change_after_a_refresh_during_an_api_outage(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     life = started(SINGLE)
@@ -484,7 +496,7 @@ def test_recover_finishes_a_change_although_its_refresh_cannot_see_the_node(
     assert_reverts(life, changed)
 
 
-def test_a_repair_that_needs_the_etcd_member_of_a_deleted_server_names_the_fix() -> None:
+def test_up_advises_recover_if_a_repair_needs_a_deleted_servers_etcd_member() -> None:
     life = Life(30632)
     life.world.flaws.append(Flaw("type", "kubelet", "demo-cp-1"))
     assert not life.up(replace(THREE, control_plane_type=BAD)).ok
@@ -496,10 +508,10 @@ def test_a_repair_that_needs_the_etcd_member_of_a_deleted_server_names_the_fix()
     life.settle()
 
 
-@pytest.mark.parametrize("room", range(4))
-def test_a_scale_up_beyond_the_quota_is_reverted_in_one_run(room: int) -> None:
+@pytest.mark.parametrize("spare_servers", range(4))
+def test_a_scale_up_beyond_the_quota_is_reverted_in_one_run(spare_servers: int) -> None:
     life = started(SINGLE)
-    life.world.stock = Stock(servers=2 + room)
+    life.world.stock = Stock(servers=2 + spare_servers)
     assert not life.up(replace(SINGLE, control_planes=5)).ok
     life.world.sleep(100)
 
@@ -528,7 +540,7 @@ def _without_api_and_one_member() -> Life:
 def test_a_control_plane_that_hangs_is_replaced_although_no_api_server_works() -> None:
     life = _without_api_and_one_member()
 
-    _reverts_with(life, THREE, "oxide replace demo-cp-2 --erase-local-volumes")
+    _assert_reverts_with(life, THREE, "oxide replace demo-cp-2 --erase-local-volumes")
 
 
 def test_without_an_api_server_a_replacement_needs_consent_to_erase_local_volumes() -> None:
@@ -542,25 +554,29 @@ def test_without_an_api_server_a_replacement_needs_consent_to_erase_local_volume
     assert life.world.server_named("demo-cp-2").etcd_data
 
 
-def test_a_new_cluster_without_its_first_server_names_the_fix() -> None:
+def test_up_advises_recover_if_a_new_cluster_lost_its_first_server() -> None:
     life = Life(1)
     life.world.flaws.append(Flaw("api_argument", "api"))
     assert not life.up(replace(THREE, api_argument=BAD)).ok
     del life.world.servers[life.world.server_named("demo-cp-1").id]
 
-    (fix,) = (x for x in advice_in(life.up(THREE).failures.values()) if "recover" in x.command)
+    (fix,) = (
+        advice
+        for advice in advice_in(life.up(THREE).failures.values())
+        if "recover" in advice.command
+    )
     fix.follow(life)
-    life.check_agreement()
+    life.check_consistency()
 
 
 def test_a_brief_api_outage_does_not_repeat_a_finished_change() -> None:
     life = started(SINGLE)
     changed = replace(SINGLE, api_argument=1)
     # The repairs cannot reach the node, and its own update succeeds later in the run.
-    assert life.up(changed, Trouble(talos_refusals=21)).ok
+    assert life.up(changed, Faults(talos_refusals=21)).ok
     life.world.touched.clear()
 
-    assert life.up(changed, Trouble(api_refusals=30)).ok
+    assert life.up(changed, Faults(api_refusals=30)).ok
 
     assert life.world.touched == []
 
@@ -568,7 +584,7 @@ def test_a_brief_api_outage_does_not_repeat_a_finished_change() -> None:
 def test_a_worker_without_a_node_object_does_not_block_the_update_of_its_pool() -> None:
     good = replace(SINGLE, pools={"worker": Pool(count=2)})
     life = started(good)
-    life.world.stock = Stock(most={"cx43": 1})
+    life.world.stock = Stock(capacity={"cx43": 1})
     assert not life.up(replace(good, pools={"worker": Pool(count=2, type=1)})).ok
     del life.world.nodes["demo-worker-2"]
 
@@ -579,13 +595,13 @@ def test_a_worker_without_a_node_object_does_not_block_the_update_of_its_pool() 
 def test_a_bad_type_is_reverted_before_any_run_has_reached_the_bootstrap(powers_off: bool) -> None:
     """The first revert has no evidence that the silent server holds no data, and must stop."""
     life = Life(20300340)
-    Step(what="change stock", value=15).on(life)
+    Step(action="change stock", value=15).on(life)
     flaw = Flaw("type", "boot", "demo-cp-2")
-    Step(what="control_plane_type", value=BAD, flaw=flaw).on(life)
+    Step(action="control_plane_type", value=BAD, flaw=flaw).on(life)
     life.world.stock = Stock()
     life.world.sleep(200)
     life.world.touched.clear()
-    good = life.good_settings(whole=False)
+    good = life.good_spec(full_revert=False)
 
     assert "demo-cp-2 still has its old server type" in str(life.up(good).failures)
     assert "demo-cp-2" not in {name for name, _ in life.world.touched}
@@ -594,4 +610,4 @@ def test_a_bad_type_is_reverted_before_any_run_has_reached_the_bootstrap(powers_
         advice.follow(life)
 
     assert life.up(good).ok
-    life.check_agreement()
+    life.check_consistency()

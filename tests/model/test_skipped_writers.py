@@ -8,8 +8,8 @@ from oxide_components.provider.run_data.handovers import Handovers
 from tests.support.dict_life_cycle import this_run
 
 from .desired_settings import CLUSTER, Pool, node_of
-from .life import Trouble
-from .program import OWN, wanted
+from .life import Faults
+from .program import OXIDE_PREFIX, declared_goals
 from .small_clusters import SINGLE, assert_reverts, started
 
 FIRST = "demo-worker-1"
@@ -19,35 +19,39 @@ TWO_POOLS = replace(SINGLE, pools={"worker": Pool(count=1), "a": Pool(count=1)})
 
 
 def _urns(life, *types, node=None):
-    tokens = [f"{OWN}{name}" for name in types]
+    tokens = [f"{OXIDE_PREFIX}{name}" for name in types]
     resources = life.engine.state.resources.values()
-    return {x.urn for x in resources if x.type in tokens and node in (None, node_of(x.name))}
+    return {
+        resource.urn
+        for resource in resources
+        if resource.type in tokens and node in (None, node_of(resource.name))
+    }
 
 
-def _up(life, wish, excluded):
+def _up(life, spec, excluded):
     assert excluded
     # Let the invariants of later runs allow for this change.
-    life._concerned(wish)
-    run = life.engine.up(wanted(wish.settings()), exclude=excluded)
+    life._affected_nodes(spec)
+    run = life.engine.up(declared_goals(spec.settings()), exclude=excluded)
     assert life.world.violations == []
     assert life.engine.unannounced == []
     return run
 
 
-def _up_without(life, wish, *types):
-    return _up(life, wish, _urns(life, *types))
+def _up_without(life, spec, *types):
+    return _up(life, spec, _urns(life, *types))
 
 
-def _up_with_only(life, wish, *types, node=None):
-    return _up(life, wish, life.engine.state.resources.keys() - _urns(life, *types, node=node))
+def _up_with_only(life, spec, *types, node=None):
+    return _up(life, spec, life.engine.state.resources.keys() - _urns(life, *types, node=node))
 
 
-def _facts():
+def _handovers():
     return this_run().shared(Handovers, CLUSTER)
 
 
-def _done(life, node):
-    return [what for name, what in life.world.touched if name == node]
+def _actions_on(life, node):
+    return [action for name, action in life.world.touched if name == node]
 
 
 def _servers(life):
@@ -59,8 +63,8 @@ def test_without_the_uid_a_node_is_found_by_the_name_of_its_cluster():
 
     assert _up_without(life, SINGLE, "ClusterIdentity").ok
 
-    assert _facts().uid() is None
-    assert _done(life, SECOND).index("drained") < _done(life, SECOND).index("reset")
+    assert _handovers().uid() is None
+    assert _actions_on(life, SECOND).index("drained") < _actions_on(life, SECOND).index("reset")
     assert _servers(life) == {"demo-cp-1", FIRST}
 
 
@@ -70,7 +74,7 @@ def test_without_its_wanted_state_a_node_keeps_its_config_until_the_next_run():
 
     assert _up_without(life, changed, "NodeConfig").ok
 
-    assert _facts().wanted(FIRST) is None
+    assert _handovers().wanted(FIRST) is None
     assert life.world.touched == []
     assert_reverts(life, changed)
 
@@ -85,8 +89,8 @@ def test_without_its_older_record_a_node_is_left_alone_until_the_next_run():
 
     assert _up_without(life, SINGLE, "NodeConfig").ok
 
-    assert _facts().older_record(FIRST) is None
-    assert life.engine.up(wanted(SINGLE.settings())).ok
+    assert _handovers().older_record(FIRST) is None
+    assert life.engine.up(declared_goals(SINGLE.settings())).ok
     assert resources[node].outputs["machine_configuration"] == applied
     assert life.world.touched == []
 
@@ -96,9 +100,9 @@ def test_without_the_staying_nodes_a_worker_of_a_healthy_cluster_is_drained_and_
 
     assert _up_with_only(life, replace(TWO, udev=1), "NodeConfig", "Node", node=FIRST).ok
 
-    assert _facts().staying() is None
-    assert _done(life, FIRST).index("drained") < _done(life, FIRST).index("reboot")
-    assert _done(life, SECOND) == []
+    assert _handovers().staying() is None
+    assert _actions_on(life, FIRST).index("drained") < _actions_on(life, FIRST).index("reboot")
+    assert _actions_on(life, SECOND) == []
 
 
 def test_without_the_removed_nodes_no_server_is_deleted():
@@ -106,9 +110,9 @@ def test_without_the_removed_nodes_no_server_is_deleted():
 
     run = _up_without(life, SINGLE, "Roster")
 
-    assert _facts().removed() is None
+    assert _handovers().removed() is None
     assert "without --target or --exclude" in str(run.failures)
-    assert _done(life, SECOND) == []
+    assert _actions_on(life, SECOND) == []
     assert_reverts(life, SINGLE)
 
 
@@ -118,8 +122,8 @@ def test_a_new_node_announces_a_restart_unless_it_is_known_to_have_had_no_server
 
     assert _up_without(life, TWO, skipped).ok
 
-    is_announced = f"finishes the creation of {SECOND}" in str(life.world.said)
-    assert is_announced == (_facts().without_server() is None) == (skipped == "Roster")
+    is_announced = f"finishes the creation of {SECOND}" in str(life.world.messages)
+    assert is_announced == (_handovers().without_server() is None) == (skipped == "Roster")
 
 
 def test_without_the_server_listing_no_server_is_reported_as_gone():
@@ -127,7 +131,7 @@ def test_without_the_server_listing_no_server_is_reported_as_gone():
 
     assert _up_without(life, TWO, "Bootstrap").ok
 
-    assert _facts().server_listing() is None
+    assert _handovers().server_listing() is None
     assert "server" not in str(life.world.warnings)
 
 
@@ -135,11 +139,11 @@ def test_without_the_previewed_health_the_preview_allows_for_any_restart():
     """Each `Node` that changes writes this fact, so only an outage can leave it unknown."""
     life = started(SINGLE)
 
-    run = life.up(replace(SINGLE, sysctl=1), Trouble(locked_out=("Kubernetes",)))
+    run = life.up(replace(SINGLE, sysctl=1), Faults(locked_out=("Kubernetes",)))
 
-    assert _facts().previewed_health(FIRST) is None
+    assert _handovers().previewed_health(FIRST) is None
     assert "may restart any node" in str(run.announced)
-    assert _done(life, FIRST) == []
+    assert _actions_on(life, FIRST) == []
 
 
 def test_without_the_declared_servers_only_the_removed_one_is_deleted():
@@ -147,7 +151,7 @@ def test_without_the_declared_servers_only_the_removed_one_is_deleted():
 
     assert _up(life, SINGLE, _urns(life, "Deletion") - _deletion_of(life, SECOND)).ok
 
-    assert _facts().declared() is None
+    assert _handovers().declared() is None
     assert _servers(life) == {"demo-cp-1", FIRST}
 
 
@@ -163,7 +167,7 @@ def test_without_its_recorded_id_a_server_is_found_by_its_name_and_labels():
 
     assert life.up(SINGLE).ok
 
-    assert _facts().recorded_id("server", SECOND) is None
+    assert _handovers().recorded_id("server", SECOND) is None
     assert _servers(life) == {"demo-cp-1", FIRST}
 
 
@@ -184,27 +188,27 @@ def test_without_the_staying_nodes_a_drain_still_waits_for_the_only_node_that_fi
 
     run = _up_with_only(life, replace(TWO_POOLS, udev=1), "NodeConfig", "Node", node=FIRST)
 
-    assert _done(life, FIRST) == []
+    assert _actions_on(life, FIRST) == []
     assert "demo-a-1 is not in the cluster" in str(run.announced)
     assert "demo-a-1 is not in the cluster" in str(run.failures)
 
 
-def test_without_the_staying_nodes_pods_are_evicted_if_their_place_unregisters_late(monkeypatch):
+def test_without_the_staying_nodes_pods_are_evicted_if_their_target_unregisters_late(monkeypatch):
     """Pods that fit on no node at all would stop with their node, regardless of their PDBs."""
     life = started(TWO_POOLS)
     _keep_pods_off_the_control_plane(life)
     touch = life.world.touch
 
-    def unregister_at_the_cordon(name, what):
-        touch(name, what)
-        if what == "cordoned":
+    def unregister_at_the_cordon(name, action):
+        touch(name, action)
+        if action == "cordoned":
             _unregister(life, "demo-a-1")
 
     monkeypatch.setattr(life.world, "touch", unregister_at_the_cordon)
 
     _up_with_only(life, replace(TWO_POOLS, udev=1), "NodeConfig", "Node", node=FIRST)
 
-    assert "drained" in _done(life, FIRST)
+    assert "drained" in _actions_on(life, FIRST)
 
 
 def test_without_the_staying_nodes_an_unregistered_worker_still_counts_as_unavailable():
@@ -214,7 +218,7 @@ def test_without_the_staying_nodes_an_unregistered_worker_still_counts_as_unavai
 
     run = _up_with_only(life, changed, "NodeConfig", "Node", node=FIRST)
 
-    assert _done(life, FIRST) == []
+    assert _actions_on(life, FIRST) == []
     assert f"{SECOND} of pool worker not in service" in str(run.failures)
     skipping = replace(changed, skip=frozenset({SECOND}))
     assert _up_with_only(life, skipping, "NodeConfig", "Node", node=FIRST).ok
@@ -227,7 +231,7 @@ def test_without_the_staying_nodes_no_drain_waits_for_a_node_that_was_removed():
 
     assert _up_with_only(life, replace(SINGLE, udev=1), "NodeConfig", "Node", node=FIRST).ok
 
-    assert "reboot" in _done(life, FIRST)
+    assert "reboot" in _actions_on(life, FIRST)
 
 
 def test_without_its_wanted_state_a_node_that_misses_a_kubernetes_upgrade_gets_it_later():
@@ -244,7 +248,7 @@ def test_without_its_wanted_state_a_node_that_misses_a_kubernetes_upgrade_gets_i
     assert f"{FIRST} has no Node object and was not upgraded" in warnings
 
 
-def test_without_word_from_the_image_a_new_node_still_gets_the_new_extensions():
+def test_without_the_image_resource_a_new_node_still_gets_the_new_extensions():
     life = started(replace(SINGLE, extensions=0))
 
     assert _up_without(life, replace(TWO, extensions=1), "TalosImage").ok
@@ -260,5 +264,5 @@ def test_without_the_server_listing_the_repair_of_another_node_is_still_announce
 
     run = _up(life, replace(TWO, udev=1), life.engine.state.resources.keys() - targets)
 
-    assert "reboot" in _done(life, SECOND)
+    assert "reboot" in _actions_on(life, SECOND)
     assert f"{SECOND} is down, so it is updated first" in str(run.announced)

@@ -6,10 +6,10 @@ from typing import Any
 from oxide_components.provider.backups import etcd_snapshot
 
 from .advice import advice_in
-from .desired_settings import Pool, Wish
+from .desired_settings import ClusterSpec, Pool
 from .life import Life
 from .machine_config_text import is_encrypted, needs_1_14
-from .program import wanted
+from .program import declared_goals
 
 CONTROL_PLANE = "demo-cp-1"
 WORKER = "demo-worker-1"
@@ -17,8 +17,8 @@ SYSCTLS = "apiVersion: v1alpha1\nkind: SysctlConfig\nparams: {vm.swappiness: '10
 
 
 @dataclass(frozen=True, kw_only=True)
-class Secure(Wish):
-    """A wish with the settings that these tests change."""
+class TalosFeatureSpec(ClusterSpec):
+    """A spec with the settings that these tests change."""
 
     minor: int = 14
     enabled: tuple[str, ...] = ()
@@ -29,28 +29,28 @@ class Secure(Wish):
         return f"v1.{self.minor}.8"
 
     def settings(self) -> dict[str, Any]:
-        own: dict[str, Any] = {f"talos.{name}": True for name in self.enabled}
-        return super().settings() | own | {"talos.patches.all": [SYSCTLS] * self.has_patch}
+        features: dict[str, Any] = {f"talos.{name}": True for name in self.enabled}
+        return super().settings() | features | {"talos.patches.all": [SYSCTLS] * self.has_patch}
 
     def nodes(self) -> dict[str, tuple[object, ...]]:
-        own = self.minor, self.enabled, self.has_patch
-        return {name: (*own, *values) for name, values in super().nodes().items()}
+        extra_values = self.minor, self.enabled, self.has_patch
+        return {name: (*extra_values, *values) for name, values in super().nodes().items()}
 
 
-NEW = Secure(control_planes=1, pools={"worker": Pool(count=1)}, extensions=0)
+NEW = TalosFeatureSpec(control_planes=1, pools={"worker": Pool(count=1)}, extensions=0)
 OLD = replace(NEW, minor=13)
 
 
-def _started(wish: Wish) -> Life:
+def _started(spec: ClusterSpec) -> Life:
     life = Life(1)
-    _up(life, wish)
+    _up(life, spec)
     return life
 
 
-def _up(life: Life, wish: Wish) -> None:
+def _up(life: Life, spec: ClusterSpec) -> None:
     life.world.sleep(100)
     life.world.touched.clear()
-    run = life.up(wish)
+    run = life.up(spec)
     assert run.ok, run.failures
     assert life.world.violations == []
 
@@ -63,29 +63,31 @@ def _configs(life: Life) -> list[str]:
     return [server.config or "" for server in life.world.servers.values()]
 
 
-def test_a_newer_document_is_applied_in_service_and_isolation_with_a_reboot() -> None:
+def test_1_14_documents_apply_live_but_workload_isolation_needs_a_reboot() -> None:
     life = _started(NEW)
 
     _up(life, replace(NEW, has_patch=True, enabled=("filesystemTrim",)))
     assert _boots(life) == [1, 1]
-    assert all("SysctlConfig" in one and "FilesystemTrimConfig" in one for one in _configs(life))
+    assert all(
+        "SysctlConfig" in config and "FilesystemTrimConfig" in config for config in _configs(life)
+    )
 
     _up(life, replace(NEW, enabled=("workloadIsolation",)))
     for server in life.world.servers.values():
         assert "workloadIsolation: true" in (server.booted_config or "")
-    life.check_repeated()
+    life.check_idempotent()
 
 
-def test_newer_documents_come_and_go_together_with_the_version() -> None:
+def test_1_14_documents_are_added_on_upgrade_and_removed_on_rollback() -> None:
     life = _started(OLD)
 
     _up(life, replace(NEW, has_patch=True))
     assert all(map(needs_1_14, _configs(life)))
-    life.check_repeated()
+    life.check_idempotent()
 
     _up(life, OLD)
     assert not any(map(needs_1_14, _configs(life)))
-    life.check_agreement()
+    life.check_consistency()
 
 
 def test_a_disk_stays_encrypted_through_a_rollback_without_any_of_the_settings() -> None:
@@ -93,15 +95,15 @@ def test_a_disk_stays_encrypted_through_a_rollback_without_any_of_the_settings()
 
     _up(life, OLD)
 
-    assert all(is_encrypted(one) and not needs_1_14(one) for one in _configs(life))
+    assert all(is_encrypted(config) and not needs_1_14(config) for config in _configs(life))
 
 
-def test_a_node_that_waits_on_1_13_is_not_given_them() -> None:
+def test_1_14_documents_are_rejected_while_a_canary_keeps_a_node_on_1_13() -> None:
     life = _started(OLD)
     life.world.touched.clear()
     settings = replace(NEW, has_patch=True).settings() | {"rollout.canary": ["cp"]}
 
-    run = life.engine.up(wanted(settings))
+    run = life.engine.up(declared_goals(settings))
 
     assert run.refused
     assert f"{WORKER} stays on Talos v1.13.8 because of rollout.canary" in str(run.failures)
@@ -114,21 +116,21 @@ def test_existing_nodes_are_encrypted_when_they_are_replaced() -> None:
     encrypted = replace(plain, enabled=("diskEncryption",))
 
     _up(life, encrypted)
-    advice = advice_in(one for one in life.messages if "encryption" in one)
+    fixes = advice_in(message for message in life.messages if "encryption" in message)
     assert life.world.touched == []
-    life.check_repeated()
+    life.check_idempotent()
 
     # Until then, other changes and reboots must leave the disks readable.
     _up(life, replace(encrypted, enabled=("diskEncryption", "workloadIsolation")))
     assert not any(map(is_encrypted, _configs(life)))
 
-    assert len(advice) == 4
-    for one in advice:
-        one.follow(life)
+    assert len(fixes) == 4
+    for fix in fixes:
+        fix.follow(life)
     assert all(map(is_encrypted, _configs(life)))
     assert life.world.violations == []
     assert life.engine.refresh().ok
-    life.check_repeated()
+    life.check_idempotent()
 
     _up(life, plain)
     assert all(map(is_encrypted, _configs(life)))

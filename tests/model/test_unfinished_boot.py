@@ -4,13 +4,13 @@ from dataclasses import replace
 
 import pytest
 
-from .desired_settings import Pool, Wish
+from .desired_settings import ClusterSpec, Pool
 from .flaws import BAD, Flaw
 from .life import Life, kill_at
 from .small_clusters import assert_reverts, started
 
-WAITS = Flaw("extensions", "service")
-PLAIN = Wish(extensions=0)
+WAITING_SERVICE = Flaw("extensions", "service")
+PLAIN = ClusterSpec(extensions=0)
 UNCONFIGURED = replace(PLAIN, extensions=BAD)
 ONLY_CONTROL_PLANES = replace(UNCONFIGURED, extension_config="controlPlanes")
 CONFIGURED = replace(UNCONFIGURED, extension_config="all")
@@ -23,9 +23,9 @@ def _booting(life: Life) -> list[str]:
     return sorted(server.name for server in life.world.servers.values() if not server.has_booted)
 
 
-def _left_booting_by_an_older_release(wish: Wish) -> Life:
-    life = started(wish)
-    life.world.flaws.append(WAITS)
+def _left_booting_by_an_older_release(spec: ClusterSpec) -> Life:
+    life = started(spec)
+    life.world.flaws.append(WAITING_SERVICE)
     for server in life.world.servers.values():
         life.world.boot(server)
     life.world.sleep(200)
@@ -37,7 +37,7 @@ def _left_booting_by_an_older_release(wish: Wish) -> Life:
     ("mistake", "node"), [(UNCONFIGURED, "cp-1"), (ONLY_CONTROL_PLANES, "worker-1")]
 )
 def test_an_update_and_its_retry_stop_at_the_first_node_that_keeps_booting(mistake, node, fix):
-    life = started(PLAIN, WAITS)
+    life = started(PLAIN, WAITING_SERVICE)
 
     for _ in range(2):
         error = life.up(mistake).failures[f"cluster-{node}"]
@@ -52,7 +52,7 @@ def test_an_update_and_its_retry_stop_at_the_first_node_that_keeps_booting(mista
 @each_fix
 def test_a_new_cluster_fails_until_its_nodes_finish_booting(fix):
     life = Life(1)
-    life.world.flaws.append(WAITS)
+    life.world.flaws.append(WAITING_SERVICE)
 
     for _ in range(2):
         assert REASON in str(life.up(UNCONFIGURED).failures)
@@ -63,7 +63,7 @@ def test_a_new_cluster_fails_until_its_nodes_finish_booting(fix):
 
 @each_fix
 @pytest.mark.parametrize(("mistake", "count"), [(UNCONFIGURED, 5), (ONLY_CONTROL_PLANES, 2)])
-def test_the_fix_goes_through_if_all_nodes_of_a_role_are_booting(mistake, count, fix):
+def test_the_fix_is_applied_even_if_all_nodes_of_a_role_are_stuck_booting(mistake, count, fix):
     life = _left_booting_by_an_older_release(mistake)
     assert len(_booting(life)) == count
 
@@ -85,7 +85,7 @@ def test_a_change_without_a_reboot_only_warns_of_a_node_that_was_already_booting
 
 
 def test_a_node_that_keeps_booting_can_be_skipped_and_removed():
-    life = started(PLAIN, replace(WAITS, node="demo-worker-2"))
+    life = started(PLAIN, replace(WAITING_SERVICE, node="demo-worker-2"))
     assert not life.up(UNCONFIGURED).ok
 
     assert life.up(replace(UNCONFIGURED, sysctl=1, skip=frozenset({"demo-worker-2"}))).ok
@@ -93,7 +93,7 @@ def test_a_node_that_keeps_booting_can_be_skipped_and_removed():
 
 
 def test_the_run_after_a_kill_still_waits_for_the_boot(monkeypatch):
-    life = started(PLAIN, WAITS)
+    life = started(PLAIN, WAITING_SERVICE)
     life.skips_recovery = True
     kill_at(life, monkeypatch, "demo-worker-1", "upgrade")
     assert life.up(ONLY_CONTROL_PLANES).killed
@@ -102,8 +102,8 @@ def test_the_run_after_a_kill_still_waits_for_the_boot(monkeypatch):
     assert REASON in life.up(ONLY_CONTROL_PLANES).failures["cluster-worker-1"]
 
 
-def test_a_retry_fails_after_talos_has_given_up_and_booted_its_previous_image():
-    life = started(PLAIN, WAITS)
+def test_a_retry_fails_after_talos_has_rolled_back_to_its_previous_image():
+    life = started(PLAIN, WAITING_SERVICE)
     worker = life.world.server_named("demo-worker-1")
     previous_schematic = worker.schematic
     assert not life.up(ONLY_CONTROL_PLANES).ok

@@ -9,11 +9,11 @@ from oxide_components.provider.nodes.actions import server_type
 from .advice import advice_in
 from .desired_settings import Pool
 from .flaws import BAD, Flaw
-from .life import Life, Trouble
-from .program import wanted
+from .life import Faults, Life
+from .program import declared_goals
 from .small_clusters import SINGLE, THREE, assert_reverts, started
 
-BOTH = ("Talos", "Kubernetes")
+BOTH_APIS = ("Talos", "Kubernetes")
 CHANGES = {
     "type": {"control_plane_type": 1},
     "worker type": {"pools": {"worker": Pool(count=1, type=1)}},
@@ -25,56 +25,57 @@ CHANGES = {
 
 
 @pytest.mark.parametrize("good", [SINGLE, THREE], ids=["one", "three"])
-@pytest.mark.parametrize("apis", [BOTH, ("Talos",), ("Kubernetes",)], ids=" and ".join)
+@pytest.mark.parametrize("apis", [BOTH_APIS, ("Talos",), ("Kubernetes",)], ids=" and ".join)
 def test_an_operator_who_is_locked_out_changes_no_node(good, apis) -> None:
     life = started(good)
 
     for name, change in CHANGES.items():
         for _ in range(2):
-            assert not life.up(replace(good, **change), Trouble(locked_out=apis)).ok, name
+            assert not life.up(replace(good, **change), Faults(locked_out=apis)).ok, name
             assert life.world.touched == [], name
     assert_reverts(life, good)
 
 
-def test_a_refresh_while_locked_out_is_no_evidence() -> None:
+def test_a_locked_out_update_touches_no_node_after_a_locked_out_refresh() -> None:
     life = started(SINGLE)
     life.world.server_named("demo-cp-1").type = "cx53"
-    life.world.locked_out = BOTH
+    life.world.locked_out = BOTH_APIS
     life.refresh()
 
-    assert not life.up(replace(SINGLE, control_plane_type=1), Trouble(locked_out=BOTH)).ok
+    assert not life.up(replace(SINGLE, control_plane_type=1), Faults(locked_out=BOTH_APIS)).ok
     assert life.world.touched == []
 
 
-def test_a_finished_type_change_is_no_evidence() -> None:
+def test_a_locked_out_revert_of_a_finished_type_change_touches_no_node() -> None:
     life = started(SINGLE)
     assert life.up(replace(SINGLE, control_plane_type=1)).ok
     life.world.touched.clear()
 
-    assert not life.up(SINGLE, Trouble(locked_out=BOTH)).ok
+    assert not life.up(SINGLE, Faults(locked_out=BOTH_APIS)).ok
     assert life.world.touched == []
 
 
-def test_a_slow_first_boot_is_no_evidence_after_the_bootstrap() -> None:
+def test_a_locked_out_type_change_touches_no_node_after_a_slow_bootstrap() -> None:
     life = _started_slowly()
 
-    assert not life.up(replace(THREE, control_plane_type=1), Trouble(locked_out=BOTH)).ok
+    assert not life.up(replace(THREE, control_plane_type=1), Faults(locked_out=BOTH_APIS)).ok
     assert life.world.touched == []
 
 
 def _started_slowly():
     life = Life(1)
-    assert not life.up(THREE, Trouble(locked_out=BOTH)).ok
+    assert not life.up(THREE, Faults(locked_out=BOTH_APIS)).ok
     assert any(
-        "bootstrap" in one.labels.get("oxide/change", "") for one in life.world.servers.values()
+        "bootstrap" in server.labels.get("oxide/change", "")
+        for server in life.world.servers.values()
     )
-    assert not life.up(THREE, Trouble(locked_out=("Kubernetes",))).ok
-    assert life.world.founded
+    assert not life.up(THREE, Faults(locked_out=("Kubernetes",))).ok
+    assert life.world.bootstrapped
     life.world.touched.clear()
     return life
 
 
-def test_a_lockout_after_the_observation_shuts_down_no_control_plane(
+def test_a_lockout_during_a_type_change_shuts_down_no_control_plane(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     life = started(THREE, Flaw("kubelet_argument", "kubelet", "demo-cp-1"))
@@ -84,36 +85,36 @@ def test_a_lockout_after_the_observation_shuts_down_no_control_plane(
     prepare = server_type.prepare
 
     def locking_out(*arguments):
-        life.world.locked_out = BOTH
+        life.world.locked_out = BOTH_APIS
         return prepare(*arguments)
 
     monkeypatch.setattr(server_type, "prepare", locking_out)
 
     assert not life.up(replace(THREE, kubelet_argument=BAD, control_plane_type=1)).ok
-    assert "shut down" not in {what for _, what in life.world.touched}
+    assert "shut down" not in {action for _, action in life.world.touched}
 
 
-def test_a_control_plane_that_recovers_out_of_sight_is_not_rebooted() -> None:
+def test_a_control_plane_that_recovers_during_a_lockout_is_not_rebooted() -> None:
     life = started(SINGLE, Flaw("api_argument", "api"))
     assert not life.up(replace(SINGLE, api_argument=BAD)).ok
 
-    assert not life.up(SINGLE, Trouble(locked_out=("Kubernetes",))).ok
+    assert not life.up(SINGLE, Faults(locked_out=("Kubernetes",))).ok
 
     assert life.world.api_serves()
     assert life.world.server_named("demo-cp-1").boot == 1
 
 
-def test_an_api_server_that_runs_unreachably_is_restarted_after_the_advised_poweroff() -> None:
+def test_an_unreachable_api_server_is_updated_after_the_advised_poweroff() -> None:
     life = started(SINGLE)
     changed = replace(SINGLE, api_argument=1)
-    locked_out = Trouble(locked_out=("Kubernetes",))
+    locked_out = Faults(locked_out=("Kubernetes",))
     assert not life.up(changed, locked_out).ok
-    (fix,) = (one for one in advice_in(life.messages) if "poweroff" in one.command)
+    (fix,) = (advice for advice in advice_in(life.messages) if "poweroff" in advice.command)
     server = life.world.servers[fix.command.split()[-1]]
 
     server.on = False
     life.world.locked_out = locked_out.locked_out
-    life.engine.up(wanted(changed.settings()))
+    life.engine.up(declared_goals(changed.settings()))
 
     assert server.on
     assert "api-1" in server.config
@@ -128,7 +129,7 @@ def test_a_server_that_the_user_powers_off_gets_its_type() -> None:
     assert not life.up(THREE).ok
     assert life.world.server_named("demo-cp-2").type == "cpx42"
 
-    (fix,) = (one for one in advice_in(life.messages) if "poweroff" in one.command)
+    (fix,) = (advice for advice in advice_in(life.messages) if "poweroff" in advice.command)
     fix.follow(life)
     life.up(THREE)
 

@@ -9,10 +9,10 @@ import pytest
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes.actions.removed_node import RemovedNode
 
-from .desired_settings import Pool, Wish
+from .desired_settings import ClusterSpec, Pool
 from .fake_kubernetes import FakeKubernetesApi
 from .life import Life
-from .program import wanted
+from .program import declared_goals
 from .state import Run
 
 LAG = 20
@@ -20,7 +20,7 @@ REBUILD = 2000
 """Seconds until the status shows that a node has returned or left, and until it recovers."""
 
 HEALTHY = {"resource": "volumes.example.com", "jsonPath": ".status.health", "value": "healthy"}
-WISH = Wish(control_planes=1, pools={"worker": Pool(count=1), "a": Pool(count=3)})
+SPEC = ClusterSpec(control_planes=1, pools={"worker": Pool(count=1), "a": Pool(count=3)})
 CHANGES = {
     "reboot": Pool(count=3, pool_udev=1),
     "removal": Pool(count=1),
@@ -36,31 +36,33 @@ class Storage:
         self.world = self.life.world
         self.is_faulted = False
         self.events: list[tuple[float, str, str]] = []
-        assert self.life.up(WISH).ok
+        assert self.life.up(SPEC).ok
         self.world.sleep(100)
         touch = self.world.touch
         answer = FakeKubernetesApi._answer
 
-        def record(name: str, what: str) -> None:
-            self.events.append((self.world.now, name, what))
-            touch(name, what)
+        def record(name: str, action: str) -> None:
+            self.events.append((self.world.now, name, action))
+            touch(name, action)
 
         def serve(api: Any, method: str, url: Any, body: Any) -> tuple[int, Any]:
-            own = self._objects().get(url.path)
-            return (200, own) if own else answer(api, method, url, body)
+            response = self._objects().get(url.path)
+            return (200, response) if response else answer(api, method, url, body)
 
         monkeypatch.setattr(self.world, "touch", record)
         monkeypatch.setattr(FakeKubernetesApi, "_answer", serve)
 
     def up(self, pool: Pool, conditions: Sequence[dict[str, Any]] = (HEALTHY,)) -> Run:
-        wish = replace(WISH, pools={**WISH.pools, "a": pool})
-        return self.life.engine.up(wanted({**wish.settings(), "rollout.waitFor": [*conditions]}))
+        spec = replace(SPEC, pools={**SPEC.pools, "a": pool})
+        return self.life.engine.up(
+            declared_goals({**spec.settings(), "rollout.waitFor": [*conditions]})
+        )
 
-    def times(self, *whats: str) -> list[float]:
-        """When these things first happened to each node."""
+    def times(self, *actions: str) -> list[float]:
+        """When these actions first happened to each node."""
         first: dict[str, float] = {}
-        for time, name, what in self.events:
-            if what in whats:
+        for time, name, action in self.events:
+            if action in actions:
                 first.setdefault(name, time)
         return list(first.values())
 
@@ -113,7 +115,7 @@ def test_a_timeout_names_the_object_touches_no_node_and_the_next_run_resumes(
 
     assert "rollout.waitFor[0] is not met after 600 s" in str(run.failures)
     assert "shop/orders has faulted" in str(run.failures)
-    assert any("shop/orders has faulted" in str(one) for one in storage.world.warnings)
+    assert any("shop/orders has faulted" in str(warning) for warning in storage.world.warnings)
     assert storage.times("cordoned", "drained") == []
     assert storage.world.now - start < 1200
 
@@ -135,7 +137,7 @@ def test_a_failed_removal_stops_before_the_next_node(
     assert not storage.world.nodes["demo-a-2"].cordoned
 
 
-def test_a_typo_is_no_success_and_does_not_take_the_whole_timeout(storage: Storage) -> None:
+def test_an_unknown_resource_type_fails_before_the_timeout(storage: Storage) -> None:
     start = storage.world.now
     run = storage.up(CHANGES["reboot"], [{**HEALTHY, "resource": "volums.example.com"}])
 
@@ -157,4 +159,4 @@ def test_changes_without_a_drain_do_not_wait(storage: Storage) -> None:
     storage.is_faulted = True
 
     assert storage.up(Pool(count=4, pool_sysctl=1)).failures == {}
-    assert not any("waitFor" in str(one) for one in storage.world.warnings)
+    assert not any("waitFor" in str(warning) for warning in storage.world.warnings)

@@ -22,7 +22,7 @@ IDLE_AFTER = 200.0
 IDLE_PAUSE = 25.0
 """Polling once a second until a timeout would be most of the time of a life with broken nodes."""
 STATIC_PODS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
-MARK = "talos.dev/config-version"
+CONFIG_VERSION_KEY = "talos.dev/config-version"
 
 Api = Literal["Talos", "Kubernetes"]
 
@@ -51,14 +51,14 @@ class World:
         self.warnings: list[str] = []
         self.has_cilium = True
         """False after a user has deleted Cilium's DaemonSet."""
-        self.founded = False
+        self.bootstrapped = False
         self.local_volumes: set[str] = set()
         """The nodes that have a bound local PersistentVolume, whose PVC is `local-NODE`."""
         self.locked_out: tuple[Api, ...] = ()
         """The APIs whose requests from the operator's machine a firewall drops."""
-        self.said: list[str] = []
+        self.messages: list[str] = []
         """All messages of the life cycles, except progress."""
-        self.interrupted: list[tuple[str, str]] = []
+        self.undrained_stops: list[tuple[str, str]] = []
         """The actions that stopped a healthy node that was not cordoned, or still had pods."""
         self.violations: list[str] = []
         self.touched: list[tuple[str, str]] = []
@@ -99,8 +99,8 @@ class World:
         """Let time pass until the servers that are booting have started their services."""
         for server in self.servers.values():
             self.sleep(server.up_at - self.now)
-            if server.waits_to_serve is not None:
-                self.sleep(server.waits_to_serve - self.now)
+            if server.api_ready_at is not None:
+                self.sleep(server.api_ready_at - self.now)
 
     def monotonic(self) -> float:
         """The clock."""
@@ -144,13 +144,15 @@ class World:
             if server.registered:
                 running[server.name] = server
         for name, node in self.nodes.items():
-            if (runs := running.get(name)) is None:
+            if (node_server := running.get(name)) is None:
                 continue
-            node.last_sign = self.now
+            node.last_heartbeat = self.now
             node.pods = {
-                p: gone for p, gone in node.pods.items() if gone is None or gone > self.now
+                pod: terminates_at
+                for pod, terminates_at in node.pods.items()
+                if terminates_at is None or terminates_at > self.now
             }
-            if not node.pods and not node.cordoned and not runs.is_control_plane:
+            if not node.pods and not node.cordoned and not node_server.is_control_plane:
                 node.pods[f"web-{name}-{int(self.now)}"] = None
 
     # Servers
@@ -192,7 +194,7 @@ class World:
         if not server.is_control_plane:
             return True
         member = self.member_on(server)
-        return member in self.voters() and self.started(member) and self.has_quorum()
+        return member in self.voters() and self.is_member_running(member) and self.has_quorum()
 
     def write_image(self, server: Server, image: object) -> None:
         """Put a snapshot on the server's disk."""
@@ -224,7 +226,7 @@ class World:
         server.registered = False
         server.etcd_left = False
         server.has_booted = False
-        server.waits_to_serve = None
+        server.api_ready_at = None
         server.boot += 1
         if self.is_bad_image(server, server.installed, server.installed_schematic, "upgrade"):
             server.installed, server.installed_schematic = server.talos, server.schematic
@@ -252,32 +254,32 @@ class World:
         server.config = config
         server.staged = None
         server.config_version += 1
-        if server.is_control_plane and server.waits_to_serve is not None:
+        if server.is_control_plane and server.api_ready_at is not None:
             if main_document(before or "")["cluster"] != main_document(config)["cluster"]:
-                server.waits_to_serve = self.now + API_SECONDS
+                server.api_ready_at = self.now + API_SECONDS
             if len(self.voters()) > 1 and served and not self.api_serves():
                 self.violations.append(f"nothing served the API when {server.name} got its config")
         if len(self.voters()) > 1 and had_quorum and not self.has_quorum():
             self.violations.append(f"the config of {server.name} took etcd's quorum")
         self.apply_labels(server)
 
-    def stop(self, server: Server, what: str, *, for_good: bool) -> None:
+    def stop(self, server: Server, action: str, *, permanently: bool) -> None:
         """
         Power off, wipe or delete a server. Stopping a member that the quorum needs is a violation.
         """
-        self.touch(server.name, what)
+        self.touch(server.name, action)
         if self._is_in_service(server):
-            self.interrupted.append((server.name, what))
+            self.undrained_stops.append((server.name, action))
         member = self.member_on(server)
         # Restarting a member that is already down does not affect the quorum.
-        votes = member is not None and self.started(member) and len(self.voters()) > 1
+        votes = member is not None and self.is_member_running(member) and len(self.voters()) > 1
         server.on = False
-        if member is not None and (for_good or votes) and not self.has_quorum():
-            self.violations.append(f"{what} of {server.name} took etcd's quorum")
+        if member is not None and (permanently or votes) and not self.has_quorum():
+            self.violations.append(f"{action} of {server.name} took etcd's quorum")
 
     def _is_in_service(self, server: Server) -> bool:
         node = self.nodes.get(server.name)
-        if node and server.up_at <= node.made_at and self.now < server.up_at + KUBELET_SECONDS:
+        if node and server.up_at <= node.created_at and self.now < server.up_at + KUBELET_SECONDS:
             # It has joined in this boot and has never been Ready, so it cannot have workloads.
             return False
         works = self.serves(server) if server.is_control_plane else self.api_serves()
@@ -285,9 +287,9 @@ class World:
             works and self.runs_kubelet(server) and node and (node.pods or not node.cordoned)
         )
 
-    def touch(self, name: str, what: str) -> None:
+    def touch(self, name: str, action: str) -> None:
         """Record an action on a node."""
-        self.touched.append((name, what))
+        self.touched.append((name, action))
         self.wake()
 
     def wake(self) -> None:
@@ -300,7 +302,7 @@ class World:
         """Members that vote."""
         return [m for m in self.members.values() if self.now >= m.votes_at]
 
-    def started(self, member: Member) -> bool:
+    def is_member_running(self, member: Member) -> bool:
         """Whether the member is running on its server."""
         server = self.servers.get(member.server)
         if server is None or self.is_broken(server, "etcd"):
@@ -310,24 +312,24 @@ class World:
     def has_quorum(self) -> bool:
         """Whether etcd has a quorum."""
         voters = self.voters()
-        return sum(map(self.started, voters)) > len(voters) // 2
+        return sum(map(self.is_member_running, voters)) > len(voters) // 2
 
     def could_lose(self, member: Member | None) -> bool:
         """Whether the quorum would survive this member's failure."""
         if member is None:
             return True
         voters = self.voters()
-        return sum(self.started(m) for m in voters if m is not member) > len(voters) // 2
+        return sum(self.is_member_running(m) for m in voters if m is not member) > len(voters) // 2
 
     def member_on(self, server: Server) -> Member | None:
         """The member that this very server runs."""
         return next((m for m in self.members.values() if m.server == server.id), None)
 
-    def found_etcd(self, server: Server) -> None:
+    def bootstrap_etcd(self, server: Server) -> None:
         """Bootstrap etcd. A second bootstrap of the same cluster is the worst violation."""
-        if self.founded:
+        if self.bootstrapped:
             self.violations.append(f"a second cluster was founded on {server.name}")
-        self.founded = True
+        self.bootstrapped = True
         self._add_member(server, votes_at=self.now)
         self.settle()
 
@@ -338,7 +340,7 @@ class World:
         if self.now < member.votes_at:
             return None
         rest = [m for m in self.voters() if m is not member]
-        if sum(map(self.started, rest)) <= len(rest) // 2:
+        if sum(map(self.is_member_running, rest)) <= len(rest) // 2:
             return "etcdserver: unhealthy cluster"
         return None
 
@@ -357,7 +359,7 @@ class World:
         server.etcd_data = True
 
     def _join_etcd(self, server: Server) -> None:
-        if server.etcd_data or server.etcd_left or not self.founded or not self.has_quorum():
+        if server.etcd_data or server.etcd_left or not self.bootstrapped or not self.has_quorum():
             return
         if len(self.voters()) < len(self.members) or self.is_broken(server, "etcd"):
             return
@@ -374,16 +376,16 @@ class World:
     def _start_api(self, server: Server) -> None:
         member = self.member_on(server)
         if member is None or self.now < member.votes_at:
-            server.waits_to_serve = None
-        elif server.waits_to_serve is None and self.runs_kubelet(server):
-            server.waits_to_serve = self.now + API_SECONDS
+            server.api_ready_at = None
+        elif server.api_ready_at is None and self.runs_kubelet(server):
+            server.api_ready_at = self.now + API_SECONDS
 
     def serves(self, server: Server) -> bool:
         """Whether the Kubernetes API answers on this server."""
         return (
             self.is_up(server)
-            and server.waits_to_serve is not None
-            and self.now >= server.waits_to_serve
+            and server.api_ready_at is not None
+            and self.now >= server.api_ready_at
             and not self.is_broken(server, "api", "etcd")
             and self.member_on(server) is not None
             and self.has_quorum()
@@ -395,7 +397,7 @@ class World:
 
     def node_is_ready(self, node: Node) -> bool:
         """Whether the control plane considers the node Ready."""
-        return node.ready_at <= self.now and self.now - node.last_sign < NODE_GRACE
+        return node.ready_at <= self.now and self.now - node.last_heartbeat < NODE_GRACE
 
     def apply_labels(self, server: Server) -> None:
         """Copy the config's labels and annotations to the Node object, as Talos does."""
@@ -405,13 +407,13 @@ class World:
         machine = main_document(server.config)["machine"]
         labels = machine.get("nodeLabels") or {}
         annotations = machine.get("nodeAnnotations") or {}
-        for there, owned, wanted in (
-            (node.labels, node.of_talos[0], labels),
-            (node.annotations, node.of_talos[1], annotations),
+        for current, owned, wanted in (
+            (node.labels, node.talos_owned_keys[0], labels),
+            (node.annotations, node.talos_owned_keys[1], annotations),
         ):
             for key in owned - wanted.keys():
-                there.pop(key, None)
-            there.update(wanted)
+                current.pop(key, None)
+            current.update(wanted)
             owned.clear()
             owned.update(wanted)
 
@@ -419,7 +421,7 @@ class World:
         server.registered = True
         node = self.nodes.get(server.name)
         if node is None:
-            node = Node(name=server.name, address=server.private, made_at=self.now)
+            node = Node(name=server.name, address=server.private, created_at=self.now)
             node.taints = _taints(server.config or "")
             self.nodes[server.name] = node
         node.address = server.private
@@ -427,7 +429,7 @@ class World:
         node.kubelet = kubelet_version(server.config or "")
         node.talos = server.talos
         node.ready_at = self.now + KUBELET_SECONDS
-        node.last_sign = self.now
+        node.last_heartbeat = self.now
         self.apply_labels(server)
 
 
