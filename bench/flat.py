@@ -45,7 +45,7 @@ from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 
 config = pulumi.Config()
 # Send no request to Hetzner here, because the benchmark counts requests.
-wanted = ClusterConfig.parse(
+cluster_config = ClusterConfig.parse(
     {key: value for key in SETTINGS_BY_KEY if (value := config.get(key)) is not None}
 )
 cluster = config.require("clusterName")
@@ -55,13 +55,13 @@ control_planes = [f"{cluster}-cp-{index}" for index in range(1, len(addresses) +
 settings = ClusterFacts(
     name=cluster,
     control_plane_addresses=tuple(addresses),
-    control_subnet_cidr=str(wanted.network.control_plane_subnet),
-    worker_subnet_cidr=str(wanted.network.worker_subnet),
+    control_subnet_cidr=str(cluster_config.network.control_plane_subnet),
+    worker_subnet_cidr=str(cluster_config.network.worker_subnet),
     pod_cidr=config.require("podCidr"),
     service_cidr=config.require("serviceCidr"),
-    node_cidr_mask_size=wanted.network.node_cidr_mask_size,
-    talos_version=wanted.talos_version or DEFAULT_TALOS_VERSION,
-    schematic_id=wanted.talos.schematic_id,
+    node_cidr_mask_size=cluster_config.network.node_cidr_mask_size,
+    talos_version=cluster_config.talos_version or DEFAULT_TALOS_VERSION,
+    schematic_id=cluster_config.talos.schematic_id,
     network_gateway="10.0.0.1",
 )
 
@@ -86,7 +86,7 @@ def firewall(role: str, rules: list[Rule]) -> hcloud.Firewall:
 
 
 def server(
-    index: int, role: str, pool: str, subnet: hcloud.NetworkSubnet, wall: hcloud.Firewall
+    index: int, role: str, pool: str, subnet: hcloud.NetworkSubnet, role_firewall: hcloud.Firewall
 ) -> hcloud.Server:
     """Declare a server with its machine config."""
     name = naming.server_name(cluster, pool, index)
@@ -98,7 +98,7 @@ def server(
         cluster_endpoint=cluster_endpoint(cluster),
         machine_secrets=secrets.machine_secrets,
         config_contract=secrets.talos_version,
-        kubernetes_version=wanted.kubernetes_version or DEFAULT_KUBERNETES_VERSION,
+        kubernetes_version=cluster_config.kubernetes_version or DEFAULT_KUBERNETES_VERSION,
         patches=[to_patch(documents(settings, NodeFacts(name=name, pool=pool)))],
         parent=secrets,
     )
@@ -123,7 +123,7 @@ def server(
                 ipv6_enabled=True,
             )
         ],
-        firewall_ids=[wall.id.apply(int)],
+        firewall_ids=[role_firewall.id.apply(int)],
         placement_group_id=groups[pool][naming.group_index(index) - 1].id.apply(int),
         keep_disk=True,
         labels=naming.labels(cluster, role=role, pool=pool, index=index),
@@ -131,23 +131,23 @@ def server(
     )
 
 
-async def served(kubeconfig: str, host: str) -> str:
+async def wait_for_api(kubeconfig: str, host: str) -> str:
     """Return the kubeconfig once the API server responds and requires credentials."""
-    strangers = ssl.create_default_context()
-    strangers.check_hostname = False
-    strangers.verify_mode = ssl.CERT_NONE
+    unverified_tls = ssl.create_default_context()
+    unverified_tls.check_hostname = False
+    unverified_tls.verify_mode = ssl.CERT_NONE
 
-    def asks() -> bool:
+    def is_serving() -> bool:
         try:
             url = f"{server_url(host)}/version"
-            urllib.request.urlopen(url, context=strangers, timeout=5)  # noqa: S310  always https
+            urllib.request.urlopen(url, context=unverified_tls, timeout=5)  # noqa: S310  always https
         except HTTPError as error:
             return error.code == 401
         except OSError:
             return False
         return True
 
-    while not await asyncio.to_thread(asks):
+    while not await asyncio.to_thread(is_serving):
         await asyncio.sleep(1)
     return kubeconfig
 
@@ -155,7 +155,7 @@ async def served(kubeconfig: str, host: str) -> str:
 network = hcloud.Network(
     "network",
     name=cluster,
-    ip_range=str(wanted.network.cidr),
+    ip_range=str(cluster_config.network.cidr),
     labels=naming.labels(cluster),
 )
 control_subnet, worker_subnet = (
@@ -172,7 +172,7 @@ control_subnet, worker_subnet = (
     )
 )
 admin_cidrs = config.require_object("adminCidrs")
-walls = {
+firewalls = {
     naming.ROLE_CONTROL_PLANE: firewall(
         naming.ROLE_CONTROL_PLANE, rules_for("controlPlane", admin_cidrs)
     ),
@@ -214,7 +214,7 @@ images = hcloud.get_images_output(
 )
 secrets = talos.machine.Secrets(
     "secrets",
-    talos_version=contract_of(wanted.talos_version or DEFAULT_TALOS_VERSION),
+    talos_version=contract_of(cluster_config.talos_version or DEFAULT_TALOS_VERSION),
     opts=pulumi.ResourceOptions(
         additional_secret_outputs=["machineSecrets", "clientConfiguration"]
     ),
@@ -226,7 +226,7 @@ servers = [
             naming.ROLE_CONTROL_PLANE,
             naming.CONTROL_PLANE_POOL,
             control_subnet,
-            walls[naming.ROLE_CONTROL_PLANE],
+            firewalls[naming.ROLE_CONTROL_PLANE],
         )
         for index in range(1, len(addresses) + 1)
     ),
@@ -236,7 +236,7 @@ servers = [
             naming.ROLE_WORKER,
             naming.DEFAULT_WORKER_POOL,
             worker_subnet,
-            walls[naming.ROLE_WORKER],
+            firewalls[naming.ROLE_WORKER],
         )
         for index in range(1, workers + 1)
     ),
@@ -259,7 +259,7 @@ raw = talos.cluster.Kubeconfig(
     opts=pulumi.ResourceOptions(depends_on=[bootstrap]),
 )
 kubeconfig: pulumi.Output[str] = pulumi.Output.all(raw.kubeconfig_raw, *public).apply(
-    lambda values: served(
+    lambda values: wait_for_api(
         external_kubeconfig(
             values[0], cluster, list(zip(control_planes, values[1:], strict=True)), None
         ),
@@ -273,12 +273,12 @@ cilium = kubernetes.helm.v3.Release(
     "cilium",
     name="cilium",
     namespace="kube-system",
-    chart=wanted.cilium.chart,
-    version=wanted.cilium.version or DEFAULT_CILIUM_VERSION,
+    chart=cluster_config.cilium.chart,
+    version=cluster_config.cilium.version or DEFAULT_CILIUM_VERSION,
     values=cilium_values(
         control_plane_count=len(addresses),
         worker_count=workers,
-        network_cidr=str(wanted.network.cidr),
+        network_cidr=str(cluster_config.network.cidr),
         pod_cidr=settings["pod_cidr"],
         modes=CiliumModes(),
     ),

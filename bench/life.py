@@ -32,7 +32,7 @@ _VERSIONS = {
 The same versions for every program. The lab's snapshot has the checkout's default Talos, so a
 release with another default would reinstall and reboot every node.
 """
-_OWN = ("pulumi:", "oxide:", "talos:machine/bootstrap:")
+_IGNORED_TYPES = ("pulumi:", "oxide:", "talos:machine/bootstrap:")
 """Types that are not compared: Pulumi's and Oxide's own, and the call that Oxide makes itself."""
 
 
@@ -78,7 +78,7 @@ def flat(project: Path) -> None:
     shutil.copy(Path(__file__).with_name("flat.py"), project / "__main__.py")
 
 
-def live(
+def measure_lifecycle(
     lab: Lab, directory: Path, program: Callable[[Path], None], nodes: int, *options: str
 ) -> Life:
     """
@@ -112,24 +112,26 @@ def live(
     begin = datetime.now(UTC)
     created = _cost(stack, "up", "--yes", *options)
     ready, serving = (
-        (_last(lab, before, count, said) - begin).total_seconds()
-        for count, said in ((nodes, "Ready is True"), (control_planes, "kube-apiserver is ready"))
+        (_last_event_time(lab, before, count, detail) - begin).total_seconds()
+        for count, detail in ((nodes, "Ready is True"), (control_planes, "kube-apiserver is ready"))
     )
-    raw = Counter(one["type"] for one in stack.resources() if not one["type"].startswith(_OWN))
-    reboots = [one for one in node_events.of_lab(lab, before) if one.kind == "reboot-begin"]
+    raw = Counter(
+        row["type"] for row in stack.resources() if not row["type"].startswith(_IGNORED_TYPES)
+    )
+    reboots = [event for event in node_events.of_lab(lab, before) if event.kind == "reboot-begin"]
     repeats = [_cost(stack, "up", "--yes", *options) for _ in range(_REPEATS)]
     unchanged = sorted(repeats, key=lambda cost: cost.wall)[_REPEATS // 2]
     destroyed = _cost(stack, "destroy", "--yes", *options)
     return Life(ready, serving, created, unchanged, destroyed, raw, len(reboots))
 
 
-def require_same(one: Life, other: Life) -> None:
+def require_same(first: Life, second: Life) -> None:
     """Raise an error if two programs did different work."""
-    if one.reboots != other.reboots:
-        raise RuntimeError(f"the numbers of reboots differ: {one.reboots} and {other.reboots}")
-    if one.raw != other.raw:
+    if first.reboots != second.reboots:
+        raise RuntimeError(f"the numbers of reboots differ: {first.reboots} and {second.reboots}")
+    if first.raw != second.raw:
         raise RuntimeError(
-            f"the provider resources differ: {one.raw - other.raw} {other.raw - one.raw}"
+            f"the provider resources differ: {first.raw - second.raw} {second.raw - first.raw}"
         )
 
 
@@ -137,17 +139,17 @@ def _cost(stack: Stack, *command: str) -> Cost:
     """Run and measure a Pulumi command that must succeed."""
     api.forget_requests(stack.lab)
     begin = time.monotonic()
-    cpu = _children()
+    cpu = _child_cpu_seconds()
     stack.ok(*command)
     wall = time.monotonic() - begin
-    cpu = _children() - cpu
+    cpu = _child_cpu_seconds() - cpu
     summary = api.call(stack.lab, "GET", "/_lab/requests")
     if "429" in summary["statuses"]:
         raise RuntimeError(f"exceeded Hetzner's rate limit: {summary['statuses']}")
     return Cost(wall, cpu, Counter(summary["requests"]))
 
 
-def _children() -> float:
+def _child_cpu_seconds() -> float:
     """
     Return the CPU seconds of all finished commands and their children, not of the lab's daemons.
     """
@@ -155,20 +157,29 @@ def _children() -> float:
     return used.ru_utime + used.ru_stime
 
 
-def _last(lab: Lab, after: int, nodes: int, said: str) -> datetime:
+def _last_event_time(lab: Lab, after: int, nodes: int, detail: str) -> datetime:
     """Wait until enough nodes have reported an event, and return the time of the last report."""
     deadline = time.monotonic() + 120
     while True:
-        seen = {
+        event_times = {
             event.node: event.time
             for event in node_events.of_lab(lab, after)
-            if said in event.detail
+            if detail in event.detail
         }
-        if len(seen) == nodes:
-            return max(seen.values())
+        if len(event_times) == nodes:
+            return max(event_times.values())
         if time.monotonic() > deadline:
-            raise RuntimeError(f"only {sorted(seen)} of {nodes} nodes: {said}")
+            raise RuntimeError(f"only {sorted(event_times)} of {nodes} nodes: {detail}")
         time.sleep(1)
 
 
-__all__ = ["CLUSTER", "Cost", "Life", "flat", "live", "oxide", "require_same", "use_release"]
+__all__ = [
+    "CLUSTER",
+    "Cost",
+    "Life",
+    "flat",
+    "measure_lifecycle",
+    "oxide",
+    "require_same",
+    "use_release",
+]

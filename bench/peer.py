@@ -5,8 +5,8 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from statistics import median
 
-from .life import Cost, Life, flat, live, oxide, require_same, use_release
-from .slow_lab import slow_lab, times
+from .life import Cost, Life, flat, measure_lifecycle, oxide, require_same, use_release
+from .slow_lab import describe_delays, slow_lab
 
 NODES = 5
 """Three control planes and two workers."""
@@ -40,7 +40,7 @@ def measure(directory: Path) -> str:
         projects.mkdir()
         for _ in range(int(os.environ.get("BENCH_ROUNDS", ROUNDS))):
             for name, program in PROGRAMS.items():
-                lives[name].append(live(lab, projects, program, NODES))
+                lives[name].append(measure_lifecycle(lab, projects, program, NODES))
                 require_same(lives["Oxide"][0], lives[name][-1])
     return report(NODES, lives)
 
@@ -48,19 +48,21 @@ def measure(directory: Path) -> str:
 def report(nodes: int, lives: Mapping[str, Sequence[Life]]) -> str:
     """A table of medians. Each ratio is Oxide's figure divided by the other program's."""
     (first, ours), *others = lives.items()
-    head = f"{nodes} nodes, {times()}, medians of {len(ours)}"
+    head = f"{nodes} nodes, {describe_delays()}, medians of {len(ours)}"
     lines = [head, _line("", [first, *(name for name, _ in others)])]
     for row, moment in _MOMENTS.items():
-        at = [median(moment(life) for life in runs) for runs in lives.values()]
-        lines.append(_line(row, [f"{seconds:.1f} s{_ratio(at[0], seconds)}" for seconds in at]))
+        medians = [median(moment(life) for life in runs) for runs in lives.values()]
+        lines.append(
+            _line(row, [f"{seconds:.1f} s{_ratio(medians[0], seconds)}" for seconds in medians])
+        )
     for row, cost in _ROWS.items():
         cells = []
         walls = {name: median(cost(life).wall for life in runs) for name, runs in lives.items()}
         for name, runs in lives.items():
             cpu = median(cost(life).cpu for life in runs)
-            asked = median(cost(life).requests.total() for life in runs)
+            requests = median(cost(life).requests.total() for life in runs)
             ratio = _ratio(walls[first], walls[name])
-            cells.append(f"{walls[name]:.1f} s{ratio}, {cpu:.1f} CPU s, {asked:.0f} requests")
+            cells.append(f"{walls[name]:.1f} s{ratio}, {cpu:.1f} CPU s, {requests:.0f} requests")
         lines.append(_line(row, cells))
     return "\n  ".join(lines)
 

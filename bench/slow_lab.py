@@ -42,7 +42,7 @@ def slow_lab(directory: Path) -> Iterator[Lab]:
         os.environ.update(before)
 
 
-def times() -> str:
+def describe_delays() -> str:
     """Describe the lab's delays for the report."""
     boot, action = (os.environ.get(key, seconds) for key, seconds in _TIMES.items())
     return f"servers created in {action} s, booting in {boot} s"

@@ -11,7 +11,7 @@ from tests.lab.helpers.released_state import use_release
 from tests.lab.helpers.stacks import Stack, make_stack
 from tests.support.released import LAST
 
-from .slow_lab import slow_lab, times
+from .slow_lab import describe_delays, slow_lab
 
 _CONTROL_PLANES = 3
 _WORKERS = 2
@@ -25,17 +25,17 @@ def measure(directory: Path) -> str:
     """
     Upgrade a cluster of the checkout and one of the last release concurrently, under the same load.
     """
-    with slow_lab(directory) as lab, ThreadPoolExecutor() as both:
-        ours = _stack(lab, directory, "now")
-        theirs = _stack(lab, directory, "released")
-        use_release(theirs.project)
-        list(both.map(Stack.up, (ours, theirs)))
-        rounds = [list(both.map(_upgrade, (ours, theirs), (step, step))) for step in _STEPS]
-        list(both.map(Stack.destroy, (ours, theirs)))
-    lines = [f"{_CONTROL_PLANES} + {_WORKERS} nodes, {times()}"]
+    with slow_lab(directory) as lab, ThreadPoolExecutor() as threads:
+        checkout = _stack(lab, directory, "now")
+        release = _stack(lab, directory, "released")
+        use_release(release.project)
+        list(threads.map(Stack.up, (checkout, release)))
+        rounds = [list(threads.map(_upgrade, (checkout, release), (step, step))) for step in _STEPS]
+        list(threads.map(Stack.destroy, (checkout, release)))
+    lines = [f"{_CONTROL_PLANES} + {_WORKERS} nodes, {describe_delays()}"]
     for name, runs in zip(("checkout", LAST), zip(*rounds, strict=True), strict=True):
         walls = ", ".join(f"{wall:.0f}" for wall, _ in runs)
-        added = median(wall - away for wall, away in runs)
+        added = median(wall - downtime for wall, downtime in runs)
         lines.append(f"  {name}: {walls} s; median {added:.0f} s with all nodes in service")
     return "\n".join(lines)
 
@@ -60,31 +60,31 @@ def _upgrade(stack: Stack, version: str) -> tuple[float, float]:
     begin = time.monotonic()
     stack.up()
     wall = time.monotonic() - begin
-    away = _away(stack, before)
-    if len(away) != _CONTROL_PLANES + _WORKERS:
-        raise RuntimeError(f"not every node was upgraded: {sorted(away)}")
-    return wall, sum(away.values())
+    downtimes = _downtimes(stack, before)
+    if len(downtimes) != _CONTROL_PLANES + _WORKERS:
+        raise RuntimeError(f"not every node was upgraded: {sorted(downtimes)}")
+    return wall, sum(downtimes.values())
 
 
-def _away(stack: Stack, after: int) -> dict[str, float]:
+def _downtimes(stack: Stack, after: int) -> dict[str, float]:
     """
     Return the seconds from the start of each node's upgrade until it was healthy on the new
     version.
     """
     begins: dict[str, float] = {}
     booted: set[str] = set()
-    found: dict[str, float] = {}
+    downtimes: dict[str, float] = {}
     for event in node_events.of_stack(stack, after=after):
         moment = event.time.timestamp()
         if event.kind == "upgrade-begin":
             begins[event.node] = moment
         elif event.kind == "boot-end" and event.node in begins:
             booted.add(event.node)
-            found[event.node] = moment - begins[event.node]
+            downtimes[event.node] = moment - begins[event.node]
         elif event.kind == "uncordon":
             booted.discard(event.node)
         elif event.node in booted and (
             event.kind == "static-pod" or (event.kind == "node" and "True" in event.detail)
         ):
-            found[event.node] = moment - begins[event.node]
-    return found
+            downtimes[event.node] = moment - begins[event.node]
+    return downtimes

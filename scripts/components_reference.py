@@ -89,14 +89,16 @@ class Field:
 
 def components() -> list[type]:
     """Return the exported resource classes, `Cluster` first."""
-    classes = (one for one in EXPORTED.values() if inspect.isclass(one))
-    resources = (one for one in classes if issubclass(one, pulumi.Resource))
-    return sorted(resources, key=lambda one: one.__name__ != "Cluster")
+    classes = (export for export in EXPORTED.values() if inspect.isclass(export))
+    resources = (kind for kind in classes if issubclass(kind, pulumi.Resource))
+    return sorted(resources, key=lambda kind: kind.__name__ != "Cluster")
 
 
 def argument_types(component: type) -> list[type]:
     """Return the types of a component's `args`. Empty if they are the settings of a stack."""
-    (args,) = (one for one in _constructor(component).args.args if one.arg == "args")
+    (args,) = (
+        parameter for parameter in _constructor(component).args.args if parameter.arg == "args"
+    )
     kinds = [EXPORTED[name] for name in _exported_names(_type(args.annotation))]
     if any(map(_is_settings, kinds)):
         return []
@@ -108,7 +110,7 @@ def fields(kind: type) -> list[Field]:
     # Before Python 3.12, a TypedDict does not record its bases.
     names = vars(sys.modules[kind.__module__])
     bases = (names.get(ast.unparse(base)) for base in _definition(kind).bases)
-    found = {one.name: one for base in filter(_has_fields, bases) for one in fields(base)}
+    by_name = {field.name: field for base in filter(_has_fields, bases) for field in fields(base)}
     for node, meaning in _annotated(kind):
         name = ast.unparse(node.target)
         default = ""
@@ -119,8 +121,8 @@ def fields(kind: type) -> list[Field]:
             default = f"`{ast.unparse(node.value)}`"
         elif node.value or _is_optional(kind, node):
             default = "optional"
-        found[name] = Field(name, _type(node.annotation), meaning, default)
-    return sorted(found.values(), key=lambda one: bool(one.default))
+        by_name[name] = Field(name, _type(node.annotation), meaning, default)
+    return sorted(by_name.values(), key=lambda field: bool(field.default))
 
 
 def keyword_arguments(component: type) -> Iterator[Field]:
@@ -129,36 +131,40 @@ def keyword_arguments(component: type) -> Iterator[Field]:
     listed = (ast.get_docstring(constructor) or "").partition("Args:\n")[2]
     meanings = dict(re.findall(r"^    (\w+): (.*(?:\n {8}.*)*)", listed, re.MULTILINE))
     parameters = constructor.args
-    for one, default in zip(parameters.kwonlyargs, parameters.kw_defaults, strict=True):
-        if one.arg in meanings:
+    for parameter, default in zip(parameters.kwonlyargs, parameters.kw_defaults, strict=True):
+        if parameter.arg in meanings:
             shown = f"`{ast.unparse(default)}`" if default else ""
-            yield Field(one.arg, _type(one.annotation), meanings[one.arg], shown)
+            yield Field(parameter.arg, _type(parameter.annotation), meanings[parameter.arg], shown)
 
 
 def outputs(component: type) -> list[Field]:
     """Return the public attributes and properties of a component."""
-    found = [
+    attributes = [
         Field(ast.unparse(node.target), _type(node.annotation), meaning)
         for node, meaning in _annotated(component)
     ]
-    found += [
+    attributes += [
         Field(node.name, _type(node.returns), ast.get_docstring(node) or "")
         for node in _definition(component).body
         if isinstance(node, ast.FunctionDef) and isinstance(vars(component)[node.name], property)
     ]
-    return [one for one in found if not one.name.startswith("_") and one.name not in _INTERNAL]
+    return [
+        field
+        for field in attributes
+        if not field.name.startswith("_") and field.name not in _INTERNAL
+    ]
 
 
 def other_types() -> list[type]:
     """Return the exported types of fields that no component or setting has as its arguments."""
-    shown = {kind for one in components() for kind in argument_types(one)}
-    kinds = (one for one in EXPORTED.values() if _has_fields(one) and not _is_settings(one))
-    return [one for one in kinds if one not in shown]
+    shown = {kind for component in components() for kind in argument_types(component)}
+    kinds = (kind for kind in EXPORTED.values() if _has_fields(kind) and not _is_settings(kind))
+    return [kind for kind in kinds if kind not in shown]
 
 
 def reference() -> str:
     """Return the text of the page."""
-    blocks = [_HEAD, ", ".join(_link(one.__name__) for one in components())]
+    blocks = [_HEAD, ", ".join(_link(component.__name__) for component in components())]
     for component in components():
         blocks += [f"## {component.__name__}", _prose(component)]
         for kind in argument_types(component):
@@ -169,7 +175,7 @@ def reference() -> str:
         blocks.append(_results("Output", outputs(component)))
     blocks.append("## Types")
     for kind in other_types():
-        shown = [one for one in fields(kind) if one.name not in _INTERNAL_FIELDS]
+        shown = [field for field in fields(kind) if field.name not in _INTERNAL_FIELDS]
         blocks += [f"### {kind.__name__}", _prose(kind), _results("Field", shown)]
     blocks.append("## Functions")
     for function in filter(inspect.isfunction, EXPORTED.values()):
@@ -196,9 +202,9 @@ def _setting_paths(component: type) -> dict[str, str]:
     """Return the path of each argument's setting."""
     if component is oxide_components.WorkerPool:
         # Unlike the setting, the argument `name` is optional and cannot change.
-        settings = (one for one in settings_of(WorkerPoolConfig) if one.name != "name")
-        return {one.name: f"workerPools.{one.key}" for one in settings}
-    return {name: one.path for name, one in arguments_of(component.__name__).items()}
+        settings = (setting for setting in settings_of(WorkerPoolConfig) if setting.name != "name")
+        return {setting.name: f"workerPools.{setting.key}" for setting in settings}
+    return {name: argument.path for name, argument in arguments_of(component.__name__).items()}
 
 
 def _first_clause(meaning: str) -> str:
@@ -207,16 +213,18 @@ def _first_clause(meaning: str) -> str:
 
 def _settings_with_outputs() -> str:
     declared = declared_settings(Settings)
-    return ", ".join(f"`{snake_case(path)}`" for path, one, *_ in declared if INPUT in one.notes)
+    return ", ".join(
+        f"`{snake_case(path)}`" for path, setting, *_ in declared if INPUT in setting.notes
+    )
 
 
-def _definition(thing: Any) -> Any:
-    return ast.parse(textwrap.dedent(inspect.getsource(thing))).body[0]
+def _definition(class_or_function: Any) -> Any:
+    return ast.parse(textwrap.dedent(inspect.getsource(class_or_function))).body[0]
 
 
 def _constructor(component: type) -> ast.FunctionDef:
-    functions = (one for one in _definition(component).body if isinstance(one, ast.FunctionDef))
-    return [one for one in functions if one.name == "__init__"][-1]
+    functions = (node for node in _definition(component).body if isinstance(node, ast.FunctionDef))
+    return [function for function in functions if function.name == "__init__"][-1]
 
 
 def _annotated(kind: type) -> Iterator[tuple[ast.AnnAssign, str]]:
@@ -271,23 +279,25 @@ def _results(title: str, rows: Sequence[Field]) -> str:
 
 def _table(head: Sequence[str], rows: Sequence[Iterable[str]]) -> str:
     def line(cells: Iterable[str]) -> str:
-        return "| " + " | ".join(" ".join(one.split()).replace("|", r"\|") for one in cells) + " |"
+        return (
+            "| " + " | ".join(" ".join(cell.split()).replace("|", r"\|") for cell in cells) + " |"
+        )
 
     return "\n".join([line(head), "|---" * len(head) + "|", *map(line, rows)]) if rows else ""
 
 
-def _prose(thing: Any) -> str:
+def _prose(class_or_function: Any) -> str:
     """Return a docstring as Markdown. Its indented paragraphs are Python examples."""
-    text = (inspect.getdoc(thing) or "").replace("Args:\n", "")
+    text = (inspect.getdoc(class_or_function) or "").replace("Args:\n", "")
     paragraphs = []
-    for one in text.split("\n\n"):
-        if re.match(r"    \w+: ", one):
-            items = re.sub(r"\n {8}", " ", one)
+    for paragraph in text.split("\n\n"):
+        if re.match(r"    \w+: ", paragraph):
+            items = re.sub(r"\n {8}", " ", paragraph)
             paragraphs.append(re.sub(r"^    (\w+): ", r"- `\1`: ", items, flags=re.MULTILINE))
-        elif one.startswith("    "):
-            paragraphs.append(f"```python\n{textwrap.dedent(one)}\n```")
+        elif paragraph.startswith("    "):
+            paragraphs.append(f"```python\n{textwrap.dedent(paragraph)}\n```")
         else:
-            paragraphs.append(one)
+            paragraphs.append(paragraph)
     return "\n\n".join(paragraphs)
 
 

@@ -60,7 +60,7 @@ class HcloudPlugin(Plugin):
 def _field_type(field: str, context: AttributeContext) -> Type:
     declared = get_proper_type(context.default_attr_type)
     owners = context.type.items if isinstance(context.type, UnionType) else [context.type]
-    classes = [one.type for one in map(get_proper_type, owners) if isinstance(one, Instance)]
+    classes = [owner.type for owner in map(get_proper_type, owners) if isinstance(owner, Instance)]
     for owner in classes:
         if owner.get(field) is None:
             context.api.fail(f'"{owner.name}" has no attribute "{field}"', context.context)

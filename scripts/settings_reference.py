@@ -80,8 +80,8 @@ def _row(path: str, setting: Setting, meaning: str) -> str:
 
 def _later(setting: Setting, meaning: str) -> str:
     """Return the cell about changes to a running cluster. It is empty for groups."""
-    if found := _LATER.search(meaning):
-        return f" {'never' if found['never'] else found['does'] or found['only']} "
+    if match := _LATER.search(meaning):
+        return f" {'never' if match['never'] else match['does'] or match['only']} "
     return " " if setting.members else " yes "
 
 

@@ -41,7 +41,7 @@ _POOL_MEANINGS = {
 def spec_types() -> str:
     """Return the text of the module."""
     used: dict[str, str] = {}
-    components = sorted({one.component for one in all_arguments()})
+    components = sorted({argument.component for argument in all_arguments()})
     fields = {name: list(_fields(name, used)) for name in components}
     fields["WorkerPool"] = list(_pool_fields(used))
     classes = "\n\n".join(_class(name, lines) for name, lines in fields.items())
@@ -58,9 +58,11 @@ def _class(component: str, lines: list[str]) -> str:
 
 
 def _fields(component: str, used: dict[str, str]) -> Iterator[str]:
-    for one in arguments_of(component).values():
-        meaning = _with_arguments(descriptions(one.group)[one.setting.name], component, one)
-        yield from _documented(one.setting._replace(name=one.name), meaning, used)
+    for argument in arguments_of(component).values():
+        meaning = _with_arguments(
+            descriptions(argument.group)[argument.setting.name], component, argument
+        )
+        yield from _documented(argument.setting._replace(name=argument.name), meaning, used)
 
 
 def _pool_fields(used: dict[str, str]) -> Iterator[str]:
@@ -79,7 +81,7 @@ def _documented(setting: Setting, meaning: str, used: dict[str, str]) -> Iterato
 
 def _with_arguments(meaning: str, component: str, own: Argument | None = None) -> str:
     """Replace the setting names in a description with argument names."""
-    by_path = {one.path: one for one in all_arguments()}
+    by_path = {argument.path: argument for argument in all_arguments()}
 
     def renamed(name: re.Match[str]) -> str:
         other = by_path.get(name[1])

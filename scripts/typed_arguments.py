@@ -91,14 +91,14 @@ def _docstring(text: str) -> str:
     if len(line) <= 100:
         return line
     lines = textwrap.wrap(text, 96, break_long_words=False, break_on_hyphens=False)
-    return "\n".join(f"    {one}" for one in ('"""', *lines, '"""'))
+    return "\n".join(f"    {line}" for line in ('"""', *lines, '"""'))
 
 
 def _in_python(meaning: str, choices: Collection[Any]) -> str:
     """Return a description with snake_case setting names, and without references to the manual."""
 
-    def name(found: re.Match[str]) -> str:
-        return found[0] if found[1] in choices else re.sub("[A-Z]", r"_\g<0>", found[0]).lower()
+    def name(match: re.Match[str]) -> str:
+        return match[0] if match[1] in choices else re.sub("[A-Z]", r"_\g<0>", match[0]).lower()
 
     return re.sub(r"`([a-z][\w\[\].]*)`", name, without_pages(meaning))
 
@@ -120,15 +120,15 @@ def _type(hint: Any, written: dict[str, str], setting: Setting | None = None) ->
     if INPUT not in notes:
         return _plain_type(kind, notes, written)
     # The entries of a list or mapping can be Outputs too.
-    plain = "int | str" if _is(Id, notes) else _plain_type(kind, notes, written)
+    plain = "int | str" if _is_alias(Id, notes) else _plain_type(kind, notes, written)
     nested = re.sub(r"^(Sequence\[|Mapping\[str, )(?!Any)(.*)\]$", r"\1Input[\2]]", plain)
     return f"Input[{nested}]"
 
 
 def _plain_type(kind: Any, notes: tuple[Any, ...], written: dict[str, str]) -> str:
-    if _is(Patch, notes):
+    if _is_alias(Patch, notes):
         return "str | Mapping[str, Any]"
-    if _is(PortRange, notes) or _is(ImageReference, notes):
+    if _is_alias(PortRange, notes) or _is_alias(ImageReference, notes):
         return "str | int"
     if is_dataclass(kind):
         other = "bool | " if BOOL_OR_MAPPING in notes else "str | " * hasattr(kind, "typed")
@@ -143,6 +143,6 @@ def _plain_type(kind: Any, notes: tuple[Any, ...], written: dict[str, str]) -> s
     return "str" if kind in (IPv4Address, IPv4Network) else cast(type, kind).__name__
 
 
-def _is(named: Any, notes: tuple[Any, ...]) -> bool:
+def _is_alias(named: Any, notes: tuple[Any, ...]) -> bool:
     """Whether the annotations belong to the named type alias."""
     return named.__metadata__[0] in notes

@@ -12,7 +12,7 @@ from hcloud import Client
 
 from lab import api
 from lab.instance import Lab, running
-from tests.lab.helpers.hetzner_project import emptied
+from tests.lab.helpers.hetzner_project import purge_project
 from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.packages import copied_package, git_repository, git_server
 from tests.lab.helpers.stacks import Stack, make_stack
@@ -41,7 +41,7 @@ def lab(shared_lab: Lab) -> Iterator[Lab]:
     shared_lab.kill_orphans()
     api.clear_faults(shared_lab)
     cloud = Client(token=shared_lab.token, api_endpoint=shared_lab.endpoint, poll_interval=0.1)
-    eventually("the Hetzner project is empty", lambda: emptied(cloud))
+    eventually("the Hetzner project is empty", lambda: purge_project(cloud))
 
 
 @pytest.fixture(scope="module")
@@ -49,7 +49,7 @@ def new_stack(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Callable[..
     """A factory for stacks of the Oxide program, each in its own project directory."""
 
     def make(name: str, **settings: object) -> Stack:
-        _claim(name, tmp_path_factory)
+        _claim_stack_name(name, tmp_path_factory)
         # Reset the rate limit: twelve clusters in a row would exceed Hetzner's hourly requests.
         api.forget_requests(lab)
         return make_stack(lab, tmp_path_factory.mktemp(f"project-{name}"), name, **settings)
@@ -77,7 +77,7 @@ def repository(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Path,
         yield source, url
 
 
-def _claim(name: str, tmp_path_factory: pytest.TempPathFactory) -> None:
+def _claim_stack_name(name: str, tmp_path_factory: pytest.TempPathFactory) -> None:
     """
     Fail if two test files use the same stack name.
 
@@ -89,8 +89,10 @@ def _claim(name: str, tmp_path_factory: pytest.TempPathFactory) -> None:
         names = names.parent
     names /= "stack-names"
     names.mkdir(exist_ok=True)
-    user = os.environ["PYTEST_CURRENT_TEST"].split("::")[0]
+    test_file = os.environ["PYTEST_CURRENT_TEST"].split("::")[0]
     owner = names / name
     if not owner.exists():
-        owner.write_text(user)
-    assert owner.read_text() == user, f"{owner.read_text()} and {user} both name a stack {name!r}"
+        owner.write_text(test_file)
+    assert owner.read_text() == test_file, (
+        f"{owner.read_text()} and {test_file} both name a stack {name!r}"
+    )

@@ -20,25 +20,25 @@ from hcloud.locations import Location
 from lab import api
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from tests.lab.helpers.addons import (
-    ALL,
+    ADDON_SETTINGS,
     deploy_web,
+    enable_addons,
     objects,
     signed_kubelets,
-    switch_on,
 )
 from tests.lab.helpers.cilium_agents import gateway_manifest
 from tests.lab.helpers.node_lab import eventually
-from tests.lab.helpers.stacks import TRACEBACK, Stack, typed
+from tests.lab.helpers.stacks import TRACEBACK, Stack, run_shell
 from tests.support import ROOT, recipes
 
 
 @pytest.fixture(scope="module")
-def make(new_stack: Callable[..., Stack]) -> Callable[..., Stack]:
+def new_cluster(new_stack: Callable[..., Stack]) -> Callable[..., Stack]:
     """Creates clusters with add-ons."""
 
     def new(name: str, *names: str) -> Stack:
         stack = new_stack(name, controlPlanes="1", workers="1")
-        switch_on(stack, *names)
+        enable_addons(stack, *names)
         stack.up()
         return stack
 
@@ -46,24 +46,24 @@ def make(new_stack: Callable[..., Stack]) -> Callable[..., Stack]:
 
 
 @pytest.fixture(scope="module")
-def addons(make: Callable[..., Stack]) -> Stack:
+def stack(new_cluster: Callable[..., Stack]) -> Stack:
     """A cluster with every add-on."""
-    return make("addons", *ALL)
+    return new_cluster("addons", *ADDON_SETTINGS)
 
 
-def switch_off(stack: Stack, *names: str) -> None:
+def disable_addons(stack: Stack, *names: str) -> None:
     for name in names:
         stack.ok("config", "rm", "--path", f'addons["{name}"]')
 
 
 def run_printed_command(stack: Stack, text: str) -> None:
     (command, *_) = re.findall(r"run `(kubectl [^`]+)`", text)
-    done = typed(stack.lab, stack.project, f'eval "$(bin/oxide access)"\n{command}')
-    assert done.returncode == 0, done.stdout
+    process = run_shell(stack.lab, stack.project, f'eval "$(bin/oxide access)"\n{command}')
+    assert process.returncode == 0, process.stdout
 
 
-def test_add_ons_work(addons: Stack) -> None:
-    nodes = addons.nodes()
+def test_add_ons_work(stack: Stack) -> None:
+    nodes = stack.nodes()
     assert {node["spec"]["providerID"][:9] for node in nodes.values()} == {"hcloud://"}
     assert not [
         taint
@@ -71,136 +71,142 @@ def test_add_ons_work(addons: Stack) -> None:
         for taint in node["spec"].get("taints", ())
         if "cloudprovider" in taint["key"]
     ]
-    assert addons.ready_nodes() == sorted(nodes)
-    assert signed_kubelets(addons) == {f"system:node:{name}" for name in nodes}
-    _assert_no_token(addons)
+    assert stack.ready_nodes() == sorted(nodes)
+    assert signed_kubelets(stack) == {f"system:node:{name}" for name in nodes}
+    _assert_no_token(stack)
 
-    deploy_web(addons)
-    (balancer,) = addons.cloud.load_balancers.get_all()
+    deploy_web(stack)
+    (balancer,) = stack.cloud.load_balancers.get_all()
     assert balancer.load_balancer_type.name == "lb11"
     assert balancer.private_net[0].ip.startswith("10.0.1.")
     assert [target.use_private_ip for target in balancer.targets] == [True]
-    (volume,) = addons.cloud.volumes.get_all()
+    (volume,) = stack.cloud.volumes.get_all()
     assert volume.labels["cluster"] == "addons"
     assert volume.size == 12
     # A drain waits for these volumes to detach.
-    client = KubernetesApi(addons.outputs()["kubeconfig"])
+    client = KubernetesApi(stack.outputs()["kubeconfig"])
     assert client.volumes_of(client.items("/api/v1/namespaces/default/pods")) == {volume.name}
     eventually(
         "it is attached", lambda: client.attached_volumes("addons-worker-1") == {volume.name}
     )
 
 
-def test_add_ons_are_disabled_only_when_nothing_needs_them(addons: Stack) -> None:
-    (volume,) = addons.cloud.volumes.get_all()
-    switch_off(addons, *ALL)
+def test_add_ons_are_disabled_only_when_nothing_needs_them(stack: Stack) -> None:
+    (volume,) = stack.cloud.volumes.get_all()
+    disable_addons(stack, *ADDON_SETTINGS)
     for arguments in (["preview"], ["up", "--yes", "--skip-preview"]):
-        refused = addons.run(*arguments)
+        refused = stack.run(*arguments)
         assert refused.code != 0
         assert "oxide:addons.cloudController cannot be disabled" in refused.text
         assert "default/web" in refused.text
         assert "oxide:addons.csi cannot be disabled" in refused.text
         assert volume.name in refused.text
         assert TRACEBACK not in refused.text
-    assert "hcloud-csi" in addons.helm("list", "--namespace", "kube-system", "--short")
+    assert "hcloud-csi" in stack.helm("list", "--namespace", "kube-system", "--short")
 
-    addons.kubectl("delete", "-f", str(addons.project / "web.yaml"), "--grace-period=1")
-    eventually("the load balancer is gone", lambda: not addons.cloud.load_balancers.get_all())
-    eventually("the volume is gone", lambda: not addons.cloud.volumes.get_all())
+    stack.kubectl("delete", "-f", str(stack.project / "web.yaml"), "--grace-period=1")
+    eventually("the load balancer is gone", lambda: not stack.cloud.load_balancers.get_all())
+    eventually("the volume is gone", lambda: not stack.cloud.volumes.get_all())
     eventually(
-        "nothing of it is left in Kubernetes", lambda: not objects(addons, "persistentvolumes")
+        "nothing of it is left in Kubernetes", lambda: not objects(stack, "persistentvolumes")
     )
-    addons.up()
-    assert addons.helm("list", "--namespace", "kube-system", "--short").split() == ["cilium"]
-    assert addons.ok("preview").changes == {}
+    stack.up()
+    assert stack.helm("list", "--namespace", "kube-system", "--short").split() == ["cilium"]
+    assert stack.ok("preview").changes == {}
 
 
 def test_nodes_that_registered_without_a_cloud_controller_are_initialised_later(
-    addons: Stack,
+    stack: Stack,
 ) -> None:
-    addons.set("workers", "2")
-    addons.up()
-    assert "providerID" not in addons.nodes()["addons-worker-2"]["spec"]
-    switch_on(addons, "cloudController", "csi")
-    addons.up()
-    assert addons.nodes()["addons-worker-2"]["spec"]["providerID"].startswith("hcloud://")
-    assert len(addons.agreed()) == 3
-    assert addons.ok("preview").changes == {}
+    stack.set("workers", "2")
+    stack.up()
+    assert "providerID" not in stack.nodes()["addons-worker-2"]["spec"]
+    enable_addons(stack, "cloudController", "csi")
+    stack.up()
+    assert stack.nodes()["addons-worker-2"]["spec"]["providerID"].startswith("hcloud://")
+    assert len(stack.consistent_nodes()) == 3
+    assert stack.ok("preview").changes == {}
 
 
-def test_a_node_does_not_keep_the_provider_id_of_an_earlier_server(addons: Stack) -> None:
+def test_a_node_does_not_keep_the_provider_id_of_an_earlier_server(stack: Stack) -> None:
     name = "addons-worker-2"
 
     def provider_id() -> str | None:
-        node = addons.nodes().get(name)
+        node = stack.nodes().get(name)
         return node and node["spec"].get("providerID", "")
 
     def scale_controller(replicas: int) -> None:
         controller = "deployment/hcloud-cloud-controller-manager"
-        addons.kubectl("-n", "kube-system", "scale", controller, f"--replicas={replicas}")
+        stack.kubectl("-n", "kube-system", "scale", controller, f"--replicas={replicas}")
 
     # A running controller might delete the Node before the new server takes it over.
     scale_controller(0)
-    eventually("the controller has stopped", lambda: "hcloud-cloud" not in _system_pods(addons))
+    eventually("the controller has stopped", lambda: "hcloud-cloud" not in _system_pods(stack))
     old_id = provider_id()
-    addons.cloud.servers.get_by_name(name).delete().wait_until_finished()
+    stack.cloud.servers.get_by_name(name).delete().wait_until_finished()
     with ThreadPoolExecutor() as threads:
-        update = threads.submit(addons.ok, "up", "--refresh", "--yes", "--skip-preview")
+        update = threads.submit(stack.ok, "up", "--refresh", "--yes", "--skip-preview")
         eventually("the Node is new", lambda: update.done() or provider_id() == "", 300)
         scale_controller(1)
         update.result()
-    new_id = f"hcloud://{addons.cloud.servers.get_by_name(name).id}"
+    new_id = f"hcloud://{stack.cloud.servers.get_by_name(name).id}"
     assert provider_id() == new_id
 
-    stale = addons.nodes()[name]
+    stale = stack.nodes()[name]
     stale["spec"]["providerID"] = old_id
     stale["metadata"] = {"name": name, "labels": stale["metadata"]["labels"]}
-    addons.kubectl("delete", "node", name)
-    (file := addons.project / "node.json").write_text(json.dumps(stale))
-    addons.kubectl("create", "-f", str(file))
+    stack.kubectl("delete", "node", name)
+    (file := stack.project / "node.json").write_text(json.dumps(stale))
+    stack.kubectl("create", "-f", str(file))
     (finding,) = (
-        one for one in json.loads(addons.diagnose("--json").stdout) if "provider" in one["problem"]
+        finding
+        for finding in json.loads(stack.diagnose("--json").stdout)
+        if "provider" in finding["problem"]
     )
-    run_printed_command(addons, finding["next_step"])
+    run_printed_command(stack, finding["next_step"])
     eventually("the Node has its server's ID", lambda: provider_id() == new_id)
-    eventually("the node is Ready", lambda: name in addons.ready_nodes())
+    eventually("the node is Ready", lambda: name in stack.ready_nodes())
 
 
 def _system_pods(stack: Stack) -> str:
     return stack.kubectl("-n", "kube-system", "get", "pods", "-o", "name")
 
 
-def test_conflicts_fail_the_preview_and_its_commands_resolve_them(addons: Stack) -> None:
-    addons.kubectl("-n", "kube-system", "create", "deployment", "metrics-server", "--image=own")
-    switch_on(addons, "metricsServer")
+def test_conflicts_fail_the_preview_and_its_commands_resolve_them(stack: Stack) -> None:
+    stack.kubectl("-n", "kube-system", "create", "deployment", "metrics-server", "--image=own")
+    enable_addons(stack, "metricsServer")
     first = "addons.csi.values.storageClasses[0]"
-    addons.set_all({f"{first}.name": "hcloud-volumes", f"{first}.reclaimPolicy": "Retain"})
-    addons.set(f"{first}.defaultStorageClass", "true")
-    dropped = addons.run("preview")
+    stack.set_all({f"{first}.name": "hcloud-volumes", f"{first}.reclaimPolicy": "Retain"})
+    stack.set(f"{first}.defaultStorageClass", "true")
+    dropped = stack.run("preview")
     assert dropped.code != 0
     (entry, *_) = re.findall(r"add (\{.*\}) to the list", dropped.text)
     classes = [{"name": "hcloud-volumes", "reclaimPolicy": "Retain", "defaultStorageClass": True}]
-    settings = {**ALL["csi"], "values": {"storageClasses": [*classes, json.loads(entry)]}}
-    file = addons.project / f"Pulumi.{addons.name}.yaml"
+    settings = {
+        **ADDON_SETTINGS["csi"],
+        "values": {"storageClasses": [*classes, json.loads(entry)]},
+    }
+    file = stack.project / f"Pulumi.{stack.name}.yaml"
     content = yaml.safe_load(file.read_text())
     (key,) = (key for key in content["config"] if key.endswith(":addons"))
     content["config"][key]["csi"] = settings
     file.write_text(yaml.safe_dump(content))
 
-    refused = addons.run("preview")
+    refused = stack.run("preview")
 
     assert refused.code != 0
     for setting in ("metricsServer", "csi.values.storageClasses"):
-        run_printed_command(addons, refused.text.partition(f"oxide:addons.{setting}: ")[2])
-    addons.up()
+        run_printed_command(stack, refused.text.partition(f"oxide:addons.{setting}: ")[2])
+    stack.up()
     policies = {
-        one["metadata"]["name"]: one["reclaimPolicy"] for one in objects(addons, "storageclasses")
+        storage_class["metadata"]["name"]: storage_class["reclaimPolicy"]
+        for storage_class in objects(stack, "storageclasses")
     }
     assert policies == {"hcloud-volumes": "Retain", "hcloud-volumes-encrypted": "Delete"}
-    assert "metrics-server" in addons.helm("list", "--namespace", "kube-system", "--short")
+    assert "metrics-server" in stack.helm("list", "--namespace", "kube-system", "--short")
 
 
-def test_a_policy_against_the_gateway_crds_fails_the_preview(addons: Stack) -> None:
+def test_a_policy_against_the_gateway_crds_fails_the_preview(stack: Stack) -> None:
     api_version = "admissionregistration.k8s.io/v1"
     rule = {
         "apiGroups": ["apiextensions.k8s.io"],
@@ -217,63 +223,65 @@ def test_a_policy_against_the_gateway_crds_fails_the_preview(addons: Stack) -> N
     }
     for kind, spec in specs.items():
         metadata = {"name": "safe"}
-        addons.apply({"apiVersion": api_version, "kind": kind, "metadata": metadata, "spec": spec})
-    manifest = gateway_manifest(addons.project)
+        stack.apply({"apiVersion": api_version, "kind": kind, "metadata": metadata, "spec": spec})
+    manifest = gateway_manifest(stack.project)
 
     def is_denied() -> bool:
         script = f'eval "$(bin/oxide access)"\nkubectl apply --dry-run=server -f {manifest}'
-        return "denied" in typed(addons.lab, addons.project, script).stdout
+        return "denied" in run_shell(stack.lab, stack.project, script).stdout
 
     eventually("the policy is in effect", is_denied)
-    addons.set_all({"cilium.gatewayApi": "true", "cilium.gatewayApiManifest": str(manifest)})
+    stack.set_all({"cilium.gatewayApi": "true", "cilium.gatewayApiManifest": str(manifest)})
 
-    refused = addons.run("preview")
+    refused = stack.run("preview")
 
     assert refused.code != 0
-    run_printed_command(addons, refused.text)
+    run_printed_command(stack, refused.text)
     # The next test installs the CRDs.
     eventually("the policy has no effect", lambda: not is_denied())
-    addons.ok("config", "rm", "--path", "cilium.gatewayApi")
+    stack.ok("config", "rm", "--path", "cilium.gatewayApi")
 
 
-def test_the_first_app_is_made_as_printed(addons: Stack) -> None:
+def test_the_first_app_tutorial_works_as_printed(stack: Stack) -> None:
     page = (ROOT / "docs" / "first-app.md").read_text()
-    addons.set("cilium.gatewayApiManifest", str(gateway_manifest(addons.project)))
-    (addons.project / "app.yaml").write_text(recipes.code(page, "yaml")[0])
+    stack.set("cilium.gatewayApiManifest", str(gateway_manifest(stack.project)))
+    (stack.project / "app.yaml").write_text(recipes.code(page, "yaml")[0])
     # Use local charts, because the lab cannot download them.
-    addons.set("addons.cloudController.chart", ALL["cloudController"]["chart"])
+    stack.set("addons.cloudController.chart", ADDON_SETTINGS["cloudController"]["chart"])
     official = "oci://quay.io/jetstack/charts/cert-manager"
     assert official in page
     page = page.replace(official, "./lab/charts/cert-manager")
 
     for commands in recipes.code(page, "bash"):
-        done = typed(addons.lab, addons.project, commands)
-        assert done.returncode == 0, done.stdout
+        process = run_shell(stack.lab, stack.project, commands)
+        assert process.returncode == 0, process.stdout
 
-    listed = {one["metadata"]["name"] for one in objects(addons, "httproutes,clusterissuers")}
+    listed = {
+        resource["metadata"]["name"] for resource in objects(stack, "httproutes,clusterissuers")
+    }
     assert listed == {"shop", "letsencrypt-http"}
     eventually(
         "the app runs",
         lambda: (
-            addons.kubectl("get", "deployment", "shop", "-o", "jsonpath={.status.readyReplicas}")
+            stack.kubectl("get", "deployment", "shop", "-o", "jsonpath={.status.readyReplicas}")
             == "2"
         ),
     )
-    assert typed(addons.lab, addons.project, "kubectl delete -f app.yaml").returncode == 0
-    assert addons.ok("preview").changes == {}
+    assert run_shell(stack.lab, stack.project, "kubectl delete -f app.yaml").returncode == 0
+    assert stack.ok("preview").changes == {}
 
 
 @pytest.mark.parametrize("kind", ["PersistentVolumeClaim", "StorageClass"])
-def test_the_api_server_accepts_the_objects_of_the_recipes(addons: Stack, kind: str) -> None:
+def test_the_api_server_accepts_the_objects_of_the_recipes(stack: Stack, kind: str) -> None:
     printed = [
         document
         for block in recipes.blocks("yaml")
         for document in yaml.safe_load_all(block.values[0])
         if document.get("kind") == kind
     ]
-    (file := addons.project / "recipes.yaml").write_text(yaml.safe_dump_all(printed))
+    (file := stack.project / "recipes.yaml").write_text(yaml.safe_dump_all(printed))
 
-    accepted = addons.kubectl("apply", "--dry-run=server", "-o", "name", "-f", str(file))
+    accepted = stack.kubectl("apply", "--dry-run=server", "-o", "name", "-f", str(file))
     assert len(accepted.split()) == len(printed) > 0
 
 
@@ -289,82 +297,84 @@ def test_the_api_server_accepts_the_objects_of_the_recipes(addons: Stack, kind: 
     ids=["oidc", "ci"],
 )
 def test_a_recipe_grants_access_to_one_namespace_only(
-    addons: Stack, recipe: str, kubectl: str
+    stack: Stack, recipe: str, kubectl: str
 ) -> None:
-    def said(command: str) -> str:
-        return typed(addons.lab, addons.project, f"{kubectl} {command}").stdout
+    def kubectl_output(command: str) -> str:
+        return run_shell(stack.lab, stack.project, f"{kubectl} {command}").stdout
 
     for block in recipes.blocks("yaml"):
         if block.id == recipe and not recipes.settings_of(block.values[0]):
-            addons.apply(*yaml.safe_load_all(block.values[0]))
+            stack.apply(*yaml.safe_load_all(block.values[0]))
     script = f'eval "$(bin/oxide access)"\n{recipes.commands(recipe)}'
-    done = typed(addons.lab, addons.project, script)
-    assert done.returncode == 0, done.stdout
+    process = run_shell(stack.lab, stack.project, script)
+    assert process.returncode == 0, process.stdout
     namespace = "apps" if "OIDC" in recipe else "shop"
     pod = "run probe --image=nginx --dry-run=server"
     privileged = "pod-security.kubernetes.io/enforce=privileged"
 
-    assert "cannot get resource" in said("-n kube-system get secret hcloud")
-    assert "cannot list resource" in said("-n default get secrets")
-    assert "cannot create resource" in said(f"-n kube-system {pod}")
-    assert "cannot patch resource" in said(f"label namespace {namespace} {privileged} --overwrite")
-    eventually("the namespace accepts a pod", lambda: "pod/probe created" in said(pod))
+    assert "cannot get resource" in kubectl_output("-n kube-system get secret hcloud")
+    assert "cannot list resource" in kubectl_output("-n default get secrets")
+    assert "cannot create resource" in kubectl_output(f"-n kube-system {pod}")
+    assert "cannot patch resource" in kubectl_output(
+        f"label namespace {namespace} {privileged} --overwrite"
+    )
+    eventually("the namespace accepts a pod", lambda: "pod/probe created" in kubectl_output(pod))
     on_host = """--overrides='{"spec": {"hostNetwork": true}}'"""
-    assert "violates PodSecurity" in said(f"{pod} {on_host}")
+    assert "violates PodSecurity" in kubectl_output(f"{pod} {on_host}")
 
 
-def test_a_destroy_clears_load_balancers_and_keeps_volumes_and_what_is_protected(
-    addons: Stack,
+def test_a_destroy_keeps_volumes_and_only_protected_or_foreign_load_balancers(
+    stack: Stack,
 ) -> None:
-    deploy_web(addons)
-    (volume,) = addons.cloud.volumes.get_all()
-    balancer = _protected(addons)
-    stranger = _stranger(addons)
-    addons.set("deletionProtection", "true")
-    addons.up()
-    plan = addons.oxide("plan", "--refresh").stdout
+    deploy_web(stack)
+    (volume,) = stack.cloud.volumes.get_all()
+    balancer = _protected_load_balancer(stack)
+    foreign_id = _foreign_load_balancer(stack)
+    stack.set("deletionProtection", "true")
+    stack.up()
+    plan = stack.oxide("plan", "--refresh").stdout
     assert "Nodes: no changes" in plan
     assert "destroy" not in plan
     assert "will be" not in plan
-    addons.set("deletionProtection", "false")
-    assert "Save the passphrase first: `kubectl " in addons.up().text
-    told = addons.ok("refresh", "--yes").text
-    assert "will be deleted with the cluster" in told
-    assert f"volume {volume.name} (12 GB) will be kept" in told
-    assert "a destroy deletes the passphrase of encrypted volumes" in told
+    stack.set("deletionProtection", "false")
+    assert "Save the passphrase first: `kubectl " in stack.up().text
+    refresh_output = stack.ok("refresh", "--yes").text
+    assert "will be deleted with the cluster" in refresh_output
+    assert f"volume {volume.name} (12 GB) will be kept" in refresh_output
+    assert "a destroy deletes the passphrase of encrypted volumes" in refresh_output
 
-    run = addons.destroy()
+    run = stack.destroy()
 
     assert f"{volume.name} (12 GB)" in run.text
     assert f"hcloud volume delete {volume.id}" in run.text
     assert TRACEBACK not in run.text
-    assert addons.resources() == []
-    kept, other = sorted(addons.cloud.load_balancers.get_all(), key=lambda found: found.id)
-    assert (kept.id, other.id) == (balancer.id, stranger)
+    assert stack.resources() == []
+    kept, other = sorted(stack.cloud.load_balancers.get_all(), key=lambda balancer: balancer.id)
+    assert (kept.id, other.id) == (balancer.id, foreign_id)
     # It keeps its IP address, so DNS records still point to it.
     assert kept.public_net.ipv4.ip == balancer.public_net.ipv4.ip
     assert kept.private_net == []
     assert f"it is kept with its address {kept.public_net.ipv4.ip}" in run.text
     kept.change_protection(delete=False).wait_until_finished()
-    assert [found.id for found in addons.cloud.volumes.get_all()] == [volume.id]
-    assert addons.cloud.networks.get_by_name("addons") is None
-    assert addons.cloud.servers.get_all(label_selector="cluster=addons") == []
+    assert [remaining.id for remaining in stack.cloud.volumes.get_all()] == [volume.id]
+    assert stack.cloud.networks.get_by_name("addons") is None
+    assert stack.cloud.servers.get_all(label_selector="cluster=addons") == []
 
 
-def test_a_dead_cluster_keeps_its_add_ons_and_loses_its_volumes_where_the_stack_says_so(
-    make: Callable[..., Stack],
+def test_a_dead_cluster_refuses_to_disable_add_ons_but_honors_delete_volumes(
+    new_cluster: Callable[..., Stack],
 ) -> None:
-    stack = make("volumes", "cloudController", "csi")
+    stack = new_cluster("volumes", "cloudController", "csi")
     before = {volume.id for volume in stack.cloud.volumes.get_all()}
     balancers = {balancer.id for balancer in stack.cloud.load_balancers.get_all()}
     deploy_web(stack)
     assert len(stack.cloud.volumes.get_all()) == len(before) + 1
     api.plan_fault(stack.lab, {"kind": "dead", "server": "volumes-cp-1"})
-    switch_off(stack, "cloudController")
-    silent = stack.run("preview")
-    assert silent.code != 0
-    assert "the cluster does not answer" in silent.text
-    switch_on(stack, "cloudController")
+    disable_addons(stack, "cloudController")
+    preview = stack.run("preview")
+    assert preview.code != 0
+    assert "the cluster does not answer" in preview.text
+    enable_addons(stack, "cloudController")
 
     stack.set("deleteVolumes", "true")
     stack.ok("up", "--yes", "--skip-preview", "--target", "**::cluster-cloud-cleanup")
@@ -383,16 +393,16 @@ def _assert_no_token(stack: Stack) -> None:
     assert token not in stack.log
 
 
-def _protected(stack: Stack) -> BoundLoadBalancer:
+def _protected_load_balancer(stack: Stack) -> BoundLoadBalancer:
     """The load balancer of a second Service, protected at Hetzner as the manual advises."""
     (first,) = stack.cloud.load_balancers.get_all()
     stack.kubectl("expose", "pod", "web", "--name=shop", "--type=LoadBalancer", "--port=80")
 
     def second() -> list[BoundLoadBalancer]:
         return [
-            found
-            for found in stack.cloud.load_balancers.get_all()
-            if found.id != first.id and found.private_net and found.services
+            balancer
+            for balancer in stack.cloud.load_balancers.get_all()
+            if balancer.id != first.id and balancer.private_net and balancer.services
         ]
 
     (balancer,) = eventually("the second Service has a load balancer", second)
@@ -400,12 +410,12 @@ def _protected(stack: Stack) -> BoundLoadBalancer:
     return balancer
 
 
-def _stranger(stack: Stack) -> int:
+def _foreign_load_balancer(stack: Stack) -> int:
     """A load balancer of another cluster's Service."""
-    made = stack.cloud.load_balancers.create(
+    response = stack.cloud.load_balancers.create(
         name=f"stranger-of-{stack.name}",
         load_balancer_type=LoadBalancerType(name="lb11"),
         location=Location(name="nbg1"),
         labels={"hcloud-ccm/service-uid": "somebody-elses"},
     )
-    return int(made.load_balancer.id)
+    return int(response.load_balancer.id)

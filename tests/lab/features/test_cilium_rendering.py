@@ -36,7 +36,7 @@ ALWAYS = {
     "mtu": "1450",
 }
 
-SWITCHED = (
+FEATURE_FLAGS = (
     "enable-bandwidth-manager",
     "enable-egress-gateway",
     "enable-gateway-api",
@@ -98,8 +98,8 @@ def test_agents_are_configured_for_their_mode(modes: CiliumModes, expected: dict
     wanted = {**ALWAYS, **expected}
     assert {option: config.get(option) for option in wanted} == wanted
     # Features that were not requested are disabled.
-    on = {option for option in SWITCHED if config.get(option, "false") != "false"}
-    assert on == {option for option in SWITCHED if option in expected}
+    enabled = {option for option in FEATURE_FLAGS if config.get(option, "false") != "false"}
+    assert enabled == {option for option in FEATURE_FLAGS if option in expected}
 
 
 @pytest.mark.parametrize(
@@ -111,17 +111,19 @@ def test_agents_are_configured_for_their_mode(modes: CiliumModes, expected: dict
         ("ui", {"hubble-relay", "hubble-ui"}),
     ],
 )
-def test_hubble_runs_as_far_as_it_was_asked_for(hubble: Any, deployments: set[str]) -> None:
+def test_each_hubble_mode_renders_only_its_deployments(hubble: Any, deployments: set[str]) -> None:
     objects = _rendered(CiliumModes(hubble=hubble))
-    found = {name for kind, name in objects if kind == "Deployment" and name.startswith("hubble")}
-    assert found == deployments
+    rendered = {
+        name for kind, name in objects if kind == "Deployment" and name.startswith("hubble")
+    }
+    assert rendered == deployments
 
 
 def test_a_job_renews_the_certificates_that_hubbles_relay_needs() -> None:
     objects = _rendered(CiliumModes(hubble="relay"))
 
     assert objects["CronJob", "hubble-generate-certs"]["spec"]["schedule"] == "0 0 1 */4 *"
-    (job,) = (one for (kind, _), one in objects.items() if kind == "Job")
+    (job,) = (manifest for (kind, _), manifest in objects.items() if kind == "Job")
     # Helm starts it with everything else, because the relay waits for the certificates.
     assert "helm.sh/hook" not in job["metadata"].get("annotations", {})
     assert job["spec"]["template"]["spec"]["tolerations"] == [{"operator": "Exists"}]
@@ -150,7 +152,7 @@ def test_agents_mount_the_ipsec_key_that_oxide_makes() -> None:
     assert "cilium-ipsec-keys" in [volume.get("secret", {}).get("secretName") for volume in volumes]
 
 
-def test_the_gateway_class_does_not_depend_on_what_helm_has_noticed() -> None:
+def test_the_gateway_class_is_rendered_only_with_the_gateway_api() -> None:
     assert ("GatewayClass", "cilium") in _rendered(CiliumModes(gateway_api=True))
     assert ("GatewayClass", "cilium") not in _rendered(CiliumModes())
 
@@ -170,7 +172,7 @@ def _rendered(modes: CiliumModes, user: dict[str, Any] | None = None) -> Objects
         modes=modes,
         user_values=user,
     )
-    done = subprocess.run(
+    process = subprocess.run(
         [
             str(paths.BIN / "helm"),
             "template",
@@ -185,9 +187,9 @@ def _rendered(modes: CiliumModes, user: dict[str, Any] | None = None) -> Objects
         text=True,
         check=False,
     )
-    assert done.returncode == 0, done.stderr
-    documents = [document for document in yaml.safe_load_all(done.stdout) if document]
-    return {(one["kind"], one["metadata"]["name"]): one for one in documents}
+    assert process.returncode == 0, process.stderr
+    documents = [document for document in yaml.safe_load_all(process.stdout) if document]
+    return {(manifest["kind"], manifest["metadata"]["name"]): manifest for manifest in documents}
 
 
 def _config(objects: Objects) -> dict[str, str]:

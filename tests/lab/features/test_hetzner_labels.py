@@ -21,20 +21,21 @@ def stack(new_stack: Callable[..., Stack]) -> Stack:
         "workerPools[0].count": "1",
         "workerPools[0].hetznerLabels.team": "data",
     }
-    made = new_stack(
+    stack = new_stack(
         "labels", controlPlanes="1", workers="0", api__loadBalancer="private", **settings
     )
-    made.unset("talos.image")
-    made.up()
-    return made
+    stack.unset("talos.image")
+    stack.up()
+    return stack
 
 
 def test_new_resources_have_the_labels(stack: Stack) -> None:
-    found = custom_labels(stack)
+    labels = custom_labels(stack)
 
-    assert {name.split()[0] for name in found} == set(KINDS)
-    assert found == {
-        name: {"cost-center": "shop", "team": "data" if "-db-" in name else "web"} for name in found
+    assert {name.split()[0] for name in labels} == set(KINDS)
+    assert labels == {
+        name: {"cost-center": "shop", "team": "data" if "-db-" in name else "web"}
+        for name in labels
     }
 
 
@@ -66,7 +67,7 @@ def test_only_a_server_that_lost_a_label_is_updated(stack: Stack) -> None:
     assert custom_labels(stack, "servers")[f"servers {WORKER}"]["cost-center"] == "4711"
 
 
-def test_labels_cost_a_run_without_changes_no_request(stack: Stack) -> None:
+def test_labels_add_no_request_to_an_update_without_changes(stack: Stack) -> None:
     with_labels = requests_without_changes(stack)
     stack.unset("hetznerLabels")
     stack.up()

@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.lab.helpers.interrupted_runs import UP, killed
+from tests.lab.helpers.interrupted_runs import UP, kill_when
 from tests.lab.helpers.stacks import TRACEBACK, Stack
 from tests.support.soak import only_in_soak
 
@@ -25,24 +25,26 @@ def stack(new_stack: Callable[..., Stack]) -> Stack:
 
 def _snapshots(stack: Stack) -> dict[int, str]:
     """Talos version by id of the cluster's snapshots."""
-    found = stack.cloud.images.get_all(label_selector=f"cluster={stack.name}")
-    return {image.id: image.labels["talos-version"] for image in found}
+    images = stack.cloud.images.get_all(label_selector=f"cluster={stack.name}")
+    return {image.id: image.labels["talos-version"] for image in images}
 
 
 def _servers(stack: Stack) -> set[int]:
     """Ids of the cluster's servers."""
-    return {one.id for one in stack.cloud.servers.get_all(label_selector=f"cluster={stack.name}")}
+    return {
+        server.id for server in stack.cloud.servers.get_all(label_selector=f"cluster={stack.name}")
+    }
 
 
-def _helpers(stack: Stack) -> list[str]:
+def _builder_resources(stack: Stack) -> list[str]:
     """Temporary servers and SSH keys that exist only to build a snapshot."""
     cloud = stack.cloud
     selector = "talos-image"
-    found = [
+    resources = [
         *cloud.servers.get_all(label_selector=selector),
         *cloud.ssh_keys.get_all(label_selector=selector),
     ]
-    return [one.name for one in found]
+    return [resource.name for resource in resources]
 
 
 def test_an_image_that_is_unavailable_is_one_error_and_leaves_no_server(stack: Stack) -> None:
@@ -53,28 +55,28 @@ def test_an_image_that_is_unavailable_is_one_error_and_leaves_no_server(stack: S
     assert run.code != 0
     assert "v1.14.99/hcloud-amd64.raw.xz and writing it to a disk failed (curl: (22)" in run.text
     assert TRACEBACK not in run.text
-    assert (_helpers(stack), _snapshots(stack)) == ([], {})
+    assert (_builder_resources(stack), _snapshots(stack)) == ([], {})
 
 
 @only_in_soak
-def test_destroy_removes_what_a_killed_run_has_left(stack: Stack) -> None:
-    killed(stack, UP, lambda stack: bool(_helpers(stack)))
+def test_a_destroy_removes_the_image_builder_of_a_killed_run(stack: Stack) -> None:
+    kill_when(stack, UP, lambda stack: bool(_builder_resources(stack)))
     stack.helpers_left(10)
-    assert _helpers(stack)
+    assert _builder_resources(stack)
 
     stack.ok("cancel", "--yes")
     stack.destroy()
 
-    assert (_helpers(stack), _snapshots(stack)) == ([], {})
+    assert (_builder_resources(stack), _snapshots(stack)) == ([], {})
 
 
 def test_a_killed_run_is_finished_by_the_next_one(stack: Stack) -> None:
-    killed(stack, UP, lambda stack: bool(_helpers(stack)))
+    kill_when(stack, UP, lambda stack: bool(_builder_resources(stack)))
 
     run = stack.recover()
     assert run.code == 0, run.text
 
-    assert _helpers(stack) == []
+    assert _builder_resources(stack) == []
     ((image_id, version),) = _snapshots(stack).items()
     assert version == "v1.14.7"
     server = stack.cloud.servers.get_by_name("image-cp-1")
@@ -93,7 +95,7 @@ def test_an_image_that_a_user_removed_is_recreated(stack: Stack) -> None:
     assert len(_snapshots(stack).keys() - {before}) == 1
 
 
-def test_a_second_stack_with_the_name_of_a_running_cluster_is_rejected_and_takes_nothing(
+def test_a_second_stack_with_the_same_cluster_name_is_rejected_and_deletes_nothing(
     stack: Stack, new_stack: Callable[..., Stack]
 ) -> None:
     images = _snapshots(stack)
@@ -137,7 +139,7 @@ def test_another_version_an_extension_and_another_architecture_get_their_own_ima
     assert stack.up().changes == {}
 
 
-def test_the_images_go_with_the_cluster(stack: Stack) -> None:
+def test_a_destroy_deletes_the_images(stack: Stack) -> None:
     stack.destroy()
 
-    assert (_helpers(stack), _snapshots(stack)) == ([], {})
+    assert (_builder_resources(stack), _snapshots(stack)) == ([], {})

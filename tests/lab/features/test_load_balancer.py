@@ -22,19 +22,19 @@ from tests.lab.helpers.stacks import HEALTHY, Stack
 from tests.support.soak import SOAK, only_in_soak
 
 NEEDS_REBOOT = 'machine: {udev: {rules: ["SUBSYSTEM==\\"block\\""]}}'
-STRANGERS = 'cluster: {apiServer: {extraArgs: {anonymous-auth: "true"}}}'
+ANONYMOUS_AUTH = 'cluster: {apiServer: {extraArgs: {anonymous-auth: "true"}}}'
 NAMES = ["edge-cp-1", "edge-cp-2", "edge-cp-3"]
-LEADERLESS = 40.0
+MAX_OUTAGE = 40.0
 """
 The longest allowed outage when one control plane fails, in seconds. It covers the load balancer's
 health checks and an etcd election on a busy machine.
 """
 
-PAUSE = 0.5
+POLL_INTERVAL = 0.5
 
 
 @pytest.fixture(scope="module")
-def edge(new_stack: Callable[..., Stack]) -> Stack:
+def stack(new_stack: Callable[..., Stack]) -> Stack:
     """Three control planes behind a public load balancer."""
     stack = new_stack(
         "edge",
@@ -51,84 +51,86 @@ def edge(new_stack: Callable[..., Stack]) -> Stack:
 def _api(stack: Stack, context: str) -> KubernetesApi:
     """A client for only one API endpoint."""
     parsed = yaml.safe_load(stack.outputs()["kubeconfig"])
-    chosen = next(one for one in parsed["contexts"] if one["name"] == context)
-    clusters = [one for one in parsed["clusters"] if one["name"] == chosen["context"]["cluster"]]
+    chosen = next(candidate for candidate in parsed["contexts"] if candidate["name"] == context)
+    clusters = [
+        cluster for cluster in parsed["clusters"] if cluster["name"] == chosen["context"]["cluster"]
+    ]
     return KubernetesApi(yaml.safe_dump({**parsed, "clusters": clusters}), timeout=5)
 
 
 @contextmanager
-def _asked(api: KubernetesApi) -> Iterator[list[float]]:
+def _response_gaps(api: KubernetesApi) -> Iterator[list[float]]:
     """Poll the API and collect the seconds between responses. The longest gap is the outage."""
     gaps: list[float] = []
     last = time.monotonic()
 
-    def ask() -> None:
+    def poll() -> None:
         nonlocal last
         with suppress(ApiUnavailableError):
             api.items("/api/v1/nodes?limit=1")
             gaps.append(time.monotonic() - last)
             last = time.monotonic()
 
-    with repeated(ask, PAUSE):
+    with repeated(poll, POLL_INTERVAL):
         yield gaps
     gaps.append(time.monotonic() - last)
 
 
-def test_a_cluster_behind_a_load_balancer_is_complete(edge: Stack) -> None:
-    contexts = api_contexts(edge)
+def test_the_load_balancer_is_the_endpoint_and_targets_every_control_plane(stack: Stack) -> None:
+    contexts = api_contexts(stack)
 
-    assert balancer_targets(edge) == NAMES
-    assert contexts[""] == contexts["admin@edge-api"] == edge.outputs()["endpoint"]
+    assert balancer_targets(stack) == NAMES
+    assert contexts[""] == contexts["admin@edge-api"] == stack.outputs()["endpoint"]
     assert {f"admin@{name}" for name in NAMES} <= contexts.keys()
-    assert len(edge.nodes()) == 4
+    assert len(stack.nodes()) == 4
 
 
-def test_control_planes_leave_before_they_reboot_and_clients_continue(edge: Stack) -> None:
+def test_control_planes_leave_the_load_balancer_before_they_reboot(stack: Stack) -> None:
     """
     The first control plane does not return, so a run fails while it is removed. The next run
     resumes.
     """
-    first = edge.cloud.servers.get_by_name(NAMES[0])
+    first = stack.cloud.servers.get_by_name(NAMES[0])
     assert first is not None
-    plan_fault(edge.lab, {"kind": "reboot_never_returns", "server": first.name, "count": 1})
-    before = node_events.last_order(edge.lab)
-    edge.set("rollout.nodeTimeout", "20")
-    edge.set("talos.patches.controlPlanes[0]", NEEDS_REBOOT)
-    with _asked(_api(edge, "admin@edge-api")) as gaps:
-        assert edge.run("up", "--yes", "--skip-preview").code != 0
-        assert balancer_targets(edge) == NAMES[1:]
+    plan_fault(stack.lab, {"kind": "reboot_never_returns", "server": first.name, "count": 1})
+    before = node_events.last_order(stack.lab)
+    stack.set("rollout.nodeTimeout", "20")
+    stack.set("talos.patches.controlPlanes[0]", NEEDS_REBOOT)
+    with _response_gaps(_api(stack, "admin@edge-api")) as gaps:
+        assert stack.run("up", "--yes", "--skip-preview").code != 0
+        assert balancer_targets(stack) == NAMES[1:]
 
-        clear_faults(edge.lab)
-        edge.set("rollout.nodeTimeout", "180")
+        clear_faults(stack.lab)
+        stack.set("rollout.nodeTimeout", "180")
         first.reset().wait_until_finished()
-        _wait_ready(edge)
-        edge.up()
+        _wait_ready(stack)
+        stack.up()
 
-    spans = node_events.spans(node_events.of_stack(edge, after=before), "reboot")
+    spans = node_events.spans(node_events.of_stack(stack, after=before), "reboot")
     assert [name for name, _, _ in spans] == NAMES
-    assert balancer_targets(edge) == NAMES
-    assert max(gaps) < LEADERLESS, sorted(gaps)[-5:]
+    assert balancer_targets(stack) == NAMES
+    assert max(gaps) < MAX_OUTAGE, sorted(gaps)[-5:]
     print(f"rolling reboots: longest gap {max(gaps):.1f} s of {len(gaps)} answers")
 
 
 # The first control plane is the first endpoint in users' kubeconfigs.
 @pytest.mark.parametrize("lost", NAMES if SOAK else NAMES[:1])
-def test_losing_any_control_plane_leaves_clients_their_api(edge: Stack, lost: str) -> None:
+def test_the_api_stays_reachable_when_a_control_plane_is_lost(stack: Stack, lost: str) -> None:
     direct = [f"admin@{name}" for name in NAMES if name != lost]
     with (
-        _asked(_api(edge, "admin@edge-api")) as through_balancer,
-        _asked(_api(edge, direct[0])) as through_next_context,
+        _response_gaps(_api(stack, "admin@edge-api")) as through_balancer,
+        _response_gaps(_api(stack, direct[0])) as through_next_context,
     ):
-        server = edge.cloud.servers.get_by_name(lost)
+        server = stack.cloud.servers.get_by_name(lost)
         assert server is not None
         server.power_off().wait_until_finished()
         time.sleep(15)
         server.power_on().wait_until_finished()
-    _wait_ready(edge)
+    _wait_ready(stack)
 
     for gaps in (through_balancer, through_next_context):
         assert len(gaps) > 5
-        assert max(gaps) < LEADERLESS, sorted(gaps)[-5:]
+        assert max(gaps) < MAX_OUTAGE, sorted(gaps)[-5:]
     print(
         f"{lost} lost: longest gap {max(through_balancer):.1f} s through the load balancer, "
         f"{max(through_next_context):.1f} s through the next context"
@@ -136,20 +138,20 @@ def test_losing_any_control_plane_leaves_clients_their_api(edge: Stack, lost: st
 
 
 @only_in_soak
-def test_control_planes_that_allow_anonymous_requests_are_healthy(edge: Stack) -> None:
-    edge.set("talos.patches.controlPlanes[1]", STRANGERS)
-    edge.up()
+def test_control_planes_that_allow_anonymous_requests_are_healthy(stack: Stack) -> None:
+    stack.set("talos.patches.controlPlanes[1]", ANONYMOUS_AUTH)
+    stack.up()
     # Each control plane would have dropped out by then.
     time.sleep(15)
 
-    assert len(_api(edge, "admin@edge-api").items("/api/v1/nodes")) == 4
-    assert HEALTHY in edge.assert_healthy()
+    assert len(_api(stack, "admin@edge-api").items("/api/v1/nodes")) == 4
+    assert HEALTHY in stack.assert_healthy()
 
 
 @only_in_soak
 @pytest.mark.parametrize("problem", ["has no service", "does not target", "no longer exists"])
-def test_a_load_balancer_that_was_changed_at_hetzner_is_repaired_as_advised(edge, problem) -> None:
-    balancer = edge.cloud.load_balancers.get_by_name("edge-api")
+def test_a_load_balancer_that_was_changed_at_hetzner_is_repaired_as_advised(stack, problem) -> None:
+    balancer = stack.cloud.load_balancers.get_by_name("edge-api")
     if problem == "has no service":
         balancer.delete_service(balancer.services[0]).wait_until_finished()
     elif problem == "does not target":
@@ -157,37 +159,37 @@ def test_a_load_balancer_that_was_changed_at_hetzner_is_repaired_as_advised(edge
     else:
         balancer.delete()
 
-    diagnosis = edge.diagnose().stdout
+    diagnosis = stack.diagnose().stdout
     advice = re.search(f"edge-api: {problem}[^`]*`pulumi ([^`]*)`", diagnosis)
     assert advice, diagnosis
-    edge.ok(*advice[1].split(), "--yes")
+    stack.ok(*advice[1].split(), "--yes")
 
-    (edge.project / "kubeconfig.secret").unlink(missing_ok=True)
-    eventually("a healthy cluster", lambda: edge.diagnose().returncode == 0)
+    (stack.project / "kubeconfig.secret").unlink(missing_ok=True)
+    eventually("a healthy cluster", lambda: stack.diagnose().returncode == 0)
 
 
-def test_a_running_cluster_can_lose_and_regain_its_load_balancer(edge: Stack) -> None:
-    before = node_events.last_order(edge.lab)
-    edge.set("api.loadBalancer", "none")
-    edge.up()
-    assert "load balancers" not in edge.cloud_objects()
-    assert "admin@edge-api" not in api_contexts(edge)
+def test_a_running_cluster_can_lose_and_regain_its_load_balancer(stack: Stack) -> None:
+    before = node_events.last_order(stack.lab)
+    stack.set("api.loadBalancer", "none")
+    stack.up()
+    assert "load balancers" not in stack.cloud_objects()
+    assert "admin@edge-api" not in api_contexts(stack)
 
-    edge.set("api.loadBalancer", "public")
-    edge.up()
-    assert balancer_targets(edge) == NAMES
-    assert len(_api(edge, "admin@edge-api").items("/api/v1/nodes")) == 4
+    stack.set("api.loadBalancer", "public")
+    stack.up()
+    assert balancer_targets(stack) == NAMES
+    assert len(_api(stack, "admin@edge-api").items("/api/v1/nodes")) == 4
     # A new API endpoint does not restart anything.
-    assert node_events.spans(node_events.of_stack(edge, after=before), "reboot") == []
+    assert node_events.spans(node_events.of_stack(stack, after=before), "reboot") == []
 
 
-def test_a_removed_control_plane_is_no_target_and_a_destroy_leaves_nothing(edge: Stack) -> None:
-    edge.set("controlPlanes", "1")
-    edge.up()
-    assert balancer_targets(edge) == ["edge-cp-1"]
+def test_a_removed_control_plane_is_no_target_and_a_destroy_leaves_nothing(stack: Stack) -> None:
+    stack.set("controlPlanes", "1")
+    stack.up()
+    assert balancer_targets(stack) == ["edge-cp-1"]
 
-    edge.destroy()
-    assert edge.cloud_objects() == {}
+    stack.destroy()
+    assert stack.cloud_objects() == {}
 
 
 def _wait_ready(stack: Stack, seconds: float = 180) -> None:

@@ -49,7 +49,9 @@ def service(cloud: Client) -> tuple[BoundNetwork, BoundLoadBalancer]:
     return network, created.load_balancer
 
 
-def test_neither_subnet_nor_network_can_go_before_the_load_balancer(slow_cloud: Client) -> None:
+def test_a_load_balancer_blocks_subnet_and_network_deletion_until_it_is_deleted(
+    slow_cloud: Client,
+) -> None:
     network, balancer = service(slow_cloud)
     (subnet,) = network.subnets
     action = balancer.delete().action
@@ -62,7 +64,7 @@ def test_neither_subnet_nor_network_can_go_before_the_load_balancer(slow_cloud: 
     finish(network.delete_subnet(subnet))
 
 
-def test_the_subnet_can_go_as_soon_as_a_destroy_has_cleared_it(
+def test_the_subnet_can_be_deleted_right_after_the_cloud_cleanup(
     slow_cloud: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     network, _ = service(slow_cloud)
@@ -89,7 +91,7 @@ def test_a_load_balancer_whose_deletion_fails_stays(root: str, cloud: Client) ->
     assert cloud.load_balancers.get_all() == []
 
 
-def test_a_restart_cuts_a_deletion_off(tmp_path: Path) -> None:
+def test_an_emulator_restart_fails_a_running_deletion(tmp_path: Path) -> None:
     settings = Settings(token=TOKEN, action_seconds=SLOW, state_file=tmp_path / "state.json")
     with running(settings) as root:
         _, balancer = service(client(root))

@@ -17,15 +17,15 @@ NAT = "10.0.2.2"
 
 
 @pytest.fixture
-def inside(lab: Lab) -> Iterator[None]:
+def vpn_connection(lab: Lab) -> Iterator[None]:
     """The operator is in the lab's private networks."""
     vpn.connect(lab)
     yield
     vpn.disconnect(lab)
 
 
-def test_a_private_cluster_lives_behind_a_bastion(
-    new_stack: Callable[..., Stack], inside: None
+def test_a_private_cluster_is_created_scaled_and_destroyed_over_a_vpn(
+    new_stack: Callable[..., Stack], vpn_connection: None
 ) -> None:
     stack = new_stack(
         "hidden",
@@ -56,7 +56,7 @@ def test_a_private_cluster_lives_behind_a_bastion(
     assert stack.up().changes == {"created": 4, "updated": 2}
     stack.set("workers", "1")
     stack.up()
-    assert len(stack.agreed()) == 2
+    assert len(stack.consistent_nodes()) == 2
 
     gateway.delete()
     stack.destroy()
@@ -64,7 +64,7 @@ def test_a_private_cluster_lives_behind_a_bastion(
 
 
 @only_in_soak
-def test_nodes_without_a_way_to_the_internet_pull_no_images(
+def test_nodes_without_a_route_to_the_internet_pull_no_images(
     new_stack: Callable[..., Stack],
 ) -> None:
     stack = new_stack(
@@ -92,7 +92,7 @@ def test_nodes_without_a_way_to_the_internet_pull_no_images(
     gateway = nat_gateway(stack.cloud, own_network(stack, 2), NAT)
     stack.set("rollout.nodeTimeout", "180")
     stack.up()
-    assert len(stack.agreed()) == 2
+    assert len(stack.consistent_nodes()) == 2
 
     # Existing nodes keep working without the route, but new nodes cannot start.
     route = NetworkRoute("0.0.0.0/0", NAT)
@@ -107,7 +107,7 @@ def test_nodes_without_a_way_to_the_internet_pull_no_images(
     stack.set("rollout.nodeTimeout", "180")
     stack.ok("refresh", "--yes", "--skip-preview")
     stack.up()
-    assert len(stack.agreed()) == 3
+    assert len(stack.consistent_nodes()) == 3
     gateway.delete()
     stack.destroy()
     assert stack.cloud_objects() == {}

@@ -28,7 +28,7 @@ def _run(root: Path, *commands: str) -> str:
     return (root / "dev/termination-log").read_text()
 
 
-def test_the_probes_tell_a_response_from_silence_and_from_a_closed_port(tmp_path: Path) -> None:
+def test_the_probes_distinguish_a_response_a_timeout_and_a_closed_port(tmp_path: Path) -> None:
     chains = [
         [scripts.small("peer", HOST), scripts.large("large.peer", HOST)],
         [scripts.small("closed", HOST, CLOSED), scripts.large("not-run", HOST)],
@@ -38,7 +38,7 @@ def test_the_probes_tell_a_response_from_silence_and_from_a_closed_port(tmp_path
         [scripts.metadata("dropped", f"{HOST}:{SILENT}")],
         [scripts.metadata("rejected", f"{HOST}:{CLOSED}")],
     ]
-    got = scripts.answers(
+    probes = scripts.answers(
         _run(
             tmp_path,
             f"sh -c {shlex.quote(scripts.SERVE)} &",
@@ -47,17 +47,17 @@ def test_the_probes_tell_a_response_from_silence_and_from_a_closed_port(tmp_path
         )
     )
 
-    assert [name for name, answer in sorted(got.items()) if not answer.code] == [
+    assert [name for name, answer in sorted(probes.items()) if not answer.code] == [
         "egress",
         "large.peer",
         "peer",
     ]
-    assert "not-run" not in got
-    assert got["large.peer"].line.startswith(scripts.checksum())
-    assert got["no-egress"].code == 1
-    assert "server returned error" in got["open"].line
-    assert got["dropped"].is_timeout
-    assert "can't connect" in got["rejected"].line
+    assert "not-run" not in probes
+    assert probes["large.peer"].line.startswith(scripts.checksum())
+    assert probes["no-egress"].code == 1
+    assert "server returned error" in probes["open"].line
+    assert probes["dropped"].is_timeout
+    assert "can't connect" in probes["rejected"].line
 
 
 def test_a_volume_is_read_as_it_was_written(tmp_path: Path) -> None:

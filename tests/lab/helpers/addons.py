@@ -6,7 +6,7 @@ from typing import Any
 from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.stacks import Stack
 
-ALL: dict[str, Any] = {
+ADDON_SETTINGS: dict[str, Any] = {
     "cloudController": {"chart": "./lab/charts/hcloud-cloud-controller-manager"},
     "csi": {"chart": "./lab/charts/hcloud-csi", "encryptedStorageClass": True},
     "metricsServer": {"chart": "./lab/charts/metrics-server"},
@@ -40,10 +40,10 @@ spec:
 
 def objects(stack: Stack, kind: str) -> list[dict[str, Any]]:
     """Objects of a kind in all namespaces."""
-    found: list[dict[str, Any]] = json.loads(
+    resources: list[dict[str, Any]] = json.loads(
         stack.kubectl("get", kind, "--all-namespaces", "-o", "json")
     )["items"]
-    return found
+    return resources
 
 
 def deploy_web(stack: Stack, *, balancer: bool = True, volume: bool = True) -> None:
@@ -63,14 +63,16 @@ def deploy_web(stack: Stack, *, balancer: bool = True, volume: bool = True) -> N
     if volume:
         eventually(
             "the volume is attached",
-            lambda: [one for one in stack.cloud.volumes.get_all() if one.server],
+            lambda: [disk for disk in stack.cloud.volumes.get_all() if disk.server],
         )
 
 
-def switch_on(stack: Stack, *names: str) -> None:
+def enable_addons(stack: Stack, *names: str) -> None:
     """Enable these add-ons."""
     for name in names:
-        stack.set_all({f"addons.{name}.{key}": value for key, value in ALL[name].items()})
+        stack.set_all(
+            {f"addons.{name}.{key}": value for key, value in ADDON_SETTINGS[name].items()}
+        )
 
 
 def signed_kubelets(stack: Stack) -> set[str]:
@@ -84,9 +86,9 @@ def signed_kubelets(stack: Stack) -> set[str]:
 
 def pod_routes(stack: Stack, network: str) -> dict[str, str]:
     """The gateways of a network's routes, by destination CIDR."""
-    found = stack.cloud.networks.get_by_name(network)
-    assert found is not None
-    return {route.destination: route.gateway for route in found.routes or ()}
+    hetzner_network = stack.cloud.networks.get_by_name(network)
+    assert hetzner_network is not None
+    return {route.destination: route.gateway for route in hetzner_network.routes or ()}
 
 
 def wanted_pod_routes(stack: Stack) -> dict[str, str]:
@@ -100,9 +102,9 @@ def wanted_pod_routes(stack: Stack) -> dict[str, str]:
 
 
 def _serving_requests(stack: Stack) -> list[dict[str, Any]]:
-    found = [
+    requests = [
         request
         for request in objects(stack, "csr")
         if request["spec"]["signerName"] == "kubernetes.io/kubelet-serving"
     ]
-    return found if all(request["status"].get("conditions") for request in found) else []
+    return requests if all(request["status"].get("conditions") for request in requests) else []

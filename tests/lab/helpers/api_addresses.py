@@ -12,8 +12,10 @@ def api_contexts(stack: Stack) -> dict[str, str]:
     """
     parsed = yaml.safe_load(stack.outputs()["kubeconfig"])
     servers = {entry["name"]: entry["cluster"]["server"] for entry in parsed["clusters"]}
-    found = {one["name"]: servers[one["context"]["cluster"]] for one in parsed["contexts"]}
-    return {**found, "": found[parsed["current-context"]]}
+    by_context = {
+        context["name"]: servers[context["context"]["cluster"]] for context in parsed["contexts"]
+    }
+    return {**by_context, "": by_context[parsed["current-context"]]}
 
 
 def balancer_targets(stack: Stack) -> list[str]:

@@ -39,12 +39,12 @@ from hcloud.servers import BoundServer, ServerCreatePublicNetwork
 
 from oxide_components.clients.hetzner.error_causes import is_out_of_stock
 from tests.lab.helpers.autoscaler_template import (
+    DELETION_TAINT,
     GROUP,
-    LEAVES,
     Template,
-    is_example,
-    of_config,
-    of_node,
+    can_be_template,
+    template_from_config,
+    template_from_node,
 )
 from tests.lab.helpers.stacks import Stack
 
@@ -71,7 +71,7 @@ class Program:
     api: requests.Session
     """A session with the permissions of the pod's service account."""
     startup_taints: Sequence[str]
-    examples: dict[str, Template] = field(default_factory=dict)
+    templates: dict[str, Template] = field(default_factory=dict)
     """The cached node template of each group."""
     empty_since: dict[str, float] = field(default_factory=dict)
     has_priorities: bool = False
@@ -105,27 +105,27 @@ def autoscaler(stack: Stack) -> Iterator[list[str]]:
 def _run_official(stack: Stack, ended: threading.Event, _: list[str]) -> None:
     """Run the official program with its pod's configuration, but with shorter delays."""
     process = None
-    of = ""
+    running_uid = ""
     while not ended.wait(0.5):
         try:
             pod = _running_pod(stack)
         except AssertionError:
             pod = None
         uid = pod["metadata"]["uid"] if pod else ""
-        if uid == of:
+        if uid == running_uid:
             continue
         if process:
             process.kill()
             process.wait()
-        process = _official(stack, pod) if pod else None
-        of = uid
+        process = _start_official(stack, pod) if pod else None
+        running_uid = uid
     if process:
         process.kill()
         process.wait()
 
 
-def _official(stack: Stack, pod: Mapping[str, Any]) -> subprocess.Popen[bytes]:
-    program = _started(stack, pod)
+def _start_official(stack: Stack, pod: Mapping[str, Any]) -> subprocess.Popen[bytes]:
+    program = _program_of(stack, pod)
     (container,) = pod["spec"]["containers"]
     config = stack.project / "autoscaler.json"
     config.write_text(json.dumps(program.config))
@@ -159,7 +159,7 @@ def _run(stack: Stack, ended: threading.Event, failures: list[str]) -> None:
                 program = None
                 continue
             if program is None or program.pod != pod["metadata"]["uid"]:
-                program = _started(stack, pod)
+                program = _program_of(stack, pod)
             _scale(program, stack)
         except (requests.ConnectionError, AssertionError):
             # The cluster does not exist yet or was deleted, so there is no pod.
@@ -178,15 +178,15 @@ def _running_pod(stack: Stack) -> dict[str, Any] | None:
     return None
 
 
-def _started(stack: Stack, pod: Mapping[str, Any]) -> Program:
+def _program_of(stack: Stack, pod: Mapping[str, Any]) -> Program:
     (container,) = pod["spec"]["containers"]
-    (volume,) = (one for one in pod["spec"]["volumes"] if one["name"] == "config")
+    (volume,) = (volume for volume in pod["spec"]["volumes"] if volume["name"] == "config")
     environment = {
-        one["name"]: one.get("value")
-        or _secret(stack, one["valueFrom"]["secretKeyRef"]["name"])[
-            one["valueFrom"]["secretKeyRef"]["key"]
+        variable["name"]: variable.get("value")
+        or _secret(stack, variable["valueFrom"]["secretKeyRef"]["name"])[
+            variable["valueFrom"]["secretKeyRef"]["key"]
         ]
-        for one in container["env"]
+        for variable in container["env"]
     }
     assert "--cloud-provider=hetzner" in container["command"]
     specs = [
@@ -201,7 +201,9 @@ def _started(stack: Stack, pod: Mapping[str, Any]) -> Program:
     return Program(
         pod=pod["metadata"]["uid"],
         host=pod["spec"]["nodeName"],
-        groups={name: (int(least), int(most), *rest) for least, most, *rest, name in specs},
+        groups={
+            name: (int(minimum), int(maximum), *rest) for minimum, maximum, *rest, name in specs
+        },
         environment=environment,
         config=json.loads(_secret(stack, volume["secret"]["secretName"])[file]),
         server=cluster["server"],
@@ -218,8 +220,8 @@ def _started(stack: Stack, pod: Mapping[str, Any]) -> Program:
 
 
 def _secret(stack: Stack, name: str) -> dict[str, str]:
-    found = json.loads(stack.kubectl("-n", "kube-system", "get", "secret", name, "-o", "json"))
-    return {key: base64.b64decode(value).decode() for key, value in found["data"].items()}
+    secret = json.loads(stack.kubectl("-n", "kube-system", "get", "secret", name, "-o", "json"))
+    return {key: base64.b64decode(value).decode() for key, value in secret["data"].items()}
 
 
 def _session(stack: Stack, account: str, authority: str) -> requests.Session:
@@ -234,15 +236,15 @@ def _session(stack: Stack, account: str, authority: str) -> requests.Session:
 
 
 def _items(program: Program, path: str) -> list[dict[str, Any]]:
-    return list(_asked(program, "GET", path).json().get("items", ()))
+    return list(_request(program, "GET", path).json().get("items", ()))
 
 
-def _asked(program: Program, method: str, path: str, body: Any = None) -> requests.Response:
+def _request(program: Program, method: str, path: str, body: Any = None) -> requests.Response:
     """Send a Kubernetes API request. Only a 403 raises an error; other responses are returned."""
-    answer = program.api.request(method, f"{program.server}{path}", json=body, timeout=10)
-    if answer.status_code == requests.codes.forbidden:
-        raise PermissionError(answer.text)
-    return answer
+    response = program.api.request(method, f"{program.server}{path}", json=body, timeout=10)
+    if response.status_code == requests.codes.forbidden:
+        raise PermissionError(response.text)
+    return response
 
 
 def _scale(program: Program, stack: Stack) -> None:
@@ -253,27 +255,36 @@ def _scale(program: Program, stack: Stack) -> None:
     }
     servers = program.hetzner.servers.get_all(label_selector=GROUP)
     served: list[Mapping[str, Any]] = []
-    for group in _in_order(program):
-        least, most, _, _ = program.groups[group]
-        own = [server for server in servers if server.labels[GROUP] == group]
-        open_ = [s for s in own if not nodes.get(s.name, {"spec": {}})["spec"].get("unschedulable")]
-        coming = [server for server in open_ if not _is_ready(nodes.get(server.name))]
-        template = _template(program, group, [nodes[s.name] for s in own if s.name in nodes])
-        wanted = [pod for pod in pods if _waits(pod) and template.takes(pod)]
+    for group in _groups_by_priority(program):
+        minimum, maximum, _, _ = program.groups[group]
+        group_servers = [server for server in servers if server.labels[GROUP] == group]
+        schedulable = [
+            s
+            for s in group_servers
+            if not nodes.get(s.name, {"spec": {}})["spec"].get("unschedulable")
+        ]
+        booting = [server for server in schedulable if not _is_ready(nodes.get(server.name))]
+        template = _template(
+            program, group, [nodes[s.name] for s in group_servers if s.name in nodes]
+        )
+        pending = [pod for pod in pods if _is_unschedulable(pod) and template.fits(pod)]
         # The scheduler may not have looked at a new node yet.
         free = [
-            template if server in coming else of_node(nodes[server.name], program.startup_taints)
-            for server in open_
-            if server in coming or server.name not in used
+            template
+            if server in booting
+            else template_from_node(nodes[server.name], program.startup_taints)
+            for server in schedulable
+            if server in booting or server.name not in used
         ]
-        homeless = [pod for pod in wanted if not any(place.takes(pod) for place in free)]
-        homeless = [pod for pod in homeless if pod not in served]
+        unplaced = [pod for pod in pending if not any(node.fits(pod) for node in free)]
+        unplaced = [pod for pod in unplaced if pod not in served]
         may_grow = (
-            len(own) < most and time.monotonic() > program.failed_at.get(group, -BACKOFF) + BACKOFF
+            len(group_servers) < maximum
+            and time.monotonic() > program.failed_at.get(group, -BACKOFF) + BACKOFF
         )
         if program.has_priorities:
-            served += [pod for pod in wanted if may_grow or pod not in homeless]
-        if may_grow and (homeless or len(own) < least):
+            served += [pod for pod in pending if may_grow or pod not in unplaced]
+        if may_grow and (unplaced or len(group_servers) < minimum):
             try:
                 _create(program, stack, group)
             except APIException as error:
@@ -281,28 +292,28 @@ def _scale(program: Program, stack: Stack) -> None:
                     raise
                 program.failed_at[group] = time.monotonic()
             continue
-        for server in open_:
-            held = [pod for pod in pods if _on(server, pod)]
+        for server in schedulable:
+            blocking_pods = [pod for pod in pods if _blocks_removal(server, pod)]
             # The scheduler may let ten seconds pass before it tries a pod again.
-            if server in coming or server.name in used or wanted:
+            if server in booting or server.name in used or pending:
                 program.empty_since.pop(server.name, None)
                 continue
             since = program.empty_since.setdefault(server.name, time.monotonic())
-            if time.monotonic() - since < IDLE or len(own) <= least:
+            if time.monotonic() - since < IDLE or len(group_servers) <= minimum:
                 continue
-            if held:
-                _clear(program, nodes[server.name], held)
+            if blocking_pods:
+                _drain(program, nodes[server.name], blocking_pods)
             else:
                 server.delete()
             break
 
 
-def _in_order(program: Program) -> list[str]:
+def _groups_by_priority(program: Program) -> list[str]:
     """The groups by their priority. The priority expander ignores those without one."""
     if not program.has_priorities:
         return list(program.groups)
     path = "/api/v1/namespaces/kube-system/configmaps"
-    maps = {one["metadata"]["name"]: one for one in _items(program, path)}
+    maps = {config_map["metadata"]["name"]: config_map for config_map in _items(program, path)}
     priorities = yaml.safe_load(maps["cluster-autoscaler-priority-expander"]["data"]["priorities"])
     return [
         group
@@ -314,42 +325,44 @@ def _in_order(program: Program) -> list[str]:
 
 def _template(program: Program, group: str, nodes: Sequence[Mapping[str, Any]]) -> Template:
     """The expected labels and taints of a group's next node."""
-    if example := next(filter(is_example, nodes), None):
-        program.examples[group] = of_node(example, program.startup_taints)
-    if group not in program.examples:
+    if example := next(filter(can_be_template, nodes), None):
+        program.templates[group] = template_from_node(example, program.startup_taints)
+    if group not in program.templates:
         _, _, server_type, location = program.groups[group]
         architecture = "arm64" if server_type.startswith("cax") else "amd64"
         config = program.config["nodeConfigs"][group]
-        return of_config(config, group, server_type, location, architecture)
-    return program.examples[group]
+        return template_from_config(config, group, server_type, location, architecture)
+    return program.templates[group]
 
 
-def _clear(program: Program, node: dict[str, Any], pods: Sequence[Mapping[str, Any]]) -> None:
+def _drain(program: Program, node: dict[str, Any], pods: Sequence[Mapping[str, Any]]) -> None:
     """Move system pods away, as --skip-nodes-with-system-pods=false allows."""
     taints = node["spec"].setdefault("taints", [])
     if not taints:
-        taints.append({"key": LEAVES, "value": "now", "effect": "NoSchedule"})
-        _asked(program, "PUT", f"/api/v1/nodes/{node['metadata']['name']}", node)
+        taints.append({"key": DELETION_TAINT, "value": "now", "effect": "NoSchedule"})
+        _request(program, "PUT", f"/api/v1/nodes/{node['metadata']['name']}", node)
     for pod in pods:
         metadata = {key: pod["metadata"][key] for key in ("name", "namespace")}
         path = f"/api/v1/namespaces/{metadata['namespace']}/pods/{metadata['name']}/eviction"
         eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata}
-        _asked(program, "POST", path, eviction)
+        _request(program, "POST", path, eviction)
 
 
 def _is_ready(node: Mapping[str, Any] | None) -> bool:
-    if node is None or any(one["key"] != LEAVES for one in node["spec"].get("taints", [])):
+    if node is None or any(
+        taint["key"] != DELETION_TAINT for taint in node["spec"].get("taints", [])
+    ):
         return False
     return any(c["type"] == "Ready" and c["status"] == "True" for c in node["status"]["conditions"])
 
 
-def _on(server: BoundServer, pod: Mapping[str, Any]) -> bool:
+def _blocks_removal(server: BoundServer, pod: Mapping[str, Any]) -> bool:
     """Whether a pod prevents this server's removal. DaemonSet pods and static pods do not."""
-    owners = [one["kind"] for one in pod["metadata"].get("ownerReferences", [])]
+    owners = [owner["kind"] for owner in pod["metadata"].get("ownerReferences", [])]
     return pod["spec"].get("nodeName") == server.name and not {"DaemonSet", "Node"} & set(owners)
 
 
-def _waits(pod: Mapping[str, Any]) -> bool:
+def _is_unschedulable(pod: Mapping[str, Any]) -> bool:
     """Whether a pod is unschedulable."""
     return any(c.get("reason") == "Unschedulable" for c in pod["status"].get("conditions", []))
 
@@ -367,7 +380,7 @@ def _create(program: Program, stack: Stack, group: str) -> None:
     key = environment.get("HCLOUD_SSH_KEY")
     if hetzner.servers.get_by_name(program.host) is None:
         return
-    made = hetzner.servers.create(
+    response = hetzner.servers.create(
         name=f"{group}-{secrets.randbits(63):x}",
         server_type=ServerType(name=server_type),
         image=_image(hetzner, config["imagesForArch"][architecture], str(kind.architecture)),
@@ -382,29 +395,29 @@ def _create(program: Program, stack: Stack, group: str) -> None:
         firewalls=[Firewall(id=int(firewall))] if firewall else [],
         ssh_keys=[hetzner.ssh_keys.get_by_id(int(key))] if key else [],
     )
-    for action in (made.action, *made.next_actions):
+    for action in (response.action, *response.next_actions):
         action.wait_until_finished()
     network = Network(id=int(environment["HCLOUD_NETWORK"]))
     subnet = program.config["defaultSubnetIPRange"]
-    made.server.attach_to_network(network, ip_range=subnet).wait_until_finished()
-    made.server.power_on().wait_until_finished()
+    response.server.attach_to_network(network, ip_range=subnet).wait_until_finished()
+    response.server.power_on().wait_until_finished()
 
 
-def _image(hetzner: Client, wanted: str, architecture: str) -> Image:
+def _image(hetzner: Client, id_or_selector: str, architecture: str) -> Image:
     """
     findImage in the same file: an ID, or the newest snapshot that matches a label selector.
 
     Image names are not needed here.
     """
-    if wanted.isdigit():
-        return Image(id=int(wanted))
-    found = hetzner.images.get_all(
+    if id_or_selector.isdigit():
+        return Image(id=int(id_or_selector))
+    images = hetzner.images.get_all(
         type=["snapshot"],
         sort=["created:desc"],
         architecture=[architecture],
-        label_selector=wanted,
+        label_selector=id_or_selector,
     )
-    for image in found:
+    for image in images:
         if image.status == "available":
             return image
-    raise LookupError(f"unable to find image {wanted} with architecture {architecture}")
+    raise LookupError(f"unable to find image {id_or_selector} with architecture {architecture}")

@@ -13,10 +13,10 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 GROUP = "hcloud/node-group"
-LEAVES = "ToBeDeletedByClusterAutoscaler"
+DELETION_TAINT = "ToBeDeletedByClusterAutoscaler"
 
 _STABLE = timedelta(minutes=1)
-_PASSING = ("node.kubernetes.io/", "node.cloudprovider.kubernetes.io/", LEAVES)
+_TRANSIENT_TAINTS = ("node.kubernetes.io/", "node.cloudprovider.kubernetes.io/", DELETION_TAINT)
 _OLD_NAMES = {
     "node.kubernetes.io/instance-type": "beta.kubernetes.io/instance-type",
     "topology.kubernetes.io/region": "failure-domain.beta.kubernetes.io/region",
@@ -31,7 +31,7 @@ class Template:
     labels: Mapping[str, str]
     taints: Sequence[Mapping[str, str]]
 
-    def takes(self, pod: Mapping[str, Any]) -> bool:
+    def fits(self, pod: Mapping[str, Any]) -> bool:
         """Whether the scheduler would put a pod there."""
         spec = pod["spec"]
         affinity = spec.get("affinity", {}).get("nodeAffinity", {})
@@ -43,18 +43,18 @@ class Template:
             and all(_tolerates(spec.get("tolerations", ()), taint) for taint in self.taints)
         )
 
-    def _meets(self, demand: Mapping[str, Any]) -> bool:
-        value = self.labels.get(demand["key"])
-        values = demand.get("values", ())
+    def _meets(self, requirement: Mapping[str, Any]) -> bool:
+        value = self.labels.get(requirement["key"])
+        values = requirement.get("values", ())
         return {
             "In": value in values,
             "NotIn": value not in values,
             "Exists": value is not None,
             "DoesNotExist": value is None,
-        }[demand["operator"]]
+        }[requirement["operator"]]
 
 
-def of_config(
+def template_from_config(
     config: Mapping[str, Any], group: str, server_type: str, location: str, architecture: str
 ) -> Template:
     """The template of a pool that has had no node yet."""
@@ -71,31 +71,37 @@ def of_config(
     return Template(labels, config["taints"])
 
 
-def of_node(node: Mapping[str, Any], startup_taints: Iterable[str]) -> Template:
+def template_from_node(node: Mapping[str, Any], startup_taints: Iterable[str]) -> Template:
     """The template derived from an existing node."""
-    passing = (*_PASSING, *startup_taints)
+    transient = (*_TRANSIENT_TAINTS, *startup_taints)
     taints = node["spec"].get("taints", [])
     return Template(
-        node["metadata"]["labels"], [one for one in taints if not one["key"].startswith(passing)]
+        node["metadata"]["labels"],
+        [taint for taint in taints if not taint["key"].startswith(transient)],
     )
 
 
-def is_example(node: Mapping[str, Any]) -> bool:
+def can_be_template(node: Mapping[str, Any]) -> bool:
     """Whether the node can serve as a template: Ready for a minute, and schedulable."""
-    (ready,) = (one for one in node["status"]["conditions"] if one["type"] == "Ready")
+    (ready,) = (
+        condition for condition in node["status"]["conditions"] if condition["type"] == "Ready"
+    )
     since = datetime.fromisoformat(ready["lastTransitionTime"])
     return (
         ready["status"] == "True"
         and since + _STABLE < datetime.now(UTC)
         and not node["spec"].get("unschedulable")
-        and not any(taint["key"] == LEAVES for taint in node["spec"].get("taints", []))
+        and not any(taint["key"] == DELETION_TAINT for taint in node["spec"].get("taints", []))
     )
 
 
 def _tolerates(tolerations: Iterable[Mapping[str, str]], taint: Mapping[str, str]) -> bool:
     return taint["effect"] == "PreferNoSchedule" or any(
-        one.get("key") in (None, taint["key"])
-        and one.get("effect") in (None, taint["effect"])
-        and (one.get("operator") == "Exists" or one.get("value", "") == taint.get("value", ""))
-        for one in tolerations
+        toleration.get("key") in (None, taint["key"])
+        and toleration.get("effect") in (None, taint["effect"])
+        and (
+            toleration.get("operator") == "Exists"
+            or toleration.get("value", "") == taint.get("value", "")
+        )
+        for toleration in tolerations
     )

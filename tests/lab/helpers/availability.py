@@ -9,7 +9,7 @@ from lab.repeating import repeated
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from tests.lab.helpers.stacks import Stack
 
-NAME = "web"
+APPLICATION = "web"
 SPARE_POOL = {
     "workerPools[0].name": "spare",
     "workerPools[0].count": 1,
@@ -18,10 +18,10 @@ SPARE_POOL = {
 }
 """Settings of a pool of one worker that never runs the application."""
 
-PAUSE = 0.5
+POLL_INTERVAL = 0.5
 """Seconds between polls, so that polling does not overload the machine."""
 
-SILENCE = 30.0
+MAX_OUTAGE = 30.0
 """
 Seconds without a response that count as an outage. An etcd election on a busy machine is shorter.
 """
@@ -31,58 +31,62 @@ Seconds without a response that count as an outage. An etcd election on a busy m
 class Availability:
     """The application's availability as a client observed it."""
 
-    answers: int = 0
+    successful_polls: int = 0
     """Number of successful polls."""
     shortages: list[str] = field(default_factory=list)
     """The time and details of each API outage and each drop below the PDB's minimum."""
 
 
 @contextmanager
-def watched(stack: Stack, budget: int, *, silence: float = SILENCE) -> Iterator[Availability]:
+def monitor_availability(
+    stack: Stack, budget: int, *, max_outage: float = MAX_OUTAGE
+) -> Iterator[Availability]:
     """
     Poll the application's available replicas through any control plane that responds.
 
-    If none responds for more than `silence` seconds, that counts as an outage.
+    If none responds for more than `max_outage` seconds, that counts as an outage.
     """
     api = KubernetesApi(stack.outputs()["kubeconfig"], timeout=5)
-    seen = Availability()
-    answered = time.monotonic()
+    availability = Availability()
+    last_response = time.monotonic()
 
-    def shortage(what: str) -> None:
-        seen.shortages.append(f"{time.strftime('%H:%M:%S')} {what}")
+    def shortage(description: str) -> None:
+        availability.shortages.append(f"{time.strftime('%H:%M:%S')} {description}")
 
-    def look() -> None:
-        nonlocal answered
+    def poll() -> None:
+        nonlocal last_response
         try:
             available = _available(api)
         except ApiUnavailableError as error:
-            silent = time.monotonic() - answered
-            if silent > silence:
-                shortage(f"no answer for {silent:.1f} s: {error}")
+            gap = time.monotonic() - last_response
+            if gap > max_outage:
+                shortage(f"no answer for {gap:.1f} s: {error}")
         else:
-            seen.answers += 1
-            answered = time.monotonic()
+            availability.successful_polls += 1
+            last_response = time.monotonic()
             if available < budget:
                 shortage(f"{available} available")
 
-    with repeated(look, PAUSE):
-        yield seen
+    with repeated(poll, POLL_INTERVAL):
+        yield availability
 
 
 def _available(api: KubernetesApi) -> int:
-    (found,) = api.items(f"/apis/apps/v1/deployments?fieldSelector=metadata.name%3D{NAME}")
-    return int(found["status"].get("availableReplicas", 0))
+    (application,) = api.items(
+        f"/apis/apps/v1/deployments?fieldSelector=metadata.name%3D{APPLICATION}"
+    )
+    return int(application["status"].get("availableReplicas", 0))
 
 
 def run_application(stack: Stack, *, replicas: int, budget: int) -> None:
     """Start the application and wait until all of it is available."""
     stack.apply(deployment(replicas), disruption_budget(budget))
-    stack.kubectl("rollout", "status", f"deployment/{NAME}", "--timeout=180s")
+    stack.kubectl("rollout", "status", f"deployment/{APPLICATION}", "--timeout=180s")
 
 
 def deployment(replicas: int) -> Mapping[str, object]:
     """The application, spread over the nodes as long as there are several."""
-    labels = {"app": NAME}
+    labels = {"app": APPLICATION}
     spread = {
         "maxSkew": 1,
         "topologyKey": "kubernetes.io/hostname",
@@ -92,7 +96,7 @@ def deployment(replicas: int) -> Mapping[str, object]:
     return {
         "apiVersion": "apps/v1",
         "kind": "Deployment",
-        "metadata": {"name": NAME, "namespace": "default"},
+        "metadata": {"name": APPLICATION, "namespace": "default"},
         "spec": {
             "replicas": replicas,
             "selector": {"matchLabels": labels},
@@ -100,7 +104,7 @@ def deployment(replicas: int) -> Mapping[str, object]:
                 "metadata": {"labels": labels},
                 "spec": {
                     "topologySpreadConstraints": [spread],
-                    "containers": [{"name": NAME, "image": "registry.k8s.io/pause:3.10"}],
+                    "containers": [{"name": APPLICATION, "image": "registry.k8s.io/pause:3.10"}],
                 },
             },
         },
@@ -112,6 +116,6 @@ def disruption_budget(available: int) -> Mapping[str, object]:
     return {
         "apiVersion": "policy/v1",
         "kind": "PodDisruptionBudget",
-        "metadata": {"name": NAME, "namespace": "default"},
-        "spec": {"minAvailable": available, "selector": {"matchLabels": {"app": NAME}}},
+        "metadata": {"name": APPLICATION, "namespace": "default"},
+        "spec": {"minAvailable": available, "selector": {"matchLabels": {"app": APPLICATION}}},
     }

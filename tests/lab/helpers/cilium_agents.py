@@ -24,8 +24,10 @@ GATEWAY_DEFINITIONS = sorted(
 
 def agent_config(stack: Stack) -> dict[str, str]:
     """Options of the agents, as the chart has rendered them into the cluster."""
-    found = stack.kubectl("-n", "kube-system", "get", "configmap", "cilium-config", "-o", "json")
-    return dict(json.loads(found)["data"])
+    config_map = stack.kubectl(
+        "-n", "kube-system", "get", "configmap", "cilium-config", "-o", "json"
+    )
+    return dict(json.loads(config_map)["data"])
 
 
 def gateway_manifest(folder: Path) -> Path:

@@ -19,7 +19,7 @@ def documented(heading: str) -> list[list[str]]:
     return [shlex.split(line) for line in section.splitlines() if line.startswith("    ")]
 
 
-def restoring(heading: str) -> list[list[str]]:
+def restore_commands(heading: str) -> list[list[str]]:
     """The commands of one restore procedure. The last one cleans up."""
     commands = documented(heading)
     assert commands[0] == ["pulumi", "config", "set", "--path", "backup.restoreFrom", SNAPSHOT]
@@ -30,7 +30,7 @@ def restoring(heading: str) -> list[list[str]]:
     return commands
 
 
-def perform(stack: Stack, command: list[str]) -> str:
+def run_documented(stack: Stack, command: list[str]) -> str:
     """Run a documented command and confirm its prompts."""
     tool, *arguments = command
     if tool != "pulumi":
@@ -42,4 +42,4 @@ def perform(stack: Stack, command: list[str]) -> str:
 def take_snapshot(stack: Stack) -> None:
     """Save etcd to SNAPSHOT in the project."""
     ((*command, file),) = documented("Taking a snapshot")
-    perform(stack, [*command, str(stack.project / file)])
+    run_documented(stack, [*command, str(stack.project / file)])

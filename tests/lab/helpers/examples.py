@@ -10,7 +10,7 @@ from pathlib import Path
 from lab.instance import Lab
 from tests.lab.helpers.cilium_agents import gateway_manifest
 from tests.lab.helpers.packages import uv
-from tests.lab.helpers.stacks import Stack, typed
+from tests.lab.helpers.stacks import Stack, run_shell
 from tests.support import ROOT
 
 EXAMPLES = ROOT / "examples"
@@ -85,9 +85,9 @@ def web_stack(lab: Lab, folder: Path, name: str, charts: str | Path | None) -> S
             "addons.cloudController.chart": str(CHARTS / "hcloud-cloud-controller-manager"),
         }
     )
-    for command in (one for one in readme_commands("web") if re.search(" (dns|flux):", one)):
-        done = typed(lab, stack.project, command, lab.token)
-        assert done.returncode == 0, done.stdout
+    for command in (line for line in readme_commands("web") if re.search(" (dns|flux):", line)):
+        process = run_shell(lab, stack.project, command, lab.token)
+        assert process.returncode == 0, process.stdout
     return stack
 
 

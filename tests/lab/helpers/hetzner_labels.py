@@ -22,9 +22,9 @@ def custom_labels(stack: Stack, *kinds: str, selector: str = "") -> dict[str, di
     """The labels that are not Oxide's, by kind and name of the resource."""
     selector = ",".join(filter(None, (f"cluster={stack.name}", selector)))
     return {
-        f"{kind} {one.name or one.id}": {
-            key: value for key, value in one.labels.items() if not is_reserved_label(key)
+        f"{kind} {resource.name or resource.id}": {
+            key: value for key, value in resource.labels.items() if not is_reserved_label(key)
         }
         for kind in kinds or KINDS
-        for one in getattr(stack.cloud, kind).get_all(label_selector=selector)
+        for resource in getattr(stack.cloud, kind).get_all(label_selector=selector)
     }

@@ -7,7 +7,7 @@ from hcloud import APIException, Client
 from hcloud.servers import BoundServer
 
 
-def kinds(cloud: Client) -> dict[str, Any]:
+def clients_by_kind(cloud: Client) -> dict[str, Any]:
     """The API client for each kind of object."""
     return {
         "server": cloud.servers,
@@ -23,13 +23,15 @@ def kinds(cloud: Client) -> dict[str, Any]:
     }
 
 
-def emptied(cloud: Client) -> bool:
+def purge_project(cloud: Client) -> bool:
     """Delete everything that can be deleted now. Return whether the project was already empty."""
-    found = [one for kind in kinds(cloud).values() for one in kind.get_all()]
-    for one in found:
+    resources = [
+        resource for kind in clients_by_kind(cloud).values() for resource in kind.get_all()
+    ]
+    for resource in resources:
         with suppress(APIException):
-            if getattr(one, "protection", None) and one.protection["delete"]:
-                rebuild = {"rebuild": False} if isinstance(one, BoundServer) else {}
-                one.change_protection(delete=False, **rebuild).wait_until_finished()
-            one.delete()
-    return not found
+            if getattr(resource, "protection", None) and resource.protection["delete"]:
+                rebuild = {"rebuild": False} if isinstance(resource, BoundServer) else {}
+                resource.change_protection(delete=False, **rebuild).wait_until_finished()
+            resource.delete()
+    return not resources

@@ -35,7 +35,7 @@ class Events:
         """Number of step starts and step ends so far."""
         self.begun: set[str] = set()
         """Types of the resources whose steps have begun."""
-        self.said: list[str] = []
+        self.diagnostics: list[str] = []
         """Warnings and errors so far."""
 
     def follow(self) -> int:
@@ -52,7 +52,7 @@ class Events:
             for event in events
             if "resourcePreEvent" in event
         }
-        self.said += [
+        self.diagnostics += [
             event["diagnosticEvent"]["message"].strip()
             for event in events
             if event.get("diagnosticEvent", {}).get("severity") in ("warning", "error")
@@ -72,12 +72,12 @@ def _is_progress(event: dict[str, dict[str, object]]) -> bool:
         if kind in event:
             metadata = event[kind]["metadata"]
             assert isinstance(metadata, dict)
-            return counts(str(metadata["op"]), str(metadata["type"]))
+            return counts_as_progress(str(metadata["op"]), str(metadata["type"]))
     message = str(event.get("diagnosticEvent", {}).get("message", ""))
     return _HAS_LEFT_STEP.search(message.strip()) is not None
 
 
-def counts(operation: str, kind: str) -> bool:
+def counts_as_progress(operation: str, kind: str) -> bool:
     """Whether a step of a preview counts as progress of the run."""
     return operation in _CERTAIN or (operation == "update" and kind == _ROSTER)
 
@@ -100,7 +100,7 @@ def interrupt(
         events = Events(file)
         deadline = time.monotonic() + 300
         while not events.reached(moment):
-            assert process.poll() is None, f"ended before step {moment}: {events.said}"
+            assert process.poll() is None, f"ended before step {moment}: {events.diagnostics}"
             assert time.monotonic() < deadline, f"step {events.progress} after 300 s"
             time.sleep(0.02)
         delayed = time.monotonic() + delay
@@ -108,22 +108,22 @@ def interrupt(
             time.sleep(0.02)
         end(process.pid)
         code = process.wait(timeout=300)
-    stack.log += (said := file.read_text())
-    assert TRACEBACK not in said
+    stack.log += (event_log := file.read_text())
+    assert TRACEBACK not in event_log
     return code
 
 
-def killed(stack: Stack, command: list[str], made: Callable[[Stack], bool]) -> str:
-    """Run a command, kill it and its children once `made` is true, and return its output."""
+def kill_when(stack: Stack, command: list[str], condition: Callable[[Stack], bool]) -> str:
+    """Run a command, kill it and its children once `condition` holds, and return its output."""
     process = stack.spawn(command)
     deadline = time.monotonic() + 300
-    while not made(stack):
+    while not condition(stack):
         assert process.poll() is None, process.communicate()[0]
         assert time.monotonic() < deadline
         # Poll often enough to see the object before the engine does, but stay within Hetzner's rate
         # limit.
         time.sleep(0.05)
     os.killpg(process.pid, signal.SIGKILL)
-    said, _ = process.communicate()
-    stack.log += said
-    return said
+    output, _ = process.communicate()
+    stack.log += output
+    return output

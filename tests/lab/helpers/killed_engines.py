@@ -7,7 +7,7 @@ import time
 from dataclasses import dataclass
 
 from tests.lab.helpers.availability import run_application
-from tests.lab.helpers.interrupted_runs import counts, interrupt
+from tests.lab.helpers.interrupted_runs import counts_as_progress, interrupt
 from tests.lab.helpers.stacks import TRACEBACK, Stack
 
 GONE_WITHIN = 10.0
@@ -30,7 +30,7 @@ def _progress_of(stack: Stack, removed: int) -> int:
     """
     Total progress of a run: two for each step (start, end) and each removed node (wiped, removed).
     """
-    steps = sum(number for step, number in stack.planned().items() if counts(*step))
+    steps = sum(number for step, number in stack.planned().items() if counts_as_progress(*step))
     return 2 * steps + 2 * removed
 
 
@@ -54,35 +54,38 @@ def kill_and_recover(stack: Stack, point: Point, removed: int = 0) -> str:
     assert TRACEBACK not in run.text, where
     assert "is not in the stack's state" not in run.text, where
     assert stack.helpers_left(within=2) == [], where
-    fates = {fate: run.text.count(f": {fate}") for fate in ("imported", "removed from the state")}
-    return f"{where}: recovered in {seconds:.0f} s, {fates}"
+    outcomes = {
+        outcome: run.text.count(f": {outcome}")
+        for outcome in ("imported", "removed from the state")
+    }
+    return f"{where}: recovered in {seconds:.0f} s, {outcomes}"
 
 
 def grow_and_shrink(stack: Stack, grow: Point, shrink: Point) -> None:
     """
     Scale from 1 control plane and 1 worker to 3 and 2, and back. Each run is killed and recovered.
     """
-    born = server_ids(stack)
+    original = server_ids(stack)
     stack.kubectl("create", "configmap", "kept")
     run_application(stack, replicas=3, budget=2)
     stack.set("controlPlanes", "3")
     stack.set("workers", "2")
     print(f"grow   {kill_and_recover(stack, grow)}")
-    grown = assert_whole(stack, control_planes=3, workers=2)
-    assert {name: grown[name] for name in born} == born
+    grown = assert_consistent(stack, control_planes=3, workers=2)
+    assert {name: grown[name] for name in original} == original
     stack.kubectl("rollout", "restart", "deployment/web")
     stack.kubectl("rollout", "status", "deployment/web", "--timeout=9m")
 
     stack.set("controlPlanes", "1")
     stack.set("workers", "1")
     print(f"shrink {kill_and_recover(stack, shrink, removed=3)}")
-    assert assert_whole(stack, control_planes=1, workers=1) == born
+    assert assert_consistent(stack, control_planes=1, workers=1) == original
     assert "kept" in stack.kubectl("get", "configmaps", "-o", "name")
 
 
-def assert_whole(stack: Stack, control_planes: int, workers: int) -> dict[str, int]:
+def assert_consistent(stack: Stack, control_planes: int, workers: int) -> dict[str, int]:
     """Check that the cluster is consistent and that `up` changes nothing. Return the server IDs."""
-    assert stack.agreed() == [
+    assert stack.consistent_nodes() == [
         *(f"{stack.name}-cp-{index}" for index in range(1, control_planes + 1)),
         *(f"{stack.name}-worker-{index}" for index in range(1, workers + 1)),
     ]

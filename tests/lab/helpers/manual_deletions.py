@@ -14,7 +14,7 @@ def delete_firewall(stack: Stack, role: str) -> None:
     firewall.delete()
 
 
-def refused(stack: Stack, *command: str) -> str:
+def assert_refused(stack: Stack, *command: str) -> str:
     """Return the output of a Pulumi command that must fail without a deletion or a crash."""
     objects = stack.cloud_objects()
     run = stack.run(*command, "--yes", "--skip-preview")
@@ -27,7 +27,7 @@ def refused(stack: Stack, *command: str) -> str:
 
 def refresh_as_advised(stack: Stack, *missing: str, command: str = "destroy") -> None:
     """Expect `command` to stop because of the `missing` objects, and run the refresh it prints."""
-    text = refused(stack, *command.split())
+    text = assert_refused(stack, *command.split())
     assert all(name in text for name in missing), text
     (refresh,) = set(re.findall("`pulumi (refresh [^`]*)`", text))
     stack.ok(*shlex.split(refresh), "--yes", "--skip-preview")

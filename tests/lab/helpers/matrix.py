@@ -98,17 +98,17 @@ NAT = {"own": "10.0.2.2", "given": "10.0.4.2"}
 
 def pairs(row: Row) -> set[tuple[str, str, str, str]]:
     """Every pair of axes with their values."""
-    return {(one, row[one], other, row[other]) for one, other in combinations(AXES, 2)}
+    return {(axis, row[axis], other, row[other]) for axis, other in combinations(AXES, 2)}
 
 
 def possible_pairs() -> set[tuple[str, str, str, str]]:
     """Pairs of values that some stack could have."""
     return {
-        (one, value, other, another)
-        for one, other in combinations(AXES, 2)
-        for value in AXES[one]
-        for another in AXES[other]
-        if not _excluded({one: value, other: another})
+        (axis, value, other, other_value)
+        for axis, other in combinations(AXES, 2)
+        for value in AXES[axis]
+        for other_value in AXES[other]
+        if not _excluded({axis: value, other: other_value})
     }
 
 
@@ -138,14 +138,14 @@ def settings(row: Row, network_id: int | None, gateway_manifest: Path) -> dict[s
         network_id: ID of the existing network, if the row uses one.
         gateway_manifest: File with the Gateway API CRDs.
     """
-    found: dict[str, Any] = {
+    values: dict[str, Any] = {
         "controlPlanes": row["controlPlanes"],
         "workers": row["workers"],
         "api.loadBalancer": row["balancer"],
         "cilium.routingMode": row["routing"],
         "cilium.encryption": row["encryption"],
         "cilium.hubble": row["hubble"],
-        "addons": {name: addons.ALL[name] for name in ADDONS[row["addons"]]},
+        "addons": {name: addons.ADDON_SETTINGS[name] for name in ADDONS[row["addons"]]},
     }
     switches = {
         "api.allowPublic": row["balancer"] == "public",
@@ -156,22 +156,22 @@ def settings(row: Row, network_id: int | None, gateway_manifest: Path) -> dict[s
         "network.ipv6": row["ipv6"] == "yes",
         "deleteVolumes": row["deleteVolumes"] == "yes",
     }
-    found |= {key: str(on).lower() for key, on in switches.items()}
+    values |= {key: str(on).lower() for key, on in switches.items()}
     if row["hostname"] == "yes":
-        found["apiHostname"] = hostname(row)
+        values["apiHostname"] = hostname(row)
     if row["gateway"] == "yes":
-        found["cilium.gatewayApiManifest"] = str(gateway_manifest)
+        values["cilium.gatewayApiManifest"] = str(gateway_manifest)
     if row["rdns"] == "yes":
-        found["network.rdns"] = "{name}.example.com"
+        values["network.rdns"] = "{name}.example.com"
     if row["routing"] == "native":
-        found |= {
+        values |= {
             "network.cidr": network_range(row),
             "podCidr": "10.0.128.0/20",
             "serviceCidr": "10.96.0.0/16",
         }
     if network_id is not None:
-        found["network.id"] = str(network_id)
-    return found | _exposure(row)
+        values["network.id"] = str(network_id)
+    return values | _exposure(row)
 
 
 def network_range(row: Row) -> str:
@@ -179,7 +179,7 @@ def network_range(row: Row) -> str:
     return "10.0.0.0/16" if row["routing"] == "native" else "10.0.0.0/21"
 
 
-def route_was_there(row: Row) -> bool:
+def has_existing_route(row: Row) -> bool:
     """Whether the network has a default route before the cluster is created."""
     return row["access"] == "private" and row["network"] == "given"
 
@@ -193,7 +193,9 @@ def _exposure(row: Row) -> dict[str, Any]:
     if row["access"] == "public":
         return {}
     public = {"network.publicNodes": "none" if row["access"] == "private" else "controlPlanes"}
-    return public if route_was_there(row) else {**public, "network.natGateway": NAT[row["network"]]}
+    return (
+        public if has_existing_route(row) else {**public, "network.natGateway": NAT[row["network"]]}
+    )
 
 
 def _excluded(values: Row) -> bool:

@@ -27,21 +27,21 @@ AGENT_SWITCHES = {
 """Options of Cilium's agents and the axes that they follow."""
 
 
-def nodes_have_the_addresses_that_they_may_have(row: Row, stack: Stack) -> None:
+def assert_node_addresses(row: Row, stack: Stack) -> None:
     """
     A private node has no public IP. A public node has a firewall, and IPv6 and rDNS as configured.
     """
-    shown = {one["name"]: one["publicAddress"] for one in stack.outputs()["nodes"]}
+    public_ips = {node["name"]: node["publicAddress"] for node in stack.outputs()["nodes"]}
     network = stack.cloud.networks.get_by_name(matrix.network_name(row))
     assert network is not None
     for server in _servers(stack):
         public = server.public_net
         assert [link.network.id for link in server.private_net] == [network.id]
         if _is_private(row, server):
-            assert (public.ipv4, public.ipv6, shown[server.name]) == (None, None, "")
+            assert (public.ipv4, public.ipv6, public_ips[server.name]) == (None, None, "")
             continue
-        assert public.ipv4.ip == shown[server.name]
-        assert [one.status for one in public.firewalls] == ["applied"]
+        assert public.ipv4.ip == public_ips[server.name]
+        assert [firewall.status for firewall in public.firewalls] == ["applied"]
         assert (public.ipv6 is not None) == (row["ipv6"] == "yes")
         addresses = [public.ipv4.dns_ptr]
         if public.ipv6 is not None:
@@ -52,7 +52,7 @@ def nodes_have_the_addresses_that_they_may_have(row: Row, stack: Stack) -> None:
         assert pod_routes(stack, network.name)["0.0.0.0/0"] == matrix.NAT[row["network"]]
 
 
-def the_api_is_served_at_every_address(row: Row, stack: Stack) -> None:
+def assert_api_endpoints(row: Row, stack: Stack) -> None:
     """
     Every endpoint is in the kubeconfig, responds, and has the API hostname in its certificate.
     """
@@ -79,7 +79,7 @@ def the_api_is_served_at_every_address(row: Row, stack: Stack) -> None:
     names = [f"api.{stack.name}.internal"]
     if row["hostname"] == "yes":
         names.append(matrix.hostname(row))
-    outside = stack.lab.vpn_url is None
+    was_disconnected = stack.lab.vpn_url is None
     vpn.connect(stack.lab, matrix.network_name(row))
     for context in named:
         for name in names:
@@ -87,11 +87,11 @@ def the_api_is_served_at_every_address(row: Row, stack: Stack) -> None:
                 f"--context={context}", f"--tls-server-name={name}", "get", "--raw=/readyz"
             )
             assert answer == "ok"
-    if outside:
+    if was_disconnected:
         vpn.disconnect(stack.lab)
 
 
-def agents_run_everywhere_as_they_were_told(row: Row, stack: Stack) -> None:
+def assert_cilium_modes(row: Row, stack: Stack) -> None:
     """Cilium's rendered configuration has the configured modes, and their workloads run."""
     config = agent_config(stack)
     assert config["routing-mode"] == row["routing"]
@@ -99,14 +99,18 @@ def agents_run_everywhere_as_they_were_told(row: Row, stack: Stack) -> None:
         matrix.network_range(row) if row["routing"] == "native" else "10.0.16.0/20"
     )
     for kind in ("wireguard", "ipsec"):
-        assert _on(config, f"enable-{kind}") == (row["encryption"] == kind)
+        assert _is_enabled(config, f"enable-{kind}") == (row["encryption"] == kind)
     for option, axis in AGENT_SWITCHES.items():
-        assert _on(config, option) == (row[axis] == "yes"), option
-    assert _on(config, "enable-hubble") == (row["hubble"] != "off")
+        assert _is_enabled(config, option) == (row[axis] == "yes"), option
+    assert _is_enabled(config, "enable-hubble") == (row["hubble"] != "off")
 
     secrets = _names(stack, "secrets")
     assert ("cilium-ipsec-keys" in secrets) == (row["encryption"] == "ipsec")
-    (agents,) = (one for one in objects(stack, "daemonsets") if one["metadata"]["name"] == "cilium")
+    (agents,) = (
+        daemon_set
+        for daemon_set in objects(stack, "daemonsets")
+        if daemon_set["metadata"]["name"] == "cilium"
+    )
     assert agents["status"]["numberReady"] == len(matrix.nodes(row))
     wanted = {"relay": {"hubble-relay"}, "ui": {"hubble-relay", "hubble-ui"}}
     eventually(
@@ -121,7 +125,7 @@ def agents_run_everywhere_as_they_were_told(row: Row, stack: Stack) -> None:
         assert definitions == []
 
 
-def addons_are_there_and_work(row: Row, stack: Stack) -> None:
+def assert_addons_work(row: Row, stack: Stack) -> None:
     """Each add-on has its Helm release and has taken effect on the nodes."""
     charts = {
         "cloudController": "hcloud-cloud-controller-manager",
@@ -151,7 +155,7 @@ def addons_are_there_and_work(row: Row, stack: Stack) -> None:
         eventually("there is a route for each node", lambda: wanted.items() <= _routes(row, stack))
 
 
-def the_application_has_what_it_asked_for(row: Row, stack: Stack) -> None:
+def assert_load_balancer_and_volume(row: Row, stack: Stack) -> None:
     """
     The load balancer reaches the schedulable nodes privately, and the volume belongs to the
     cluster.
@@ -160,9 +164,9 @@ def the_application_has_what_it_asked_for(row: Row, stack: Stack) -> None:
     if "cloudController" in names:
         (balancer,) = stack.cloud.load_balancers.get_all(label_selector="hcloud-ccm/service-uid")
         assert ip_address(balancer.private_net[0].ip) in WORKER_SUBNET
-        takers = [n for n in matrix.nodes(row) if "-worker-" in n] or matrix.nodes(row)
+        backends = [n for n in matrix.nodes(row) if "-worker-" in n] or matrix.nodes(row)
         ids = {server.name: server.id for server in _servers(stack)}
-        assert {target.server.id for target in balancer.targets} == {ids[name] for name in takers}
+        assert {target.server.id for target in balancer.targets} == {ids[name] for name in backends}
         assert {target.use_private_ip for target in balancer.targets} == {True}
     if "csi" in names:
         (volume,) = stack.cloud.volumes.get_all()
@@ -170,16 +174,16 @@ def the_application_has_what_it_asked_for(row: Row, stack: Stack) -> None:
 
 
 ALL: tuple[Callable[[Row, Stack], None], ...] = (
-    nodes_have_the_addresses_that_they_may_have,
-    the_api_is_served_at_every_address,
-    agents_run_everywhere_as_they_were_told,
-    addons_are_there_and_work,
+    assert_node_addresses,
+    assert_api_endpoints,
+    assert_cilium_modes,
+    assert_addons_work,
 )
 
 
 def _servers(stack: Stack) -> list[BoundServer]:
-    found: list[BoundServer] = stack.cloud.servers.get_all(label_selector=f"cluster={stack.name}")
-    return found
+    servers: list[BoundServer] = stack.cloud.servers.get_all(label_selector=f"cluster={stack.name}")
+    return servers
 
 
 def _is_private(row: Row, server: BoundServer) -> bool:
@@ -193,18 +197,18 @@ def _routes(row: Row, stack: Stack) -> Any:
 
 
 def _names(stack: Stack, kind: str) -> list[str]:
-    return [one["metadata"]["name"] for one in objects(stack, kind)]
+    return [resource["metadata"]["name"] for resource in objects(stack, kind)]
 
 
 def _available(stack: Stack, prefix: str) -> set[str]:
     """Deployments of which all replicas are available."""
     return {
-        one["metadata"]["name"]
-        for one in objects(stack, "deployments")
-        if one["metadata"]["name"].startswith(prefix)
-        and one["status"].get("availableReplicas") == one["spec"]["replicas"]
+        deployment["metadata"]["name"]
+        for deployment in objects(stack, "deployments")
+        if deployment["metadata"]["name"].startswith(prefix)
+        and deployment["status"].get("availableReplicas") == deployment["spec"]["replicas"]
     }
 
 
-def _on(config: dict[str, str], option: str) -> bool:
+def _is_enabled(config: dict[str, str], option: str) -> bool:
     return config.get(option, "false") == "true"

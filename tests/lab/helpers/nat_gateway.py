@@ -20,11 +20,11 @@ from tests.support.hetzner_steps import finish
 def own_network(stack: Stack, subnets: int) -> BoundNetwork:
     """Wait until the stack's own network has this many subnets, and return it."""
 
-    def found() -> BoundNetwork | None:
+    def complete_network() -> BoundNetwork | None:
         network = stack.cloud.networks.get_by_name(stack.name)
         return network if network and len(network.subnets or ()) == subnets else None
 
-    return eventually("the network is there", found)
+    return eventually("the network is there", complete_network)
 
 
 def up_with_gateway(stack: Stack, address: str) -> BoundServer:
@@ -32,8 +32,8 @@ def up_with_gateway(stack: Stack, address: str) -> BoundServer:
     Run `up` for a private cluster, and add the gateway that its nodes wait for once the network
     exists.
     """
-    with ThreadPoolExecutor() as beside:
-        gateway = beside.submit(lambda: nat_gateway(stack.cloud, own_network(stack, 2), address))
+    with ThreadPoolExecutor() as threads:
+        gateway = threads.submit(lambda: nat_gateway(stack.cloud, own_network(stack, 2), address))
         stack.up()
     return gateway.result()
 
@@ -46,7 +46,7 @@ def nat_gateway(cloud: Client, network: BoundNetwork, address: str) -> BoundServ
         address: Its private IP address. A subnet for it is created if needed.
     """
     subnet = IPv4Network(f"{address}/24", strict=False)
-    if str(subnet) not in {found.ip_range for found in network.subnets or ()}:
+    if str(subnet) not in {existing.ip_range for existing in network.subnets or ()}:
         finish(network.add_subnet(NetworkSubnet(str(subnet), "cloud", "eu-central")))
     created = cloud.servers.create(
         f"nat-{network.name}",

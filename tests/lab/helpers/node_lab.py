@@ -34,14 +34,14 @@ NETWORK = "10.0.0.0/21"
 T = TypeVar("T")
 
 
-PATIENCE = 180.0
+STEP_TIMEOUT = 180.0
 """
 Timeout of any step in seconds, sized for a busy machine. Only Cilium's startup on real nodes has
 its own.
 """
 
 
-def eventually(what: str, probe: Callable[[], T | None], seconds: float = PATIENCE) -> T:
+def eventually(expectation: str, probe: Callable[[], T | None], seconds: float = STEP_TIMEOUT) -> T:
     """Wait until `probe` returns a true value. It is retried if it raises."""
     deadline = time.monotonic() + seconds
     last: object = None
@@ -53,7 +53,7 @@ def eventually(what: str, probe: Callable[[], T | None], seconds: float = PATIEN
         except (AssertionError, CommandFailed, OSError, LookupError, ValueError) as error:
             last = error
         time.sleep(0.5)
-    raise AssertionError(f"not within {seconds:.0f} s: {what}; last: {last}")
+    raise AssertionError(f"not within {seconds:.0f} s: {expectation}; last: {last}")
 
 
 class CommandFailed(Exception):
@@ -61,11 +61,11 @@ class CommandFailed(Exception):
 
 
 def run(*command: str, stdin: str | None = None) -> str:
-    done = subprocess.run(command, capture_output=True, text=True, input=stdin, timeout=300)
-    if done.returncode:
-        raise CommandFailed(done.stderr)
+    process = subprocess.run(command, capture_output=True, text=True, input=stdin, timeout=300)
+    if process.returncode:
+        raise CommandFailed(process.stderr)
     # talosctl writes query results to stdout and status messages to stderr.
-    return done.stdout or done.stderr
+    return process.stdout or process.stderr
 
 
 class NodeLab:
@@ -100,9 +100,9 @@ class NodeLab:
             self.process = subprocess.Popen(command, stdout=log, stderr=log)
         eventually("lab-node answers", lambda: self.call("GET", "/_lab/health"))
 
-    def stop(self, how: signal.Signals = signal.SIGTERM) -> None:
+    def stop(self, stop_signal: signal.Signals = signal.SIGTERM) -> None:
         assert self.process
-        self.process.send_signal(how)
+        self.process.send_signal(stop_signal)
         self.process.wait(timeout=30)
 
     def call(self, method: str, path: str, body: object = None) -> Any:
@@ -155,24 +155,24 @@ class NodeLab:
 
     def commands(self) -> list[str]:
         """Command lines of everything that runs from this lab's state directory."""
-        found = []
+        command_lines = []
         for pid in self.children():
             with contextlib.suppress(OSError):
                 text = Path(f"/proc/{pid}/cmdline").read_text()
-                found.append(text.replace("\0", " "))
-        return found
+                command_lines.append(text.replace("\0", " "))
+        return command_lines
 
     def children(self) -> list[int]:
         """Process ids of everything that runs from this lab's state directory."""
-        found = []
+        pids = []
         for entry in Path("/proc").iterdir():
             if not entry.name.isdigit():
                 continue
             with contextlib.suppress(OSError):
                 arguments = (entry / "cmdline").read_bytes()
                 if str(self.directory).encode() in arguments and b"lab-node\0" not in arguments:
-                    found.append(int(entry.name))
-        return found
+                    pids.append(int(entry.name))
+        return pids
 
 
 class Cluster:
@@ -260,12 +260,12 @@ class Cluster:
     def get(self, node: str, resource: str) -> list[dict[str, Any]]:
         decoder = json.JSONDecoder()
         text = self.talosctl(node, "get", resource, "-o", "json")
-        found = []
+        resources = []
         while text := text.lstrip():
             value, end = decoder.raw_decode(text)
-            found.append(value)
+            resources.append(value)
             text = text[end:]
-        return found
+        return resources
 
     def apply(self, node: str, text: str, *options: str) -> str:
         """Run `talosctl apply-config` with this text, and return its output."""

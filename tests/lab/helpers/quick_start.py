@@ -35,6 +35,6 @@ def answers(lab: Lab, control_planes: str = "", workers: str = "") -> dict[str, 
 
 def lab_settings_command(lab: Lab) -> str:
     """The command that replaces Hetzner, the chart repositories and the lookup of the own IP."""
-    (command,) = (one for one in documented() if one.startswith("pulumi config set-all "))
+    (command,) = (line for line in documented() if line.startswith("pulumi config set-all "))
     command = command.replace("$HOME/oxide", shlex.quote(str(ROOT)))
     return f"{command} --plaintext hcloud:endpoint={lab.endpoint}"

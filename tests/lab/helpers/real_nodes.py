@@ -17,11 +17,11 @@ from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.stacks import Stack, make_stack
 from tests.support.vault import vault
 
-_LACKS = missing()
+_MISSING = missing()
 
 needs_real_nodes = [
     pytest.mark.real_nodes,
-    pytest.mark.skipif(bool(_LACKS), reason=f"real nodes need {' and '.join(_LACKS)}"),
+    pytest.mark.skipif(bool(_MISSING), reason=f"real nodes need {' and '.join(_MISSING)}"),
 ]
 
 ROUTER = "10.0.0.1"
@@ -92,7 +92,7 @@ def make_real_stack(lab: Lab, project: Path, **settings: object) -> Stack:
     return stack
 
 
-def serves(stack: Stack) -> bool:
+def is_service_reachable(stack: Stack) -> bool:
     """Whether the client eventually reaches the Service by its DNS name."""
     # After a boot, Cilium compiles its programs for a minute, or several on a busy machine.
     stack.kubectl("rollout", "status", "deploy/client", "--timeout=9m")
@@ -126,11 +126,15 @@ def at_routers(lab: Lab, *command: str) -> Iterator[None]:
 def in_network(lab: Lab, address: str, *command: str) -> None:
     """Run a command in the network namespace of the node or router with this IP address."""
 
-    def run(space: Path, *words: str) -> str:
-        return subprocess.check_output(["nsenter", f"--net={space}", *words], text=True)
+    def run(namespace: Path, *words: str) -> str:
+        return subprocess.check_output(["nsenter", f"--net={namespace}", *words], text=True)
 
-    (own,) = (one for one in _networks(lab) if f" {address}/32 " in run(one, "ip", "address"))
-    run(own, *command)
+    (matching,) = (
+        namespace
+        for namespace in _networks(lab)
+        if f" {address}/32 " in run(namespace, "ip", "address")
+    )
+    run(matching, *command)
 
 
 def _networks(lab: Lab) -> list[Path]:
@@ -147,7 +151,7 @@ def _is_network(fd: Path) -> bool:
         return False
 
 
-def answers(stack: Stack, url: str) -> bool:
+def responds(stack: Stack, url: str) -> bool:
     """Whether the client pod gets a response from the URL."""
     try:
         return bool(get(stack, url))

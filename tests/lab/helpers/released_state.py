@@ -120,7 +120,7 @@ def untouched_nodes(
     new_flag = "|^kube-controller-manager |^no-reboot: Applied" if has_old_flag else ""
     cilium = "|kube-system/cilium-" if is_encrypted and version in _WITH_XDP else ""
     harmless = re.compile(f"ready$|/{CLUSTER_AUTOSCALER}-{new_flag}{cilium}")
-    events = [one for one in of_stack(stack, after=before) if not harmless.search(one.detail)]
+    events = [event for event in of_stack(stack, after=before) if not harmless.search(event.detail)]
     assert events == []
     moved = {f"oxide:index:NodeConfig.inputs.{name}" for name in MOVED_TO_NODE}
     moved.add("oxide:index:Repairs")

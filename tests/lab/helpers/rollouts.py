@@ -8,7 +8,7 @@ from tests.lab.helpers.stacks import TRACEBACK
 WAITING = "lab.oxide/waiting"
 
 
-def waiting(values, reason):
+def stuck_pod_settings(values, reason):
     """The setting that keeps the pods with these Helm values from starting on emulated nodes."""
     return {f'{values}.podAnnotations["{WAITING}"]': reason}
 

@@ -7,19 +7,21 @@ import time
 from pathlib import Path
 
 from oxide_components.common.facts.rotation import ANNOTATION
-from tests.lab.helpers.interrupted_runs import UP, killed
-from tests.lab.helpers.stacks import Stack, typed
+from tests.lab.helpers.interrupted_runs import UP, kill_when
+from tests.lab.helpers.stacks import Stack, run_shell
 
-SETTING = "credentials.generation"
+GENERATION_SETTING = "credentials.generation"
 
 _FILES = ("kubeconfig", "talosconfig")
 
 
-def access(stack: Stack) -> None:
+def refresh_credentials(stack: Stack) -> None:
     """Make the stack's kubectl and talosctl use the credentials from `oxide access`."""
     copies = (f"cp ${name.upper()} {name}.secret" for name in _FILES)
-    done = typed(stack.lab, stack.project, "; ".join(['eval "$(bin/oxide access)"', *copies]))
-    assert done.returncode == 0, done.stdout
+    process = run_shell(
+        stack.lab, stack.project, "; ".join(['eval "$(bin/oxide access)"', *copies])
+    )
+    assert process.returncode == 0, process.stdout
 
 
 def saved_credentials(stack: Stack, name: str) -> Path:
@@ -39,18 +41,20 @@ def rejections(stack: Stack, folder: Path) -> list[str]:
         f"talosctl --talosconfig={folder}/talosconfig -n 10.0.0.11 version",
     )
     runs = (
-        subprocess.run(shlex.split(one), env=stack.env, capture_output=True, text=True, check=False)
-        for one in commands
+        subprocess.run(
+            shlex.split(command), env=stack.env, capture_output=True, text=True, check=False
+        )
+        for command in commands
     )
     return [run.stderr for run in runs if run.returncode]
 
 
 def assert_rejected(stack: Stack, folder: Path) -> None:
     """Both APIs reject the client certificates. The clients have to trust the servers."""
-    of_kubectl, of_talosctl = rejections(stack, folder)
-    assert "You must be logged in" in of_kubectl
-    assert "unknown authority" not in of_talosctl
-    assert "tls: " in of_talosctl or "broken pipe" in of_talosctl or "reset" in of_talosctl
+    kubectl_error, talosctl_error = rejections(stack, folder)
+    assert "You must be logged in" in kubectl_error
+    assert "unknown authority" not in talosctl_error
+    assert "tls: " in talosctl_error or "broken pipe" in talosctl_error or "reset" in talosctl_error
 
 
 def stages(stack: Stack) -> dict[str, str | None]:
@@ -58,13 +62,14 @@ def stages(stack: Stack) -> dict[str, str | None]:
     return {name: node["metadata"]["annotations"].get(ANNOTATION) for name, node in nodes}
 
 
-def restarted(stack: Stack) -> set[str]:
+def restarted_workloads(stack: Stack) -> set[str]:
     """Return the workloads in kube-system that Oxide has restarted for a new CA."""
     listing = stack.kubectl("-n", "kube-system", "get", "deployments,daemonsets", "-o", "json")
     return {
-        one["metadata"]["name"]
-        for one in json.loads(listing)["items"]
-        if "oxide/restarted-for-ca" in one["spec"]["template"]["metadata"].get("annotations", {})
+        workload["metadata"]["name"]
+        for workload in json.loads(listing)["items"]
+        if "oxide/restarted-for-ca"
+        in workload["spec"]["template"]["metadata"].get("annotations", {})
     }
 
 
@@ -79,4 +84,4 @@ def kill_at(stack: Stack, node: str, stage: str) -> None:
             # The API server restarts.
             return False
 
-    killed(stack, UP, is_reached)
+    kill_when(stack, UP, is_reached)

@@ -53,9 +53,9 @@ class Run:
     @property
     def changes(self) -> dict[str, int]:
         """Operations by kind, as the summary counts them; unchanged resources left out."""
-        found = {kind: int(count) for count, kind in _SUMMARY.findall(self.text)}
-        found.pop("unchanged", None)
-        return found
+        counts = {kind: int(count) for count, kind in _SUMMARY.findall(self.text)}
+        counts.pop("unchanged", None)
+        return counts
 
 
 class Stack:
@@ -104,10 +104,12 @@ class Stack:
 
     def run(self, *arguments: str, timeout: float | None = None) -> Run:
         """Run a pulumi command and capture its output."""
-        return self._ended(["pulumi", "--non-interactive", "--color=never", *arguments], timeout)
+        return self._run_logged(
+            ["pulumi", "--non-interactive", "--color=never", *arguments], timeout
+        )
 
-    def _ended(self, command: Sequence[str], timeout: float | None = None) -> Run:
-        done = subprocess.run(
+    def _run_logged(self, command: Sequence[str], timeout: float | None = None) -> Run:
+        process = subprocess.run(
             command,
             cwd=self.project,
             env=self.env,
@@ -119,8 +121,8 @@ class Stack:
             timeout=timeout or (1800 if self.lab.has_real_nodes else 900),
             check=False,
         )
-        self.log += done.stdout
-        return Run(done.returncode, done.stdout)
+        self.log += process.stdout
+        return Run(process.returncode, process.stdout)
 
     def ok(self, *arguments: str) -> Run:
         """Run a command that must succeed."""
@@ -172,20 +174,20 @@ class Stack:
 
     def outputs(self) -> dict[str, Any]:
         """All outputs in plain text. Not kept in the log."""
-        shown = self._quiet("stack", "output", "--json", "--show-secrets")
+        shown = self._run_unlogged("stack", "output", "--json", "--show-secrets")
         outputs: dict[str, Any] = json.loads(shown)
         return outputs
 
     def state(self, *, plain: bool = False) -> str:
         """The exported state, encrypted or in plain text. Not kept in the log."""
-        return self._quiet("stack", "export", *(["--show-secrets"] if plain else []))
+        return self._run_unlogged("stack", "export", *(["--show-secrets"] if plain else []))
 
     def resources(self) -> list[dict[str, Any]]:
         """Resources in the state, read from its file because an export takes half a second."""
         file = self.lab.state_of(self.project, self.name)
         latest = json.loads(file.read_text())["checkpoint"].get("latest") or {}
-        found: list[dict[str, Any]] = latest.get("resources", [])
-        return found
+        resources: list[dict[str, Any]] = latest.get("resources", [])
+        return resources
 
     def server_urn(self, name: str) -> str:
         """URN of the server of that name."""
@@ -238,7 +240,7 @@ class Stack:
         name = slice(head.index("HOSTNAME"), head.index("PEER URLS"))
         return sorted(row[name].strip() for row in rows if row.split()[-1] == "false")
 
-    def agreed(self) -> list[str]:
+    def consistent_nodes(self) -> list[str]:
         """
         Assert that Hetzner, etcd, Kubernetes and the state list the same nodes. Return their names.
         """
@@ -264,16 +266,16 @@ class Stack:
     def recover(self) -> Run:
         """The recovery command, as after a killed engine."""
         command = [sys.executable, "-m", "oxide_components.commands", "recover", "--yes"]
-        return self._ended(command)
+        return self._run_logged(command)
 
     def diagnose(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         return self.oxide("diagnose", *arguments)
 
     def assert_healthy(self, *arguments: str) -> str:
         """Assert that `oxide diagnose` finds no problem, and return its output."""
-        done = self.diagnose(*arguments)
-        assert done.returncode == 0, done.stdout + done.stderr
-        return done.stdout
+        process = self.diagnose(*arguments)
+        assert process.returncode == 0, process.stdout + process.stderr
+        return process.stdout
 
     def oxide(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         """Run `oxide`. Its output is not kept in the log."""
@@ -303,7 +305,7 @@ class Stack:
         """
         official = re.compile("/pulumi-(resource|language)-" if killed else "/pulumi-resource-")
         deadline = time.monotonic() + within
-        while left := [one for one in self.helpers_left(0) if not official.search(one)]:
+        while left := [command for command in self.helpers_left(0) if not official.search(command)]:
             if time.monotonic() >= deadline:
                 break
             time.sleep(0.2)
@@ -326,11 +328,11 @@ class Stack:
             "placement groups": cloud.placement_groups,
             "load balancers": cloud.load_balancers,
         }
-        found = {
-            kind: sorted(one.name for one in listing.get_all(label_selector=selector))
+        names_by_kind = {
+            kind: sorted(resource.name for resource in listing.get_all(label_selector=selector))
             for kind, listing in kinds.items()
         }
-        return {kind: names for kind, names in found.items() if names}
+        return {kind: names for kind, names in names_by_kind.items() if names}
 
     def discard(self) -> None:
         """Delete the servers to free the CPU. The rest is cleaned up after the test file."""
@@ -342,7 +344,7 @@ class Stack:
         """Environment of all commands."""
         return self.lab.env()
 
-    def _quiet(self, *arguments: str) -> str:
+    def _run_unlogged(self, *arguments: str) -> str:
         return subprocess.run(
             ["pulumi", "--non-interactive", *arguments],
             cwd=self.project,
@@ -358,7 +360,7 @@ class Stack:
             descriptor = os.open(file, os.O_WRONLY | os.O_CREAT, 0o600)
             with os.fdopen(descriptor, "w") as stream:
                 stream.write(self.outputs()[output])
-        done = subprocess.run(
+        process = subprocess.run(
             [tool, *arguments],
             env={**self.env, variable: str(file)},
             capture_output=True,
@@ -366,8 +368,8 @@ class Stack:
             check=False,
             timeout=600,
         )
-        assert done.returncode == 0, f"{tool} {' '.join(arguments)}: {done.stderr}"
-        return done.stdout
+        assert process.returncode == 0, f"{tool} {' '.join(arguments)}: {process.stderr}"
+        return process.stdout
 
 
 def _text(value: object) -> str:
@@ -388,7 +390,7 @@ def ready_rows(text: str) -> int:
     return len(re.findall(r"^\S+ +Ready ", text, re.MULTILINE))
 
 
-def typed(
+def run_shell(
     lab: Lab, project: Path, script: str, answer: str = ""
 ) -> subprocess.CompletedProcess[str]:
     """

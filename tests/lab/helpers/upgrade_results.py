@@ -21,17 +21,17 @@ def touched(stack: Stack, after: int) -> set[str]:
     return {event.node for event in node_events.of_stack(stack, *_TOUCHES, after=after)}
 
 
-def running(stack: Stack) -> dict[str, str]:
+def running_versions(stack: Stack) -> dict[str, str]:
     """Talos version that each node has last reported."""
-    found = {}
+    versions = {}
     for name, node in stack.nodes().items():
         match = re.fullmatch(r"Talos \((.+)\)", node["status"]["nodeInfo"]["osImage"])
         assert match, node["status"]["nodeInfo"]
-        found[name] = match[1]
-    return found
+        versions[name] = match[1]
+    return versions
 
 
-def recorded(stack: Stack) -> dict[str, str]:
+def recorded_versions(stack: Stack) -> dict[str, str]:
     """Talos version of each node in the state."""
     return {node["node_name"]: node["talos_version"] for node in _nodes(stack)}
 
@@ -46,15 +46,15 @@ def cordoned(stack: Stack) -> list[str]:
     return sorted(n for n, node in stack.nodes().items() if node["spec"].get("unschedulable"))
 
 
-def said(text: str, kind: str, name: str) -> str:
+def diagnostics_of(text: str, kind: str, name: str) -> str:
     """
     The text under one Oxide resource in a command's `Diagnostics`, on one line. Empty if none.
     """
     _, _, messages = text.partition("Diagnostics:")
-    found = re.search(
+    match = re.search(
         rf"oxide:index:{kind} \({re.escape(name)}\):\n(.+?)(\n\n|\Z)", messages, re.DOTALL
     )
-    return " ".join(found[1].split()) if found else ""
+    return " ".join(match[1].split()) if match else ""
 
 
 def assert_one_at_a_time(stack: Stack, names: Collection[str], after: int) -> None:
@@ -68,15 +68,17 @@ def assert_one_at_a_time(stack: Stack, names: Collection[str], after: int) -> No
     installed = groupby(e.node for e in events if e.kind == "upgrade-begin")
     assert [name for name, _ in installed] == list(names)
     assert [e.node for e in events if e.kind == "reboot-begin"] == list(names)
-    away = ""
+    upgrading = ""
     for event in events:
         if event.kind == "upgrade-begin":
-            assert away in ("", event.node), f"{event.node} was touched while {away} was away"
-            away = event.node
+            assert upgrading in ("", event.node), (
+                f"{event.node} was touched while {upgrading} was away"
+            )
+            upgrading = event.node
         elif event.kind == "reboot-end":
-            assert event.node == away
-            away = ""
-    assert away == ""
+            assert event.node == upgrading
+            upgrading = ""
+    assert upgrading == ""
 
 
 def _nodes(stack: Stack) -> list[dict[str, Any]]:

@@ -62,10 +62,10 @@ def stack(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
     wrapper.write_text(f'#!/bin/sh\necho "$1" >>"{calls}"\nexec "{paths.BIN}/talosctl" "$@"\n')
     wrapper.chmod(0o700)
     monkeypatch.setenv("PATH", str(tmp_path))
-    made = Stack(calls)
+    stack = Stack(calls)
     monkeypatch.setattr(
-        config_validation, "log_warning", lambda _, text: made.warnings.append(text)
+        config_validation, "log_warning", lambda _, text: stack.warnings.append(text)
     )
     talosctl.client_problem.cache_clear()
-    yield made
+    yield stack
     talosctl.client_problem.cache_clear()

@@ -17,19 +17,21 @@ Results = dict[str, dict[str, Any]]
 
 
 def only(*checks: str) -> str:
-    return "--skip=" + ",".join(one for one in Check if one not in checks)
+    return "--skip=" + ",".join(check for check in Check if check not in checks)
 
 
 def verify(stack: Stack, *options: str) -> tuple[int, Results]:
     """Return the exit code and the results by check. The namespace must be gone afterwards."""
-    done = stack.oxide(*COMMAND, *options)
-    assert done.stdout, done.stderr
-    assert "oxide-verify" not in stack.kubectl("get", "namespaces"), done.stderr
-    return done.returncode, {one["check"]: one for one in json.loads(done.stdout)["checks"]}
+    process = stack.oxide(*COMMAND, *options)
+    assert process.stdout, process.stderr
+    assert "oxide-verify" not in stack.kubectl("get", "namespaces"), process.stderr
+    return process.returncode, {
+        outcome["check"]: outcome for outcome in json.loads(process.stdout)["checks"]
+    }
 
 
 def passed(results: Results) -> list[str]:
-    return [check for check, one in results.items() if one["status"] == "passed"]
+    return [check for check, outcome in results.items() if outcome["status"] == "passed"]
 
 
 def failure(results: Results, check: str) -> dict[str, str]:
@@ -39,11 +41,11 @@ def failure(results: Results, check: str) -> dict[str, str]:
     return results[check]["findings"][0]
 
 
-def follow(stack: Stack, finding: dict[str, str]) -> None:
+def run_fix(stack: Stack, finding: dict[str, str]) -> None:
     """Run the first command of a finding's fix, as it is printed."""
     stack.kubectl("version", "--client")
     fix = stack.spawn(
         ["sh", "-c", f"KUBECONFIG=kubeconfig.secret {finding['next_step'].split('`')[1]}"]
     )
-    said, _ = fix.communicate(timeout=60)
-    assert fix.returncode == 0, said
+    output, _ = fix.communicate(timeout=60)
+    assert fix.returncode == 0, output

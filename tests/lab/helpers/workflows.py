@@ -6,7 +6,7 @@ from collections.abc import Mapping
 import yaml
 
 from tests.lab.helpers import verify_command
-from tests.lab.helpers.stacks import TRACEBACK, Stack, typed
+from tests.lab.helpers.stacks import TRACEBACK, Stack, run_shell
 
 RUNNER = "127.0.0.1"
 
@@ -36,10 +36,10 @@ def on_runner(stack: Stack, script: str) -> Step:
     site.mkdir(exist_ok=True)
     (site / "sitecustomize.py").write_text(_LOOKUP)
     variables = f"export STACK={stack.name} PYTHONPATH=$PWD/site"
-    done = typed(stack.lab, stack.project, f"{variables}\n{script}")
-    print(f"$ {script}\n{done.stdout}")
-    assert TRACEBACK not in done.stdout
-    return done
+    process = run_shell(stack.lab, stack.project, f"{variables}\n{script}")
+    print(f"$ {script}\n{process.stdout}")
+    assert TRACEBACK not in process.stdout
+    return process
 
 
 def run_workflow(stack: Stack, file: str, prelude: str = "") -> list[Step]:

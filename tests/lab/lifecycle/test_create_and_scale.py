@@ -31,7 +31,7 @@ from oxide_components.common.facts.versions import (
 from oxide_components.engine.compression import PACKED
 from oxide_components.engine.shared_credentials import CREDENTIALS
 from oxide_components.provider.nodes.connection import issued_kubeconfig
-from tests.lab.helpers.stacks import NODE, SERVER, TRACEBACK, Stack, ready_rows, typed
+from tests.lab.helpers.stacks import NODE, SERVER, TRACEBACK, Stack, ready_rows, run_shell
 from tests.support import ROOT, recipes, vault
 from tests.support.documented_commands import position, runnable
 from tests.support.sdk import SDK_LABELS_FRAMES
@@ -50,7 +50,7 @@ VOLUME: dict[str, Any] = {
 
 
 @pytest.fixture(scope="module")
-def life(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
+def stack(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
     """
     The cluster of a new stack in a checkout, created with the commands of Oxide's first releases.
     """
@@ -72,28 +72,28 @@ def life(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
         eval "$(bin/oxide access)"
         kubectl get nodes
     """
-    done = typed(lab, project, script, lab.token)
+    process = run_shell(lab, project, script, lab.token)
     stack = Stack(lab, project, "prod")
-    stack.log += done.stdout
-    assert done.returncode == 0, stack.log
+    stack.log += process.stdout
+    assert process.returncode == 0, stack.log
     # With the passphrase, every further command would spend a second deriving the key.
     stack.ok("stack", "change-secrets-provider", vault.KEY)
-    assert ready_rows(done.stdout) == len(NODES)
+    assert ready_rows(process.stdout) == len(NODES)
     modes = {file.stat().st_mode & 0o777 for file in (home / ".oxide").rglob("*config")}
     assert modes == {0o600}
     return stack
 
 
-def test_every_node_is_ready_at_the_configured_version(life: Stack) -> None:
-    assert life.ready_nodes() == NODES
-    versions = {n["status"]["nodeInfo"]["kubeletVersion"] for n in life.nodes().values()}
+def test_every_node_is_ready_at_the_configured_version(stack: Stack) -> None:
+    assert stack.ready_nodes() == NODES
+    versions = {n["status"]["nodeInfo"]["kubeletVersion"] for n in stack.nodes().values()}
     assert versions == {f"v{DEFAULT_KUBERNETES_VERSION}"}
 
 
-def test_nodes_use_private_addresses_among_themselves(life: Stack) -> None:
+def test_nodes_use_private_addresses_among_themselves(stack: Stack) -> None:
     addresses = {
         name: [a["address"] for a in node["status"]["addresses"] if a["type"] == "InternalIP"]
-        for name, node in life.nodes().items()
+        for name, node in stack.nodes().items()
     }
 
     assert addresses["prod-cp-1"] == ["10.0.0.11"]
@@ -101,9 +101,9 @@ def test_nodes_use_private_addresses_among_themselves(life: Stack) -> None:
     assert all(a[0].startswith("10.0.1.") for n, a in addresses.items() if "worker" in n)
 
 
-def test_cilium_is_a_deployed_release_that_goes_through_kubeprism(life: Stack) -> None:
+def test_cilium_is_a_deployed_release_that_goes_through_kubeprism(stack: Stack) -> None:
     # Helm's own record, read without helm, which `make up` does not install.
-    stored = life.kubectl("get", "secrets", "-A", "-l", "owner=helm", "-o", "json")
+    stored = stack.kubectl("get", "secrets", "-A", "-l", "owner=helm", "-o", "json")
     (secret,) = json.loads(stored)["items"]
     encoded = base64.b64decode(secret["data"]["release"])
     release = json.loads(gzip.decompress(base64.b64decode(encoded)))
@@ -116,8 +116,8 @@ def test_cilium_is_a_deployed_release_that_goes_through_kubeprism(life: Stack) -
     assert values["kubeProxyReplacement"] is True
 
 
-def test_pods_are_kept_from_the_metadata_address(life: Stack) -> None:
-    (policy,) = json.loads(life.kubectl("get", "ciliumclusterwidenetworkpolicies", "-o", "json"))[
+def test_a_network_policy_denies_pods_the_metadata_address(stack: Stack) -> None:
+    (policy,) = json.loads(stack.kubectl("get", "ciliumclusterwidenetworkpolicies", "-o", "json"))[
         "items"
     ]
 
@@ -125,39 +125,39 @@ def test_pods_are_kept_from_the_metadata_address(life: Stack) -> None:
     assert policy["spec"]["enableDefaultDeny"]["egress"] is False
 
 
-def test_etcd_has_one_member_per_control_plane_on_private_addresses(life: Stack) -> None:
-    members = life.talosctl("-n", "10.0.0.12", "etcd", "members")
+def test_etcd_has_one_member_per_control_plane_on_private_addresses(stack: Stack) -> None:
+    members = stack.talosctl("-n", "10.0.0.12", "etcd", "members")
 
     for index in (1, 2, 3):
         assert f"prod-cp-{index}" in members
         assert f"https://10.0.0.1{index}:2380" in members
 
 
-def test_every_context_of_the_kubeconfig_works(life: Stack) -> None:
-    contexts = life.kubectl("config", "get-contexts", "-o", "name").split()
+def test_every_context_of_the_kubeconfig_works(stack: Stack) -> None:
+    contexts = stack.kubectl("config", "get-contexts", "-o", "name").split()
 
     assert contexts == ["admin@prod", "admin@prod-cp-1", "admin@prod-cp-2", "admin@prod-cp-3"]
     for context in contexts:
-        assert life.kubectl("--context", context, "get", "--raw", "/readyz") == "ok"
+        assert stack.kubectl("--context", context, "get", "--raw", "/readyz") == "ok"
 
 
 def test_the_api_accepts_the_kubeconfig_that_a_repair_issues_from_the_machine_config(
-    life: Stack, monkeypatch: pytest.MonkeyPatch
+    stack: Stack, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setenv("PATH", life.env["PATH"])
-    outputs = life.outputs()
+    monkeypatch.setenv("PATH", stack.env["PATH"])
+    outputs = stack.outputs()
     address = urlsplit(outputs["endpoint"]).hostname
     endpoints = [Endpoint(name=NODES[0], private_address="10.0.0.11", public_address=address)]
     with Talosctl(outputs["talosconfig"]) as talosctl:
         config = TalosNode(talosctl, NODES[0], "10.0.0.11", endpoints).config()
 
-    kubeconfig = issued_kubeconfig(config, endpoints, life.name)
+    kubeconfig = issued_kubeconfig(config, endpoints, stack.name)
 
     assert [node.name for node in KubernetesApi(kubeconfig).list_nodes()] == NODES
 
 
-def test_outputs_name_every_node(life: Stack) -> None:
-    outputs = life.outputs()
+def test_outputs_name_every_node(stack: Stack) -> None:
+    outputs = stack.outputs()
 
     assert [node["name"] for node in outputs["nodes"]] == NODES
     assert set(outputs["nodes"][0]) == {"name", "role", "pool", "privateAddress", "publicAddress"}
@@ -169,29 +169,29 @@ def test_outputs_name_every_node(life: Stack) -> None:
     }
 
 
-def test_a_refresh_finds_no_drift_and_a_second_up_changes_nothing(life: Stack) -> None:
-    life.ok("refresh", "--yes", "--skip-preview")
+def test_a_refresh_finds_no_drift_and_a_second_up_changes_nothing(stack: Stack) -> None:
+    stack.ok("refresh", "--yes", "--skip-preview")
 
-    assert life.up().changes == {}
+    assert stack.up().changes == {}
 
 
-def test_a_node_is_looked_at_and_changed_with_credentials_that_its_rows_do_not_hold(
-    life: Stack,
+def test_a_node_is_refreshed_and_updated_without_credentials_in_its_state(
+    stack: Stack,
 ) -> None:
-    life.kubectl("annotate", "node", "prod-worker-2", f"{CORDONED}=true")
-    life.kubectl("cordon", "prod-worker-2")
-    life.ok("refresh", "--yes", "--skip-preview")
+    stack.kubectl("annotate", "node", "prod-worker-2", f"{CORDONED}=true")
+    stack.kubectl("cordon", "prod-worker-2")
+    stack.ok("refresh", "--yes", "--skip-preview")
     targets = [f"--target=**:{kind}::cluster-worker-2" for kind in ("Node", "NodeConfig")]
-    run = life.ok("up", "--yes", "--skip-preview", *targets)
-    rows = [r for r in life.resources() if r["type"] in (NODE, "oxide:index:NodeConfig")]
+    run = stack.ok("up", "--yes", "--skip-preview", *targets)
+    rows = [r for r in stack.resources() if r["type"] in (NODE, "oxide:index:NodeConfig")]
 
     assert run.changes == {"updated": 1}
-    assert "unschedulable" not in life.nodes()["prod-worker-2"]["spec"]
+    assert "unschedulable" not in stack.nodes()["prod-worker-2"]["spec"]
     assert len(rows) == 10
     assert all(CREDENTIALS.isdisjoint({**row["inputs"], **row["outputs"]}) for row in rows)
 
 
-def test_no_changed_setting_replaces_or_updates_a_server(life: Stack) -> None:
+def test_no_changed_setting_replaces_or_updates_a_server(stack: Stack) -> None:
     changes = {
         "talosVersion": "v1.14.7",
         "kubernetesVersion": "1.36.7",
@@ -199,24 +199,24 @@ def test_no_changed_setting_replaces_or_updates_a_server(life: Stack) -> None:
         "controlPlaneServerType": "cx43",
     }
     for key, value in changes.items():
-        life.set(key, value)
+        stack.set(key, value)
     try:
-        planned = life.planned()
+        planned = stack.planned()
     finally:
         for key in changes:
-            life.unset(key)
+            stack.unset(key)
 
     # All nodes are updated: three control planes get a new type, and two workers the other changes.
     assert planned["update", NODE] == len(NODES)
     assert [step for step in planned if step[1] == SERVER] == []
 
 
-def test_a_changed_identity_is_rejected_in_the_preview_with_the_fix(life: Stack) -> None:
-    life.set("podCidr", "10.8.0.0/16")
+def test_a_changed_identity_is_rejected_in_the_preview_with_the_fix(stack: Stack) -> None:
+    stack.set("podCidr", "10.8.0.0/16")
     try:
-        run = life.run("preview")
+        run = stack.run("preview")
     finally:
-        life.unset("podCidr")
+        stack.unset("podCidr")
 
     assert run.code != 0
     assert "oxide:podCidr: 10.0.16.0/20 cannot become 10.8.0.0/16" in run.text
@@ -226,13 +226,13 @@ def test_a_changed_identity_is_rejected_in_the_preview_with_the_fix(life: Stack)
     assert TRACEBACK not in run.text
 
 
-def test_five_workers_add_exactly_three_servers_and_their_nodes(life: Stack) -> None:
-    before = {r["urn"]: r.get("id") for r in life.resources()}
-    life.set("workers", "5")
-    planned = typed(life.lab, life.project, "bin/oxide plan --json --detailed-exitcode")
-    life.log += planned.stdout
-    run = life.up()
-    after = {r["urn"]: r.get("id") for r in life.resources()}
+def test_five_workers_add_exactly_three_servers_and_their_nodes(stack: Stack) -> None:
+    before = {r["urn"]: r.get("id") for r in stack.resources()}
+    stack.set("workers", "5")
+    planned = run_shell(stack.lab, stack.project, "bin/oxide plan --json --detailed-exitcode")
+    stack.log += planned.stdout
+    run = stack.up()
+    after = {r["urn"]: r.get("id") for r in stack.resources()}
 
     added = sorted(urn.rsplit("::", 1)[-1] for urn in after.keys() - before.keys())
     # A server, the node on it, the node's config, and the server's deletion.
@@ -241,41 +241,41 @@ def test_five_workers_add_exactly_three_servers_and_their_nodes(life: Stack) -> 
     assert {urn: after.get(urn) for urn in before} == before
     # The roster has the list of nodes.
     assert run.changes == {"created": 12, "updated": 1}
-    assert len(life.ready_nodes()) == 8
+    assert len(stack.ready_nodes()) == 8
     # The plan predicted this.
-    steps = [(one["node"], one["effect"]) for one in json.loads(planned.stdout)["nodes"]]
+    steps = [(step["node"], step["effect"]) for step in json.loads(planned.stdout)["nodes"]]
     assert planned.returncode == 2
     assert steps == [(f"prod-worker-{i}", "created") for i in (3, 4, 5)]
 
 
-def test_a_log_is_read_through_talos_as_documented(life: Stack) -> None:
-    listed = life.talosctl("containers", "-k")
+def test_a_log_is_read_through_talos_as_documented(stack: Stack) -> None:
+    listed = stack.talosctl("containers", "-k")
     (node, container), *_ = re.findall(r"^(\S+) .*└─ (\S+:kube-apiserver\S*)", listed, re.MULTILINE)
 
-    assert "apiserver" in life.talosctl("-n", node, "logs", "-k", container)
+    assert "apiserver" in stack.talosctl("-n", node, "logs", "-k", container)
 
 
-def test_a_kubeconfig_is_recreated_without_anything_else(life: Stack) -> None:
-    before = life.outputs()["kubeconfig"]
-    run = life.ok(
+def test_replacing_the_kubeconfig_changes_no_server_or_node(stack: Stack) -> None:
+    before = stack.outputs()["kubeconfig"]
+    run = stack.ok(
         *("up", "--yes", "--skip-preview"),
         *("--replace", "**talos:cluster/kubeconfig:Kubeconfig::cluster-cp-kubeconfig"),
     )
 
-    after = credentials(life.outputs()["kubeconfig"])
+    after = credentials(stack.outputs()["kubeconfig"])
     assert after.client_certificate != credentials(before).client_certificate
     assert after.certificate_authority == credentials(before).certificate_authority
     # Only the Kubernetes provider gets the new kubeconfig. Servers and nodes are unchanged.
     assert run.changes == {"replaced": 1, "updated": 1}
 
 
-def test_documented_commands_work_as_printed(life: Stack) -> None:
-    settings = life.project / "Pulumi.prod.yaml"
+def test_documented_commands_work_as_printed(stack: Stack) -> None:
+    settings = stack.project / "Pulumi.prod.yaml"
     saved = settings.read_text()
-    life.kubectl("create", "namespace", "storage")
-    life.apply(VOLUME)
-    (life.project.parent / "registry.yaml").write_text(_patch("talos.md", "RegistryAuthConfig"))
-    (life.project / "tailscale.yaml").write_text(_patch("access.md", "ExtensionServiceConfig"))
+    stack.kubectl("create", "namespace", "storage")
+    stack.apply(VOLUME)
+    (stack.project.parent / "registry.yaml").write_text(_patch("talos.md", "RegistryAuthConfig"))
+    (stack.project / "tailscale.yaml").write_text(_patch("access.md", "ExtensionServiceConfig"))
     placeholders = {
         "<your address>": "127.0.0.1",
         "age1...": str(pyrage.x25519.Identity.generate().to_public()),
@@ -287,45 +287,45 @@ def test_documented_commands_work_as_printed(life: Stack) -> None:
         script = command
         for placeholder, value in placeholders.items():
             script = script.replace(placeholder, value)
-        done = typed(life.lab, life.project, script)
-        if done.returncode or re.search(f"{TRACEBACK}|Flag .* deprecated", done.stdout):
+        process = run_shell(stack.lab, stack.project, script)
+        if process.returncode or re.search(f"{TRACEBACK}|Flag .* deprecated", process.stdout):
             failures.append(
-                f"{places[command]}: {command}: {done.returncode}\n{done.stdout[-600:]}"
+                f"{places[command]}: {command}: {process.returncode}\n{process.stdout[-600:]}"
             )
     settings.write_text(saved)
 
     assert not failures, "\n".join(failures)
 
 
-def test_no_secret_is_in_the_state_or_in_anything_that_was_printed(life: Stack) -> None:
-    plain = json.loads(life.state(plain=True))
-    secrets = _planted(plain) | {"Hetzner's token": life.lab.token}
-    verbose = life.run(
+def test_no_secret_is_in_the_state_or_in_anything_that_was_printed(stack: Stack) -> None:
+    plain = json.loads(stack.state(plain=True))
+    secrets = _cluster_secrets(plain) | {"Hetzner's token": stack.lab.token}
+    verbose = stack.run(
         "preview", "--diff", "--show-sames", "--show-replacement-steps", "--show-config"
     )
     stored = "\n".join(
         file.read_text(errors="replace")
-        for file in (life.lab.state_dir / "pulumi").rglob("*.json*")
+        for file in (stack.lab.state_dir / "pulumi").rglob("*.json*")
     )
 
     assert len(secrets) >= 15
-    for where, text in (("output", life.log + verbose.text), ("state", stored + life.state())):
+    for where, text in (("output", stack.log + verbose.text), ("state", stored + stack.state())):
         for name, value in secrets.items():
             assert value not in text, f"{name} stands in plain text in the {where}"
 
 
-def test_destroy_without_any_flag_leaves_nothing_at_hetzner(life: Stack) -> None:
-    run = life.ok("destroy", "--yes")
+def test_destroy_without_any_flag_leaves_nothing_at_hetzner(stack: Stack) -> None:
+    run = stack.ok("destroy", "--yes")
 
-    assert life.cloud_objects() == {}
-    assert life.cloud.servers.get_all() == [] or all(
-        not s.name.startswith("prod-") for s in life.cloud.servers.get_all()
+    assert stack.cloud_objects() == {}
+    assert stack.cloud.servers.get_all() == [] or all(
+        not s.name.startswith("prod-") for s in stack.cloud.servers.get_all()
     )
     assert TRACEBACK not in run.text
 
 
-def test_nothing_that_was_printed_in_this_life_is_a_traceback(life: Stack) -> None:
-    assert TRACEBACK not in life.log
+def test_no_command_printed_a_traceback(stack: Stack) -> None:
+    assert TRACEBACK not in stack.log
 
 
 def _patch(page: str, kind: str) -> str:
@@ -334,7 +334,7 @@ def _patch(page: str, kind: str) -> str:
     return patch
 
 
-def _planted(plain: dict[str, Any]) -> dict[str, str]:
+def _cluster_secrets(plain: dict[str, Any]) -> dict[str, str]:
     """
     The cluster's real secrets by name, out of the decrypted state: whole values and the bodies of
     keys.
@@ -342,24 +342,24 @@ def _planted(plain: dict[str, Any]) -> dict[str, str]:
     resources = plain["deployment"]["resources"]
     (secrets,) = (r for r in resources if r["type"] == "talos:machine/secrets:Secrets")
     outputs = {name: _reveal(value) for name, value in secrets["outputs"].items()}
-    found: dict[str, str] = {}
+    by_name: dict[str, str] = {}
 
     def collect(path: str, value: Any) -> None:
         if isinstance(value, dict):
             for key, entry in value.items():
                 collect(f"{path}.{key}", entry)
         elif isinstance(value, str) and re.search(r"(key|token|secret|Secret)$", path):
-            found[path] = value
+            by_name[path] = value
             decoded = _decoded(value)
             if "PRIVATE KEY" in decoded:
-                found[f"{path} (PEM)"] = decoded.splitlines()[2]
+                by_name[f"{path} (PEM)"] = decoded.splitlines()[2]
 
     collect("secrets", outputs)
     (stack,) = (r for r in resources if r["type"] == "pulumi:pulumi:Stack")
     kubeconfig = yaml.safe_load(_reveal(stack["outputs"]["kubeconfig"]))
-    found["kubeconfig key"] = kubeconfig["users"][0]["user"]["client-key-data"]
+    by_name["kubeconfig key"] = kubeconfig["users"][0]["user"]["client-key-data"]
     talosconfig = yaml.safe_load(_reveal(stack["outputs"]["talosconfig"]))
-    found["talosconfig key"] = next(iter(talosconfig["contexts"].values()))["key"]
+    by_name["talosconfig key"] = next(iter(talosconfig["contexts"].values()))["key"]
     # Unpack these values, or the secrets above would not be found in them.
     packed = {
         f"{key} of {resource['urn']}": text
@@ -368,7 +368,7 @@ def _planted(plain: dict[str, Any]) -> dict[str, str]:
         if isinstance(text := _reveal(value), str) and text.startswith(PACKED)
     }
     assert packed
-    return found | packed
+    return by_name | packed
 
 
 def _reveal(value: Any) -> Any:

@@ -10,16 +10,21 @@ import pytest
 
 from lab.api import plan_fault
 from tests.lab.helpers import node_events
-from tests.lab.helpers.availability import NAME, disruption_budget, run_application, watched
-from tests.lab.helpers.interrupted_runs import UP, killed
-from tests.lab.helpers.killed_engines import assert_whole, server_ids
+from tests.lab.helpers.availability import (
+    APPLICATION,
+    disruption_budget,
+    monitor_availability,
+    run_application,
+)
+from tests.lab.helpers.interrupted_runs import UP, kill_when
+from tests.lab.helpers.killed_engines import assert_consistent, server_ids
 from tests.lab.helpers.stacks import TRACEBACK, Stack
 from tests.lab.helpers.upgrade_results import (
     assert_one_at_a_time,
     cordoned,
     rebooted,
-    recorded,
-    running,
+    recorded_versions,
+    running_versions,
 )
 
 OLD = "v1.14.7"
@@ -31,7 +36,7 @@ REPLICAS = 2
 
 
 @pytest.fixture(scope="module")
-def day(new_stack: Callable[..., Stack]) -> Stack:
+def stack(new_stack: Callable[..., Stack]) -> Stack:
     """A cluster on the old version, with one pod per worker and a PDB that allows no eviction."""
     stack = new_stack("day", controlPlanes="3", workers="2", talosVersion=OLD)
     # New servers run the Talos version of their image.
@@ -41,59 +46,61 @@ def day(new_stack: Callable[..., Stack]) -> Stack:
     return stack
 
 
-def test_a_pdb_that_allows_no_eviction_stops_the_upgrade(day: Stack) -> None:
-    day.set_all({"talosVersion": NEW, "rollout.canary[0]": "worker", "rollout.drainTimeout": 10})
-    start = node_events.last_order(day.lab)
-    run = day.run("up", "--yes", "--skip-preview")
+def test_a_pdb_that_allows_no_eviction_stops_the_upgrade(stack: Stack) -> None:
+    stack.set_all({"talosVersion": NEW, "rollout.canary[0]": "worker", "rollout.drainTimeout": 10})
+    start = node_events.last_order(stack.lab)
+    run = stack.run("up", "--yes", "--skip-preview")
 
     assert run.code != 0
-    assert f"default/{NAME}-" in run.text
+    assert f"default/{APPLICATION}-" in run.text
     assert TRACEBACK not in run.text
-    assert rebooted(day, start) == []
-    assert running(day) == dict.fromkeys(NODES, OLD)
+    assert rebooted(stack, start) == []
+    assert running_versions(stack) == dict.fromkeys(NODES, OLD)
 
 
-def test_workers_are_upgraded_one_at_a_time_within_the_pdb(day: Stack) -> None:
-    day.apply(disruption_budget(REPLICAS - 1))
-    day.unset("rollout.drainTimeout")
-    start = node_events.last_order(day.lab)
-    with watched(day, REPLICAS - 1) as seen:
-        day.up()
+def test_workers_are_upgraded_one_at_a_time_within_the_pdb(stack: Stack) -> None:
+    stack.apply(disruption_budget(REPLICAS - 1))
+    stack.unset("rollout.drainTimeout")
+    start = node_events.last_order(stack.lab)
+    with monitor_availability(stack, REPLICAS - 1) as availability:
+        stack.up()
 
-    assert seen.answers > 0
-    assert seen.shortages == []
-    assert_one_at_a_time(day, WORKERS, start)
-    assert running(day) == dict.fromkeys(CONTROL_PLANES, OLD) | dict.fromkeys(WORKERS, NEW)
-    assert cordoned(day) == []
+    assert availability.successful_polls > 0
+    assert availability.shortages == []
+    assert_one_at_a_time(stack, WORKERS, start)
+    assert running_versions(stack) == dict.fromkeys(CONTROL_PLANES, OLD) | dict.fromkeys(
+        WORKERS, NEW
+    )
+    assert cordoned(stack) == []
 
 
-def test_recover_finishes_an_upgrade_that_was_killed_during_a_reboot(day: Stack) -> None:
-    day.unset("rollout.canary")
+def test_recover_finishes_an_upgrade_that_was_killed_during_a_reboot(stack: Stack) -> None:
+    stack.unset("rollout.canary")
     second = CONTROL_PLANES[1]
     # The node is still down when `recover` starts.
-    plan_fault(day.lab, {"kind": "slow_boot", "server": second, "seconds": 10, "count": 1})
-    start = node_events.last_order(day.lab)
+    plan_fault(stack.lab, {"kind": "slow_boot", "server": second, "seconds": 10, "count": 1})
+    start = node_events.last_order(stack.lab)
 
     def is_down(stack: Stack) -> bool:
         return any(e.node == second for e in node_events.of_stack(stack, "power-off", after=start))
 
-    killed(day, UP, is_down)
-    run = day.recover()
+    kill_when(stack, UP, is_down)
+    run = stack.recover()
 
     assert run.code == 0, run.text
-    day.assert_healthy()
+    stack.assert_healthy()
     assert TRACEBACK not in run.text
-    assert rebooted(day, start) == CONTROL_PLANES
-    assert recorded(day) == running(day) == dict.fromkeys(NODES, NEW)
-    assert day.agreed() == NODES
+    assert rebooted(stack, start) == CONTROL_PLANES
+    assert recorded_versions(stack) == running_versions(stack) == dict.fromkeys(NODES, NEW)
+    assert stack.consistent_nodes() == NODES
 
 
-def test_three_control_planes_scale_down_to_one_and_keep_the_data(day: Stack) -> None:
-    before = server_ids(day)
-    day.set("controlPlanes", "1")
-    day.up()
+def test_three_control_planes_scale_down_to_one_and_keep_the_data(stack: Stack) -> None:
+    before = server_ids(stack)
+    stack.set("controlPlanes", "1")
+    stack.up()
 
-    day.assert_healthy()
-    after = assert_whole(day, control_planes=1, workers=len(WORKERS))
+    stack.assert_healthy()
+    after = assert_consistent(stack, control_planes=1, workers=len(WORKERS))
     assert after.items() <= before.items()
-    day.kubectl("rollout", "status", f"deployment/{NAME}", "--timeout=60s")
+    stack.kubectl("rollout", "status", f"deployment/{APPLICATION}", "--timeout=60s")

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from lab import api
-from tests.lab.helpers.manual_deletions import delete_firewall, refresh_as_advised, refused
+from tests.lab.helpers.manual_deletions import assert_refused, delete_firewall, refresh_as_advised
 from tests.lab.helpers.stacks import DESTROYED_WITHIN, TRACEBACK, Stack
 from tests.support.hetzner_steps import finish
 
@@ -23,14 +23,14 @@ def new_cluster(new_stack: Callable[..., Stack]) -> Iterator[Callable[[str, int]
     """
     Creates undeployed stacks with one control plane and some workers, and clears faults afterwards.
     """
-    made: list[Stack] = []
+    stacks: list[Stack] = []
 
     def make(name: str, workers: int) -> Stack:
-        made.append(new_stack(name, controlPlanes="1", workers=str(workers)))
-        return made[-1]
+        stacks.append(new_stack(name, controlPlanes="1", workers=str(workers)))
+        return stacks[-1]
 
     yield make
-    for stack in made:
+    for stack in stacks:
         api.clear_faults(stack.lab)
         stack.discard()
 
@@ -85,7 +85,7 @@ def test_a_destroy_finishes_after_each_kind_of_object_was_deleted_by_hand(
 
     delete_firewall(stack, "worker")
     stack.set("adminCidrs[1]", "127.0.0.7")
-    assert "`pulumi up --refresh`" in refused(stack, "up")
+    assert "`pulumi up --refresh`" in assert_refused(stack, "up")
 
     # The hcloud provider fails on these, so the destroy stops.
     finish(balancer.detach_from_network(network), control_plane.power_off())
@@ -93,7 +93,7 @@ def test_a_destroy_finishes_after_each_kind_of_object_was_deleted_by_hand(
     finish(ipv6.unassign())
     ipv6.delete()
     urns = {resource["urn"] for resource in stack.resources()}
-    refused(stack, "destroy")
+    assert_refused(stack, "destroy")
     assert {resource["urn"] for resource in stack.resources()} == urns
     refresh_as_advised(stack, "firewall holes-worker", "of holes-api", "::1 of holes-cp-1")
 

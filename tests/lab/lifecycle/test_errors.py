@@ -55,7 +55,7 @@ def test_a_bad_configuration_creates_nothing_and_names_every_problem(stack: Stac
     assert stack.cloud_objects() == {}
 
 
-def test_a_missing_image_is_named_before_anything_is_made(stack: Stack) -> None:
+def test_a_missing_image_fails_the_preview(stack: Stack) -> None:
     stack.set("talos.image", "os=nothing")
     try:
         run = stack.run("preview")
@@ -82,7 +82,7 @@ def test_a_patch_that_talos_rejects_is_named_in_the_first_preview(stack: Stack) 
 
 
 @pytest.mark.parametrize(
-    ("patch", "said"),
+    ("patch", "message"),
     [
         (
             "machine:\n  time: {disabled: false, hush: hush}",
@@ -99,8 +99,8 @@ def test_a_patch_that_talos_rejects_is_named_in_the_first_preview(stack: Stack) 
     ],
     ids=["key", "type", "url"],
 )
-def test_what_talos_says_of_a_secret_patch_is_not_shown(
-    stack: Stack, patch: str, said: str
+def test_a_talos_error_does_not_quote_a_secret_patch(
+    stack: Stack, patch: str, message: str
 ) -> None:
     stack.ok("config", "set", "--secret", "--path", "talos.patches.all[0]", patch)
     run = stack.run("preview")
@@ -108,7 +108,7 @@ def test_what_talos_says_of_a_secret_patch_is_not_shown(
 
     assert run.code != 0
     assert "talos.patches.all[0]" in run.text
-    assert said in run.text
+    assert message in run.text
     assert "hush" not in run.text
 
 
@@ -194,7 +194,7 @@ def test_protected_resources_reject_a_destroy_before_anything_is_touched(stack: 
     stack.up()
 
 
-def test_a_protected_cluster_whose_api_hangs_is_destroyed_without_asking_it(stack: Stack) -> None:
+def test_a_cluster_whose_api_server_hangs_is_destroyed_in_time(stack: Stack) -> None:
     stack.ok("state", "protect", "--all", "--yes")
     server = stack.cloud.servers.get_by_name("faulty-cp-1")
     assert server is not None

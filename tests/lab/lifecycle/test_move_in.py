@@ -20,12 +20,11 @@ from hcloud.server_types import ServerType
 from hcloud.servers import ServerCreatePublicNetwork
 
 from lab.instance import Lab
-from tests.lab.helpers.addons import switch_on
-from tests.lab.helpers.availability import NAME as APPLICATION
-from tests.lab.helpers.availability import deployment
+from tests.lab.helpers.addons import enable_addons
+from tests.lab.helpers.availability import APPLICATION, deployment
 from tests.lab.helpers.inline_manifests import NAMESPACE_KEY, NAMESPACE_PATCH, inventory
 from tests.lab.helpers.node_lab import KUBERNETES_VERSION, eventually
-from tests.lab.helpers.stacks import TRACEBACK, Stack, typed
+from tests.lab.helpers.stacks import TRACEBACK, Stack, run_shell
 from tests.support import ROOT
 from tests.support.soak import SOAK
 
@@ -93,7 +92,7 @@ class OldCluster:
     def run(self, *command: str, stdin: str | None = None) -> str:
         """A command with these credentials, which must succeed."""
         files = {"TALOSCONFIG": str(self.talosconfig), "KUBECONFIG": str(self.kubeconfig)}
-        done = subprocess.run(
+        process = subprocess.run(
             command,
             cwd=self.directory,
             env={**self.lab.env(), **files},
@@ -103,8 +102,8 @@ class OldCluster:
             check=False,
             timeout=300,
         )
-        assert done.returncode == 0, f"{' '.join(command[:3])}: {done.stderr}"
-        return done.stdout
+        assert process.returncode == 0, f"{' '.join(command[:3])}: {process.stderr}"
+        return process.stdout
 
     def fill(self, *more: Mapping[str, object]) -> None:
         """Give it an application and objects of its own."""
@@ -137,9 +136,9 @@ def by_talosctl(lab: Lab, directory: Path) -> OldCluster:
     """
     cluster = OldCluster(lab, directory, "other-")
     cloud = Client(token=lab.token, api_endpoint=lab.endpoint)
-    place = Location("nbg1")
-    made = cloud.primary_ips.create(type="ipv4", name="other-api", location=place)
-    address = made.primary_ip.ip
+    location = Location("nbg1")
+    response = cloud.primary_ips.create(type="ipv4", name="other-api", location=location)
+    address = response.primary_ip.ip
     cluster.run(
         *("talosctl", "gen", "config", "other", f"https://{address}:6443", "--with-docs=false"),
         *("--with-examples=false", f"--kubernetes-version={KUBERNETES_VERSION}"),
@@ -152,10 +151,10 @@ def by_talosctl(lab: Lab, directory: Path) -> OldCluster:
             name=f"other-{role}",
             server_type=ServerType("cx33"),
             image=Image(image.id),
-            location=place,
+            location=location,
             user_data=(directory / f"{role}.yaml").read_text(),
             public_net=ServerCreatePublicNetwork(
-                made.primary_ip if role == "controlplane" else None
+                response.primary_ip if role == "controlplane" else None
             ),
         )
     eventually("the bootstrap", lambda: cluster.run("talosctl", "-n", address, "bootstrap") or True)
@@ -204,7 +203,7 @@ def by_former_oxide(lab: Lab, directory: Path) -> OldCluster:
         "workers": "1",
     }
     stack.create(settings)
-    switch_on(stack, *ADD_ONS)
+    enable_addons(stack, *ADD_ONS)
     stack.up()
     cluster = OldCluster(lab, directory, "former-")
     for file in (cluster.talosconfig, cluster.kubeconfig):
@@ -213,7 +212,7 @@ def by_former_oxide(lab: Lab, directory: Path) -> OldCluster:
     cluster.fill(*_STORE)
     eventually(
         "a load balancer and a volume",
-        lambda: [*_at_hetzner(stack).values()] == ["former-worker-1"] * 2,
+        lambda: [*_attachments(stack).values()] == ["former-worker-1"] * 2,
     )
     return cluster
 
@@ -236,20 +235,20 @@ def test_a_cluster_moves_in_with_all_its_objects(
 ) -> None:
     kept = _objects(old.run, KEPT)
     stack = new_stack(f"{old.prefix}new", controlPlanes="1", workers="1")
-    cloud = _at_hetzner(stack)
+    cloud = _attachments(stack)
 
     command = [sys.executable, "-m", "oxide_components.commands", "move-in", str(old.talosconfig)]
-    done = subprocess.run(
+    process = subprocess.run(
         command, cwd=stack.project, env=stack.env, capture_output=True, text=True, check=False
     )
-    assert done.returncode == 0, done.stderr
+    assert process.returncode == 0, process.stderr
     saved = [stack.project / "secrets.yaml", *stack.project.glob("*.db")]
     assert [file.stat().st_mode & 0o777 for file in saved] == [0o600, 0o600]
-    assert typed(lab, stack.project, done.stdout).returncode == 0
+    assert run_shell(lab, stack.project, process.stdout).returncode == 0
     if old.add_ons:
         # Their official charts are not available everywhere.
         stack.unset("addons")
-        switch_on(stack, *old.add_ons)
+        enable_addons(stack, *old.add_ons)
 
     refused = stack.run("preview")
     assert refused.code != 0
@@ -258,9 +257,9 @@ def test_a_cluster_moves_in_with_all_its_objects(
     old.switch_off()
     stack.up()
 
-    assert len(stack.agreed()) == 2
-    found = _objects(lambda *words: stack.kubectl(*words[1:]), KEPT)
-    assert {key: found.get(key) for key in kept} == kept
+    assert len(stack.consistent_nodes()) == 2
+    restored = _objects(lambda *words: stack.kubectl(*words[1:]), KEPT)
+    assert {key: restored.get(key) for key in kept} == kept
     # A manual upgrade prunes what the inventory lists and the new machine configs lack.
     assert NAMESPACE_KEY not in inventory(stack.kubectl)
     # Restart the pods, because restored Pod objects would look the same in a cluster that runs
@@ -269,7 +268,7 @@ def test_a_cluster_moves_in_with_all_its_objects(
     stack.kubectl("rollout", "status", f"deployment/{APPLICATION}", "--timeout=180s")
 
     def serves() -> bool:
-        assert _at_hetzner(stack) == dict.fromkeys(cloud, f"{stack.name}-worker-1")
+        assert _attachments(stack) == dict.fromkeys(cloud, f"{stack.name}-worker-1")
         return True
 
     eventually("what Hetzner has of it serves the new worker", serves)
@@ -279,17 +278,19 @@ def test_a_cluster_moves_in_with_all_its_objects(
     stack.discard()
 
 
-def _at_hetzner(stack: Stack) -> Mapping[str, str]:
+def _attachments(stack: Stack) -> Mapping[str, str]:
     """Load balancers and volumes of pods by id, with the name of the server that each serves."""
     cloud = stack.cloud
     names = {server.id: server.name for server in cloud.servers.get_all()}
     balancers = {
-        f"load balancer {one.id}": " ".join(names[target.server.id] for target in one.targets)
-        for one in cloud.load_balancers.get_all()
+        f"load balancer {balancer.id}": " ".join(
+            names[target.server.id] for target in balancer.targets
+        )
+        for balancer in cloud.load_balancers.get_all()
     }
     volumes = {
-        f"volume {one.id}": names[one.server.id] if one.server else ""
-        for one in cloud.volumes.get_all()
+        f"volume {volume.id}": names[volume.server.id] if volume.server else ""
+        for volume in cloud.volumes.get_all()
     }
     return balancers | volumes
 
@@ -298,9 +299,11 @@ def _objects(run: Callable[..., str], kinds: str) -> Mapping[tuple[str, str, str
     """IDs of the objects outside of kube-system, whose workloads Oxide now manages."""
     items = json.loads(run("kubectl", "get", kinds, "-A", "-o", "json"))["items"]
     return {
-        (one["kind"], one["metadata"].get("namespace", ""), one["metadata"]["name"]): one[
-            "metadata"
-        ]["uid"]
-        for one in items
-        if one["metadata"].get("namespace") != "kube-system"
+        (
+            resource["kind"],
+            resource["metadata"].get("namespace", ""),
+            resource["metadata"]["name"],
+        ): resource["metadata"]["uid"]
+        for resource in items
+        if resource["metadata"].get("namespace") != "kube-system"
     }

@@ -25,7 +25,7 @@ from tests.lab.helpers.released_state import (
 )
 from tests.lab.helpers.request_counts import requests_without_changes
 from tests.lab.helpers.stacks import Stack
-from tests.lab.helpers.upgrade_results import running
+from tests.lab.helpers.upgrade_results import running_versions
 from tests.support.released import LAST, VERSIONS
 from tests.support.soak import SOAK, only_in_soak
 
@@ -97,4 +97,4 @@ def test_a_pause_repairs_the_controller_manager_that_an_upgrade_has_stopped(
 
     file.write_text(json.dumps(arguments))
     stack.up()
-    assert set(running(stack).values()) == {DEFAULT_TALOS_VERSION}
+    assert set(running_versions(stack).values()) == {DEFAULT_TALOS_VERSION}

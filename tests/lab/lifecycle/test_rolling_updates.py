@@ -14,10 +14,10 @@ import pytest
 from lab.api import clear_faults, plan_fault
 from oxide_components.common.formats import go_yaml
 from tests.lab.helpers import node_events
-from tests.lab.helpers.availability import run_application, watched
-from tests.lab.helpers.node_lab import PATIENCE, eventually
+from tests.lab.helpers.availability import monitor_availability, run_application
+from tests.lab.helpers.node_lab import STEP_TIMEOUT, eventually
 from tests.lab.helpers.pod_readiness import assert_ready_is_restored
-from tests.lab.helpers.stacks import TRACEBACK, Stack, typed
+from tests.lab.helpers.stacks import TRACEBACK, Stack, run_shell
 from tests.support.secret_patches import PLANTED, STORED_AS_SECRET, WITHOUT_REBOOT
 from tests.support.soak import only_in_soak
 
@@ -30,7 +30,7 @@ NODES = ["live-cp-1", *WORKERS, "live-extra-1"]
 
 
 @pytest.fixture(scope="module")
-def live(new_stack: Callable[..., Stack]) -> Stack:
+def stack(new_stack: Callable[..., Stack]) -> Stack:
     """
     One control plane, three workers, one worker of another pool, and an application with a PDB.
     """
@@ -42,32 +42,32 @@ def live(new_stack: Callable[..., Stack]) -> Stack:
     return stack
 
 
-def test_the_preview_says_what_happens_to_which_node_and_no_value(live: Stack) -> None:
-    live.set("talos.patches.all[0]", NEEDS_REBOOT)
-    text = live.ok("preview").text
+def test_the_preview_shows_each_nodes_changed_keys_without_values(stack: Stack) -> None:
+    stack.set("talos.patches.all[0]", NEEDS_REBOOT)
+    text = stack.ok("preview").text
 
     for name in NODES:
-        row = f"Node {live.resource_of(name)} update machine.udev.rules (drained and rebooted)"
+        row = f"Node {stack.resource_of(name)} update machine.udev.rules (drained and rebooted)"
         assert row in re.sub(r"\s+", " ", text)
     assert "SUBSYSTEM" not in text
     # The nodes, and `Roster`.
     assert re.findall(r"\d+ to \w+", text) == [f"{len(NODES) + 1} to update"]
 
 
-def test_a_kubelet_restores_the_ready_condition_of_its_pods(live: Stack) -> None:
-    assert_ready_is_restored(live)
+def test_a_kubelet_restores_the_ready_condition_of_its_pods(stack: Stack) -> None:
+    assert_ready_is_restored(stack)
 
 
-def test_the_plan_names_what_holds_up_the_change(live: Stack) -> None:
+def test_the_plan_warns_of_a_blocking_pdb_and_a_pod_without_a_controller(stack: Stack) -> None:
     image = "--image=registry.k8s.io/pause:3.10"
-    live.kubectl("create", "deployment", "strict", image)
-    live.kubectl("create", "pdb", "strict", "--selector=app=strict", "--min-available=1")
-    live.kubectl("run", "alone", image)
-    live.kubectl("wait", "pod", "--all", "--for=condition=Ready", "--timeout=60s")
+    stack.kubectl("create", "deployment", "strict", image)
+    stack.kubectl("create", "pdb", "strict", "--selector=app=strict", "--min-available=1")
+    stack.kubectl("run", "alone", image)
+    stack.kubectl("wait", "pod", "--all", "--for=condition=Ready", "--timeout=60s")
     where = "jsonpath={.items[0].spec.nodeName}"
-    node = live.kubectl("get", "pod", "--selector=app=strict", "-o", where)
+    node = stack.kubectl("get", "pod", "--selector=app=strict", "-o", where)
 
-    run = typed(live.lab, live.project, "bin/oxide plan")
+    run = run_shell(stack.lab, stack.project, "bin/oxide plan")
 
     assert run.returncode == 0, run.stdout
     assert max(map(len, run.stdout.partition("\n\n- ")[0].splitlines())) <= 120
@@ -75,21 +75,23 @@ def test_the_plan_names_what_holds_up_the_change(live: Stack) -> None:
     waits = f"The drain of {node} will wait for pods in namespace default: The disruption budget strict needs 1 healthy pods"
     assert waits in run.stdout
     assert "because they have no controller: pod default/alone" in run.stdout
-    live.kubectl("delete", "deployment/strict", "pdb/strict", "pod/alone")
+    stack.kubectl("delete", "deployment/strict", "pdb/strict", "pod/alone")
 
 
-def test_a_change_that_needs_a_reboot_is_rolled_one_by_one_and_pods_keep_their_budget(
-    live: Stack,
+def test_nodes_reboot_one_at_a_time_within_the_pdb(
+    stack: Stack,
 ) -> None:
-    live.kubectl("run", "lone", "--image=registry.k8s.io/pause:3.10", "--labels=without=controller")
-    live.kubectl("wait", "pod/lone", "--for=condition=Ready", "--timeout=60s")
-    lone = live.kubectl("get", "pod/lone", "-o", "jsonpath={.metadata.uid}")
-    before = node_events.last_order(live.lab)
+    stack.kubectl(
+        "run", "lone", "--image=registry.k8s.io/pause:3.10", "--labels=without=controller"
+    )
+    stack.kubectl("wait", "pod/lone", "--for=condition=Ready", "--timeout=60s")
+    lone = stack.kubectl("get", "pod/lone", "-o", "jsonpath={.metadata.uid}")
+    before = node_events.last_order(stack.lab)
     # The API is down while the only control plane reboots.
-    with watched(live, BUDGET, silence=PATIENCE) as seen:
-        run = live.up()
+    with monitor_availability(stack, BUDGET, max_outage=STEP_TIMEOUT) as availability:
+        run = stack.up()
 
-    events = node_events.of_stack(live, after=before)
+    events = node_events.of_stack(stack, after=before)
     spans = node_events.spans(events, "reboot")
     assert [name for name, _, _ in spans] == NODES
     for (_, _, end), (name, begin, _) in pairwise(spans):
@@ -97,58 +99,60 @@ def test_a_change_that_needs_a_reboot_is_rolled_one_by_one_and_pods_keep_their_b
         assert end < begin, f"{name} went down before the node ahead was back"
     for name, begin, _ in spans:
         assert "cordon" in [e.kind for e in events if e.node == name and e.time < begin], name
-    assert seen.answers > 50
-    assert seen.shortages == []
-    assert not any(node["spec"].get("unschedulable") for node in live.nodes().values())
+    assert availability.successful_polls > 50
+    assert availability.shortages == []
+    assert not any(node["spec"].get("unschedulable") for node in stack.nodes().values())
     # No controller recreates it, so its log and status are kept.
     shown = "jsonpath={.metadata.uid} {.status.phase}"
-    assert live.kubectl("get", "pod/lone", "-o", shown) == f"{lone} Succeeded"
+    assert stack.kubectl("get", "pod/lone", "-o", shown) == f"{lone} Succeeded"
     assert "default/lone will be lost in the restart" in re.sub(r"\s+", " ", run.text)
 
 
-def test_labels_and_taints_of_one_pool_reach_its_nodes_and_no_others(live: Stack) -> None:
-    before = node_events.last_order(live.lab)
-    live.set("workerPools[0].labels.tier", "two")
-    live.set("workerPools[0].labels.more", "yes")
-    live.set("workerPools[0].taints[0].key", "keep")
-    live.set("workerPools[0].taints[0].effect", "NoSchedule")
-    run = live.up()
+def test_labels_and_taints_of_one_pool_reach_its_nodes_and_no_others(stack: Stack) -> None:
+    before = node_events.last_order(stack.lab)
+    stack.set("workerPools[0].labels.tier", "two")
+    stack.set("workerPools[0].labels.more", "yes")
+    stack.set("workerPools[0].taints[0].key", "keep")
+    stack.set("workerPools[0].taints[0].effect", "NoSchedule")
+    run = stack.up()
 
     # The previous run left no pending work.
     assert run.changes == {"updated": 2}
-    node = live.nodes()["live-extra-1"]
+    node = stack.nodes()["live-extra-1"]
     assert (node["metadata"]["labels"]["tier"], node["metadata"]["labels"]["more"]) == (
         "two",
         "yes",
     )
     assert [t["key"] for t in node["spec"]["taints"]] == ["keep"]
-    applied = node_events.of_stack(live, "apply", "reboot-begin", after=before)
+    applied = node_events.of_stack(stack, "apply", "reboot-begin", after=before)
     assert {(e.node, e.kind) for e in applied} == {("live-extra-1", "apply")}
 
 
-def test_oxide_config_shows_what_the_node_gets_without_its_secrets(live: Stack) -> None:
+def test_oxide_config_matches_the_running_config_and_masks_secrets(stack: Stack) -> None:
     patches = "workerPools[0].configPatches"
-    live.set(f"{patches}[0]", WITHOUT_REBOOT)
-    live.ok("config", "set", "--secret", "--path", f"{patches}[1]", STORED_AS_SECRET)
+    stack.set(f"{patches}[0]", WITHOUT_REBOOT)
+    stack.ok("config", "set", "--secret", "--path", f"{patches}[1]", STORED_AS_SECRET)
     masked, plain, diff = (
-        _config(live, *options) for options in (["extra"], ["extra", "--show-secrets"], ["--diff"])
+        _config(stack, *options) for options in (["extra"], ["extra", "--show-secrets"], ["--diff"])
     )
-    live.up()
+    stack.up()
 
-    address = next(one for one in live.outputs()["nodes"] if one["pool"] == "extra")
+    address = next(node for node in stack.outputs()["nodes"] if node["pool"] == "extra")
     get = ("get", "machineconfig", "v1alpha1", "-o", "yaml")
-    running = go_yaml.load(live.talosctl("-n", address["privateAddress"], *get))["spec"]
+    running = go_yaml.load(stack.talosctl("-n", address["privateAddress"], *get))["spec"]
     assert go_yaml.load_all(plain) == go_yaml.load_all(running)
     pairs = zip(go_yaml.scalars(masked), go_yaml.scalars(running), strict=True)
-    assert {one.value for (_, one, _), (_, real, _) in pairs if one.value != real.value} == {MASK}
-    (live.project / "worker.yaml").write_text(plain)
-    live.talosctl("validate", "--mode=cloud", f"--config={live.project / 'worker.yaml'}")
+    assert {shown.value for (_, shown, _), (_, real, _) in pairs if shown.value != real.value} == {
+        MASK
+    }
+    (stack.project / "worker.yaml").write_text(plain)
+    stack.talosctl("validate", "--mode=cloud", f"--config={stack.project / 'worker.yaml'}")
     assert "+++ live-cp-1, live-worker-1..3 (next `pulumi up`)\n# No changes.\n" in diff
     assert re.search(r"^\+ +vm.max_map_count: '262144'$", diff, re.MULTILINE)
 
-    live.unset(patches)
-    reverted = _config(live, "live-extra-1", "--diff")
-    live.up()
+    stack.unset(patches)
+    reverted = _config(stack, "live-extra-1", "--diff")
+    stack.up()
     assert f"-password: '{MASK}'" in reverted
     token = go_yaml.load_all(running)[0]["machine"]["token"]
     assert not re.search(f"{PLANTED}|{token}", masked + diff + reverted)
@@ -160,132 +164,132 @@ def _config(stack: Stack, *options: str) -> str:
     return run.stdout
 
 
-def test_a_failing_node_stops_the_roll_out_and_the_next_run_resumes_there(live: Stack) -> None:
-    plan_fault(live.lab, {"kind": "apply_fails", "server": "live-worker-2", "count": 0})
-    live.set("talos.patches.workers[0]", "machine: {sysctls: {vm.max_map_count: '262144'}}")
-    before = node_events.last_order(live.lab)
-    run = live.run("up", "--yes", "--skip-preview")
+def test_a_failing_node_stops_the_roll_out_and_the_next_run_resumes_there(stack: Stack) -> None:
+    plan_fault(stack.lab, {"kind": "apply_fails", "server": "live-worker-2", "count": 0})
+    stack.set("talos.patches.workers[0]", "machine: {sysctls: {vm.max_map_count: '262144'}}")
+    before = node_events.last_order(stack.lab)
+    run = stack.run("up", "--yes", "--skip-preview")
 
     assert run.code != 0
     assert "planned fault" in run.text
     assert "The remaining nodes were not changed" in run.text
     assert TRACEBACK not in run.text
-    assert _applied(live, before) == ["live-worker-1"]
+    assert _applied(stack, before) == ["live-worker-1"]
 
-    clear_faults(live.lab)
-    before = node_events.last_order(live.lab)
-    live.up()
-    assert _applied(live, before) == ["live-worker-2", "live-worker-3", "live-extra-1"]
+    clear_faults(stack.lab)
+    before = node_events.last_order(stack.lab)
+    stack.up()
+    assert _applied(stack, before) == ["live-worker-2", "live-worker-3", "live-extra-1"]
 
 
 @only_in_soak
-def test_reverting_a_setting_that_broke_a_node_repairs_the_node(live: Stack) -> None:
-    live.set("rollout.nodeTimeout", "40")
-    live.set(
+def test_reverting_a_setting_that_broke_a_node_repairs_the_node(stack: Stack) -> None:
+    stack.set("rollout.nodeTimeout", "40")
+    stack.set(
         "talos.patches.controlPlanes[0]", "cluster: {scheduler: {extraArgs: {no-such-flag: x}}}"
     )
-    run = live.run("up", "--yes", "--skip-preview")
+    run = stack.run("up", "--yes", "--skip-preview")
     assert run.code != 0
     assert "live-cp-1 after 40 s" in run.text
-    eventually("a crash loop", lambda: _scheduler_is_in_a_crash_loop(live))
-    containers = live.talosctl("-n", "10.0.0.11", "containers", "-k")
+    eventually("a crash loop", lambda: _scheduler_is_in_a_crash_loop(stack))
+    containers = stack.talosctl("-n", "10.0.0.11", "containers", "-k")
     container = re.search(r"(\S+:kube-scheduler:\w+) .* CONTAINER_EXITED", containers)
     assert container
-    log = live.talosctl("-n", "10.0.0.11", "logs", "-k", container[1])
+    log = stack.talosctl("-n", "10.0.0.11", "logs", "-k", container[1])
     assert "unknown flag: --no-such-flag" in log
 
-    live.set("rollout.nodeTimeout", "120")
-    live.unset("talos.patches.controlPlanes")
-    before = node_events.last_order(live.lab)
-    live.up()
-    assert _applied(live, before) == ["live-cp-1"]
+    stack.set("rollout.nodeTimeout", "120")
+    stack.unset("talos.patches.controlPlanes")
+    before = node_events.last_order(stack.lab)
+    stack.up()
+    assert _applied(stack, before) == ["live-cp-1"]
 
 
 @only_in_soak
-def test_a_dead_node_that_is_skipped_does_not_hold_up_the_others(live: Stack) -> None:
-    dead = live.cloud.servers.get_by_name("live-worker-3")
+def test_a_dead_node_that_is_skipped_does_not_hold_up_the_others(stack: Stack) -> None:
+    dead = stack.cloud.servers.get_by_name("live-worker-3")
     assert dead is not None
     dead.power_off().wait_until_finished()
-    live.set("rollout.skipNodes[0]", "live-worker-3")
-    live.set("talos.patches.workers[0]", "machine: {sysctls: {vm.max_map_count: '262145'}}")
-    before = node_events.last_order(live.lab)
-    run = live.up()
+    stack.set("rollout.skipNodes[0]", "live-worker-3")
+    stack.set("talos.patches.workers[0]", "machine: {sysctls: {vm.max_map_count: '262145'}}")
+    before = node_events.last_order(stack.lab)
+    run = stack.up()
 
     assert "live-worker-3" in run.text
-    assert _applied(live, before) == ["live-worker-1", "live-worker-2", "live-extra-1"]
+    assert _applied(stack, before) == ["live-worker-1", "live-worker-2", "live-extra-1"]
 
     dead.power_on().wait_until_finished()
-    live.unset("rollout.skipNodes")
-    before = node_events.last_order(live.lab)
-    live.up()
-    assert _applied(live, before) == ["live-worker-3"]
+    stack.unset("rollout.skipNodes")
+    before = node_events.last_order(stack.lab)
+    stack.up()
+    assert _applied(stack, before) == ["live-worker-3"]
 
 
 @only_in_soak
-def test_type_and_talos_change_with_one_drain_and_one_restart_of_each_node(live: Stack) -> None:
-    ids = {server.name: server.id for server in live.cloud.servers.get_all()}
-    live.set("workerPools[0].serverType", "cpx32")
-    live.set("talosVersion", "v1.14.7")
-    planned = typed(live.lab, live.project, "bin/oxide plan").stdout
+def test_type_and_talos_change_with_one_drain_and_one_restart_of_each_node(stack: Stack) -> None:
+    ids = {server.name: server.id for server in stack.cloud.servers.get_all()}
+    stack.set("workerPools[0].serverType", "cpx32")
+    stack.set("talosVersion", "v1.14.7")
+    planned = run_shell(stack.lab, stack.project, "bin/oxide plan").stdout
     assert f"Nodes: {len(NODES)} drained and rebooted" in planned
-    before = node_events.last_order(live.lab)
-    live.up()
+    before = node_events.last_order(stack.lab)
+    stack.up()
 
-    events = node_events.of_stack(live, after=before)
+    events = node_events.of_stack(stack, after=before)
     for kind in ("cordon", "boot-end", "uncordon"):
-        assert [one.node for one in events if one.kind == kind] == NODES, kind
+        assert [event.node for event in events if event.kind == kind] == NODES, kind
 
-    server = live.cloud.servers.get_by_name("live-extra-1")
+    server = stack.cloud.servers.get_by_name("live-extra-1")
     assert server is not None
     assert (server.server_type.name, server.status) == ("cpx32", "running")
-    assert {server.name: server.id for server in live.cloud.servers.get_all()} == ids
-    assert len(live.ready_nodes()) == 5
+    assert {server.name: server.id for server in stack.cloud.servers.get_all()} == ids
+    assert len(stack.ready_nodes()) == 5
 
 
-def test_a_pool_moves_by_a_new_generation_whose_workers_come_first(live: Stack) -> None:
-    live.set("workerPools[0].location", "hel1")
-    refused = live.run("preview")
+def test_a_new_pool_generation_is_ready_before_the_old_one_is_cordoned(stack: Stack) -> None:
+    stack.set("workerPools[0].location", "hel1")
+    refused = stack.run("preview")
     assert refused.code != 0
     assert "cannot move to hel1" in refused.text
     assert "generation" in refused.text
 
-    live.set("workerPools[0].generation", "2")
-    before = node_events.last_order(live.lab)
-    live.up()
+    stack.set("workerPools[0].generation", "2")
+    before = node_events.last_order(stack.lab)
+    stack.up()
 
-    events = node_events.of_stack(live, after=before)
+    events = node_events.of_stack(stack, after=before)
     joined = next(e for e in events if e.node == "live-extra-g2-1" and "Ready is True" in e.detail)
     left = next(e for e in events if e.node == "live-extra-1" and e.kind == "cordon")
     assert joined.order < left.order
-    assert live.ready_nodes() == ["live-cp-1", "live-extra-g2-1", *WORKERS]
-    assert live.cloud_objects()["servers"] == live.ready_nodes()
-    assert live.up().changes == {}
+    assert stack.ready_nodes() == ["live-cp-1", "live-extra-g2-1", *WORKERS]
+    assert stack.cloud_objects()["servers"] == stack.ready_nodes()
+    assert stack.up().changes == {}
 
 
-def test_a_pool_does_not_move_away_from_its_volumes(live: Stack) -> None:
+def test_a_pool_does_not_move_away_from_its_volumes(stack: Stack) -> None:
     """The move is rejected until the operator allows pending pods, as the message advises."""
     pool = {"location": "hel1", "generation": 2}
-    live.set_all({f"workerPools[0].{key}": value for key, value in pool.items()})
-    live.up()
-    _run_database(live, "hel1")
-    live.set_all({"workerPools[0].location": "nbg1", "workerPools[0].generation": 3})
+    stack.set_all({f"workerPools[0].{key}": value for key, value in pool.items()})
+    stack.up()
+    _run_database(stack, "hel1")
+    stack.set_all({"workerPools[0].location": "nbg1", "workerPools[0].generation": 3})
     for command in (["preview"], ["up", "--yes", "--skip-preview"]):
-        run = live.run(*command)
+        run = stack.run(*command)
         assert run.code != 0
         reason = f"(PVC data needs {LOCATION}=hel1) after removing live-extra-g2-1"
         assert "No node could run pod default/db-" in run.text
         assert reason in run.text
         assert TRACEBACK not in run.text
-    assert "live-extra-g2-1" in live.agreed()
-    assert "1/1" in live.kubectl("get", "deployment/db")
+    assert "live-extra-g2-1" in stack.consistent_nodes()
+    assert "1/1" in stack.kubectl("get", "deployment/db")
 
     (command,) = set(re.findall(r"`kubectl (drain live-extra-g2-1 [^`]+)`", run.text))
-    live.kubectl(*command.split())
+    stack.kubectl(*command.split())
     assert (
-        "No remaining node can attach the volumes of PVCs default/data" in live.ok("preview").text
+        "No remaining node can attach the volumes of PVCs default/data" in stack.ok("preview").text
     )
-    live.up()
-    assert "live-extra-g2-1" not in live.agreed()
+    stack.up()
+    assert "live-extra-g2-1" not in stack.consistent_nodes()
 
 
 def _scheduler_is_in_a_crash_loop(stack: Stack) -> bool:
@@ -302,7 +306,7 @@ def _run_database(stack: Stack, location: str) -> None:
     for server in stack.cloud.servers.get_all():
         label = f"{LOCATION}={server.location.name}"
         stack.kubectl("label", "node", server.name, label, "--overwrite")
-    demand = {"key": LOCATION, "operator": "In", "values": [location]}
+    requirement = {"key": LOCATION, "operator": "In", "values": [location]}
     size = {"storage": "10Gi"}
     modes = ["ReadWriteOnce"]
     volume = {
@@ -313,7 +317,9 @@ def _run_database(stack: Stack, location: str) -> None:
             "capacity": size,
             "accessModes": modes,
             "nfs": {"server": "storage.invalid", "path": "/data"},
-            "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [demand]}]}},
+            "nodeAffinity": {
+                "required": {"nodeSelectorTerms": [{"matchExpressions": [requirement]}]}
+            },
         },
     }
     claim = {

@@ -82,7 +82,7 @@ def test_every_targeted_command_that_oxide_suggests_is_tested() -> None:
 
     tried = " ".join([*UPDATES, *REFRESHES, *DESTROYS])
     assert flags
-    assert [one for one in flags if one not in tried] == []
+    assert [flag for flag in flags if flag not in tried] == []
 
 
 @pytest.mark.parametrize("command", UPDATES)
@@ -102,16 +102,16 @@ def test_an_update_changes_only_its_target_and_keeps_the_outputs(
 
 def test_the_commands_of_the_nightly_job_still_see_the_cluster(stack: Stack) -> None:
     stack.assert_healthy()
-    assert stack.agreed() == ["aim-cp-1", "aim-worker-1"]
+    assert stack.consistent_nodes() == ["aim-cp-1", "aim-worker-1"]
 
 
 @pytest.mark.parametrize("command", REFRESHES)
 def test_a_refresh_keeps_every_resource(stack: Stack, command: str) -> None:
-    before = {one["urn"] for one in stack.resources()}
+    before = {resource["urn"] for resource in stack.resources()}
 
     _run(stack, f"{command} --skip-preview")
 
-    assert {one["urn"] for one in stack.resources()} == before
+    assert {resource["urn"] for resource in stack.resources()} == before
 
 
 def test_the_preview_of_recover_finds_the_new_objects(
@@ -123,7 +123,7 @@ def test_the_preview_of_recover_finds_the_new_objects(
 
     unmade, _ = recover._unmade(PulumiCli(stack.name))
 
-    assert {"aim-cp-2-ipv4", "aim-api"} <= {one["inputs"].get("name") for one in unmade}
+    assert {"aim-cp-2-ipv4", "aim-api"} <= {resource["inputs"].get("name") for resource in unmade}
 
 
 @pytest.mark.parametrize("command", DESTROYS if SOAK else DESTROYS[:1])

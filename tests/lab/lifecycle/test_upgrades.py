@@ -22,7 +22,7 @@ from oxide_components.common.facts.versions import (
     DEFAULT_TALOS_VERSION,
 )
 from tests.lab.helpers import node_events
-from tests.lab.helpers.availability import SPARE_POOL, run_application, watched
+from tests.lab.helpers.availability import SPARE_POOL, monitor_availability, run_application
 from tests.lab.helpers.chart_repository import chart_repository
 from tests.lab.helpers.cilium_agents import gateway_manifest
 from tests.lab.helpers.inline_manifests import (
@@ -35,10 +35,10 @@ from tests.lab.helpers.stacks import NODE, TRACEBACK, Run, Stack
 from tests.lab.helpers.upgrade_results import (
     assert_one_at_a_time,
     cordoned,
+    diagnostics_of,
     rebooted,
-    recorded,
-    running,
-    said,
+    recorded_versions,
+    running_versions,
     touched,
     unfinished,
 )
@@ -62,8 +62,8 @@ NODES = sorted([CANARY, FIRST, SECOND, *REST])
 OLD_TALOS = "v1.13.9"
 OLD_KUBERNETES = "1.35.4"
 OLD_CILIUM = "1.19.6"
-TALOS_MOVES = f"Talos {OLD_TALOS} -> {DEFAULT_TALOS_VERSION}"
-KUBERNETES_MOVES = f"Kubernetes {OLD_KUBERNETES} -> {DEFAULT_KUBERNETES_VERSION}"
+TALOS_UPGRADE = f"Talos {OLD_TALOS} -> {DEFAULT_TALOS_VERSION}"
+KUBERNETES_UPGRADE = f"Kubernetes {OLD_KUBERNETES} -> {DEFAULT_KUBERNETES_VERSION}"
 STOPPED = dict.fromkeys([CANARY, FIRST], DEFAULT_TALOS_VERSION) | dict.fromkeys(
     [SECOND, *REST], OLD_TALOS
 )
@@ -87,7 +87,7 @@ def storage() -> Iterator[ObjectStorage]:
 
 
 @pytest.fixture(scope="module")
-def up(
+def stack(
     new_stack: Callable[..., Stack], tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Stack]:
     """
@@ -122,95 +122,101 @@ def up(
 
 
 @pytest.fixture(scope="module")
-def authorities(up: Stack) -> object:
+def authorities(stack: Stack) -> object:
     """All certificate authorities and tokens before the first control plane is upgraded."""
-    return _authorities(up)
+    return _authorities(stack)
 
 
-def test_removing_an_inline_manifest_keeps_its_namespace(up: Stack) -> None:
-    remove_namespace_patch(up, "talos.patches.controlPlanes[1]")
+def test_removing_an_inline_manifest_keeps_its_namespace(stack: Stack) -> None:
+    remove_namespace_patch(stack, "talos.patches.controlPlanes[1]")
     # talosctl creates it again during the upgrade, and prints it.
-    up.kubectl("delete", "secret", "inline")
+    stack.kubectl("delete", "secret", "inline")
 
 
-def test_the_preview_of_an_upgrade_warns_of_manual_changes_to_coredns(up: Stack) -> None:
-    up.set("kubernetesVersion", "1.35.5")
-    assert "CoreDNS" not in up.ok("preview").text
+def test_the_preview_of_an_upgrade_warns_of_manual_changes_to_coredns(stack: Stack) -> None:
+    stack.set("kubernetesVersion", "1.35.5")
+    assert "CoreDNS" not in stack.ok("preview").text
 
-    edited = {"data": {"Corefile": f"{up.kubectl(*COREFILE)}# edited\n"}}
-    up.kubectl("-n", "kube-system", "patch", "configmap", "coredns", "-p", json.dumps(edited))
-    up.kubectl("-n", "kube-system", "scale", "deployment", "coredns", "--replicas=3")
+    edited = {"data": {"Corefile": f"{stack.kubectl(*COREFILE)}# edited\n"}}
+    stack.kubectl("-n", "kube-system", "patch", "configmap", "coredns", "-p", json.dumps(edited))
+    stack.kubectl("-n", "kube-system", "scale", "deployment", "coredns", "--replicas=3")
 
-    assert "resets your changes to CoreDNS (Corefile and replicas)" in up.ok("preview").text
+    assert "resets your changes to CoreDNS (Corefile and replicas)" in stack.ok("preview").text
 
 
-def test_a_step_back_of_kubernetes_is_rejected_in_the_preview(up: Stack) -> None:
-    up.set("kubernetesVersion", "1.34.9")
-    run = up.run("preview")
+def test_a_kubernetes_downgrade_is_rejected_in_the_preview(stack: Stack) -> None:
+    stack.set("kubernetesVersion", "1.34.9")
+    run = stack.run("preview")
 
     assert run.code != 0
     assert "cannot be downgraded to 1.34.9" in run.text
     assert TRACEBACK not in run.text
 
 
-def test_a_pause_lets_every_upgrade_wait(up: Stack) -> None:
-    up.set("talosVersion", DEFAULT_TALOS_VERSION)
-    up.set("kubernetesVersion", DEFAULT_KUBERNETES_VERSION)
-    up.set("cilium.version", DEFAULT_CILIUM_VERSION)
-    up.set("rollout.pause", "true")
-    before = node_events.last_order(up.lab)
-    text = up.up().text
+def test_a_pause_defers_the_talos_and_kubernetes_upgrades(stack: Stack) -> None:
+    stack.set("talosVersion", DEFAULT_TALOS_VERSION)
+    stack.set("kubernetesVersion", DEFAULT_KUBERNETES_VERSION)
+    stack.set("cilium.version", DEFAULT_CILIUM_VERSION)
+    stack.set("rollout.pause", "true")
+    before = node_events.last_order(stack.lab)
+    text = stack.up().text
 
     for name in NODES:
-        assert said(text, "Node", up.resource_of(name)) == f"waits (rollout.pause): {TALOS_MOVES}"
-    assert said(text, "KubernetesVersion", "cluster-kubernetes-version").startswith(
-        f"waits (rollout.pause): {KUBERNETES_MOVES}"
+        assert (
+            diagnostics_of(text, "Node", stack.resource_of(name))
+            == f"waits (rollout.pause): {TALOS_UPGRADE}"
+        )
+    assert diagnostics_of(text, "KubernetesVersion", "cluster-kubernetes-version").startswith(
+        f"waits (rollout.pause): {KUBERNETES_UPGRADE}"
     )
-    assert rebooted(up, before) == []
-    assert recorded(up) == running(up) == dict.fromkeys(NODES, OLD_TALOS)
-    assert _kubelets(up) == {f"v{OLD_KUBERNETES}"}
+    assert rebooted(stack, before) == []
+    assert recorded_versions(stack) == running_versions(stack) == dict.fromkeys(NODES, OLD_TALOS)
+    assert _kubelets(stack) == {f"v{OLD_KUBERNETES}"}
     # An upgrade that was only paused can be reverted.
-    up.set("kubernetesVersion", OLD_KUBERNETES)
-    up.ok("preview")
-    up.set("kubernetesVersion", DEFAULT_KUBERNETES_VERSION)
+    stack.set("kubernetesVersion", OLD_KUBERNETES)
+    stack.ok("preview")
+    stack.set("kubernetesVersion", DEFAULT_KUBERNETES_VERSION)
 
 
-def test_canaries_move_and_the_others_wait(up: Stack) -> None:
-    up.unset("rollout.pause")
-    up.set("rollout.canary[0]", CANARY)
-    before = node_events.last_order(up.lab)
-    text = up.up().text
+def test_only_canaries_are_upgraded(stack: Stack) -> None:
+    stack.unset("rollout.pause")
+    stack.set("rollout.canary[0]", CANARY)
+    before = node_events.last_order(stack.lab)
+    text = stack.up().text
 
-    assert said(text, "Node", up.resource_of(CANARY)) == f"{TALOS_MOVES} (drained and rebooted)"
+    assert (
+        diagnostics_of(text, "Node", stack.resource_of(CANARY))
+        == f"{TALOS_UPGRADE} (drained and rebooted)"
+    )
     for name in NODES:
         if name != CANARY:
-            assert said(text, "Node", up.resource_of(name)).startswith(
+            assert diagnostics_of(text, "Node", stack.resource_of(name)).startswith(
                 f"waits (rollout.canary): Talos {OLD_TALOS} -> v1.14"
             )
-    assert said(text, "KubernetesVersion", "cluster-kubernetes-version").startswith(
-        f"waits (rollout.canary): {KUBERNETES_MOVES}"
+    assert diagnostics_of(text, "KubernetesVersion", "cluster-kubernetes-version").startswith(
+        f"waits (rollout.canary): {KUBERNETES_UPGRADE}"
     )
-    assert touched(up, before) == {CANARY}
-    assert_one_at_a_time(up, [CANARY], before)
+    assert touched(stack, before) == {CANARY}
+    assert_one_at_a_time(stack, [CANARY], before)
     assert (
-        recorded(up)
-        == running(up)
+        recorded_versions(stack)
+        == running_versions(stack)
         == {**dict.fromkeys(NODES, OLD_TALOS), CANARY: DEFAULT_TALOS_VERSION}
     )
-    assert cordoned(up) == []
+    assert cordoned(stack) == []
 
 
 def test_no_control_plane_is_touched_without_a_snapshot_in_the_bucket(
-    up: Stack, storage: ObjectStorage
+    stack: Stack, storage: ObjectStorage
 ) -> None:
     plain = {"endpoint": storage.endpoint, "bucket": "lost", "region": REGION}
     plain["accessKey"] = ACCESS_KEY
     secret = ("--secret", f"backup.bucket.secretKey={SECRET_KEY}")
-    up.set_all({f"backup.bucket.{key}": value for key, value in plain.items()}, *secret)
+    stack.set_all({f"backup.bucket.{key}": value for key, value in plain.items()}, *secret)
     # A whole pool as canaries.
-    up.set("rollout.canary[1]", "cp")
-    before = node_events.last_order(up.lab)
-    run = up.run("up", "--yes", "--skip-preview")
+    stack.set("rollout.canary[1]", "cp")
+    before = node_events.last_order(stack.lab)
+    run = stack.run("up", "--yes", "--skip-preview")
 
     assert run.code != 0
     assert "s3://lost/up/up-" in run.text
@@ -218,160 +224,173 @@ def test_no_control_plane_is_touched_without_a_snapshot_in_the_bucket(
     assert "the change cannot start, because uploading" in run.text
     assert SECRET_KEY not in run.text
     assert TRACEBACK not in run.text
-    assert touched(up, before) == set()
-    assert recorded(up) == {**dict.fromkeys(NODES, OLD_TALOS), CANARY: DEFAULT_TALOS_VERSION}
+    assert touched(stack, before) == set()
+    assert recorded_versions(stack) == {
+        **dict.fromkeys(NODES, OLD_TALOS),
+        CANARY: DEFAULT_TALOS_VERSION,
+    }
 
 
 @pytest.mark.usefixtures("authorities")
-def test_an_image_that_is_not_found_leaves_the_node_as_it_was(up: Stack) -> None:
-    up.ok("config", "set", "--path", "backup.bucket.bucket", "backups")
-    up.unset("rollout.canary")
-    plan_fault(up.lab, {"kind": "image_not_found", "server": SECOND, "count": 0})
-    before = node_events.last_order(up.lab)
-    run = _failed(up)
+def test_an_image_that_is_not_found_leaves_the_node_as_it_was(stack: Stack) -> None:
+    stack.ok("config", "set", "--path", "backup.bucket.bucket", "backups")
+    stack.unset("rollout.canary")
+    plan_fault(stack.lab, {"kind": "image_not_found", "server": SECOND, "count": 0})
+    before = node_events.last_order(stack.lab)
+    run = _failed_up(stack)
 
     assert f"{SECOND} keeps Talos {OLD_TALOS}" in run.text
     assert "not found" in run.text
-    assert_one_at_a_time(up, [FIRST], before)
-    assert touched(up, before) == {FIRST}
-    assert recorded(up) == running(up) == STOPPED
-    assert unfinished(up) == [SECOND]
-    assert cordoned(up) == []
+    assert_one_at_a_time(stack, [FIRST], before)
+    assert touched(stack, before) == {FIRST}
+    assert recorded_versions(stack) == running_versions(stack) == STOPPED
+    assert unfinished(stack) == [SECOND]
+    assert cordoned(stack) == []
 
 
 @only_in_soak
-def test_a_system_that_falls_back_leaves_the_node_in_service(up: Stack) -> None:
-    clear_faults(up.lab)
-    plan_fault(up.lab, {"kind": "upgrade_falls_back", "server": SECOND, "count": 0})
-    before = node_events.last_order(up.lab)
-    run = _failed(up)
+def test_a_node_that_rolls_back_its_upgrade_stays_in_service(stack: Stack) -> None:
+    clear_faults(stack.lab)
+    plan_fault(stack.lab, {"kind": "upgrade_falls_back", "server": SECOND, "count": 0})
+    before = node_events.last_order(stack.lab)
+    run = _failed_up(stack)
 
     back = f"did not boot Talos {DEFAULT_TALOS_VERSION} and has rolled back to {OLD_TALOS}"
     assert f"{SECOND} {back}" in run.text
-    assert rebooted(up, before) == [SECOND]
-    assert touched(up, before) == {SECOND}
-    assert recorded(up) == running(up) == STOPPED
-    assert unfinished(up) == [SECOND]
-    assert cordoned(up) == []
+    assert rebooted(stack, before) == [SECOND]
+    assert touched(stack, before) == {SECOND}
+    assert recorded_versions(stack) == running_versions(stack) == STOPPED
+    assert unfinished(stack) == [SECOND]
+    assert cordoned(stack) == []
 
 
-def test_a_node_that_never_returns_stays_out_of_service_and_the_cluster_serves(up: Stack) -> None:
-    clear_faults(up.lab)
-    plan_fault(up.lab, {"kind": "reboot_never_returns", "server": SECOND, "count": 1})
+def test_a_node_that_never_returns_stays_out_of_service_and_the_cluster_serves(
+    stack: Stack,
+) -> None:
+    clear_faults(stack.lab)
+    plan_fault(stack.lab, {"kind": "reboot_never_returns", "server": SECOND, "count": 1})
     # The timeout can be short, because the first node to be upgraded hangs anyway.
-    up.set("rollout.nodeTimeout", "15")
-    before = node_events.last_order(up.lab)
-    with watched(up, BUDGET) as seen:
-        run = _failed(up)
+    stack.set("rollout.nodeTimeout", "15")
+    before = node_events.last_order(stack.lab)
+    with monitor_availability(stack, BUDGET) as availability:
+        run = _failed_up(stack)
 
     assert f"{SECOND} to boot after 15 s" in run.text
-    for way in ("hcloud server reset ", "oxide replace ", "rollout.skipNodes", "pulumi up"):
-        assert way in run.text
-    assert seen.shortages == []
-    assert rebooted(up, before) == [SECOND]
-    assert touched(up, before) == {SECOND}
-    assert recorded(up) == STOPPED
-    assert unfinished(up) == [SECOND]
-    assert cordoned(up) == [SECOND]
+    for remedy in ("hcloud server reset ", "oxide replace ", "rollout.skipNodes", "pulumi up"):
+        assert remedy in run.text
+    assert availability.shortages == []
+    assert rebooted(stack, before) == [SECOND]
+    assert touched(stack, before) == {SECOND}
+    assert recorded_versions(stack) == STOPPED
+    assert unfinished(stack) == [SECOND]
+    assert cordoned(stack) == [SECOND]
 
 
-def test_beside_a_dead_control_plane_that_is_skipped_no_other_goes_down(up: Stack) -> None:
-    up.set("rollout.skipNodes[0]", SECOND)
-    before = node_events.last_order(up.lab)
-    run = _failed(up)
-    up.unset("rollout.skipNodes")
+def test_an_upgrade_keeps_quorum_when_a_dead_control_plane_is_skipped(stack: Stack) -> None:
+    stack.set("rollout.skipNodes[0]", SECOND)
+    before = node_events.last_order(stack.lab)
+    run = _failed_up(stack)
+    stack.unset("rollout.skipNodes")
 
     assert "etcd needs 2 of its 3 members for quorum, but only 1 would be healthy" in run.text
     assert f"rollout.skipNodes lists {SECOND}" in run.text
-    assert touched(up, before) == set()
-    assert recorded(up) == STOPPED
+    assert touched(stack, before) == set()
+    assert recorded_versions(stack) == STOPPED
 
 
-def test_after_the_repair_talos_and_then_kubernetes_move_in_one_run_while_the_application_serves(
-    up: Stack, authorities: object
+def test_a_resumed_run_upgrades_talos_then_kubernetes_within_the_pdb(
+    stack: Stack, authorities: object
 ) -> None:
-    server = up.cloud.servers.get_by_name(SECOND)
+    server = stack.cloud.servers.get_by_name(SECOND)
     assert server is not None
     server.reset().wait_until_finished()
-    up.set("rollout.nodeTimeout", "300")
+    stack.set("rollout.nodeTimeout", "300")
     # The boot is so slow that Kubernetes taints the node until seconds after it is Ready. The next
     # node's pods need it.
     slow = {"kind": "slow_boot", "server": "up-worker-1", "seconds": GRACE + 10, "count": 1}
-    plan_fault(up.lab, slow)
-    before = node_events.last_order(up.lab)
-    with watched(up, BUDGET) as seen:
-        text = up.up().text
+    plan_fault(stack.lab, slow)
+    before = node_events.last_order(stack.lab)
+    with monitor_availability(stack, BUDGET) as availability:
+        text = stack.up().text
 
     assert "is not drained" not in text
-    assert said(text, "Node", "cluster-cp-3").startswith(TALOS_MOVES)
-    assert said(text, "KubernetesVersion", "cluster-kubernetes-version").startswith(
-        KUBERNETES_MOVES
+    assert diagnostics_of(text, "Node", "cluster-cp-3").startswith(TALOS_UPGRADE)
+    assert diagnostics_of(text, "KubernetesVersion", "cluster-kubernetes-version").startswith(
+        KUBERNETES_UPGRADE
     )
-    assert seen.answers > 50
-    assert seen.shortages == []
+    assert availability.successful_polls > 50
+    assert availability.shortages == []
     # The reset has brought the second one up with the system that was installed before.
-    assert_one_at_a_time(up, REST, before)
-    events = node_events.of_stack(up, after=before)
+    assert_one_at_a_time(stack, REST, before)
+    events = node_events.of_stack(stack, after=before)
     last = max(e.order for e in events if e.kind == "reboot-end")
     first = next(e.order for e in events if e.kind == "static-pod" and "restarts" in e.detail)
     assert last < first
-    assert recorded(up) == running(up) == dict.fromkeys(NODES, DEFAULT_TALOS_VERSION)
-    assert _kubelets(up) == {f"v{DEFAULT_KUBERNETES_VERSION}"}
+    assert (
+        recorded_versions(stack)
+        == running_versions(stack)
+        == dict.fromkeys(NODES, DEFAULT_TALOS_VERSION)
+    )
+    assert _kubelets(stack) == {f"v{DEFAULT_KUBERNETES_VERSION}"}
     # An upgrade recreates no CA.
-    assert _authorities(up) == authorities
-    assert unfinished(up) == []
-    assert up.agreed() == NODES
-    assert up.up().changes == {}
+    assert _authorities(stack) == authorities
+    assert unfinished(stack) == []
+    assert stack.consistent_nodes() == NODES
+    assert stack.up().changes == {}
 
 
-def test_the_upgrade_has_applied_the_manifests_without_pruning_or_printing_them(up: Stack) -> None:
-    assert_namespace_is_intact(up)
-    assert "# edited" not in up.kubectl(*COREFILE)
-    up.kubectl("get", "secret", "inline")
-    assert "updating manifests" in up.log
-    assert PASSWORD not in up.log
+def test_the_upgrade_has_applied_the_manifests_without_pruning_or_printing_them(
+    stack: Stack,
+) -> None:
+    assert_namespace_is_intact(stack)
+    assert "# edited" not in stack.kubectl(*COREFILE)
+    stack.kubectl("get", "secret", "inline")
+    assert "updating manifests" in stack.log
+    assert PASSWORD not in stack.log
 
 
 def test_runs_that_upgrade_control_planes_keep_a_snapshot(
-    up: Stack, storage: ObjectStorage
+    stack: Stack, storage: ObjectStorage
 ) -> None:
     # The first snapshot is from the run whose upload the bucket rejected.
-    _, *snapshots = sorted((up.project / "etcd-snapshots").iterdir())
+    _, *snapshots = sorted((stack.project / "etcd-snapshots").iterdir())
 
     for snapshot in snapshots:
         assert snapshot.stat().st_mode & 0o077 == 0
         assert snapshot.stat().st_size > 20_000
-    assert storage.buckets["backups"] == {f"up/{one.name}": one.read_bytes() for one in snapshots}
+    assert storage.buckets["backups"] == {
+        f"up/{snapshot.name}": snapshot.read_bytes() for snapshot in snapshots
+    }
 
 
-def test_the_key_of_the_bucket_is_nowhere_in_plain_text(up: Stack) -> None:
-    assert SECRET_KEY not in up.log
-    assert SECRET_KEY not in up.state()
-    assert SECRET_KEY in up.state(plain=True)
-    nodes = [row for row in up.resources() if row["type"] == NODE]
+def test_the_key_of_the_bucket_is_nowhere_in_plain_text(stack: Stack) -> None:
+    assert SECRET_KEY not in stack.log
+    assert SECRET_KEY not in stack.state()
+    assert SECRET_KEY in stack.state(plain=True)
+    nodes = [row for row in stack.resources() if row["type"] == NODE]
     assert len(nodes) == len(NODES)
     assert not [
         row for row in nodes if "etcd_snapshot_bucket" in {**row["inputs"], **row["outputs"]}
     ]
 
 
-def test_talos_goes_back_to_the_minor_before_without_losing_a_member(up: Stack) -> None:
+def test_a_talos_minor_downgrade_keeps_every_etcd_member(stack: Stack) -> None:
     """soak_killed_talos_upgrade.py goes forward again."""
     control_planes = [name for name in NODES if "-cp-" in name]
-    up.set("rollout.canary[0]", "cp")
-    up.set("talosVersion", OLD_TALOS)
-    assert " 3.7." in up.talosctl("-n", "10.0.0.11", "etcd", "status")
-    before = node_events.last_order(up.lab)
-    up.up()
+    stack.set("rollout.canary[0]", "cp")
+    stack.set("talosVersion", OLD_TALOS)
+    assert " 3.7." in stack.talosctl("-n", "10.0.0.11", "etcd", "status")
+    before = node_events.last_order(stack.lab)
+    stack.up()
 
-    assert_one_at_a_time(up, control_planes, before)
-    assert running(up) == {
+    assert_one_at_a_time(stack, control_planes, before)
+    assert running_versions(stack) == {
         **dict.fromkeys(NODES, DEFAULT_TALOS_VERSION),
         **dict.fromkeys(control_planes, OLD_TALOS),
     }
-    assert up.ready_nodes() == NODES
-    assert up.members() == control_planes
-    assert " 3.6." in up.talosctl("-n", "10.0.0.11", "etcd", "status")
+    assert stack.ready_nodes() == NODES
+    assert stack.members() == control_planes
+    assert " 3.6." in stack.talosctl("-n", "10.0.0.11", "etcd", "status")
 
 
 @only_in_soak
@@ -397,7 +416,7 @@ def test_the_advice_after_upgrades_by_hand_works(new_stack):
     assert stack.planned() == {}
 
 
-def _failed(stack: Stack) -> Run:
+def _failed_up(stack: Stack) -> Run:
     run = stack.run("up", "--yes", "--skip-preview")
     assert run.code != 0
     assert "The remaining nodes were not changed" in run.text

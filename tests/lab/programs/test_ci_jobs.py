@@ -90,13 +90,15 @@ def test_a_refused_change_does_not_reach_the_firewalls(stack: Stack) -> None:
     assert _firewalls(stack) == before
 
 
-def test_a_stack_file_that_pulumi_cannot_read(stack: Stack, stack_file: Path) -> None:
+def test_a_job_with_an_unreadable_stack_file_closes_the_firewall(
+    stack: Stack, stack_file: Path
+) -> None:
     stack_file.write_text(stack_file.read_text() + "<<<<<<< HEAD\n  [\n")
 
     _job(stack, "up.yml", [0, 1, 0])
 
 
-def test_a_person_with_a_new_address_follows_the_advice(stack: Stack) -> None:
+def test_the_advice_for_a_new_admin_ip_opens_and_closes_the_firewall(stack: Stack) -> None:
     (finding,) = findings_in(on_runner(stack, "bin/oxide diagnose --json").stdout)
     opened = on_runner(stack, finding["next_step"].split("`")[1])
     assert stack.ready_nodes() == ["jobs-cp-1"]
@@ -123,7 +125,7 @@ def test_jobs_add_and_remove_nodes_and_a_refresh_records_no_drift(stack: Stack) 
     _job(stack, "up.yml", [0, 0, 0])
 
 
-def test_a_failed_update(stack: Stack) -> None:
+def test_a_job_closes_the_firewall_after_a_failed_update(stack: Stack) -> None:
     stack.set("hetznerLabels.team", "a")
     fault = {"kind": "error", "status": 403, "code": "forbidden", "message": "planted"}
     plan_fault(stack.lab, {**fault, "method": "PUT", "path": "networks", "count": 0})
@@ -131,7 +133,7 @@ def test_a_failed_update(stack: Stack) -> None:
     assert "planted" in _job(stack, "up.yml", [0, 1, 0])
 
 
-def test_a_killed_update(stack: Stack) -> None:
+def test_a_job_closes_the_firewall_after_a_killed_update(stack: Stack) -> None:
     stack.set("hetznerLabels.team", "b")
     plan_fault(stack.lab, {"kind": "delay", "method": "PUT", "path": "networks", "seconds": 10})
     _job(stack, "up.yml", [0, 1, 0], KILLED_WITH_ITS_LOCK)
@@ -140,7 +142,7 @@ def test_a_killed_update(stack: Stack) -> None:
     stack.ok("cancel", "--yes")
 
 
-def test_a_destroy_removes_what_a_dead_runner_has_left(stack: Stack) -> None:
+def test_a_destroy_removes_the_firewall_of_a_dead_runner(stack: Stack) -> None:
     assert on_runner(stack, "bin/oxide firewall open").returncode == 0
     stack.destroy()
 

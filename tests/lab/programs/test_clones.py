@@ -45,8 +45,8 @@ def _state(cluster: str) -> str:
             "outputs": {"cluster_name": "prod", "uid": cluster},
         },
     ]
-    for one in resources:
-        one["type"] = one["urn"].split("::")[2]
+    for resource in resources:
+        resource["type"] = resource["urn"].split("::")[2]
     manifest = {"time": "2026-12-22T00:00:00Z", "magic": "", "version": ""}
     return json.dumps({"version": 3, "deployment": {"manifest": manifest, "resources": resources}})
 
@@ -60,7 +60,7 @@ def shell(lab: Lab, tmp_path: Path) -> Callable[..., str]:
         if not folder.exists():
             (folder / "state").mkdir(parents=True)
             copy_program(folder)
-        done = subprocess.run(
+        process = subprocess.run(
             ["bash", "-c", script],
             cwd=folder,
             env={**lab.env(), "HOME": str(tmp_path), "PULUMI_BACKEND_URL": "file://./state"},
@@ -69,12 +69,14 @@ def shell(lab: Lab, tmp_path: Path) -> Callable[..., str]:
             stderr=subprocess.STDOUT,
             text=True,
         )
-        return done.stdout.strip()
+        return process.stdout.strip()
 
     return run
 
 
-def test_a_terminal_stays_with_its_cluster(shell: Callable[..., str]) -> None:
+def test_clones_with_the_same_stack_name_keep_separate_kubeconfigs(
+    shell: Callable[..., str],
+) -> None:
     opened = {}
     for clone in ("one", "other"):
         shell(clone, "pulumi stack init dev && pulumi stack import", _state(clone))

@@ -15,8 +15,8 @@ from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, D
 from tests.lab.helpers import node_events
 from tests.lab.helpers.examples import example_stack, virtualenv_with
 from tests.lab.helpers.packages import wheel_of_checkout
-from tests.lab.helpers.stacks import HEALTHY, SERVER, TRACEBACK, Run, Stack, ready_rows, typed
-from tests.lab.helpers.upgrade_results import running, touched
+from tests.lab.helpers.stacks import HEALTHY, SERVER, TRACEBACK, Run, Stack, ready_rows, run_shell
+from tests.lab.helpers.upgrade_results import running_versions, touched
 from tests.support import ROOT
 from tests.support.patch_settings import document
 from tests.support.soak import SOAK
@@ -65,14 +65,14 @@ def stack(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]
 
 
 def test_the_workers_scale_from_two_to_three(stack: Stack) -> None:
-    assert stack.agreed() == NODES[:-1]
+    assert stack.consistent_nodes() == NODES[:-1]
     # Only a suspected rename makes the program read the state through this provider.
-    assert "pulumi:providers:pulumi" not in {one["type"] for one in stack.resources()}
+    assert "pulumi:providers:pulumi" not in {resource["type"] for resource in stack.resources()}
 
     stack.set("workers", 3)
     stack.up()
 
-    assert stack.agreed() == NODES
+    assert stack.consistent_nodes() == NODES
 
 
 @pytest.mark.parametrize(
@@ -121,12 +121,12 @@ def test_a_new_talos_kubernetes_server_type_and_patch_reach_every_node(stack: St
 
     assert f"KubeletConfig.image: {OLD_KUBELET} is ignored" in update.text
     assert plan.returncode == 0, plan.stderr
-    assert {one["node"] for one in json.loads(plan.stdout)["nodes"]} >= {*NODES}
-    assert running(stack) == dict.fromkeys(NODES, DEFAULT_TALOS_VERSION)
+    assert {step["node"] for step in json.loads(plan.stdout)["nodes"]} >= {*NODES}
+    assert running_versions(stack) == dict.fromkeys(NODES, DEFAULT_TALOS_VERSION)
     for node in stack.nodes().values():
         assert node["status"]["nodeInfo"]["kubeletVersion"] == f"v{DEFAULT_KUBERNETES_VERSION}"
         assert node["metadata"]["labels"]["example.com/patched"] == "true"
-    assert {one.server_type.name for one in stack.cloud.servers.get_all()} == {"cx43"}
+    assert {server.server_type.name for server in stack.cloud.servers.get_all()} == {"cx43"}
     assert _server_ids(stack) == servers
     # Each node is back in service before the next one is drained.
     events = node_events.of_stack(stack, "cordon", "uncordon", after=start)
@@ -135,7 +135,9 @@ def test_a_new_talos_kubernetes_server_type_and_patch_reach_every_node(stack: St
 
 
 def test_access_status_and_plan_work(stack: Stack) -> None:
-    shown = typed(stack.lab, stack.project, 'eval "$(.venv/bin/oxide access)"\nkubectl get nodes')
+    shown = run_shell(
+        stack.lab, stack.project, 'eval "$(.venv/bin/oxide access)"\nkubectl get nodes'
+    )
     status = stack.oxide("status")
     plan = stack.oxide("plan", "--detailed-exitcode")
 
@@ -155,12 +157,14 @@ def test_access_status_and_plan_work(stack: Stack) -> None:
     ],
     ids=["config", "diagnose", "secrets"],
 )
-def test_the_other_commands_work(stack: Stack, command: tuple[str, ...], expected: str) -> None:
-    done = stack.oxide(*command)
+def test_config_diagnose_and_secrets_work(
+    stack: Stack, command: tuple[str, ...], expected: str
+) -> None:
+    process = stack.oxide(*command)
     # Keep the secrets out of a failure's report.
-    is_shown = expected in done.stdout
+    is_shown = expected in process.stdout
 
-    assert (done.returncode, is_shown) == (0, True), done.stderr
+    assert (process.returncode, is_shown) == (0, True), process.stderr
 
 
 def test_the_preview_rejects_a_new_cidr_and_a_conversion_to_cluster(stack: Stack) -> None:
@@ -184,7 +188,9 @@ def test_new_secrets_are_rejected_even_without_a_preview(stack: Stack) -> None:
     program.write_text(text.replace('TalosSecrets("secrets"', 'TalosSecrets("keys"'))
     run = stack.run("up", "--yes", "--skip-preview")
     program.write_text(text)
-    secrets = [one["urn"] for one in stack.resources() if one["type"].endswith(":Secrets")]
+    secrets = [
+        resource["urn"] for resource in stack.resources() if resource["type"].endswith(":Secrets")
+    ]
 
     assert run.code != 0
     assert "TalosSecrets keys: this would create new CAs" in run.text
@@ -204,7 +210,11 @@ def test_one_pool_can_replace_another(stack: Stack) -> None:
 
 def test_the_aliases_that_the_preview_names_move_the_components(stack: Stack) -> None:
     program = stack.project / "__main__.py"
-    (plane,) = (one["urn"] for one in stack.resources() if one["type"].endswith(":ControlPlane"))
+    (plane,) = (
+        resource["urn"]
+        for resource in stack.resources()
+        if resource["type"].endswith(":ControlPlane")
+    )
     text = program.read_text()
     for old, new in {
         'TalosSecrets("secrets", {})': 'TalosSecrets("keys", {}, moved("keys"))',
@@ -223,10 +233,10 @@ def test_the_aliases_that_the_preview_names_move_the_components(stack: Stack) ->
         return stack.run("preview")
 
     while (run := preview()).code:
-        found = re.search(r'\w+ (\w+):? (?:this )?would create .*aliases=\["(.+?)"\]', run.text)
-        assert found, run.text
-        assert found[1] not in aliases, run.text
-        aliases[found[1]] = [found[2]]
+        match = re.search(r'\w+ (\w+):? (?:this )?would create .*aliases=\["(.+?)"\]', run.text)
+        assert match, run.text
+        assert match[1] not in aliases, run.text
+        aliases[match[1]] = [match[2]]
     servers = _server_ids(stack)
     start = node_events.last_order(stack.lab)
     plan = stack.oxide("plan").stdout
@@ -235,11 +245,11 @@ def test_the_aliases_that_the_preview_names_move_the_components(stack: Stack) ->
 
     assert aliases.keys() == {"plane", "keys", "net", "web"}
     assert (_server_ids(stack), touched(stack, start)) == (servers, set())
-    assert stack.agreed() == NODES
+    assert stack.consistent_nodes() == NODES
     assert TRACEBACK not in stack.log
 
 
-def test_destroy_leaves_nothing_also_of_the_programs_own_servers(stack: Stack) -> None:
+def test_a_destroy_succeeds_with_the_programs_own_servers_in_the_network(stack: Stack) -> None:
     program = stack.project / "__main__.py"
     text = program.read_text().replace("firewall = ", f"{OWN_SERVERS}firewall = ")
     # The firewall depends on the bastion, so Pulumi deletes it after the cluster.
@@ -257,4 +267,4 @@ def test_destroy_leaves_nothing_also_of_the_programs_own_servers(stack: Stack) -
 
 
 def _server_ids(stack: Stack) -> set[str]:
-    return {one["id"] for one in stack.resources() if one["type"] == SERVER}
+    return {resource["id"] for resource in stack.resources() if resource["type"] == SERVER}

@@ -11,7 +11,7 @@ import pytest
 
 from lab.instance import Lab
 from tests.lab.helpers.packages import copied_package, git_repository, git_server, wheel_of_checkout
-from tests.lab.helpers.stacks import TRACEBACK, Stack, ready_rows, typed
+from tests.lab.helpers.stacks import TRACEBACK, Stack, ready_rows, run_shell
 from tests.support import ROOT
 from tests.support.recipes import code
 from tests.support.soak import SOAK, only_in_soak
@@ -45,9 +45,9 @@ def _commands(page: str, heading: str) -> list[str]:
 
 
 def _run(lab: Lab, project: Path, *commands: str) -> str:
-    done = typed(lab, project, "\n".join(commands))
-    assert done.returncode == 0, done.stdout
-    return done.stdout
+    process = run_shell(lab, project, "\n".join(commands))
+    assert process.returncode == 0, process.stdout
+    return process.stdout
 
 
 def _install(lab: Lab, project: Path, command: str = "pulumi install") -> None:
@@ -136,7 +136,7 @@ def test_an_existing_program_gets_the_composed_cluster_of_the_readme(
     add, init = _two_commands(toolchain, source)
     try:
         _run(lab, project, add)
-        assert "run `.venv/bin/oxide init`" in typed(lab, project, "pulumi preview").stdout
+        assert "run `.venv/bin/oxide init`" in run_shell(lab, project, "pulumi preview").stdout
 
         assert "Updated Pulumi.yaml" in _run(lab, project, init)
         assert "Nothing to change" in _run(lab, project, ".venv/bin/oxide init")
@@ -177,13 +177,13 @@ def test_a_fresh_clone_creates_a_cluster_as_documented(
     }
     for_the_lab = shlex.join(f"--plaintext={key}={value}" for key, value in settings.items())
     script = [init, f"pulumi config set-all --path {for_the_lab}", *others]
-    done = typed(lab, project, "\n".join(script), lab.token)
+    process = run_shell(lab, project, "\n".join(script), lab.token)
     cluster = Stack(lab, project, name)
     left = cluster.cloud_objects()
     cluster.discard()
 
-    assert done.returncode == 0, done.stdout
-    assert ready_rows(done.stdout) == 1 + workers
-    assert TRACEBACK not in done.stdout
-    assert re.search(r'run: eval "\$\(\.venv/bin/oxide access\)"', done.stdout)
+    assert process.returncode == 0, process.stdout
+    assert ready_rows(process.stdout) == 1 + workers
+    assert TRACEBACK not in process.stdout
+    assert re.search(r'run: eval "\$\(\.venv/bin/oxide access\)"', process.stdout)
     assert (left == {}) == is_whole_life

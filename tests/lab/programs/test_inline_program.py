@@ -16,10 +16,10 @@ assert stack.preview().change_summary["create"]
 """
 
 
-def test_one_process_runs_a_clusters_whole_life(new_stack, tmp_path):
+def test_one_process_previews_creates_and_destroys_a_cluster(new_stack, tmp_path):
     stack = new_stack("inline", controlPlanes=1, workers=0)
 
-    done = subprocess.run(
+    process = subprocess.run(
         [sys.executable, "-m", "tests.lab.helpers.inline_program", stack.project, stack.name],
         cwd=tmp_path,
         env={**stack.env, "PYTHONPATH": str(ROOT)},
@@ -28,8 +28,8 @@ def test_one_process_runs_a_clusters_whole_life(new_stack, tmp_path):
         timeout=900,
     )
 
-    assert done.returncode == 0, done.stderr
-    results = json.loads(done.stdout.splitlines()[-1])
+    assert process.returncode == 0, process.stderr
+    results = json.loads(process.stdout.splitlines()[-1])
     created = results["up"]["create"]
     assert results["preview"] == {"create": created}
     assert results["second up"] == {"same": created}
@@ -43,7 +43,11 @@ def test_one_process_runs_a_clusters_whole_life(new_stack, tmp_path):
 def test_without_a_project_the_error_and_the_manual_say_how_to_find_the_plugin(lab, tmp_path):
     manual = (ROOT / "docs" / "project.md").read_text().partition("## Automation API")[2]
     recipe = manual.split("```")[1].removeprefix("python")
-    path = [one for one in lab.env()["PATH"].split(":") if not one.startswith(sys.prefix)]
+    path = [
+        directory
+        for directory in lab.env()["PATH"].split(":")
+        if not directory.startswith(sys.prefix)
+    ]
 
     def preview(program, name):
         return subprocess.run(
@@ -55,7 +59,7 @@ def test_without_a_project_the_error_and_the_manual_say_how_to_find_the_plugin(l
         )
 
     failed = preview(recipe.replace('env_vars={"PATH": path}', ""), "lost")
-    found = preview(recipe, "found")
+    succeeded = preview(recipe, "found")
 
     assert f"add {sysconfig.get_path('scripts')} to PATH" in failed.stderr
-    assert found.returncode == 0, found.stderr
+    assert succeeded.returncode == 0, succeeded.stderr

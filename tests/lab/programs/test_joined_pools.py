@@ -12,7 +12,7 @@ from tests.lab.helpers.availability import run_application
 from tests.lab.helpers.examples import example_stack
 from tests.lab.helpers.packages import copied_package, git_repository, uv
 from tests.lab.helpers.released_state import untouched_nodes
-from tests.lab.helpers.stacks import SERVER, Stack, typed
+from tests.lab.helpers.stacks import SERVER, Stack, run_shell
 from tests.support import ROOT
 from tests.support.released import LAST, WHEELS
 
@@ -73,7 +73,7 @@ def test_the_template_makes_a_cluster_with_the_installed_package_alone(cluster: 
     cluster.up()
     readme = (cluster.project / "README.md").read_text()
     access, nodes = re.findall(r"^    ((?:eval|kubectl) .*)$", readme, re.MULTILINE)
-    shown = typed(cluster.lab, cluster.project, f"{access}\n{nodes}")
+    shown = run_shell(cluster.lab, cluster.project, f"{access}\n{nodes}")
 
     assert shown.stdout.count(" Ready ") == 2, shown.stdout
     assert cluster.ready_nodes() == ["demo-cp-1", "demo-worker-1"]
@@ -132,7 +132,7 @@ def test_a_pool_of_another_program_joins_shrinks_and_leaves(cluster: Stack, pool
     assert sorted(cluster.nodes()) == others
 
 
-def test_a_whole_destroy_asks_no_node_to_leave(cluster: Stack) -> None:
+def test_a_full_destroy_drains_no_node(cluster: Stack) -> None:
     run = cluster.destroy()
 
     assert "drain" not in run.text

@@ -153,7 +153,7 @@ def wait_until(condition: Callable[[], bool], seconds: float) -> bool:
     return False
 
 
-def test_a_program_lives_a_whole_life(pulumi: Pulumi, stack: str) -> None:
+def test_a_stack_is_created_updated_and_destroyed(pulumi: Pulumi, stack: str) -> None:
     first = up(pulumi)
     pulumi("config", "set", "count", "3")
     second = up(pulumi)
@@ -167,7 +167,7 @@ def test_a_program_lives_a_whole_life(pulumi: Pulumi, stack: str) -> None:
     assert "warning" not in (first.stdout + first.stderr).lower()
 
 
-def test_an_error_that_the_program_has_shown_stands_alone(pulumi: Pulumi, stack: str) -> None:
+def test_a_logged_error_is_the_only_error_shown(pulumi: Pulumi, stack: str) -> None:
     pulumi("config", "set", "wrong", "yes")
 
     result = up(pulumi)
@@ -247,7 +247,7 @@ def test_an_interrupted_run_ends_without_traceback(
 ) -> None:
     pulumi("config", "set", "size", "slow")
     with pulumi("up", "--yes", "--skip-preview", background=True) as engine:
-        assert wait_until(lambda: any("toy.py" in one for one in helpers(env)), 30)
+        assert wait_until(lambda: any("toy.py" in command for command in helpers(env)), 30)
         engine.send_signal(signal.SIGINT)
         output, _ = engine.communicate(timeout=30)
 
@@ -256,11 +256,11 @@ def test_an_interrupted_run_ends_without_traceback(
     assert wait_until(lambda: helpers(env) == [], 5)
 
 
-def test_recover_ends_what_outlives_a_killed_engine(
+def test_recover_ends_the_orphans_of_a_killed_engine(
     pulumi: Pulumi, stack: str, env: dict[str, str]
 ) -> None:
     def runs(name: str) -> bool:
-        return any(name in one for one in helpers(env))
+        return any(name in command for command in helpers(env))
 
     pulumi("config", "set", "size", "slow")
     with pulumi("up", "--yes", "--skip-preview", background=True) as engine:
@@ -288,14 +288,14 @@ def test_the_host_names_the_plugins_of_the_installed_sdks() -> None:
             required = runtime.GetRequiredPackages(request).packages
         host.terminate()
 
-    assert {(one.name, one.version.removeprefix("v")) for one in required} >= {
+    assert {(package.name, package.version.removeprefix("v")) for package in required} >= {
         ("hcloud", version("pulumi-hcloud")),
         ("talos", version("pulumiverse-talos")),
         ("kubernetes", version("pulumi-kubernetes")),
     }
 
 
-def things(pulumi: Pulumi) -> list[tuple[str, list[str]]]:
+def recorded_resources(pulumi: Pulumi) -> list[tuple[str, list[str]]]:
     """The size and errors of each resource in the state."""
     exported = json.loads(pulumi("stack", "export").stdout)["deployment"]
     return [
@@ -305,22 +305,20 @@ def things(pulumi: Pulumi) -> list[tuple[str, list[str]]]:
     ]
 
 
-def test_an_unfinished_creation_is_recorded_and_gone_on_with(pulumi: Pulumi, stack: str) -> None:
+def test_an_unfinished_creation_is_recorded_and_resumed(pulumi: Pulumi, stack: str) -> None:
     pulumi("config", "set", "size", "half")
     failed = up(pulumi)
-    recorded = things(pulumi)
+    recorded = recorded_resources(pulumi)
     pulumi("config", "set", "size", "small")
     second = up(pulumi)
 
     assert failed.returncode != 0
     assert recorded == [("small", ["it broke on the way"])]
     assert "~ 1 updated" in second.stdout
-    assert things(pulumi) == [("small", [])]
+    assert recorded_resources(pulumi) == [("small", [])]
 
 
-def test_an_unfinished_change_is_gone_on_with_though_it_was_taken_back(
-    pulumi: Pulumi, stack: str
-) -> None:
+def test_an_unfinished_update_is_resumed_even_after_a_revert(pulumi: Pulumi, stack: str) -> None:
     up(pulumi)
     pulumi("config", "set", "size", "half")
     assert up(pulumi).returncode != 0
@@ -339,21 +337,21 @@ def test_an_error_of_a_life_cycle_is_one_line(
 ) -> None:
     pulumi("config", "set", "size", size)
 
-    said = up(pulumi).stdout
+    output = up(pulumi).stdout
 
-    assert text in said
-    assert "Traceback" not in said
-    assert things(pulumi) == []
+    assert text in output
+    assert "Traceback" not in output
+    assert recorded_resources(pulumi) == []
 
 
-def test_what_was_handed_over_as_a_secret_is_recorded_as_one(pulumi: Pulumi, stack: str) -> None:
+def test_a_secret_input_is_encrypted_in_the_state(pulumi: Pulumi, stack: str) -> None:
     up(pulumi)
 
     assert "planted" not in pulumi("stack", "export").stdout
     assert "planted" in pulumi("stack", "export", "--show-secrets").stdout
 
 
-def test_a_lab_ends_with_the_process_that_it_was_started_for(tmp_path: Path) -> None:
+def test_a_lab_stops_when_its_owner_process_is_killed(tmp_path: Path) -> None:
     serve = f"from lab.instance import running\nwith running({str(tmp_path)!r}): print('on', flush=True); input()"
     owner = subprocess.Popen(
         [str(paths.PYTHON), "-c", serve],

@@ -19,7 +19,7 @@ from lab.tools import stamps
 from lab.tools.build import GO_ENVIRONMENT
 from oxide_components import Cluster, WorkerPool
 from tests.lab.helpers.packages import copied_package
-from tests.lab.helpers.stacks import TRACEBACK, Stack, typed
+from tests.lab.helpers.stacks import TRACEBACK, Stack, run_shell
 from tests.support.recording import record
 from tests.support.secret_patches import PLANTED, STORED_AS_SECRET
 from tests.support.soak import only_in_soak
@@ -62,9 +62,9 @@ IN_THE_LAB = {
 """The arguments that a cluster needs in addition to those of the examples."""
 
 
-def _done(*command: object, folder: Path, **options: Any) -> str:
+def _run(*command: object, folder: Path, **options: Any) -> str:
     """Output of a command that has to succeed."""
-    done = subprocess.run(
+    process = subprocess.run(
         [str(word) for word in command],
         cwd=folder,
         stdout=subprocess.PIPE,
@@ -73,8 +73,8 @@ def _done(*command: object, folder: Path, **options: Any) -> str:
         check=False,
         **options,
     )
-    assert done.returncode == 0, done.stdout
-    return done.stdout
+    assert process.returncode == 0, process.stdout
+    return process.stdout
 
 
 @pytest.fixture(scope="module")
@@ -95,15 +95,13 @@ def schema(tmp_path_factory: pytest.TempPathFactory) -> str:
 def sdks(schema: str) -> Path:
     """A directory for each language, regenerated only if the schema or the generator changes."""
     generator = LAB / "sdk-generator"
-    made_from = stamps.digest(
-        [schema, stamps.source_digest(generator), (LAB / "go.mod").read_bytes()]
-    )
-    if not stamps.is_current("sdks", made_from, [SDKS / "python"]):
+    digest = stamps.digest([schema, stamps.source_digest(generator), (LAB / "go.mod").read_bytes()])
+    if not stamps.is_current("sdks", digest, [SDKS / "python"]):
         for language in ("go", "nodejs", "python"):
             shutil.rmtree(SDKS / language, ignore_errors=True)
         environment = {**os.environ, **GO_ENVIRONMENT}
-        _done("go", "run", "./sdk-generator", SDKS, folder=LAB, input=schema, env=environment)
-        stamps.record("sdks", made_from)
+        _run("go", "run", "./sdk-generator", SDKS, folder=LAB, input=schema, env=environment)
+        stamps.record("sdks", digest)
     return SDKS
 
 
@@ -124,7 +122,7 @@ def clone(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
 
 
 @pytest.fixture(scope="module")
-def in_yaml(lab: Lab, clone: Path) -> Iterator[Stack]:
+def yaml_stack(lab: Lab, clone: Path) -> Iterator[Stack]:
     """The YAML example, with a second cluster and a secret patch."""
     stack = Stack(lab, clone / "examples" / "yaml", "yaml")
     project = yaml.safe_load((stack.project / "Pulumi.yaml").read_text())
@@ -142,22 +140,28 @@ def in_yaml(lab: Lab, clone: Path) -> Iterator[Stack]:
     stack.discard()
 
 
-def test_the_yaml_example_creates_the_resources_of_a_python_program(in_yaml: Stack) -> None:
-    in_yaml.ok("up", "--yes")
+def test_the_yaml_example_creates_the_resources_of_a_python_program(yaml_stack: Stack) -> None:
+    yaml_stack.ok("up", "--yes")
 
-    releases = [one for one in in_yaml.resources() if one["urn"].endswith("Release::west-cilium")]
+    releases = [
+        resource
+        for resource in yaml_stack.resources()
+        if resource["urn"].endswith("Release::west-cilium")
+    ]
     assert "https://127." in json.dumps(releases[-1]["inputs"]["values"]["podAnnotations"])
-    readme = (in_yaml.project / "README.md").read_text()
+    readme = (yaml_stack.project / "README.md").read_text()
     *_, access, nodes = re.findall(r"^    (\S.*)$", readme, re.MULTILINE)
-    shown = typed(in_yaml.lab, in_yaml.project, f"{access}\n{nodes}").stdout
+    shown = run_shell(yaml_stack.lab, yaml_stack.project, f"{access}\n{nodes}").stdout
     assert re.findall(r"^(\S+) +Ready ", shown, re.MULTILINE) == NODES, shown
-    assert _names(one["urn"] for one in in_yaml.resources()) == _names(_declared_in_python())
+    assert _names(resource["urn"] for resource in yaml_stack.resources()) == _names(
+        _declared_in_python()
+    )
 
 
-def test_oxide_config_masks_the_secrets_of_a_yaml_program(in_yaml: Stack, clone: Path) -> None:
+def test_oxide_config_masks_the_secrets_of_a_yaml_program(yaml_stack: Stack, clone: Path) -> None:
     oxide = clone / "plugin" / ".venv" / "bin" / "oxide"
 
-    config = _done(oxide, "config", "yaml-batch-1", folder=in_yaml.project, env=in_yaml.env)
+    config = _run(oxide, "config", "yaml-batch-1", folder=yaml_stack.project, env=yaml_stack.env)
 
     assert "hostname: yaml-batch-1" in config
     assert "nodeAnnotations:\n    '[secret]': '[secret]'" in config
@@ -165,62 +169,65 @@ def test_oxide_config_masks_the_secrets_of_a_yaml_program(in_yaml: Stack, clone:
 
 
 @only_in_soak
-def test_the_preview_names_the_alias_of_a_renamed_pool(in_yaml: Stack) -> None:
-    file = in_yaml.project / "Pulumi.yaml"
+def test_the_preview_names_the_alias_of_a_renamed_pool(yaml_stack: Stack) -> None:
+    file = yaml_stack.project / "Pulumi.yaml"
     text = file.read_text()
     project = json.loads(text)
     pool = project["resources"]["jobs"] = project["resources"].pop("batch")
     pool["properties"]["name"] = "batch"
     file.write_text(json.dumps(project))
-    run = in_yaml.run("preview")
+    run = yaml_stack.run("preview")
     file.write_text(text)
 
     assert run.code != 0
     assert "::oxide:index:WorkerPool::batch" in run.text, run.text
 
 
-def test_a_server_of_a_yaml_program_is_replaced(in_yaml: Stack) -> None:
-    before = in_yaml.cloud.servers.get_by_name("yaml-worker-1").id
-    urns = (resource["urn"] for resource in in_yaml.resources())
+def test_a_server_of_a_yaml_program_is_replaced(yaml_stack: Stack) -> None:
+    before = yaml_stack.cloud.servers.get_by_name("yaml-worker-1").id
+    urns = (resource["urn"] for resource in yaml_stack.resources())
     urn = next(urn for urn in urns if urn.endswith("Server::cluster-worker-1"))
 
-    in_yaml.ok("up", "--yes", "--skip-preview", "--replace", urn)
+    yaml_stack.ok("up", "--yes", "--skip-preview", "--replace", urn)
 
-    assert in_yaml.cloud.servers.get_by_name("yaml-worker-1").id != before
-    assert in_yaml.ready_nodes() == NODES
+    assert yaml_stack.cloud.servers.get_by_name("yaml-worker-1").id != before
+    assert yaml_stack.ready_nodes() == NODES
 
 
 @only_in_soak
-def test_the_refused_destroy_of_a_yaml_program_has_advice_that_works(in_yaml: Stack) -> None:
-    in_yaml.set("deletionProtection", True)
-    in_yaml.up()
+def test_the_refused_destroy_of_a_yaml_program_has_advice_that_works(yaml_stack: Stack) -> None:
+    yaml_stack.set("deletionProtection", True)
+    yaml_stack.up()
 
-    refused = in_yaml.run("destroy", "--yes")
+    refused = yaml_stack.run("destroy", "--yes")
 
     assert refused.code != 0
     assert "set deletionProtection to false in your program" in refused.text
-    in_yaml.set("deletionProtection", False)
-    in_yaml.up()
-    in_yaml.ok("destroy", "--preview-only")
+    yaml_stack.set("deletionProtection", False)
+    yaml_stack.up()
+    yaml_stack.ok("destroy", "--preview-only")
 
 
-def test_the_yaml_example_scales_one_cluster_and_is_destroyed(in_yaml: Stack) -> None:
+def test_the_yaml_example_scales_one_cluster_and_is_destroyed(yaml_stack: Stack) -> None:
     def west() -> list[str]:
-        return [one.name for one in in_yaml.cloud.servers.get_all(label_selector="cluster=west")]
+        return [
+            server.name
+            for server in yaml_stack.cloud.servers.get_all(label_selector="cluster=west")
+        ]
 
-    in_yaml.set("workers", 500)
-    run = in_yaml.run("preview")
+    yaml_stack.set("workers", 500)
+    run = yaml_stack.run("preview")
     assert run.code != 0
     assert "Cluster cluster:workers: 500 is more than 100; use 0 to 100" in run.text
     assert TRACEBACK not in run.text
 
-    in_yaml.set("workers", 2)
-    assert in_yaml.up().changes == {"created": 4, "updated": 1}
-    assert in_yaml.ready_nodes() == [*NODES, "yaml-worker-2"]
+    yaml_stack.set("workers", 2)
+    assert yaml_stack.up().changes == {"created": 4, "updated": 1}
+    assert yaml_stack.ready_nodes() == [*NODES, "yaml-worker-2"]
     assert west() == ["west-cp-1"]
 
-    in_yaml.destroy()
-    assert (in_yaml.cloud_objects(), west()) == ({}, [])
+    yaml_stack.destroy()
+    assert (yaml_stack.cloud_objects(), west()) == ({}, [])
 
 
 def _declared_in_python() -> list[str]:
@@ -237,8 +244,8 @@ def _declared_in_python() -> list[str]:
 
 def _names(urns: Iterable[str]) -> set[str]:
     """Return the types and names of the resources, without Pulumi's own."""
-    found = {urn.split("::", 2)[2].rpartition("$")[2] for urn in urns}
-    return {one for one in found if "pulumi:" not in one}
+    names = {urn.split("::", 2)[2].rpartition("$")[2] for urn in urns}
+    return {name for name in names if "pulumi:" not in name}
 
 
 def test_the_typescript_example_compiles_and_plans_its_nodes(
@@ -266,7 +273,7 @@ def test_the_typescript_example_compiles_and_plans_its_nodes(
     project = {"compilerOptions": options, "files": ["program.ts"]}
     (sdks / "tsconfig.json").write_text(json.dumps(project))
 
-    _done(compiler, folder=sdks)
+    _run(compiler, folder=sdks)
 
     shutil.copy(sdks / "nodejs" / "package.json", sdks / "out" / "nodejs")
     (clone / "@pulumi").mkdir()
@@ -274,7 +281,7 @@ def test_the_typescript_example_compiles_and_plans_its_nodes(
     (sdks / "preview.js").write_text(AUTOMATION)
     stack.create({"workers": 1})
     environment = {**stack.env, "NODE_PATH": str(clone)}
-    planned = _done("node", "preview.js", stack.project, folder=sdks, env=environment)
+    planned = _run("node", "preview.js", stack.project, folder=sdks, env=environment)
     nodes = set(re.findall(r"oxide:index:Node (\S+) create", planned))
     assert nodes == {"cluster-cp-1", "cluster-worker-1", "batch-1"}
 
@@ -290,10 +297,10 @@ def test_the_program_in_go_passes_vet(sdks: Path, tmp_path: Path) -> None:
     (tmp_path / "go.mod").write_text((LAB / "go.mod").read_text() + requirement)
 
     environment = {**os.environ, **GO_ENVIRONMENT}
-    _done("go", "vet", f"-modfile={tmp_path}/go.mod", program, folder=LAB, env=environment)
+    _run("go", "vet", f"-modfile={tmp_path}/go.mod", program, folder=LAB, env=environment)
 
 
-def test_programs_in_python_fit_the_types(
+def test_python_programs_pass_mypy(
     sdks: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """One with the SDK, and the documented ones, which use the package itself."""
@@ -307,6 +314,6 @@ def test_programs_in_python_fit_the_types(
         files[-1].write_text(head + program)
     monkeypatch.setenv("MYPYPATH", str(sdks / "python"))
 
-    said, _, code = api.run(["--strict", "--follow-imports=silent", *map(str, files)])
+    report, _, code = api.run(["--strict", "--follow-imports=silent", *map(str, files)])
 
-    assert code == 0, said
+    assert code == 0, report

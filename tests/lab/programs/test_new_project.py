@@ -31,7 +31,7 @@ from tests.lab.helpers.quick_start import (
     lab_settings_command,
     new_from,
 )
-from tests.lab.helpers.stacks import Stack, ready_rows, typed
+from tests.lab.helpers.stacks import Stack, ready_rows, run_shell
 from tests.lab.helpers.terminal import opened_terminal
 from tests.support import ROOT
 from tests.support.documented_commands import documented
@@ -41,7 +41,7 @@ from tests.support.stack_files import flagged
 
 pytestmark = pytest.mark.usefixtures("uv_on_path")
 
-OTHERS = (UP, ACCESS, GET_NODES)
+NEXT_COMMANDS = (UP, ACCESS, GET_NODES)
 NODES = 5 if SOAK else 2
 COST = "44.95 to 179.95 EUR" if SOAK else "17.98 to 71.98 EUR"
 
@@ -84,11 +84,11 @@ def _create_cluster(lab: Lab, project: Path) -> str:
         "unset HCLOUD_TOKEN",
         lab_settings_command(lab),
         "pulumi config set deletionProtection false",
-        *OTHERS,
+        *NEXT_COMMANDS,
     ]
-    done = typed(lab, project.parent, "\n".join(script))
-    assert done.returncode == 0, done.stdout
-    return done.stdout
+    process = run_shell(lab, project.parent, "\n".join(script))
+    assert process.returncode == 0, process.stdout
+    return process.stdout
 
 
 def _fresh_clone(stack: Stack, folder: Path) -> Stack:
@@ -112,7 +112,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="module")
-def built(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def built_wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Oxide's wheel. uv builds the sdist, and then the wheel from it."""
     folder = tmp_path_factory.mktemp("built")
     uv("build", "--out-dir", folder, copied_package(folder / "source"))
@@ -120,11 +120,11 @@ def built(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="module")
-def screen(lab: Lab, folder: Path, built: Path) -> str:
+def screen(lab: Lab, folder: Path, built_wheel: Path) -> str:
     """`oxide new` from a wheel that is then deleted, in a new account with cx and cax sold out."""
     api.plan_fault(lab, {"kind": "sold_out", "server_type": "cx*,cax*"})
     api.plan_fault(lab, {"kind": "limit", "servers": NODES})
-    wheel = Path(shutil.copy(built, folder.parent))
+    wheel = Path(shutil.copy(built_wheel, folder.parent))
     with opened_terminal(lab, folder) as terminal:
         screen = terminal.run(new_from(wheel), answers(lab) if SOAK else answers(lab, "1", "1"))
     wheel.unlink()
@@ -133,9 +133,9 @@ def screen(lab: Lab, folder: Path, built: Path) -> str:
 
 @pytest.fixture(scope="module")
 def project(lab: Lab, folder: Path, screen: str) -> Iterator[Stack]:
-    said = _create_cluster(lab, folder / "prod")
-    assert ready_rows(said) == NODES
-    assert f"Monthly cost of the cluster: {COST}" in said
+    output = _create_cluster(lab, folder / "prod")
+    assert ready_rows(output) == NODES
+    assert f"Monthly cost of the cluster: {COST}" in output
     stack = Stack(lab, folder / "prod", "prod")
     yield stack
     # Other files of this lab use README's names too.
@@ -152,15 +152,17 @@ def test_the_screen_has_questions_then_one_line_of_progress_then_readmes_command
     assert f"will cost {COST}" in questions
     assert re.fullmatch(r".*\.\.\. done in \d+ s\.", progress)
     commands = [line.strip() for line in steps.splitlines() if line[:1] == " "]
-    assert commands == [shlex.join(["cd", str(folder / "prod")]), *OTHERS]
+    assert commands == [shlex.join(["cd", str(folder / "prod")]), *NEXT_COMMANDS]
     assert len(own.splitlines()) <= 30
     assert max(map(len, own.splitlines())) <= 120
     assert lab.token not in screen
 
 
 def test_the_nodes_have_the_type_and_location_that_the_user_has_chosen(project: Stack) -> None:
-    assert [one.server_type.name for one in project.cloud.servers.get_all()] == ["cpx32"] * NODES
-    assert {one.location.name for one in project.cloud.servers.get_all()} == {"fsn1"}
+    assert [server.server_type.name for server in project.cloud.servers.get_all()] == [
+        "cpx32"
+    ] * NODES
+    assert {server.location.name for server in project.cloud.servers.get_all()} == {"fsn1"}
 
 
 def test_load_balancers_and_volumes_work_after_the_first_up(project: Stack) -> None:
@@ -169,7 +171,7 @@ def test_load_balancers_and_volumes_work_after_the_first_up(project: Stack) -> N
 
 def test_a_new_project_locks_the_tested_versions(project: Stack) -> None:
     packages = tomllib.loads((project.project / "uv.lock").read_text())["package"]
-    locked = {(one["name"], one["version"]) for one in packages}
+    locked = {(package["name"], package["version"]) for package in packages}
 
     assert locked >= set(re.findall(r"(?m)^(\S+)==(\S+)", (ROOT / "requirements.txt").read_text()))
 
@@ -241,16 +243,16 @@ def test_validation_sees_the_values_that_pulumi_stores(project: Stack, tmp_path:
     assert yaml.safe_load(file.read_text())["config"] == predicted
 
 
-def test_the_documented_commands_that_need_no_stack(project: Stack) -> None:
+def test_completion_docs_and_schema_work_as_documented(project: Stack) -> None:
     readme = re.findall(r"(?m)^    (.*)", (project.project / "README.md").read_text())
     wanted = re.compile(r"bin/oxide (completion|docs|schema)")
     commands = [command for command in (*documented(), *readme) if wanted.search(command)]
     schema = (project.project / "stack.schema.json").read_text()
 
-    done = typed(project.lab, project.project, "\n".join([*commands, "complete -p oxide"]))
+    process = run_shell(project.lab, project.project, "\n".join([*commands, "complete -p oxide"]))
 
-    assert done.returncode == 0, done.stdout
-    assert look_up("docs/backups.md#the-state") in done.stdout
+    assert process.returncode == 0, process.stdout
+    assert look_up("docs/backups.md#the-state") in process.stdout
     assert (project.project / "stack.schema.json").read_text() == schema
 
 
@@ -292,8 +294,8 @@ def test_a_project_runs_with_an_environment_elsewhere(
     assert not (clone.project / ".venv").exists()
 
 
-def test_an_update_replaces_oxide_alone(
-    project: Stack, built: Path, without_downloads: str
+def test_updating_a_project_changes_only_its_oxide_version(
+    project: Stack, built_wheel: Path, without_downloads: str
 ) -> None:
     def files() -> dict[str, bytes]:
         return {
@@ -306,11 +308,11 @@ def test_an_update_replaces_oxide_alone(
     with_bin_new = (
         f"{_without_gnu_tools(folder)}\n({without_downloads}; oxide/bin/new prod) && cd prod"
     )
-    script = f"{with_bin_new if SOAK else new_from(built)} && pulumi install"
-    done = typed(project.lab, folder, script)
+    script = f"{with_bin_new if SOAK else new_from(built_wheel)} && pulumi install"
+    process = run_shell(project.lab, folder, script)
     after = files()
 
-    assert done.returncode == 0, done.stdout
+    assert process.returncode == 0, process.stdout
     (old,) = before.keys() - after.keys()
     (new,) = after.keys() - before.keys()
     assert new != old
@@ -323,7 +325,9 @@ def test_an_update_replaces_oxide_alone(
     assert project.up().changes == {"updated": 1}
 
 
-def test_a_destroy_includes_what_pods_have_ordered(project: Stack, tmp_path: Path) -> None:
+def test_a_destroy_also_deletes_the_load_balancers_of_services(
+    project: Stack, tmp_path: Path
+) -> None:
     (_fresh_clone(project, tmp_path) if SOAK else project).destroy()
 
     assert project.cloud.servers.get_all(label_selector="cluster=prod") == []
@@ -342,10 +346,10 @@ def test_oxide_from_a_git_url_is_installed_once_and_names_its_commit(
     uv("add", "--constraints", ROOT / "requirements.txt", f"oxide-components @ git+{url}@{commit}")
 
     command = ["uv", "run", "oxide", "--version"]
-    done = subprocess.run(command, check=True, capture_output=True, text=True)
+    process = subprocess.run(command, check=True, capture_output=True, text=True)
 
-    assert "installed" not in done.stderr.lower()
-    assert done.stdout == f"oxide {VERSION} (commit {commit[:8]})\n"
+    assert "installed" not in process.stderr.lower()
+    assert process.stdout == f"oxide {VERSION} (commit {commit[:8]})\n"
 
 
 @only_in_soak
@@ -372,8 +376,8 @@ def test_a_project_from_a_git_url_depends_on_its_commit(
     stack.destroy()
 
     git(source, "commit", "--allow-empty", "-m", "Second")
-    done = typed(lab, folder, f"{script}\npulumi install")
-    assert done.returncode == 0, done.stdout
+    process = run_shell(lab, folder, f"{script}\npulumi install")
+    assert process.returncode == 0, process.stdout
     (installed,) = stack.project.glob(".venv/lib/python*/site-packages/oxide_components-*")
     assert installed.stem.endswith(git(source, "rev-parse", "HEAD")[:8])
 
@@ -383,15 +387,15 @@ def test_the_commands_that_generate_only_prints_finish_the_project(
     lab: Lab, without_downloads: str, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     folder = _folder(tmp_path_factory)
-    done = typed(
+    process = run_shell(
         lab, folder, f"{without_downloads}\n{ROOT}/bin/new later -g -c workers=1 --offline"
     )
-    assert done.returncode == 0, done.stdout
-    steps = re.findall(r"(?m)^    (.*)", done.stdout.partition("pulumi up")[0])
+    assert process.returncode == 0, process.stdout
+    steps = re.findall(r"(?m)^    (.*)", process.stdout.partition("pulumi up")[0])
 
-    done = typed(lab, folder, "\n".join(steps), lab.token)
+    process = run_shell(lab, folder, "\n".join(steps), lab.token)
 
-    assert done.returncode == 0, done.stdout
+    assert process.returncode == 0, process.stdout
     stack = Stack(lab, folder / "later", "later")
     assert stack.ok("config", "get", "workers").text.strip() == "1"
     assert stack.ok("config", "get", "hcloud:token").text.strip() == lab.token
@@ -399,7 +403,7 @@ def test_the_commands_that_generate_only_prints_finish_the_project(
 
 @only_in_soak
 def test_a_project_with_secrets_and_an_older_talos_passes_its_first_preview(
-    lab: Lab, built: Path, tmp_path_factory: pytest.TempPathFactory
+    lab: Lab, built_wheel: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     folder = _folder(tmp_path_factory)
     patch = "machine: {env: {PASSWORD: s3cret}}"
@@ -413,27 +417,32 @@ def test_a_project_with_secrets_and_an_older_talos_passes_its_first_preview(
         "talos.patches.all[1]": "machine: {env: {A: b}}",
     }
     flags = shlex.join(f"-c{key}={value}" for key, value in settings.items())
-    script = new_from(built, "older").replace(" new ", f" new {flags} ")
+    script = new_from(built_wheel, "older").replace(" new ", f" new {flags} ")
 
-    done = typed(lab, folder, f"{script} && pulumi preview")
+    process = run_shell(lab, folder, f"{script} && pulumi preview")
 
-    assert done.returncode == 0, done.stdout
+    assert process.returncode == 0, process.stdout
     stack = Stack(lab, folder / "older", "older")
-    assert "s3cret" not in done.stdout + (stack.project / "Pulumi.older.yaml").read_text()
+    assert "s3cret" not in process.stdout + (stack.project / "Pulumi.older.yaml").read_text()
     assert stack.ok("config", "get", "--path", "talos.patches.all[0]").text.strip() == patch
 
 
 @only_in_soak
 def test_a_project_of_the_last_release_works_before_and_after_an_update_of_its_files(
-    lab: Lab, built: Path, repository: tuple[Path, str], tmp_path_factory: pytest.TempPathFactory
+    lab: Lab,
+    built_wheel: Path,
+    repository: tuple[Path, str],
+    tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
     api.clear_faults(lab)
     source, url = repository
     folder = _folder(tmp_path_factory)
     stack = Stack(lab, folder / "earlier", "earlier")
     flags = f"-c controlPlanes=1 -c workers=0 -c hcloud:token={lab.token}"
-    done = typed(lab, folder, new_from(WHEELS[LAST], stack.name).replace(" new ", f" new {flags} "))
-    assert done.returncode == 0, done.stdout
+    process = run_shell(
+        lab, folder, new_from(WHEELS[LAST], stack.name).replace(" new ", f" new {flags} ")
+    )
+    assert process.returncode == 0, process.stdout
     assert ready_rows(_create_cluster(lab, stack.project)) == 1
     assert stack.oxide("--version").stdout == f"oxide {LAST}\n"
     servers = [server.id for server in stack.cloud.servers.get_all()]
@@ -442,12 +451,14 @@ def test_a_project_of_the_last_release_works_before_and_after_an_update_of_its_f
     commit = git(source, "rev-parse", "HEAD")[:8]
 
     for update, version in {
-        f"cd earlier && uv add {built}": VERSION,
+        f"cd earlier && uv add {built_wheel}": VERSION,
         new_from(f"git+{url}", stack.name): f"{VERSION} (commit {commit})",
     }.items():
-        done = typed(lab, folder, f"{update} && pulumi install && pulumi up && bin/oxide status")
+        process = run_shell(
+            lab, folder, f"{update} && pulumi install && pulumi up && bin/oxide status"
+        )
 
-        assert done.returncode == 0, done.stdout
+        assert process.returncode == 0, process.stdout
         assert stack.oxide("--version").stdout == f"oxide {version}\n"
         assert stack.planned() == {}
         assert [server.id for server in stack.cloud.servers.get_all()] == servers
@@ -458,25 +469,25 @@ def test_a_project_of_the_last_release_works_before_and_after_an_update_of_its_f
     stack.destroy()
 
 
-def test_a_wheel_from_the_sdist_has_the_whole_manual(built: Path) -> None:
-    with zipfile.ZipFile(built) as wheel:
+def test_a_wheel_from_the_sdist_has_the_whole_manual(built_wheel: Path) -> None:
+    with zipfile.ZipFile(built_wheel) as wheel:
         files = {name: wheel.read(name).decode() for name in wheel.namelist() if "/pages/" in name}
     assert {name.partition("/pages/")[2]: text for name, text in files.items()} == pages()
 
 
-def test_the_links_of_the_description_for_pypi_are_absolute(built: Path) -> None:
-    with zipfile.ZipFile(built) as wheel:
-        (name,) = (one for one in wheel.namelist() if one.endswith("/METADATA"))
+def test_the_links_of_the_description_for_pypi_are_absolute(built_wheel: Path) -> None:
+    with zipfile.ZipFile(built_wheel) as wheel:
+        (name,) = (name for name in wheel.namelist() if name.endswith("/METADATA"))
         links = re.findall(r"\]\((.*?)\)", wheel.read(name).decode())
 
-    assert [one for one in links if not one.startswith(("https://", "#"))] == []
+    assert [link for link in links if not link.startswith(("https://", "#"))] == []
     files = re.findall(r"/blob/v[\d.]+/([^#\s]+)", "\n".join(links))
     assert "docs/ci.md" in files
-    assert [one for one in files if not (ROOT / one).exists()] == []
+    assert [file for file in files if not (ROOT / file).exists()] == []
 
 
-def test_the_pictures_of_the_description_for_pypi_are_image_files(built: Path) -> None:
-    with zipfile.ZipFile(built) as wheel:
+def test_the_pictures_of_the_description_for_pypi_are_image_files(built_wheel: Path) -> None:
+    with zipfile.ZipFile(built_wheel) as wheel:
         (name,) = (name for name in wheel.namelist() if name.endswith("/METADATA"))
         pictures = re.findall(r"!\[.*?\]\((.*?)\)", wheel.read(name).decode())
 

@@ -110,12 +110,14 @@ def _admins(stack: Stack) -> set[str]:
 
 def _have_token(stack: Stack) -> bool:
     token = stack.outputs()["token"]
-    addresses = [one["privateAddress"] for one in stack.outputs()["nodes"]]
-    configs = [stack.talosctl("-n", one, "get", "machineconfig", "-o", "yaml") for one in addresses]
+    addresses = [node["privateAddress"] for node in stack.outputs()["nodes"]]
+    configs = [
+        stack.talosctl("-n", address, "get", "machineconfig", "-o", "yaml") for address in addresses
+    ]
     return [token in config for config in configs] == [True, True]
 
 
-def test_the_cluster_has_the_values(stack: Stack) -> None:
+def test_the_cluster_uses_the_outputs_of_other_resources(stack: Stack) -> None:
     network = stack.cloud.networks.get_by_name(f"{stack.name}-own")
 
     assert stack.ready_nodes() == _nodes(stack)
@@ -131,7 +133,7 @@ def test_a_new_bastion_changes_only_the_firewalls(stack: Stack) -> None:
     stack.set("bastion", "second")
     planned = stack.planned()
     plan = stack.oxide("plan")
-    done = stack.up()
+    update = stack.up()
 
     assert {(step, kind.rpartition(":")[2]): count for (step, kind), count in planned.items()} == {
         ("create", "Server"): 1,
@@ -139,7 +141,7 @@ def test_a_new_bastion_changes_only_the_firewalls(stack: Stack) -> None:
         ("update", "Firewall"): 2,
     }
     assert plan.returncode == 0, plan.stderr
-    assert done.changes == {"created": 1, "deleted": 1, "updated": 2}
+    assert update.changes == {"created": 1, "deleted": 1, "updated": 2}
     assert before != _admins(stack) == {"127.0.0.1/32", f"{stack.outputs()['bastion']}/32"}
     assert touched(stack, start) == set()
 
@@ -167,7 +169,7 @@ def test_a_new_secret_reaches_every_node(stack: Stack) -> None:
     shown = stack.oxide("config")
     stack.log += shown.stdout
 
-    assert [one["node"] for one in json.loads(plan.stdout)["nodes"]] == _nodes(stack)
+    assert [step["node"] for step in json.loads(plan.stdout)["nodes"]] == _nodes(stack)
     assert plan.stdout.count("not known until the update") == 2
     assert _have_token(stack)
     assert re.search(r"env:\n.*'\[secret\]'", shown.stdout), shown.stderr
@@ -204,7 +206,7 @@ def test_a_replacement_of_the_network_is_rejected_in_the_preview(stack: Stack) -
     assert "cannot become a value that is not known until the update" in run.text
 
 
-def test_the_secret_is_nowhere_and_a_destroy_leaves_nothing(stack: Stack) -> None:
+def test_the_secret_is_not_leaked_and_a_destroy_leaves_nothing(stack: Stack) -> None:
     state = stack.state()
     stack.destroy()
 

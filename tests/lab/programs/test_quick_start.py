@@ -14,7 +14,7 @@ from lab import api
 from lab.instance import Lab
 from oxide_components.engine.oxide_version import VERSION
 from tests.lab.helpers import quick_start
-from tests.lab.helpers.hetzner_project import kinds
+from tests.lab.helpers.hetzner_project import clients_by_kind
 from tests.lab.helpers.packages import git
 from tests.lab.helpers.stacks import HEALTHY, Stack, ready_rows
 from tests.lab.helpers.terminal import CTRL_C, Terminal, opened_terminal
@@ -131,7 +131,9 @@ def test_ctrl_c_stops_a_scale_up(terminal: Terminal, stack: Stack) -> None:
     assert "update canceled" in screen
 
 
-def test_the_command_that_diagnose_prints_finishes_it(terminal: Terminal, stack: Stack) -> None:
+def test_the_command_that_diagnose_prints_finishes_the_scale_up(
+    terminal: Terminal, stack: Stack
+) -> None:
     screen = terminal.run("bin/oxide diagnose", code=1)
     print(screen)
     # The ends of support come last, from some date on.
@@ -150,7 +152,11 @@ def test_the_documented_destroy_leaves_nothing(terminal: Terminal, stack: Stack)
     for command in quick_start.commands_under("Destroying", "docs/operations.md"):
         terminal.run(command, YES)
 
-    assert [one.name for kind in kinds(stack.cloud).values() for one in kind.get_all()] == []
+    assert [
+        resource.name
+        for kind in clients_by_kind(stack.cloud).values()
+        for resource in kind.get_all()
+    ] == []
     assert stack.cloud.images.get_all(label_selector="cluster=prod") == []
 
 

@@ -81,7 +81,9 @@ def _on_terminal(project: Path, command: str, answer: str) -> str:
         ("diagnose", "\x03", ""),
     ],
 )
-def test_a_terminal_is_asked_once(project: Path, command: str, answer: str, message: str) -> None:
+def test_a_command_prompts_once_for_the_passphrase(
+    project: Path, command: str, answer: str, message: str
+) -> None:
     screen = _on_terminal(project, command, answer)
 
     assert screen.count(QUESTION) == 1, screen
@@ -91,12 +93,14 @@ def test_a_terminal_is_asked_once(project: Path, command: str, answer: str, mess
 
 
 @pytest.mark.parametrize(("answer", "code"), [("yes", 0), ("no", 1)])
-def test_recover_asks_after_each_preview(project: Path, answer: str, code: int) -> None:
+def test_recover_prompts_for_confirmation_after_each_preview(
+    project: Path, answer: str, code: int
+) -> None:
     terminal, device = pty.openpty()
     os.write(terminal, f"yes\nyes\n{answer}\n".encode())
     with running(Settings(token=TOKEN)) as root:
         hetzner = {"HCLOUD_TOKEN": TOKEN, "HCLOUD_ENDPOINT": f"{root}/v1"}
-        done = subprocess.run(
+        process = subprocess.run(
             [*OXIDE, "recover"],
             cwd=project,
             env=_environment(project) | hetzner | {"PULUMI_CONFIG_PASSPHRASE": PASSPHRASE},
@@ -107,8 +111,8 @@ def test_recover_asks_after_each_preview(project: Path, answer: str, code: int) 
     os.close(device)
     os.close(terminal)
 
-    assert done.returncode == code, done.stderr
-    steps = re.findall("Previewing|Type yes to run|Refreshing|Updating", done.stdout)
+    assert process.returncode == code, process.stderr
+    steps = re.findall("Previewing|Type yes to run|Refreshing|Updating", process.stdout)
     asked = ["Previewing", "Type yes to run"]
     assert steps == [*asked, "Refreshing", *asked, *([] if code else ["Updating"])]
 
@@ -122,8 +126,10 @@ def test_recover_asks_after_each_preview(project: Path, answer: str, code: int) 
         ({"PULUMI_OPTION_STACK": "staging"}, "staging does not exist; `pulumi stack ls`"),
     ],
 )
-def test_a_script_gets_one_line(project: Path, variables: dict[str, str], fix: str) -> None:
-    done = subprocess.run(
+def test_without_a_terminal_an_unreadable_stack_is_a_one_line_error(
+    project: Path, variables: dict[str, str], fix: str
+) -> None:
+    process = subprocess.run(
         [*OXIDE, "access"],
         cwd=project,
         env=_environment(project) | variables,
@@ -132,6 +138,6 @@ def test_a_script_gets_one_line(project: Path, variables: dict[str, str], fix: s
         text=True,
     )
 
-    (line,) = done.stderr.splitlines()
+    (line,) = process.stderr.splitlines()
     assert fix in line
-    assert (done.returncode, done.stdout) == (1, f"{NO_ACCESS}\n")
+    assert (process.returncode, process.stdout) == (1, f"{NO_ACCESS}\n")

@@ -18,7 +18,7 @@ from lab.instance import Lab
 from lab.program import copy_program
 from oxide_components.plugin import VERSION
 from tests.lab.helpers.examples import EXAMPLES
-from tests.lab.helpers.hetzner_project import emptied, kinds
+from tests.lab.helpers.hetzner_project import clients_by_kind, purge_project
 from tests.lab.helpers.interrupted_runs import interrupt
 from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.stacks import SERVER, Stack
@@ -50,7 +50,7 @@ def stack(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]
     _set_token(stack, lab.other_token)
     yield stack
     second = Client(token=lab.other_token, api_endpoint=lab.endpoint, poll_interval=0.1)
-    eventually("the second project is empty", lambda: emptied(second))
+    eventually("the second project is empty", lambda: purge_project(second))
 
 
 def _set_token(stack: Stack, token: str) -> None:
@@ -60,12 +60,16 @@ def _set_token(stack: Stack, token: str) -> None:
 def _objects(stack: Stack, token: str) -> list[tuple[str, str]]:
     """Kind and cluster of each object in a project, including the images of clusters."""
     cloud = Client(token=token, api_endpoint=stack.lab.endpoint)
-    found = [(kind, one) for kind, part in kinds(cloud).items() for one in part.get_all()]
+    resources = [
+        (kind, resource)
+        for kind, client in clients_by_kind(cloud).items()
+        for resource in client.get_all()
+    ]
     # The lab keeps the images of other test files.
     for cluster in ("blue", "green"):
         images = cloud.images.get_all(label_selector=f"cluster={cluster}")
-        found += [("image", one) for one in images]
-    return sorted((kind, one.labels.get("cluster", "")) for kind, one in found)
+        resources += [("image", resource) for resource in images]
+    return sorted((kind, resource.labels.get("cluster", "")) for kind, resource in resources)
 
 
 def _assert_separate(stack: Stack, tokens: dict[str, str]) -> None:
@@ -201,7 +205,7 @@ def test_a_cluster_in_another_language_is_checked_against_the_project_of_its_pro
     network.delete()
 
 
-def test_a_token_that_the_preview_does_not_know_is_not_replaced_by_the_stacks(
+def test_an_unknown_token_in_a_preview_does_not_fall_back_to_the_stack_token(
     lab: Lab, tmp_path: Path
 ) -> None:
     """The first project lacks this network, so a check with the stack's token would fail."""

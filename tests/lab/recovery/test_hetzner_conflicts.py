@@ -25,7 +25,7 @@ from tests.support.hetzner_steps import finish, new_network, new_server
 pytest_plugins = ["tests.support.hetzner_fixtures"]
 
 OWN = {"cluster": "demo"}
-_PLACE = Location("nbg1")
+_LOCATION = Location("nbg1")
 
 
 class Cluster:
@@ -36,7 +36,7 @@ class Cluster:
         self.network: BoundNetwork = new_network(cloud, "10.0.0.0/24", "10.0.1.0/24")
         self.network = self.network.update(labels=OWN)
         self.address = cloud.primary_ips.create(
-            "ipv4", "demo-cp-1-ipv4", location=_PLACE, labels={**OWN, "pool": "cp", "index": "1"}
+            "ipv4", "demo-cp-1-ipv4", location=_LOCATION, labels={**OWN, "pool": "cp", "index": "1"}
         ).primary_ip
         group = cloud.placement_groups.create("demo-cp-1", "spread", labels=OWN)
         self.group = group.placement_group
@@ -70,7 +70,7 @@ def cluster(cloud: Client) -> Cluster:
     return Cluster(cloud)
 
 
-def test_a_cluster_without_company_has_nothing_in_its_way(cluster: Cluster) -> None:
+def test_nothing_blocks_the_destroy_of_a_cluster_that_shares_no_resource(cluster: Cluster) -> None:
     assert cluster.obstacles(delete_volumes=True, own_network=True) == ""
     cluster.node.delete().wait_until_finished()
     assert cluster.obstacles() == ""
@@ -79,7 +79,7 @@ def test_a_cluster_without_company_has_nothing_in_its_way(cluster: Cluster) -> N
 
 
 @pytest.mark.parametrize(
-    ("thing", "command"),
+    ("resource", "command"),
     [
         ("network", "hcloud network disable-protection lab delete"),
         ("address", "hcloud primary-ip disable-protection demo-cp-1-ipv4 delete"),
@@ -87,30 +87,32 @@ def test_a_cluster_without_company_has_nothing_in_its_way(cluster: Cluster) -> N
     ],
 )
 def test_each_protection_is_named_with_its_command(
-    cluster: Cluster, thing: str, command: str
+    cluster: Cluster, resource: str, command: str
 ) -> None:
-    both = {"rebuild": True} if thing == "node" else {}
-    finish(getattr(cluster, thing).change_protection(delete=True, **both))
+    rebuild = {"rebuild": True} if resource == "node" else {}
+    finish(getattr(cluster, resource).change_protection(delete=True, **rebuild))
     assert command in cluster.obstacles()
 
 
-def test_others_in_the_network_and_on_what_goes_are_named(cluster: Cluster) -> None:
+def test_foreign_users_of_the_network_firewall_and_placement_group_are_reported(
+    cluster: Cluster,
+) -> None:
     cloud = cluster.cloud
     shop = cluster.shop
     balancer = cloud.load_balancers.create(
-        "front", LoadBalancerType("lb11"), location=_PLACE, network=cluster.network
+        "front", LoadBalancerType("lb11"), location=_LOCATION, network=cluster.network
     )
     selector = FirewallResourceLabelSelector(selector="team=web")
     target = FirewallResource("label_selector", label_selector=selector)
     finish(balancer.action, *cluster.firewall.apply_to_resources([target]))
     finish(shop.power_off())
     finish(shop.add_to_placement_group(cluster.group))
-    found = cluster.obstacles()
+    message = cluster.obstacles()
 
-    assert "hcloud load-balancer detach-from-network front" in found
-    assert "firewall demo-control-plane: still in use by shop" in found
-    assert "demo-control-plane --type label_selector --label-selector team=web`" in found
-    assert "placement group demo-cp-1: still in use by shop" in found
+    assert "hcloud load-balancer detach-from-network front" in message
+    assert "firewall demo-control-plane: still in use by shop" in message
+    assert "demo-control-plane --type label_selector --label-selector team=web`" in message
+    assert "placement group demo-cp-1: still in use by shop" in message
 
 
 @pytest.mark.parametrize("is_destroy", [True, False])
@@ -136,7 +138,7 @@ def test_a_server_that_is_autoscaled_during_the_check_is_no_obstacle(
         assert deletion_refusal(Project("demo", cloud), ["demo-cp-1"], pools=["burst"]) is None
 
 
-def test_a_node_does_not_leave_without_its_address(cluster: Cluster) -> None:
+def test_a_protected_primary_ip_blocks_the_removal_of_its_node(cluster: Cluster) -> None:
     def refusal(*names: str, **others: Any) -> str | None:
         return deletion_refusal(Project("demo", cluster.cloud), names, **others)
 
@@ -148,7 +150,7 @@ def test_a_node_does_not_leave_without_its_address(cluster: Cluster) -> None:
     assert refusal("demo-cp-2", pools=["burst"], load_balancer=True) is None
 
 
-def test_a_taken_address_names_who_has_it(
+def test_an_ip_conflict_names_the_server_that_has_the_address(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(hetzner_api, "lookup_client", lambda *_: cluster.cloud)

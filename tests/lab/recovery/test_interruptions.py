@@ -16,8 +16,8 @@ import pytest
 
 from lab import orphans
 from tests.lab.helpers.cilium_agents import agent_config
-from tests.lab.helpers.interrupted_runs import UP, killed
-from tests.lab.helpers.rollouts import failed_up, temporary_settings, waiting
+from tests.lab.helpers.interrupted_runs import UP, kill_when
+from tests.lab.helpers.rollouts import failed_up, stuck_pod_settings, temporary_settings
 from tests.lab.helpers.stacks import TRACEBACK, Stack
 from tests.support.documented_commands import documented
 from tests.support.soak import only_in_soak
@@ -32,15 +32,15 @@ EXPECTED = {
 
 
 @pytest.fixture(scope="module")
-def halt(new_stack: Callable[..., Stack]) -> Stack:
+def stack(new_stack: Callable[..., Stack]) -> Stack:
     """An undeployed stack with one control plane and two workers."""
     return new_stack("halt", controlPlanes="1", workers="2", cilium__timeout="180")
 
 
-def test_after_ctrl_c_the_next_up_finishes_the_cluster_even_a_smaller_one(halt: Stack) -> None:
-    process = halt.start("up", "--yes", "--skip-preview")
+def test_after_ctrl_c_the_next_up_finishes_the_cluster_even_a_smaller_one(stack: Stack) -> None:
+    process = stack.start("up", "--yes", "--skip-preview")
     deadline = time.monotonic() + 120
-    while len(halt.cloud_objects().get("servers", [])) < 3:
+    while len(stack.cloud_objects().get("servers", [])) < 3:
         assert process.poll() is None, "the run ended before it could be interrupted"
         assert time.monotonic() < deadline, "the servers were never made"
         time.sleep(0.05)
@@ -49,64 +49,66 @@ def test_after_ctrl_c_the_next_up_finishes_the_cluster_even_a_smaller_one(halt: 
 
     assert process.returncode != 0
     assert TRACEBACK not in text
-    assert halt.own_helpers_left(within=10) == []
+    assert stack.own_helpers_left(within=10) == []
     # The second worker is removed from a cluster that was never bootstrapped.
-    halt.set("workers", "1")
-    halt.up()
-    assert halt.cloud_objects() == EXPECTED
-    assert halt.agreed() == EXPECTED["servers"]
+    stack.set("workers", "1")
+    stack.up()
+    assert stack.cloud_objects() == EXPECTED
+    assert stack.consistent_nodes() == EXPECTED["servers"]
 
 
-def test_a_release_that_a_killed_run_left_pending_is_repaired_by_the_next_up(halt: Stack) -> None:
-    halt.set("cilium.values.debug.enabled", "true")
-    with _orphaned_helm_upgrade(halt):
-        assert _release(halt)["status"] == "pending-upgrade"
-        halt.ok("cancel", "--yes")
-        halt.up()
+def test_a_release_that_a_killed_run_left_pending_is_repaired_by_the_next_up(stack: Stack) -> None:
+    stack.set("cilium.values.debug.enabled", "true")
+    with _orphaned_helm_upgrade(stack):
+        assert _release(stack)["status"] == "pending-upgrade"
+        stack.ok("cancel", "--yes")
+        stack.up()
 
-    release = _release(halt)
+    release = _release(stack)
     assert release["status"] == "deployed"
     assert int(release["revision"]) == 3
-    assert agent_config(halt)["debug"] == "true"
-    assert halt.up().changes == {}
+    assert agent_config(stack)["debug"] == "true"
+    assert stack.up().changes == {}
 
 
-def test_helm_shows_the_history_as_documented(halt: Stack) -> None:
-    (command,) = (one for one in documented() if re.match(r"helm .* history ", one))
+def test_helm_shows_the_history_as_documented(stack: Stack) -> None:
+    (command,) = (line for line in documented() if re.match(r"helm .* history ", line))
 
-    assert "deployed" in halt.helm(*command.split()[1:])
-
-
-def test_helm_can_roll_back_to_the_previous_revision(halt: Stack) -> None:
-    halt.helm("rollback", "-n", "kube-system", "cilium", "1", "--wait", "--timeout=2m")
-
-    assert agent_config(halt)["debug"] == "false"
+    assert "deployed" in stack.helm(*command.split()[1:])
 
 
-def test_a_refresh_does_not_take_a_pending_release_for_applied(halt: Stack) -> None:
-    halt.set("cilium.values.podAnnotations.attempt", "second")
-    with _orphaned_helm_upgrade(halt):
-        orphans.end(halt.lab.home)
-    assert agent_config(halt)["debug"] == "false"
-    pending = int(_release(halt)["revision"])
-    assert f"Helm release cilium: its revision {pending} " in halt.diagnose().stdout
-    run = halt.recover()
+def test_helm_can_roll_back_to_the_previous_revision(stack: Stack) -> None:
+    stack.helm("rollback", "-n", "kube-system", "cilium", "1", "--wait", "--timeout=2m")
+
+    assert agent_config(stack)["debug"] == "false"
+
+
+def test_a_refresh_does_not_treat_a_pending_release_as_deployed(stack: Stack) -> None:
+    stack.set("cilium.values.podAnnotations.attempt", "second")
+    with _orphaned_helm_upgrade(stack):
+        orphans.end(stack.lab.home)
+    assert agent_config(stack)["debug"] == "false"
+    pending = int(_release(stack)["revision"])
+    assert f"Helm release cilium: its revision {pending} " in stack.diagnose().stdout
+    run = stack.recover()
 
     assert run.code == 0, run.text
-    release = _release(halt)
+    release = _release(stack)
     assert (release["status"], int(release["revision"])) == ("deployed", pending + 1)
-    assert agent_config(halt)["debug"] == "true"
-    halt.ok("up", "--yes", "--skip-preview", "--refresh")
-    assert _release(halt)["revision"] == release["revision"]
+    assert agent_config(stack)["debug"] == "true"
+    stack.ok("up", "--yes", "--skip-preview", "--refresh")
+    assert _release(stack)["revision"] == release["revision"]
 
 
-def test_crashing_agents_fail_the_update_and_the_revert_repairs_them(halt: Stack) -> None:
-    crash = waiting("cilium.values", "CrashLoopBackOff")
-    with temporary_settings(halt, {**crash, "cilium.timeout": 20}):
-        assert re.search(r"stalled .*pod cilium-\w+ on halt-\S+: CrashLoopBackOff", failed_up(halt))
+def test_crashing_agents_fail_the_update_and_the_revert_repairs_them(stack: Stack) -> None:
+    crash = stuck_pod_settings("cilium.values", "CrashLoopBackOff")
+    with temporary_settings(stack, {**crash, "cilium.timeout": 20}):
+        assert re.search(
+            r"stalled .*pod cilium-\w+ on halt-\S+: CrashLoopBackOff", failed_up(stack)
+        )
 
-    halt.up()
-    halt.kubectl(
+    stack.up()
+    stack.kubectl(
         "wait",
         "-n=kube-system",
         "pods",
@@ -117,12 +119,12 @@ def test_crashing_agents_fail_the_update_and_the_revert_repairs_them(halt: Stack
 
 
 @only_in_soak
-def test_the_firewall_can_be_updated_alone_while_the_settings_add_resources(halt: Stack) -> None:
+def test_the_firewall_can_be_updated_alone_while_the_settings_add_resources(stack: Stack) -> None:
     """The CI recipe does this first, with any commit."""
-    settings = halt.project / f"Pulumi.{halt.name}.yaml"
+    settings = stack.project / f"Pulumi.{stack.name}.yaml"
     before = settings.read_text()
-    objects = halt.cloud_objects()
-    halt.set_all(
+    objects = stack.cloud_objects()
+    stack.set_all(
         {
             "adminCidrs[1]": "203.0.113.7/32",
             "controlPlanes": 3,
@@ -132,20 +134,20 @@ def test_the_firewall_can_be_updated_alone_while_the_settings_add_resources(halt
             "addons.cloudController.chart": "./lab/charts/hcloud-cloud-controller-manager",
         }
     )
-    halt.ok("up", "--yes", "--target", "**Firewall**")
-    outputs = halt.outputs()
+    stack.ok("up", "--yes", "--target", "**Firewall**")
+    outputs = stack.outputs()
     settings.write_text(before)
 
-    rules = halt.cloud.firewalls.get_by_name(f"{halt.name}-worker").rules
+    rules = stack.cloud.firewalls.get_by_name(f"{stack.name}-worker").rules
     assert any("203.0.113.7/32" in rule.source_ips for rule in rules)
-    assert halt.cloud_objects() == objects
+    assert stack.cloud_objects() == objects
     assert f"server: {outputs['endpoint']}" in outputs["kubeconfig"]
     assert outputs["talosconfig"].startswith("context: ")
-    halt.up()
+    stack.up()
 
 
-def test_recover_without_a_stack_says_so_in_one_line(halt: Stack) -> None:
-    done = subprocess.run(
+def test_recover_reports_a_missing_stack_in_one_line(stack: Stack) -> None:
+    process = subprocess.run(
         [
             sys.executable,
             "-m",
@@ -155,15 +157,15 @@ def test_recover_without_a_stack_says_so_in_one_line(halt: Stack) -> None:
             "--stack",
             "nobody",
         ],
-        cwd=halt.project,
-        env=halt.env,
+        cwd=stack.project,
+        env=stack.env,
         capture_output=True,
         text=True,
         check=False,
     )
 
-    assert done.returncode == 1
-    (line,) = done.stderr.splitlines()
+    assert process.returncode == 1
+    (line,) = process.stderr.splitlines()
     assert line.endswith("the stack nobody does not exist; `pulumi stack ls` lists the stacks")
 
 
@@ -172,7 +174,7 @@ def _orphaned_helm_upgrade(stack: Stack):
     # A webhook that never responds holds the upgrade before it has changed Cilium's config.
     with socket.create_server(("127.0.0.1", 0)) as listener:
         stack.apply(_webhook(listener.getsockname()[1]))
-        killed(stack, UP, lambda _: _release(stack)["status"] == "pending-upgrade")
+        kill_when(stack, UP, lambda _: _release(stack)["status"] == "pending-upgrade")
         stack.kubectl("delete", "validatingwebhookconfiguration", "slow")
         yield
 
@@ -197,5 +199,5 @@ def _webhook(port: int) -> dict[str, Any]:
 
 
 def _release(stack: Stack) -> dict[str, Any]:
-    (found,) = json.loads(stack.helm("list", "-n", "kube-system", "-a", "-o", "json"))
-    return dict(found)
+    (release,) = json.loads(stack.helm("list", "-n", "kube-system", "-a", "-o", "json"))
+    return dict(release)

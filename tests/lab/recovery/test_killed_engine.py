@@ -15,8 +15,8 @@ import pytest
 from hcloud.load_balancers import BoundLoadBalancer
 
 from lab import api
-from tests.lab.helpers.interrupted_runs import UP, killed
-from tests.lab.helpers.killed_engines import Point, assert_whole, grow_and_shrink
+from tests.lab.helpers.interrupted_runs import UP, kill_when
+from tests.lab.helpers.killed_engines import Point, assert_consistent, grow_and_shrink
 from tests.lab.helpers.stacks import Stack
 from tests.support.soak import SOAK, only_in_soak
 
@@ -24,7 +24,7 @@ NAT = "10.0.2.2"
 
 
 @pytest.fixture(scope="module")
-def parts(new_stack: Callable[..., Stack]) -> Stack:
+def stack(new_stack: Callable[..., Stack]) -> Stack:
     """An undeployed stack with all those subresources."""
     return new_stack(
         "parts",
@@ -60,7 +60,7 @@ def _targeted(stack: Stack) -> bool:
     return bool(balancer and balancer.targets)
 
 
-PARTS = {
+SUBRESOURCES = {
     "cluster-network-nat": _routed,
     **({"cluster-api-network": _attached, "cluster-api-service": _serving} if SOAK else {}),
     "cluster-cp-1-target": _targeted,
@@ -76,22 +76,22 @@ def _delay_actions(stack: Stack) -> None:
     )
 
 
-def test_parts_that_killed_runs_have_made_are_adopted(parts: Stack) -> None:
-    _delay_actions(parts)
+def test_recover_imports_the_subresources_of_killed_runs(stack: Stack) -> None:
+    _delay_actions(stack)
     command = UP
-    said = ""
-    for made in PARTS.values():
-        said += killed(parts, command, made)
+    output = ""
+    for exists in SUBRESOURCES.values():
+        output += kill_when(stack, command, exists)
         command = [sys.executable, "-m", "oxide_components.commands", "recover", "--yes"]
-    api.clear_faults(parts.lab)
-    run = parts.recover()
+    api.clear_faults(stack.lab)
+    run = stack.recover()
     assert run.code == 0, run.text
 
-    said += run.text
-    for name in PARTS:
-        assert f"{name} exists as" in said, f"{name} was not pending:\n{said}"
-    assert_whole(parts, control_planes=1, workers=1)
-    balancer = _balancer(parts)
+    output += run.text
+    for name in SUBRESOURCES:
+        assert f"{name} exists as" in output, f"{name} was not pending:\n{output}"
+    assert_consistent(stack, control_planes=1, workers=1)
+    balancer = _balancer(stack)
     assert balancer is not None
     assert balancer.public_net is not None
     assert not balancer.public_net.enabled
@@ -99,27 +99,27 @@ def test_parts_that_killed_runs_have_made_are_adopted(parts: Stack) -> None:
 
 
 @only_in_soak
-def test_growing_and_shrinking_that_were_killed_are_finished(parts: Stack) -> None:
-    grow_and_shrink(parts, Point(moment=9, delay=0.2), Point(moment=2, delay=0.6))
+def test_recover_finishes_a_killed_scale_up_and_scale_down(stack: Stack) -> None:
+    grow_and_shrink(stack, Point(moment=9, delay=0.2), Point(moment=2, delay=0.6))
 
 
-def test_a_replacement_that_was_killed_is_finished(parts: Stack) -> None:
+def test_a_replacement_that_was_killed_is_finished(stack: Stack) -> None:
     name = "parts-worker-1"
-    before = parts.cloud.servers.get_by_name(name)
+    before = stack.cloud.servers.get_by_name(name)
     assert before is not None
 
-    def made(stack: Stack) -> bool:
+    def is_replaced(stack: Stack) -> bool:
         now = stack.cloud.servers.get_by_name(name)
         return now is not None and now.id != before.id
 
-    _delay_actions(parts)
-    killed(parts, [*UP, "--replace", parts.server_urn(name)], made)
-    api.clear_faults(parts.lab)
-    run = parts.recover()
+    _delay_actions(stack)
+    kill_when(stack, [*UP, "--replace", stack.server_urn(name)], is_replaced)
+    api.clear_faults(stack.lab)
+    run = stack.recover()
     assert run.code == 0, run.text
 
     assert "worker-1 exists as" in run.text
-    assert parts.up().changes == {}
-    assert parts.agreed() == ["parts-cp-1", name]
-    parts.destroy()
-    assert parts.cloud_objects() == {}
+    assert stack.up().changes == {}
+    assert stack.consistent_nodes() == ["parts-cp-1", name]
+    stack.destroy()
+    assert stack.cloud_objects() == {}

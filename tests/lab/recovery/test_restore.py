@@ -18,14 +18,13 @@ import pyrage
 import pytest
 
 from oxide_components.settings.etcd_snapshots import is_copied, snapshot_problem
-from tests.lab.helpers.addons import switch_on
-from tests.lab.helpers.availability import NAME as APPLICATION
-from tests.lab.helpers.availability import deployment
+from tests.lab.helpers.addons import enable_addons
+from tests.lab.helpers.availability import APPLICATION, deployment
 from tests.lab.helpers.documented_restore import (
     SNAPSHOT,
     documented,
-    perform,
-    restoring,
+    restore_commands,
+    run_documented,
     take_snapshot,
 )
 from tests.lab.helpers.stacks import HEALTHY, TRACEBACK, Stack
@@ -43,7 +42,7 @@ KEY = pyrage.x25519.Identity.generate()
 
 
 @dataclass(frozen=True)
-class Seen:
+class Fingerprint:
     """The values that identify a cluster and its nodes."""
 
     servers: dict[str, int]
@@ -62,10 +61,10 @@ def storage() -> Iterator[ObjectStorage]:
 
 
 @pytest.fixture(scope="module")
-def restore(new_stack: Callable[..., Stack]) -> Stack:
+def stack(new_stack: Callable[..., Stack]) -> Stack:
     """A protected cluster with objects, its snapshot, and an object that is newer than that."""
     stack = new_stack("restore", controlPlanes="3", workers="1", deletionProtection="true")
-    switch_on(stack, "csi")
+    enable_addons(stack, "csi")
     stack.up()
     stack.kubectl("create", "configmap", "kept", "--from-literal=text=before")
     stack.kubectl("create", "secret", "generic", "kept", "--from-literal=text=before")
@@ -77,19 +76,19 @@ def restore(new_stack: Callable[..., Stack]) -> Stack:
 
 
 @pytest.fixture(scope="module")
-def before(restore: Stack) -> Seen:
+def before(stack: Stack) -> Fingerprint:
     """The cluster before it lost anything."""
-    return _seen(restore)
+    return _fingerprint(stack)
 
 
 def test_a_damaged_snapshot_is_rejected_before_anything_is_touched(
-    restore: Stack, before: Seen
+    stack: Stack, before: Fingerprint
 ) -> None:
-    damaged = bytearray((restore.project / SNAPSHOT).read_bytes())
+    damaged = bytearray((stack.project / SNAPSHOT).read_bytes())
     damaged[len(damaged) // 2] ^= 1
-    (restore.project / "damaged.db").write_bytes(damaged)
-    restore.set("backup.restoreFrom", "./damaged.db")
-    run = restore.run("up", "--yes")
+    (stack.project / "damaged.db").write_bytes(damaged)
+    stack.set("backup.restoreFrom", "./damaged.db")
+    run = stack.run("up", "--yes")
 
     assert run.code != 0
     assert (
@@ -98,38 +97,36 @@ def test_a_damaged_snapshot_is_rejected_before_anything_is_touched(
     )
     assert "talosctl etcd snapshot" in run.text
     assert TRACEBACK not in run.text
-    assert _seen(restore) == before
+    assert _fingerprint(stack) == before
 
 
-def test_a_running_cluster_stays_as_it_is_whatever_restore_from_names(
-    restore: Stack, before: Seen
-) -> None:
-    restore.set("backup.restoreFrom", SNAPSHOT)
-    run = restore.up()
+def test_restore_from_does_not_change_a_running_cluster(stack: Stack, before: Fingerprint) -> None:
+    stack.set("backup.restoreFrom", SNAPSHOT)
+    run = stack.up()
 
     assert (
         "nothing was restored by this run, because restore-cp-1 already has etcd data" in run.text
     )
     assert "pulumi config rm --path backup.restoreFrom" in run.text
-    assert "lost" in _config_maps(restore)
-    assert _seen(restore) == before
-    restore.unset("backup.restoreFrom")
+    assert "lost" in _config_maps(stack)
+    assert _fingerprint(stack) == before
+    stack.unset("backup.restoreFrom")
 
 
-def test_a_running_cluster_begins_to_back_itself_up(
-    restore: Stack, before: Seen, storage: ObjectStorage
+def test_scheduled_backups_can_be_enabled_on_a_running_cluster(
+    stack: Stack, before: Fingerprint, storage: ObjectStorage
 ) -> None:
-    _set_bucket(restore, storage)
-    restore.set("backup.schedule", "0 3 * * *")
-    restore.up()
-    _back_up(restore, "first", "condition=complete")
+    _set_bucket(stack, storage)
+    stack.set("backup.schedule", "0 3 * * *")
+    stack.up()
+    _back_up(stack, "first", "condition=complete")
 
     ((key, content),) = storage.buckets["backups"].items()
     assert re.fullmatch(r"restore/restore-\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ\.snap\.age", key)
     assert content.startswith(b"age-encryption.org/v1\n")
-    assert _seen(restore) == before
-    assert SECRET_KEY not in restore.log
-    assert SECRET_KEY not in restore.state()
+    assert _fingerprint(stack) == before
+    assert SECRET_KEY not in stack.log
+    assert SECRET_KEY not in stack.state()
 
 
 @pytest.mark.parametrize(
@@ -139,8 +136,8 @@ def test_a_running_cluster_begins_to_back_itself_up(
         ("default", "os:etcd:backup", "Namespace is not allowed: default"),
     ],
 )
-def test_backups_open_nothing_else_of_talos(
-    restore: Stack, namespace: str, role: str, reason: str
+def test_backups_grant_no_other_talos_role_or_namespace(
+    stack: Stack, namespace: str, role: str, reason: str
 ) -> None:
     account = {
         "apiVersion": "talos.dev/v1alpha1",
@@ -148,132 +145,132 @@ def test_backups_open_nothing_else_of_talos(
         "metadata": {"name": "greedy", "namespace": namespace},
         "spec": {"roles": [role]},
     }
-    restore.apply(account)
+    stack.apply(account)
     until = f"--for=jsonpath={{.status.failureReason}}={reason}"
-    restore.kubectl(
+    stack.kubectl(
         "-n", namespace, "wait", until, "serviceaccounts.talos.dev/greedy", "--timeout=180s"
     )
-    secrets = restore.kubectl("-n", namespace, "get", "secrets", "-o", "name").split()
+    secrets = stack.kubectl("-n", namespace, "get", "secrets", "-o", "name").split()
     assert "secret/greedy" not in secrets
 
 
 def test_a_backup_that_fails_is_reported_with_its_reason(
-    restore: Stack, storage: ObjectStorage, monkeypatch: pytest.MonkeyPatch
+    stack: Stack, storage: ObjectStorage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(storage, "refuses", "QuotaExceeded")
-    _back_up(restore, "full", "jsonpath={.status.failed}=1")
-    assert "QuotaExceeded" in restore.diagnose().stdout
+    _back_up(stack, "full", "jsonpath={.status.failed}=1")
+    assert "QuotaExceeded" in stack.diagnose().stdout
     monkeypatch.undo()
     monkeypatch.setattr(storage, "secret_key", "another key")
-    _back_up(restore, "wrong", "jsonpath={.status.failed}=1")
-    assert "SignatureDoesNotMatch" in restore.diagnose().stdout
+    _back_up(stack, "wrong", "jsonpath={.status.failed}=1")
+    assert "SignatureDoesNotMatch" in stack.diagnose().stdout
     monkeypatch.undo()
-    _back_up(restore, "last", "condition=complete")
-    assert HEALTHY in restore.assert_healthy()
+    _back_up(stack, "last", "condition=complete")
+    assert HEALTHY in stack.assert_healthy()
 
 
-def test_control_planes_that_took_the_quorum_with_them_are_not_recreated(restore: Stack) -> None:
-    _delete(restore, {"restore-cp-1", "restore-cp-3"})
-    assert "etcd: has lost its quorum: restore-cp-1, restore-cp-3" in restore.diagnose().stdout
+def test_deleted_control_planes_are_not_recreated_after_quorum_is_lost(stack: Stack) -> None:
+    _delete(stack, {"restore-cp-1", "restore-cp-3"})
+    assert "etcd: has lost its quorum: restore-cp-1, restore-cp-3" in stack.diagnose().stdout
     # etcd can no longer create a snapshot, but its data file can still be read.
     command = ("talosctl", "-n", "10.0.0.12", "read", "/var/lib/etcd/member/snap/db")
-    restore.talosctl("config", "info")  # leaves the credentials in the project
-    environment = {**restore.env, "TALOSCONFIG": str(restore.project / "talosconfig.secret")}
-    with (restore.project / "copy.db").open("wb") as file:
+    stack.talosctl("config", "info")  # leaves the credentials in the project
+    environment = {**stack.env, "TALOSCONFIG": str(stack.project / "talosconfig.secret")}
+    with (stack.project / "copy.db").open("wb") as file:
         subprocess.run(command, env=environment, stdout=file, check=True)
     assert snapshot_problem(file.name) == ""
     assert is_copied(file.name)
-    refreshed = restore.run("up", "--refresh", "--yes")
-    perform(restore, restoring("All control planes are lost")[1])
-    run = restore.run("up", "--yes")
+    refreshed = stack.run("up", "--refresh", "--yes")
+    run_documented(stack, restore_commands("All control planes are lost")[1])
+    run = stack.run("up", "--yes")
 
     for refused in (refreshed, run):
         assert refused.code != 0
         assert "the servers of restore-cp-1, restore-cp-3 are gone" in refused.text
         assert TRACEBACK not in refused.text
-    assert set(_servers(restore)) == {"restore-cp-2", WORKER}
+    assert set(_servers(stack)) == {"restore-cp-2", WORKER}
 
 
-def test_control_planes_that_are_gone_are_not_recreated_without_a_snapshot(restore: Stack) -> None:
-    _delete(restore, {"restore-cp-2"})
-    refresh = restoring("All control planes are lost")[1]
-    perform(restore, refresh)
-    run = restore.run("up", "--yes")
+def test_control_planes_that_are_gone_are_not_recreated_without_a_snapshot(stack: Stack) -> None:
+    _delete(stack, {"restore-cp-2"})
+    refresh = restore_commands("All control planes are lost")[1]
+    run_documented(stack, refresh)
+    run = stack.run("up", "--yes")
 
     assert run.code != 0
     assert "Set backup.restoreFrom to an etcd snapshot" in run.text
     assert TRACEBACK not in run.text
-    assert set(_servers(restore)) == {WORKER}
+    assert set(_servers(stack)) == {WORKER}
 
 
 def test_control_planes_that_are_gone_come_back_with_the_objects_of_the_snapshot(
-    restore: Stack, before: Seen
+    stack: Stack, before: Fingerprint
 ) -> None:
-    *commands, cleanup = restoring("All control planes are lost")
-    said = "".join(perform(restore, command) for command in commands)
+    *commands, cleanup = restore_commands("All control planes are lost")
+    output = "".join(run_documented(stack, command) for command in commands)
 
-    assert "etcd was restored from ./etcd.db" in said
-    assert sorted(restore.agreed()) == sorted([*CONTROL_PLANES, WORKER])
-    now = _seen(restore)
+    assert "etcd was restored from ./etcd.db" in output
+    assert sorted(stack.consistent_nodes()) == sorted([*CONTROL_PLANES, WORKER])
+    now = _fingerprint(stack)
     assert {name for name, id_ in now.servers.items() if id_ != before.servers[name]} == (
         CONTROL_PLANES
     )
     assert _rebooted(now, before) == CONTROL_PLANES
     assert now.secrets == before.secrets
-    _assert_restored(restore)
-    perform(restore, cleanup)
-    assert restore.up().changes == {}
+    _assert_restored(stack)
+    run_documented(stack, cleanup)
+    assert stack.up().changes == {}
 
 
 def test_wiped_control_planes_get_the_objects_of_the_snapshot_and_keep_their_servers(
-    restore: Stack, before: Seen
+    stack: Stack, before: Fingerprint
 ) -> None:
-    restore.kubectl("create", "configmap", "lost", "--from-literal=text=after")
+    stack.kubectl("create", "configmap", "lost", "--from-literal=text=after")
     # A member without a quorum only has its data file, which lacks the checksum of a snapshot.
-    snapshot = restore.project / SNAPSHOT
+    snapshot = stack.project / SNAPSHOT
     snapshot.write_bytes(snapshot.read_bytes()[:-32])
-    wiped = _seen(restore)
-    *commands, cleanup = restoring("The control planes run, etcd is lost")
-    said = "".join(perform(restore, command) for command in commands)
+    wiped = _fingerprint(stack)
+    *commands, cleanup = restore_commands("The control planes run, etcd is lost")
+    output = "".join(run_documented(stack, command) for command in commands)
 
-    assert "etcd was restored from ./etcd.db" in said
+    assert "etcd was restored from ./etcd.db" in output
     deadline = time.monotonic() + 120
     # This run does not wait for the kubelets. Until they report, the Nodes show the snapshot's
     # status: Ready, with old boot IDs.
-    while any(_rebooted(_seen(restore), then) != CONTROL_PLANES for then in (before, wiped)):
+    while any(_rebooted(_fingerprint(stack), then) != CONTROL_PLANES for then in (before, wiped)):
         assert time.monotonic() < deadline
         time.sleep(1)
-    restore.kubectl("wait", "--for=condition=Ready", "nodes", "--all", "--timeout=180s")
-    assert sorted(restore.agreed()) == sorted([*CONTROL_PLANES, WORKER])
-    now = _seen(restore)
+    stack.kubectl("wait", "--for=condition=Ready", "nodes", "--all", "--timeout=180s")
+    assert sorted(stack.consistent_nodes()) == sorted([*CONTROL_PLANES, WORKER])
+    now = _fingerprint(stack)
     assert (now.servers, now.secrets) == (wiped.servers, wiped.secrets)
-    _assert_restored(restore)
-    perform(restore, cleanup)
+    _assert_restored(stack)
+    run_documented(stack, cleanup)
 
 
-def test_what_watches_the_cluster_restarts_with_the_documented_commands(restore: Stack) -> None:
-    before = _seen(restore)
+def test_the_documented_commands_after_a_restore_succeed_without_a_reboot(stack: Stack) -> None:
+    before = _fingerprint(stack)
     for command in documented("After a restore"):
-        perform(restore, command)
+        run_documented(stack, command)
 
-    restore.kubectl("-n", "kube-system", "rollout", "status", "daemonset/cilium", "--timeout=180s")
+    stack.kubectl("-n", "kube-system", "rollout", "status", "daemonset/cilium", "--timeout=180s")
     # The CronJob is newer than the snapshot.
-    restore.kubectl("-n", "kube-system", "get", "cronjob", "etcd-backup")
-    assert _seen(restore) == before
+    stack.kubectl("-n", "kube-system", "get", "cronjob", "etcd-backup")
+    assert _fingerprint(stack) == before
 
 
 def test_a_new_stack_continues_with_the_objects_of_a_cluster_whose_state_is_lost(
-    restore: Stack, new_stack: Callable[..., Stack], storage: ObjectStorage
+    stack: Stack, new_stack: Callable[..., Stack], storage: ObjectStorage
 ) -> None:
     command = [sys.executable, "-m", "oxide_components.commands", "secrets"]
     saved = subprocess.run(
-        command, cwd=restore.project, env=restore.env, capture_output=True, text=True, check=True
+        command, cwd=stack.project, env=stack.env, capture_output=True, text=True, check=True
     )
-    lost = _seen(restore).secrets
-    passphrase = _passphrase(restore)
+    lost = _fingerprint(stack).secrets
+    passphrase = _passphrase(stack)
     # The lab distinguishes clusters by their CAs.
-    restore.discard()
-    heir = new_stack(
+    stack.discard()
+    successor = new_stack(
         "heir",
         controlPlanes="1",
         workers="0",
@@ -281,25 +278,25 @@ def test_a_new_stack_continues_with_the_objects_of_a_cluster_whose_state_is_lost
         backup__ageKeyFile="./key.txt",
         backup__secretsFile="./secrets.yaml",
     )
-    switch_on(heir, "csi")
-    _set_bucket(heir, storage)
-    (heir.project / "key.txt").write_text(f"# public key: {KEY.to_public()}\n{KEY}\n")
-    (heir.project / "secrets.yaml").write_text(saved.stdout)
-    heir.up()
+    enable_addons(successor, "csi")
+    _set_bucket(successor, storage)
+    (successor.project / "key.txt").write_text(f"# public key: {KEY.to_public()}\n{KEY}\n")
+    (successor.project / "secrets.yaml").write_text(saved.stdout)
+    successor.up()
 
-    secret = json.loads(heir.kubectl("get", "secret", "kept", "-o", "json"))["data"]
+    secret = json.loads(successor.kubectl("get", "secret", "kept", "-o", "json"))["data"]
     assert base64.b64decode(secret["text"]) == b"before"
-    assert _seen(heir).secrets == lost
+    assert _fingerprint(successor).secrets == lost
     # Its volumes can still be opened.
-    assert _passphrase(heir) == passphrase
-    heir.unset("backup.secretsFile")
-    heir.unset("backup.restoreFrom")
-    assert "replaced" not in heir.up().changes
+    assert _passphrase(successor) == passphrase
+    successor.unset("backup.secretsFile")
+    successor.unset("backup.restoreFrom")
+    assert "replaced" not in successor.up().changes
 
     # Without --plaintext, Pulumi assumes from the key's name that the value is a secret.
     file = ("--path", "backup.secretsFile", "./secrets.yaml")
-    heir.ok("config", "set", "--plaintext", *file)
-    run = heir.run("preview")
+    successor.ok("config", "set", "--plaintext", *file)
+    run = successor.run("preview")
     assert run.code != 0
     assert "oxide:backup.secretsFile: ./secrets.yaml is for new clusters only" in run.text
 
@@ -335,10 +332,10 @@ def _back_up(stack: Stack, name: str, until: str) -> None:
     stack.kubectl("-n", "kube-system", "wait", f"--for={until}", job, "--timeout=180s")
 
 
-def _seen(stack: Stack) -> Seen:
+def _fingerprint(stack: Stack) -> Fingerprint:
     resources = json.loads(stack.state(plain=True))["deployment"]["resources"]
     (secrets,) = (r for r in resources if r["type"] == "talos:machine/secrets:Secrets")
-    return Seen(
+    return Fingerprint(
         servers=_servers(stack),
         boots={name: node["status"]["nodeInfo"]["bootID"] for name, node in stack.nodes().items()},
         secrets=secrets["outputs"]["machineSecrets"],
@@ -346,11 +343,11 @@ def _seen(stack: Stack) -> Seen:
 
 
 def _servers(stack: Stack) -> dict[str, int]:
-    found = stack.cloud.servers.get_all(label_selector="cluster=restore")
-    return {server.name: server.id for server in found}
+    servers = stack.cloud.servers.get_all(label_selector="cluster=restore")
+    return {server.name: server.id for server in servers}
 
 
-def _rebooted(now: Seen, before: Seen) -> set[str]:
+def _rebooted(now: Fingerprint, before: Fingerprint) -> set[str]:
     return {name for name, boot in now.boots.items() if boot != before.boots[name]}
 
 
@@ -364,9 +361,9 @@ def _wait_for_application(stack: Stack) -> None:
 
 
 def _assert_restored(stack: Stack) -> None:
-    found = _config_maps(stack)
-    assert found["kept"] == {"text": "before"}
-    assert "lost" not in found
+    config_maps = _config_maps(stack)
+    assert config_maps["kept"] == {"text": "before"}
+    assert "lost" not in config_maps
     secret = json.loads(stack.kubectl("get", "secret", "kept", "-o", "json"))["data"]
     assert base64.b64decode(secret["text"]) == b"before"
     # Restart the pods, because restored Pod objects would look the same in a cluster that runs

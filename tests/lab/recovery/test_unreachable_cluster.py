@@ -12,7 +12,7 @@ TYPE = {"controlPlaneServerType": "cx43", "workerServerType": "cx43"}
 VERSION = {"talosVersion": "v1.14.7"}
 PATCH = {"talos.patches.all[0]": "machine: {udev: {rules: ['# a rule']}}"}
 COUNT = {"workers": 0}
-HARM = ("reboot-begin", "upgrade-begin", "shutdown-begin", "reset-begin", "power-off")
+DISRUPTIONS = ("reboot-begin", "upgrade-begin", "shutdown-begin", "reset-begin", "power-off")
 
 
 def _allow(stack: Stack, cidr: str) -> None:
@@ -21,7 +21,10 @@ def _allow(stack: Stack, cidr: str) -> None:
 
 
 def _servers(stack: Stack) -> dict[int, tuple[str, str]]:
-    return {one.id: (one.status, one.server_type.name) for one in stack.cloud.servers.get_all()}
+    return {
+        server.id: (server.status, server.server_type.name)
+        for server in stack.cloud.servers.get_all()
+    }
 
 
 def test_no_node_is_restarted_powered_off_or_deleted(new_stack: Callable[..., Stack]) -> None:
@@ -46,5 +49,5 @@ def test_no_node_is_restarted_powered_off_or_deleted(new_stack: Callable[..., St
 
     _allow(stack, "127.0.0.0/8")
     stack.up()
-    assert node_events.of_stack(stack, *HARM, after=before) == []
+    assert node_events.of_stack(stack, *DISRUPTIONS, after=before) == []
     assert len(stack.ready_nodes()) == len(servers)

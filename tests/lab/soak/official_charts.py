@@ -21,7 +21,7 @@ from tests.support.recipes import blocks
 _CHARTS = os.environ.get("OXIDE_CHARTS")
 
 
-def test_the_charts_are_installed_and_stay_and_go_with_the_cluster(
+def test_the_recipe_charts_install_have_no_diff_and_are_destroyed(
     new_stack: Callable[..., Stack],
 ) -> None:
     stack = new_stack("recipes", controlPlanes="1", workers="1", cilium__gatewayApi="true")
@@ -52,9 +52,14 @@ def test_the_web_example_is_installed(lab: Lab, tmp_path: Path) -> None:
     program.write_text(text)
     up_without_webhooks(stack)
 
-    found = objects(stack, "clusterissuers,gateways,httproutes,fluxinstances")
-    assert [one["metadata"]["name"] for one in found] == ["letsencrypt", "web", "redirect", "flux"]
-    assert found[-1]["spec"]["sync"]["path"] == "clusters/official"
+    resources = objects(stack, "clusterissuers,gateways,httproutes,fluxinstances")
+    assert [resource["metadata"]["name"] for resource in resources] == [
+        "letsencrypt",
+        "web",
+        "redirect",
+        "flux",
+    ]
+    assert resources[-1]["spec"]["sync"]["path"] == "clusters/official"
     assert stack.up().changes == {}
     stack.discard()
 

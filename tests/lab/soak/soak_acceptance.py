@@ -29,7 +29,7 @@ from tests.acceptance.steps import Recorder
 from tests.acceptance.stopping import Stop
 from tests.acceptance.type_changes import change_type
 from tests.acceptance.workspace import Workspace
-from tests.lab.helpers.addons import ALL
+from tests.lab.helpers.addons import ADDON_SETTINGS
 from tests.lab.helpers.node_lab import OLDER_KUBERNETES_VERSION
 from tests.lab.helpers.verify_command import only
 from tests.support import ROOT
@@ -61,7 +61,10 @@ def environment(own_lab: Lab, tmp_path: Path) -> Iterator[dict[str, str]]:
         "adminCidrs[1]": "203.0.113.7/32",
         "rollout.nodeTimeout": "150",
         "cilium.chart": "./lab/charts/cilium",
-        **{f"addons.{name}.chart": ALL[name]["chart"] for name in ("cloudController", "csi")},
+        **{
+            f"addons.{name}.chart": ADDON_SETTINGS[name]["chart"]
+            for name in ("cloudController", "csi")
+        },
     }
     # This proxy refuses the lookup of the user's IP address, which a diagnosis may try.
     with socket.socket() as proxy:
@@ -122,7 +125,7 @@ def _block_address(lab: Lab, cloud: Client, run: Run, node: str) -> None:
     plan_fault(lab, {"kind": "blocked_address", "address": address})
 
 
-def test_a_project_that_holds_something_is_rejected(cloud, environment) -> None:
+def test_a_project_that_is_not_empty_is_rejected(cloud, environment) -> None:
     network = cloud.networks.create("mine", "10.0.0.0/16")
 
     output = Run(environment).output(1)
@@ -131,7 +134,7 @@ def test_a_project_that_holds_something_is_rejected(cloud, environment) -> None:
     network.delete()
 
 
-def test_the_quota_and_the_price_come_before_the_question(environment) -> None:
+def test_the_quota_and_the_price_are_shown_before_the_confirmation(environment) -> None:
     output = Run(environment | {"ACCEPTANCE_YES": ""}).output(1)
 
     assert "5 servers, up to 20 cores, 10 primary IPs" in output
@@ -148,7 +151,9 @@ def test_a_refused_type_of_the_user_ends_the_run_early(own_lab, environment) -> 
     assert "create 3 control planes" not in output
 
 
-def test_a_whole_run_passes_without_luck(own_lab, cloud, environment) -> None:
+def test_a_whole_run_passes_despite_stock_quota_and_boot_faults(
+    own_lab, cloud, environment
+) -> None:
     plan_fault(own_lab, {"kind": "sold_out", "server_type": "cx*"})
     plan_fault(own_lab, {"kind": "limit", "servers": 5, "cores": 20, "primary_ips": 10})
     run = Run(environment)
@@ -179,7 +184,9 @@ def test_a_whole_run_passes_without_luck(own_lab, cloud, environment) -> None:
     assert own_lab.token not in report
 
 
-def test_a_failed_installation_and_then_a_failed_destroy(own_lab, cloud, environment) -> None:
+def test_a_failed_installation_and_destroy_are_reported_with_a_cleanup_command(
+    own_lab, cloud, environment
+) -> None:
     plan_fault(own_lab, {"kind": "install_fails", "server": "*"})
     refusal = {"method": "DELETE", "path": "/firewalls", "status": 422, "code": "invalid_input"}
     plan_fault(own_lab, {"kind": "error", "count": 0, **refusal})
@@ -239,7 +246,9 @@ def cluster(own_lab, cloud, environment, tmp_path, monkeypatch) -> Iterator[Clus
     shutil.rmtree(workspace.directory)
 
 
-def test_a_refused_change_and_a_disk_that_stays_locked(own_lab, cloud, cluster) -> None:
+def test_a_refused_type_change_and_a_failed_boot_do_not_fail_the_run(
+    own_lab, cloud, cluster
+) -> None:
     """The nodes have a fallback type, and the destroy finds a server missing."""
     plan_fault(own_lab, {"kind": "sold_out", "server_type": "cx*"})
     cluster.up({"controlPlanes": "1", "fallbackServerTypes[0]": "cpx32"})

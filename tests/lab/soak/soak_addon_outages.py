@@ -8,9 +8,9 @@ from lab import api
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.drain import DrainTimeoutError, drain
 from tests.lab.helpers import node_events
-from tests.lab.helpers.addons import switch_on
+from tests.lab.helpers.addons import enable_addons
 from tests.lab.helpers.node_lab import eventually
-from tests.lab.helpers.rollouts import failed_up, temporary_settings, waiting
+from tests.lab.helpers.rollouts import failed_up, stuck_pod_settings, temporary_settings
 
 AUTOSCALER = ("--namespace=kube-system", "--selector=app=cluster-autoscaler")
 
@@ -19,14 +19,14 @@ AUTOSCALER = ("--namespace=kube-system", "--selector=app=cluster-autoscaler")
 def stack(new_stack):
     pool = {"workerPools[0].name": "auto", "workerPools[0].autoscale.max": 2}
     stack = new_stack("outages", controlPlanes=3, workers=0, cilium__timeout=60, **pool)
-    switch_on(stack, "cloudController")
+    enable_addons(stack, "cloudController")
     stack.up()
     return stack
 
 
 def test_no_node_reboots_while_the_changed_cloud_controller_crashes(stack):
     start = node_events.last_order(stack.lab)
-    crash = waiting("addons.cloudController.values", "CrashLoopBackOff")
+    crash = stuck_pod_settings("addons.cloudController.values", "CrashLoopBackOff")
     with temporary_settings(stack, {**crash, "controlPlaneServerType": "cx43"}):
         assert "CrashLoopBackOff" in failed_up(stack)
 

@@ -28,5 +28,5 @@ def test_a_type_on_which_the_only_control_plane_does_not_boot_is_reverted(
     stack.unset("rollout.nodeTimeout")
 
     assert f"{node} is down and is updated first" in stack.up().text
-    assert stack.agreed() == stack.ready_nodes() == [node]
+    assert stack.consistent_nodes() == stack.ready_nodes() == [node]
     assert stack.planned() == {}

@@ -20,11 +20,16 @@ from tests.lab.helpers.applications import (
     declare_applications,
     deployed_texts,
 )
-from tests.lab.helpers.documented_restore import documented, perform, restoring, take_snapshot
+from tests.lab.helpers.documented_restore import (
+    documented,
+    restore_commands,
+    run_documented,
+    take_snapshot,
+)
 from tests.lab.helpers.interrupted_runs import interrupt
 from tests.lab.helpers.node_lab import eventually
-from tests.lab.helpers.rotation import SETTING, access
-from tests.lab.helpers.stacks import typed
+from tests.lab.helpers.rotation import GENERATION_SETTING, refresh_credentials
+from tests.lab.helpers.stacks import run_shell
 from tests.support import ROOT
 
 RECIPES = {"options": OPTIONS, "provider": OWN_PROVIDER}
@@ -54,8 +59,10 @@ def _server(stack, index):
 
 
 def _run(stack, command):
-    is_asking = re.search("oxide (recover|replace)", command)
-    result = typed(stack.lab, stack.project, f"{command} --yes" if is_asking else command)
+    needs_confirmation = re.search("oxide (recover|replace)", command)
+    result = run_shell(
+        stack.lab, stack.project, f"{command} --yes" if needs_confirmation else command
+    )
     print(result.stdout)
     assert result.returncode == 0
 
@@ -90,7 +97,7 @@ def test_an_update_takes_no_field_from_another_manager(stack):
     _run(stack, "PULUMI_K8S_ENABLE_PATCH_FORCE=true pulumi up --skip-preview")
 
 
-def test_only_the_options_deploy_while_the_first_control_plane_is_off(stack):
+def test_only_kubernetes_options_deploy_while_the_first_control_plane_is_off(stack):
     second = f"--context=admin@{stack.name}-cp-2"
     with _keeping_applications(stack):
         _server(stack, 1).power_off().wait_until_finished()
@@ -115,7 +122,7 @@ def test_a_deleted_control_plane_is_created_again(stack):
         stack.set("app:text", "recreated")
         _follow_diagnosis(stack, "has no server at Hetzner")
 
-    assert len(stack.agreed()) == 3
+    assert len(stack.consistent_nodes()) == 3
     assert deployed_texts(stack) == ["recreated"] * 3
 
 
@@ -126,7 +133,7 @@ def test_a_dead_control_plane_gets_a_new_server(stack):
         _run(stack, f"bin/oxide replace {old.name} --new-server")
 
     assert _server(stack, 1).id != old.id
-    assert len(stack.agreed()) == 3
+    assert len(stack.consistent_nodes()) == 3
 
 
 def test_a_firewall_that_was_closed_at_hetzner_is_opened(stack):
@@ -158,9 +165,9 @@ def test_a_snapshot_is_restored(stack, heading):
         if heading.startswith("All"):
             for index in (1, 2, 3):
                 _server(stack, index).delete().wait_until_finished()
-        # `perform` adds --skip-preview, as the manual says for programs with charts.
-        for command in restoring(heading):
-            perform(stack, command)
+        # `run_documented` adds --skip-preview, as the manual says for programs with charts.
+        for command in restore_commands(heading):
+            run_documented(stack, command)
         _run(stack, shlex.join(documented("After a restore")[-1]))
 
     assert deployed_texts(stack) == ["newer"] * 3
@@ -170,11 +177,11 @@ def test_a_snapshot_is_restored(stack, heading):
 
 def test_the_cas_are_rotated(stack):
     with _keeping_applications(stack):
-        stack.set(SETTING, 2)
+        stack.set(GENERATION_SETTING, 2)
         for number in (1, 2, 3):
             stack.set("app:text", f"pass-{number}")
             print(stack.ok("up", "--yes").text)
-            access(stack)
+            refresh_credentials(stack)
             assert deployed_texts(stack) == [f"pass-{number}"] * 3
 
 
@@ -185,7 +192,7 @@ def test_a_killed_update_is_recovered(stack):
         assert code == -signal.SIGKILL
         _run(stack, "bin/oxide recover")
 
-    assert len(stack.agreed()) == 4
+    assert len(stack.consistent_nodes()) == 4
     assert deployed_texts(stack) == ["killed"] * 3
 
 

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from bench import hundred, peer
-from bench.life import flat, live, oxide
+from bench.life import flat, measure_lifecycle, oxide
 from bench.slow_lab import slow_lab
 
 
@@ -20,15 +20,16 @@ def test_a_cluster_is_measured_against_a_flat_program(
     projects.mkdir()
 
     with slow_lab(tmp_path) as lab:
-        ours, theirs = (
-            live(lab, projects, program, 2, "--skip-preview") for program in (oxide, flat)
+        oxide_run, flat_run = (
+            measure_lifecycle(lab, projects, program, 2, "--skip-preview")
+            for program in (oxide, flat)
         )
-        large = hundred.report(2, ours, theirs)
-        small = peer.report(2, {"Oxide": [ours], "flat program": [theirs]})
+        large = hundred.report(2, oxide_run, flat_run)
+        small = peer.report(2, {"Oxide": [oxide_run], "flat program": [flat_run]})
 
     assert large.startswith("2 nodes, servers created in 0.2 s, booting in 1 s")
     assert "only look-ups" in large
-    assert 0 < ours.ready < ours.created.wall
-    assert all(life.unchanged.cpu > 0.5 for life in (ours, theirs))
+    assert 0 < oxide_run.ready < oxide_run.created.wall
+    assert all(life.unchanged.cpu > 0.5 for life in (oxide_run, flat_run))
     for row in ("all are Ready", "all serve", "until it ends", "without changes", "destroy"):
         assert row in small

@@ -8,18 +8,18 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from tests.lab.helpers.addons import switch_on
+from tests.lab.helpers.addons import enable_addons
 from tests.lab.helpers.autoscaler_stand_in import autoscaler
-from tests.lab.helpers.documented_restore import perform, restoring, take_snapshot
+from tests.lab.helpers.documented_restore import restore_commands, run_documented, take_snapshot
 from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.real_nodes import deployment
 from tests.lab.helpers.rotation import (
-    SETTING,
-    access,
+    GENERATION_SETTING,
     assert_rejected,
     kill_at,
+    refresh_credentials,
     rejections,
-    restarted,
+    restarted_workloads,
     saved_credentials,
     stages,
 )
@@ -31,13 +31,17 @@ WORKER = "again-worker-1"
 
 @pytest.fixture(scope="module")
 def stack(new_stack: Callable[..., Stack]) -> Iterator[Stack]:
-    settings = {SETTING: 2, "workerPools[0].name": "burst", "workerPools[0].autoscale.max": 2}
-    found = new_stack("again", controlPlanes="1", workers="0", **settings)
-    switch_on(found, "cloudController")
-    assert "pass 1 of 3" not in found.up().text
-    found.apply(deployment("web", nodeSelector={"oxide/pool": "burst"}))
-    with autoscaler(found):
-        yield found
+    settings = {
+        GENERATION_SETTING: 2,
+        "workerPools[0].name": "burst",
+        "workerPools[0].autoscale.max": 2,
+    }
+    stack = new_stack("again", controlPlanes="1", workers="0", **settings)
+    enable_addons(stack, "cloudController")
+    assert "pass 1 of 3" not in stack.up().text
+    stack.apply(deployment("web", nodeSelector={"oxide/pool": "burst"}))
+    with autoscaler(stack):
+        yield stack
 
 
 def _wait_for(stack: Stack, stage: str, nodes: int) -> None:
@@ -52,7 +56,7 @@ def _kill_and_recover(stack: Stack, stage: str, nodes: int) -> str:
     last = saved_credentials(stack, f"before-{stage}")
     kill_at(stack, CP, stage)
     eventually("the last outputs work", lambda: not rejections(stack, last))
-    access(stack)
+    refresh_credentials(stack)
     assert eventually("an answer", lambda: stages(stack))[CP] == stage
     run = stack.recover()
     assert run.code == 0, run.text
@@ -66,7 +70,7 @@ def test_a_new_cluster_needs_no_pass(stack: Stack) -> None:
 
 
 def test_the_first_pass_resumes(stack: Stack) -> None:
-    stack.set(SETTING, 3)
+    stack.set(GENERATION_SETTING, 3)
 
     assert "pass 1 of 3 (accept the new CAs) is done" in _kill_and_recover(stack, "3-accept", 2)
 
@@ -75,7 +79,7 @@ def test_the_second_pass_resumes_with_a_worker_that_joins_before_it(stack: Stack
     stack.set("workers", 1)
     _kill_and_recover(stack, "3-issue", 3)
 
-    assert restarted(stack) >= {"cilium", "cilium-operator", "coredns"}
+    assert restarted_workloads(stack) >= {"cilium", "cilium-operator", "coredns"}
 
 
 def test_the_third_pass_resumes(stack: Stack) -> None:
@@ -85,8 +89,8 @@ def test_the_third_pass_resumes(stack: Stack) -> None:
 
 def test_a_snapshot_from_before_the_rotation_brings_back_no_ca(stack: Stack) -> None:
     stack.cloud.servers.get_by_name(CP).delete()
-    for command in restoring("All control planes are lost"):
-        perform(stack, command)
+    for command in restore_commands("All control planes are lost"):
+        run_documented(stack, command)
 
     assert CP in stack.ready_nodes()
     assert_rejected(stack, stack.project / "before-3-issue")

@@ -6,11 +6,11 @@ import pytest
 
 from oxide_components.common.formats import go_yaml
 from tests.lab.helpers.rotation import (
-    SETTING,
-    access,
+    GENERATION_SETTING,
     assert_rejected,
+    refresh_credentials,
     rejections,
-    restarted,
+    restarted_workloads,
     saved_credentials,
     stages,
 )
@@ -47,7 +47,7 @@ def pool(cluster: Stack, new_stack: Callable[..., Stack]) -> Stack:
 @pytest.mark.usefixtures("pool")
 def test_the_first_pass_replaces_nothing_and_keeps_the_old_credentials(cluster: Stack) -> None:
     old = saved_credentials(cluster, "original")
-    cluster.set(SETTING, 2)
+    cluster.set(GENERATION_SETTING, 2)
     assert {operation for operation, _ in cluster.planned()} == {"create", "update"}
     run = cluster.up()
 
@@ -59,25 +59,25 @@ def test_the_rotation_waits_for_the_pool_and_cannot_be_undone(cluster: Stack) ->
     run = cluster.run("up", "--yes", "--skip-preview")
     cluster.unset("credentials")
     undone = cluster.run("preview")
-    cluster.ok("config", "set", "--path", SETTING, "2")
+    cluster.ok("config", "set", "--path", GENERATION_SETTING, "2")
 
     assert run.code
     assert "run `pulumi up` in that program" in run.text
     assert stages(cluster) == {CP: "2-accept", WORKER: None}
     assert undone.code
-    assert f"`pulumi config set --path {SETTING} 2`" in undone.text
+    assert f"`pulumi config set --path {GENERATION_SETTING} 2`" in undone.text
     assert "the rotation to generation 2 is not finished" in cluster.diagnose().stdout
 
 
 def test_the_second_pass_restarts_the_system_pods(cluster: Stack, pool: Stack) -> None:
     pool.up()
     last = saved_credentials(cluster, "of-first-pass")
-    access(cluster)
+    refresh_credentials(cluster)
     cluster.up()
     pool.up()
 
     assert stages(cluster) == {CP: "2-issue", WORKER: "2-issue"}
-    assert restarted(cluster) >= {"cilium", "cilium-operator", "coredns"}
+    assert restarted_workloads(cluster) >= {"cilium", "cilium-operator", "coredns"}
     assert rejections(cluster, last) == []
 
 
@@ -85,7 +85,7 @@ def test_the_third_pass_ends_with_only_new_credentials(cluster: Stack, pool: Sta
     assert "is not finished" in cluster.up().text
     pool.up()
     run = cluster.up()
-    access(cluster)
+    refresh_credentials(cluster)
 
     assert "are at generation 2" in run.text
     assert "service account key" in run.text

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from lab import api
-from tests.lab.helpers.addons import deploy_web, switch_on
+from tests.lab.helpers.addons import deploy_web, enable_addons
 from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.stacks import Stack
 
@@ -22,21 +22,21 @@ LOCATION = "csi.hetzner.cloud/location"
 @pytest.fixture(scope="module")
 def stack(new_stack: Callable[..., Stack]) -> Stack:
     stack = new_stack("clouds", controlPlanes="1", workers="1", deleteVolumes="true")
-    switch_on(stack, "cloudController", "csi")
+    enable_addons(stack, "cloudController", "csi")
     stack.up()
     return stack
 
 
 def _pod(stack: Stack, name: str) -> dict[str, Any]:
-    found: dict[str, Any] = json.loads(stack.kubectl("get", "pod", name, "-o", "json"))
-    return found
+    pod: dict[str, Any] = json.loads(stack.kubectl("get", "pod", name, "-o", "json"))
+    return pod
 
 
-def _runs(stack: Stack, name: str) -> bool:
+def _is_running(stack: Stack, name: str) -> bool:
     return bool(_pod(stack, name)["status"]["phase"] == "Running")
 
 
-def test_nodes_show_where_they_are(stack: Stack) -> None:
+def test_nodes_have_topology_labels_and_a_csi_node_id(stack: Stack) -> None:
     def located() -> bool:
         return all(LOCATION in node["metadata"]["labels"] for node in stack.nodes().values())
 
@@ -55,15 +55,15 @@ def test_nodes_show_where_they_are(stack: Stack) -> None:
 
 def test_a_pod_runs_only_where_its_volume_is(stack: Stack) -> None:
     deploy_web(stack, balancer=False)
-    eventually("it runs", lambda: _runs(stack, "web"))
-    here = stack.nodes()[WORKER]["metadata"]["labels"][LOCATION]
+    eventually("it runs", lambda: _is_running(stack, "web"))
+    location = stack.nodes()[WORKER]["metadata"]["labels"][LOCATION]
 
     stack.kubectl("delete", "pod", "web", "--grace-period=1")
     stack.kubectl("label", "node", WORKER, f"{LOCATION}=elsewhere", "--overwrite")
     stack.kubectl("apply", "-f", str(stack.project / "web.yaml"))
     eventually("it is refused", lambda: "node affinity" in json.dumps(_pod(stack, "web")["status"]))
-    stack.kubectl("label", "node", WORKER, f"{LOCATION}={here}", "--overwrite")
-    eventually("it runs again", lambda: _runs(stack, "web"))
+    stack.kubectl("label", "node", WORKER, f"{LOCATION}={location}", "--overwrite")
+    eventually("it runs again", lambda: _is_running(stack, "web"))
 
 
 def test_a_volume_that_cannot_be_attached_keeps_no_other_waiting(stack: Stack) -> None:
@@ -78,23 +78,23 @@ def test_a_volume_that_cannot_be_attached_keeps_no_other_waiting(stack: Stack) -
     other = stack.project / "other.yaml"
     other.write_text(manifest.read_text().replace(" data", " logs").replace(" web", " other"))
     stack.kubectl("apply", "-f", str(other))
-    eventually("the other one runs", lambda: _runs(stack, "other"))
-    assert not _runs(stack, "web")
+    eventually("the other one runs", lambda: _is_running(stack, "other"))
+    assert not _is_running(stack, "web")
 
     api.clear_faults(stack.lab)
-    eventually("so does the first", lambda: _runs(stack, "web"))
+    eventually("so does the first", lambda: _is_running(stack, "web"))
 
 
 def test_annotations_of_a_service_choose_its_load_balancer(stack: Stack) -> None:
     deploy_web(stack, volume=False)
-    wishes = {
+    annotations = {
         "algorithm-type": "least_connections",
         "uses-proxyprotocol": "true",
         "health-check-interval": "7s",
         "ipv4-rdns": "web.example.com",
         "hostname": "web.example.com",
     }
-    pairs = [f"load-balancer.hetzner.cloud/{key}={value}" for key, value in wishes.items()]
+    pairs = [f"load-balancer.hetzner.cloud/{key}={value}" for key, value in annotations.items()]
     stack.kubectl("annotate", "service", "web", *pairs)
 
     def status() -> Any:

@@ -35,5 +35,5 @@ def test_one_plain_up_works_from_a_new_address(new_stack: Callable[..., Stack]) 
 
     stack.set("workers", "0")
     assert "could not check whether the pods" in stack.ok("up", "--yes").text
-    assert stack.agreed() == ["laptop-cp-1"]
+    assert stack.consistent_nodes() == ["laptop-cp-1"]
     stack.destroy()

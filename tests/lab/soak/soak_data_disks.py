@@ -40,16 +40,19 @@ def stack(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]
 
 def _attached(stack: Stack) -> dict[str, str | None]:
     """The name of each volume's server, by the volume's name."""
-    return {one.name: one.server and one.server.name for one in stack.cloud.volumes.get_all()}
+    return {
+        volume.name: volume.server and volume.server.name
+        for volume in stack.cloud.volumes.get_all()
+    }
 
 
 def _problems(stack: Stack) -> list[dict[str, str]]:
-    found = json.loads(stack.diagnose("--json").stdout)
-    return [one for one in found if one["severity"] != "warning"]
+    findings = json.loads(stack.diagnose("--json").stdout)
+    return [finding for finding in findings if finding["severity"] != "warning"]
 
 
 def _assert_ready(stack: Stack, *names: str) -> None:
-    addresses = {one["name"]: one["privateAddress"] for one in stack.outputs()["nodes"]}
+    addresses = {node["name"]: node["privateAddress"] for node in stack.outputs()["nodes"]}
     for name in names:
         command = "-n", addresses[name], "get", "volumestatus", "u-data", "-o", "yaml"
         assert "phase: ready" in stack.talosctl(*command)
@@ -77,11 +80,11 @@ def test_a_missing_volume_is_reported_and_the_fix_works(stack: Stack) -> None:
     stack.cloud.servers.get_by_name(FIRST).reset().wait_until_finished()
     eventually("a boot", lambda: node_events.of_stack(stack, "boot-end", after=before))
     eventually("only the volume is reported", lambda: len(_problems(stack)) == 1)
-    (found,) = _problems(stack)
+    (finding,) = _problems(stack)
 
-    assert found["subject"] == FIRST
-    assert found["problem"].startswith("the user volume data is not ready: no disks matched")
-    (arguments,) = re.findall("`pulumi (.+?)`", found["next_step"])
+    assert finding["subject"] == FIRST
+    assert finding["problem"].startswith("the user volume data is not ready: no disks matched")
+    (arguments,) = re.findall("`pulumi (.+?)`", finding["next_step"])
     stack.ok(*shlex.split(arguments), "--yes", "--skip-preview")
     assert _problems(stack) == []
 
@@ -89,9 +92,9 @@ def test_a_missing_volume_is_reported_and_the_fix_works(stack: Stack) -> None:
 @pytest.mark.parametrize("options", [(), ("--new-server",)], ids=["rebuilt", "new server"])
 def test_a_replaced_worker_has_its_old_volume(stack: Stack, options: tuple[str, ...]) -> None:
     volume = stack.cloud.volumes.get_by_name("disks-data-2")
-    done = stack.oxide("replace", SECOND, "--yes", *options)
+    process = stack.oxide("replace", SECOND, "--yes", *options)
 
-    assert done.returncode == 0, done.stdout + done.stderr
+    assert process.returncode == 0, process.stdout + process.stderr
     assert stack.cloud.volumes.get_by_id(volume.id).server.name == SECOND
     _assert_ready(stack, SECOND)
 
@@ -107,11 +110,13 @@ def test_a_scale_down_detaches_after_the_shutdown_and_deletes_no_volume(stack: S
     stack.up()
 
     assert _attached(stack) == {"disks-data-1": FIRST, "disks-data-2": None}
-    off = [one for one in node_events.of_stack(stack, "reset-end") if one.node == SECOND][-1]
+    reset = [event for event in node_events.of_stack(stack, "reset-end") if event.node == SECOND][
+        -1
+    ]
     actions = stack.cloud.volumes.get_by_name("disks-data-2").get_actions()
-    detached = [one.started for one in actions if one.command == "detach_volume"]
+    detached = [action.started for action in actions if action.command == "detach_volume"]
     # Hetzner reports whole seconds.
-    assert max(detached) >= off.time.replace(microsecond=0)
+    assert max(detached) >= reset.time.replace(microsecond=0)
 
 
 def test_a_destroy_deletes_only_the_volumes_that_were_unprotected(stack: Stack) -> None:

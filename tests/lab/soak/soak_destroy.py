@@ -2,8 +2,8 @@
 
 from collections.abc import Callable
 
-from tests.lab.helpers.addons import ALL
-from tests.lab.helpers.manual_deletions import delete_firewall, refresh_as_advised, refused
+from tests.lab.helpers.addons import ADDON_SETTINGS
+from tests.lab.helpers.manual_deletions import assert_refused, delete_firewall, refresh_as_advised
 from tests.lab.helpers.stacks import Stack
 from tests.support.hetzner_steps import finish, new_network
 
@@ -34,20 +34,22 @@ def test_an_update_names_the_refresh_that_creates_the_objects_again(
 
     for name in ("mended-cp-1", "mended-worker-1"):
         assert stack.cloud.servers.get_by_name(name).public_net.firewalls
-    assert len(stack.agreed()) == 2
+    assert len(stack.consistent_nodes()) == 2
 
     delete_firewall(stack, "worker")
     stack.ok("destroy", "--refresh", "--yes", "--skip-preview")
     assert stack.cloud_objects() == {}
 
 
-def test_a_run_that_deletes_only_the_cluster_stops_in_time(new_stack: Callable[..., Stack]) -> None:
+def test_deleting_only_the_cluster_stops_at_obstacles_before_any_deletion(
+    new_stack: Callable[..., Stack],
+) -> None:
     stack = new_stack(
         "tenant",
         controlPlanes=1,
         workers=1,
         workerPools=[{"name": "burst", "autoscale": {"max": 2}}],
-        addons={"cloudController": ALL["cloudController"]},
+        addons={"cloudController": ADDON_SETTINGS["cloudController"]},
     )
     network = new_network(stack.cloud)
     stack.set("network.id", network.id)
@@ -59,9 +61,11 @@ def test_a_run_that_deletes_only_the_cluster_stops_in_time(new_stack: Callable[.
     program.write_text(_BASTION)
 
     server = ("--target", stack.server_urn("tenant-cp-1"), "--target-dependents")
-    assert "is the only control plane" in refused(stack, "destroy", *server)
+    assert "is the only control plane" in assert_refused(stack, "destroy", *server)
     for command in (_CLUSTER, "up"):
-        assert "`hcloud server detach-from-network bastion" in refused(stack, *command.split())
+        assert "`hcloud server detach-from-network bastion" in assert_refused(
+            stack, *command.split()
+        )
     finish(bastion.detach_from_network(network))
     finish(stack.cloud.servers.get_by_name("tenant-worker-1").delete())
     network.reload()
@@ -81,7 +85,7 @@ def test_a_cluster_is_destroyed_part_by_part(new_stack: Callable[..., Stack]) ->
     delete_firewall(stack, "control-plane")
 
     server = ("--target", stack.server_urn("sliced-worker-1"), "--target-dependents")
-    assert "no longer has the server sliced-worker-1." in refused(stack, "destroy", *server)
+    assert "no longer has the server sliced-worker-1." in assert_refused(stack, "destroy", *server)
     stack.ok("destroy", "--target", "**:WorkerPool::*", "--target-dependents", "--yes")
     refresh_as_advised(stack, "the firewall sliced-control-plane")
 

@@ -13,7 +13,7 @@ from lab.instance import Lab
 from tests.lab.helpers.addons import objects
 from tests.lab.helpers.examples import CHARTS, EXAMPLES, readme_commands, web_stack
 from tests.lab.helpers.packages import copied_package
-from tests.lab.helpers.stacks import Stack, typed
+from tests.lab.helpers.stacks import Stack, run_shell
 from tests.support import ROOT, production_example
 from tests.support.object_storage import ACCESS_KEY, REGION, SECRET_KEY, object_storage
 
@@ -55,7 +55,7 @@ def test_an_example_creates_its_cluster(
     install, init, *others = (line.strip() for line in lines if line.startswith("    "))
     # The dependencies are those of the tests: pip would take a minute to install them.
     monkeypatch.setenv("PIP_NO_DEPS", "1")
-    installed = typed(lab, project, install)
+    installed = run_shell(lab, project, install)
     assert installed.returncode == 0, installed.stdout
     (site,) = project.glob(".venv/lib/python*/site-packages")
     (dependencies,) = (ROOT / ".venv").glob("lib/python*/site-packages")
@@ -71,14 +71,14 @@ def test_an_example_creates_its_cluster(
         script += ["pulumi config rm --path addons.cloudController"]
     for_the_lab = shlex.join(f"--plaintext={key}={value}" for key, value in settings.items())
     script += [f"pulumi config set-all --path {for_the_lab}", *others]
-    done = typed(lab, project, "\n".join(script), lab.token)
+    process = run_shell(lab, project, "\n".join(script), lab.token)
     stack = Stack(lab, project, name)
 
-    assert done.returncode == 0, done.stdout
-    assert len(stack.agreed()) == nodes
+    assert process.returncode == 0, process.stdout
+    assert len(stack.consistent_nodes()) == nodes
     if example == "production":
-        status = typed(lab, project, ".venv/bin/oxide status --json --timeout 20").stdout
-        assert [one["name"] for one in json.loads(status)["production_gaps"]] == ["local state"]
+        status = run_shell(lab, project, ".venv/bin/oxide status --json --timeout 20").stdout
+        assert [gap["name"] for gap in json.loads(status)["production_gaps"]] == ["local state"]
     stack.set("deletionProtection", False)
     stack.up()
     stack.destroy()
@@ -102,11 +102,11 @@ def test_the_address_of_the_web_example_outlives_its_cluster(lab: Lab, tmp_path:
     stack.ok("up", "--yes")
     address = stack.outputs()["ingressAddress"]
     assert address_of_gateway() == address
-    assert "protected" in typed(lab, stack.project, destroy).stdout
-    assert len(stack.agreed()) == 2
+    assert "protected" in run_shell(lab, stack.project, destroy).stdout
+    assert len(stack.consistent_nodes()) == 2
 
-    done = typed(lab, stack.project, f"{unprotect}\n{destroy}")
-    assert done.returncode == 0, done.stdout
+    process = run_shell(lab, stack.project, f"{unprotect}\n{destroy}")
+    assert process.returncode == 0, process.stdout
     assert stack.cloud_objects() == {}
 
     for file in stack.project.glob("*config.secret"):

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from tests.lab.helpers.addons import switch_on
+from tests.lab.helpers.addons import enable_addons
 from tests.lab.helpers.autoscaler_stand_in import autoscaler
 from tests.lab.helpers.hetzner_labels import DISRUPTIONS, custom_labels
 from tests.lab.helpers.node_events import last_order, of_stack
@@ -40,7 +40,7 @@ def cluster(new_stack: Callable[..., Stack]) -> Iterator[Stack]:
     burst = {"name": "burst", "autoscale.min": 1, "autoscale.max": 2}
     settings = {f"workerPools[0].{key}": value for key, value in burst.items()}
     stack = new_stack("tags", controlPlanes="1", workers="0", **settings)
-    switch_on(stack, "cloudController")
+    enable_addons(stack, "cloudController")
     stack.up()
     with autoscaler(stack) as failures:
         stack.apply(
@@ -82,7 +82,7 @@ def _up(pool: Stack, options: str = "", **labels: str) -> str:
     return pool.up().text
 
 
-def _of_pool(cluster: Stack, name: str) -> dict[str, str]:
+def _pool_labels(cluster: Stack, name: str) -> dict[str, str]:
     return next(iter(custom_labels(cluster, "servers", selector=f"pool={name}").values()))
 
 
@@ -91,15 +91,15 @@ def test_existing_pools_get_the_labels(cluster: Stack, pool: Stack) -> None:
     cluster.up()
     _up(pool, team="data")
 
-    assert _of_pool(cluster, "burst") == {"cost": "shop", "team": "ci"}
-    assert _of_pool(cluster, "batch") == {"cost": "shop", "team": "data"}
+    assert _pool_labels(cluster, "burst") == {"cost": "shop", "team": "ci"}
+    assert _pool_labels(cluster, "batch") == {"cost": "shop", "team": "data"}
     assert cluster.up().changes == {}
 
 
 def test_transformations_are_applied_or_warned_of(cluster: Stack, pool: Stack) -> None:
     text = _up(pool, "transformations=[transformation], transforms=[transform]")
 
-    assert _of_pool(cluster, "batch") == {"cost": "shop", "from": "program"}
+    assert _pool_labels(cluster, "batch") == {"cost": "shop", "from": "program"}
     assert "a transformation sets `backups` of servers, which only new servers get" in text
     assert "do not get the labels that `transforms` set: engine" in text
 
@@ -110,7 +110,7 @@ def test_the_advice_ends_the_warnings(cluster: Stack, pool: Stack) -> None:
 
     text = _up(pool, "transformations=[transformation], transforms=[transform]", engine="yes")
 
-    assert _of_pool(cluster, "batch") == {"cost": "shop", "from": "program", "engine": "yes"}
+    assert _pool_labels(cluster, "batch") == {"cost": "shop", "from": "program", "engine": "yes"}
     assert "transform" not in text
 
 

@@ -6,14 +6,16 @@ from collections.abc import Callable
 from lab.api import plan_fault
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
 from tests.lab.helpers import node_events
-from tests.lab.helpers.stacks import TRACEBACK, Stack, typed
-from tests.lab.helpers.upgrade_results import cordoned, running
+from tests.lab.helpers.stacks import TRACEBACK, Stack, run_shell
+from tests.lab.helpers.upgrade_results import cordoned, running_versions
 
 OLD = "v1.14.7"
 HANGING = ["hung-cp-1", "hung-worker-1"]
 
 
-def test_a_rollback_ends_with_a_command_that_works(new_stack: Callable[..., Stack]) -> None:
+def test_a_rollback_leaves_hung_nodes_alone_and_prints_a_working_replace_command(
+    new_stack: Callable[..., Stack],
+) -> None:
     stack = new_stack("hung", controlPlanes="3", workers="1")
     stack.up()
     stack.kubectl("create", "configmap", "kept")
@@ -30,18 +32,22 @@ def test_a_rollback_ends_with_a_command_that_works(new_stack: Callable[..., Stac
 
     assert rollback.code != 0
     assert TRACEBACK not in rollback.text
-    assert not {one.node for one in node_events.of_stack(stack, after=before)} & set(HANGING)
+    assert not {event.node for event in node_events.of_stack(stack, after=before)} & set(HANGING)
     command = re.findall(r"`((?:bin/)?oxide replace [^`]+)`", rollback.text)[-1]
     assert command.endswith(f"oxide replace {' '.join(HANGING)}")
 
-    done = typed(stack.lab, stack.project, command, answer="yes\n")
+    process = run_shell(stack.lab, stack.project, command, answer="yes\n")
 
-    assert done.returncode == 0, done.stdout
-    assert "machine config of the last `pulumi up`" in done.stdout
+    assert process.returncode == 0, process.stdout
+    assert "machine config of the last `pulumi up`" in process.stdout
     stack.up()
-    assert stack.agreed() == stack.ready_nodes() == sorted([*HANGING, "hung-cp-2", "hung-cp-3"])
-    assert set(running(stack).values()) == {DEFAULT_TALOS_VERSION}
+    assert (
+        stack.consistent_nodes()
+        == stack.ready_nodes()
+        == sorted([*HANGING, "hung-cp-2", "hung-cp-3"])
+    )
+    assert set(running_versions(stack).values()) == {DEFAULT_TALOS_VERSION}
     assert cordoned(stack) == []
     assert "kept" in stack.kubectl("get", "configmaps", "-o", "name")
     assert stack.planned() == {}
-    print(rollback.text, done.stdout)
+    print(rollback.text, process.stdout)

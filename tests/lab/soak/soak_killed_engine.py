@@ -10,7 +10,12 @@ from dataclasses import dataclass
 
 import pytest
 
-from tests.lab.helpers.killed_engines import Point, assert_whole, grow_and_shrink, kill_and_recover
+from tests.lab.helpers.killed_engines import (
+    Point,
+    assert_consistent,
+    grow_and_shrink,
+    kill_and_recover,
+)
 from tests.lab.helpers.stacks import Stack
 from tests.support.soak import SEED
 
@@ -34,17 +39,17 @@ FIRST = Round(
 
 def _rounds(number: int) -> list[Round]:
     """Points that together are spread evenly over each of the three runs."""
-    choice = random.Random(SEED)  # noqa: S311
+    rng = random.Random(SEED)  # noqa: S311
 
     def spread(longest_delay: float) -> list[Point]:
         points = [
             Point(
-                moment=(step + choice.random()) / number,
-                delay=choice.uniform(0, longest_delay),
+                moment=(step + rng.random()) / number,
+                delay=rng.uniform(0, longest_delay),
             )
             for step in range(number)
         ]
-        choice.shuffle(points)
+        rng.shuffle(points)
         return points
 
     # Steps on a running cluster take longer than the engine's own steps.
@@ -57,14 +62,14 @@ def _rounds(number: int) -> list[Round]:
 @pytest.fixture
 def new_cluster(new_stack: Callable[..., Stack]) -> Iterator[Callable[..., Stack]]:
     """Creates undeployed stacks, and deletes their servers afterwards."""
-    made: list[Stack] = []
+    stacks: list[Stack] = []
 
     def make(name: str, **settings: object) -> Stack:
-        made.append(new_stack(name, **settings))
-        return made[-1]
+        stacks.append(new_stack(name, **settings))
+        return stacks[-1]
 
     yield make
-    for stack in made:
+    for stack in stacks:
         stack.discard()
 
 
@@ -73,12 +78,12 @@ def new_cluster(new_stack: Callable[..., Stack]) -> Iterator[Callable[..., Stack
     list(enumerate([FIRST, *_rounds(5)], start=1)),
     ids=lambda value: str(value)[:3],
 )
-def test_recover_finishes_what_killed_engines_began(
+def test_recover_finishes_a_killed_create_scale_up_and_scale_down(
     new_cluster: Callable[..., Stack], number: int, points: Round
 ) -> None:
     stack = new_cluster(f"kill{number}", controlPlanes="1", workers="1")
     print(f"create {kill_and_recover(stack, points.create)}")
-    assert_whole(stack, control_planes=1, workers=1)
+    assert_consistent(stack, control_planes=1, workers=1)
     grow_and_shrink(stack, points.grow, points.shrink)
     stack.destroy()
     assert stack.cloud_objects() == {}

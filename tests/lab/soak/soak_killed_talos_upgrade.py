@@ -18,7 +18,12 @@ from lab.api import plan_fault
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
 from tests.lab.helpers import node_events
 from tests.lab.helpers.stacks import TRACEBACK, Stack
-from tests.lab.helpers.upgrade_results import cordoned, recorded, running, unfinished
+from tests.lab.helpers.upgrade_results import (
+    cordoned,
+    recorded_versions,
+    running_versions,
+    unfinished,
+)
 
 VERSIONS = (DEFAULT_TALOS_VERSION, "v1.13.13")
 POOLS = {
@@ -34,7 +39,7 @@ Seconds within which Oxide's helpers notice that the engine died. They poll ever
 machine.
 """
 
-AWAY = 15.0
+BOOT_DELAY = 15.0
 """Extra boot time in seconds, so that the node is still down when `recover` runs."""
 
 
@@ -53,7 +58,7 @@ class Point:
         return f"{self.node} {self.moment}".replace(" ", "-")
 
 
-EVERY = [
+KILL_POINTS = [
     Point(pool=pool, node=node, moment=moment)
     for pool, nodes in POOLS.items()
     for node in nodes
@@ -62,7 +67,7 @@ EVERY = [
 
 
 @pytest.fixture(scope="module")
-def cut(new_stack: Callable[..., Stack]) -> Stack:
+def stack(new_stack: Callable[..., Stack]) -> Stack:
     """Some control planes and workers."""
     control_planes, workers = (str(len(nodes)) for nodes in POOLS.values())
     stack = new_stack(
@@ -72,58 +77,66 @@ def cut(new_stack: Callable[..., Stack]) -> Stack:
     return stack
 
 
-@pytest.mark.parametrize("point", EVERY, ids=str)
-def test_recover_finishes_the_upgrade_that_a_killed_engine_began(cut: Stack, point: Point) -> None:
+@pytest.mark.parametrize("point", KILL_POINTS, ids=str)
+def test_recover_finishes_the_upgrade_that_a_killed_engine_began(
+    stack: Stack, point: Point
+) -> None:
     nodes = POOLS[point.pool]
-    before = recorded(cut)
+    before = recorded_versions(stack)
     (old,) = {before[node] for node in nodes}
     (new,) = set(VERSIONS) - {old}
-    cut.set("talosVersion", new)
+    stack.set("talosVersion", new)
     # The other pool keeps its version, which saves time.
-    cut.set("rollout.canary[0]", point.pool)
-    plan_fault(cut.lab, {"kind": "slow_boot", "server": point.node, "seconds": AWAY, "count": 1})
-    start = node_events.last_order(cut.lab)
-    _kill_when(cut, point, start)
-    run = cut.recover()
+    stack.set("rollout.canary[0]", point.pool)
+    plan_fault(
+        stack.lab, {"kind": "slow_boot", "server": point.node, "seconds": BOOT_DELAY, "count": 1}
+    )
+    start = node_events.last_order(stack.lab)
+    _kill_when(stack, point, start)
+    run = stack.recover()
 
     assert run.code == 0, run.text
     assert TRACEBACK not in run.text
-    assert cut.helpers_left(within=GONE_WITHIN) == []
-    begun = [e.node for e in node_events.of_stack(cut, "upgrade-begin", after=start)]
+    assert stack.helpers_left(within=GONE_WITHIN) == []
+    begun = [e.node for e in node_events.of_stack(stack, "upgrade-begin", after=start)]
     # Before an unbooted version is installed again, the running version is reinstalled to regain
     # its boot slot.
     assert begun.count(point.node) in ((3,) if point.moment == "installs" else (1, 2))
     assert [node for node, _ in groupby(begun)] == nodes
-    events = node_events.of_stack(cut, after=start)
+    events = node_events.of_stack(stack, after=start)
     spans = node_events.spans(events, "reboot")
     assert [node for node, _, end in spans if end] == nodes
     for (_, _, end), (node, begin, _) in pairwise(spans):
         assert end is not None
         assert end < begin, f"{node} went down before the one ahead was back"
-    assert cordoned(cut) == []
-    assert unfinished(cut) == []
-    assert recorded(cut) == running(cut) == {**before, **dict.fromkeys(nodes, new)}
-    assert cut.agreed() == sorted(before)
-    assert cut.up().changes == {}
+    assert cordoned(stack) == []
+    assert unfinished(stack) == []
+    assert (
+        recorded_versions(stack)
+        == running_versions(stack)
+        == {**before, **dict.fromkeys(nodes, new)}
+    )
+    assert stack.consistent_nodes() == sorted(before)
+    assert stack.up().changes == {}
 
 
-def test_a_system_that_does_not_boot_after_a_killed_run_leaves_the_old_one(cut: Stack) -> None:
-    point = EVERY[0]
-    before = recorded(cut)
+def test_a_failed_boot_after_a_killed_upgrade_rolls_back_to_the_old_talos(stack: Stack) -> None:
+    point = KILL_POINTS[0]
+    before = recorded_versions(stack)
     old = before[point.node]
     (new,) = set(VERSIONS) - {old}
-    cut.set("talosVersion", new)
-    cut.set("rollout.canary[0]", point.pool)
-    plan_fault(cut.lab, {"kind": "upgrade_falls_back", "server": point.node, "count": 1})
-    _kill_when(cut, point, node_events.last_order(cut.lab))
-    run = cut.recover()
+    stack.set("talosVersion", new)
+    stack.set("rollout.canary[0]", point.pool)
+    plan_fault(stack.lab, {"kind": "upgrade_falls_back", "server": point.node, "count": 1})
+    _kill_when(stack, point, node_events.last_order(stack.lab))
+    run = stack.recover()
 
     assert run.code != 0
     assert f"{point.node} did not boot Talos {new} and has rolled back to {old}" in run.text
-    assert running(cut)[point.node] == old
-    assert cordoned(cut) == []
-    cut.up()
-    assert running(cut)[point.node] == new
+    assert running_versions(stack)[point.node] == old
+    assert cordoned(stack) == []
+    stack.up()
+    assert running_versions(stack)[point.node] == new
 
 
 def _kill_when(stack: Stack, point: Point, start: int) -> None:
@@ -141,7 +154,7 @@ def _kill_when(stack: Stack, point: Point, start: int) -> None:
             time.sleep(0.02)
         process.kill()
         code = process.wait(timeout=60)
-    stack.log += (said := output.read_text())
-    assert code == -signal.SIGKILL, said
-    assert TRACEBACK not in said
+    stack.log += (text := output.read_text())
+    assert code == -signal.SIGKILL, text
+    assert TRACEBACK not in text
     assert stack.own_helpers_left(GONE_WITHIN, killed=True) == []

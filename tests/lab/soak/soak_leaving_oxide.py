@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from tests.lab.helpers.stacks import Stack, ready_rows, typed
+from tests.lab.helpers.stacks import Stack, ready_rows, run_shell
 
 STEPS = """
 eval "$(bin/oxide access)"
@@ -19,9 +19,9 @@ def test_a_cluster_outlives_its_stack(new_stack: Callable[..., Stack]) -> None:
     stack.up()
     before = stack.cloud_objects()
 
-    done = typed(stack.lab, stack.project, STEPS)
+    process = run_shell(stack.lab, stack.project, STEPS)
 
-    assert done.returncode == 0, done.stdout
-    assert ready_rows(done.stdout) == 2
+    assert process.returncode == 0, process.stdout
+    assert ready_rows(process.stdout) == 2
     assert stack.cloud_objects() == before
     assert stack.run("stack", "select", stack.name).code != 0

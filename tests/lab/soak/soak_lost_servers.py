@@ -45,13 +45,13 @@ def test_every_run_without_the_first_control_plane_works_or_names_the_command_th
     assert "oxide recover" in failed.text
 
     assert stack.recover().code == 0
-    assert len(stack.agreed()) == 3
+    assert len(stack.consistent_nodes()) == 3
     assert stack.planned() == {}
     stack.destroy()
     assert stack.cloud_objects() == {}
 
 
-def test_a_released_stack_is_told_which_refresh_lets_it_be_destroyed(
+def test_the_advised_refresh_unblocks_the_destroy_of_an_old_releases_stack(
     lab: Lab, tmp_path: Path
 ) -> None:
     stack = released_stack(lab, tmp_path, "0.3.0", "unaware")
@@ -105,10 +105,10 @@ def test_a_targeted_restart_waits_for_a_worker_without_a_node_object(new_stack) 
     targets = [f"--target=**:{kind}::cluster-worker-1" for kind in ("Node", "NodeConfig")]
     start = node_events.last_order(stack.lab)
 
-    held = stack.run("up", "--yes", *targets)
+    blocked = stack.run("up", "--yes", *targets)
 
-    assert held.code != 0
-    assert "aimed-worker-2 of pool worker not in service" in held.text
+    assert blocked.code != 0
+    assert "aimed-worker-2 of pool worker not in service" in blocked.text
     assert rebooted(stack, start) == []
 
     absent.power_on().wait_until_finished()

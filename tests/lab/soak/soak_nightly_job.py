@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import yaml
 
-from tests.lab.helpers.stacks import Stack, typed
+from tests.lab.helpers.stacks import Stack, run_shell
 from tests.support import ROOT
 
 FAKE = """
@@ -50,12 +50,14 @@ def test_the_runner_is_allowed_only_during_the_job(new_stack: Callable[..., Stac
     shutil.copy(project / "Pulumi.nightly.yaml", project / "committed")
 
     def run(word: str) -> None:
-        (script,) = (one["run"] for one in steps if word in one.get("run", ""))
-        done = typed(stack.lab, project, f"export STACK=nightly PYTHONPATH=$PWD/site\n{script}")
-        assert done.returncode == 0, done.stdout
+        (script,) = (step["run"] for step in steps if word in step.get("run", ""))
+        process = run_shell(
+            stack.lab, project, f"export STACK=nightly PYTHONPATH=$PWD/site\n{script}"
+        )
+        assert process.returncode == 0, process.stdout
 
     def allowed() -> set[str]:
-        rules = (rule for one in stack.cloud.firewalls.get_all() for rule in one.rules)
+        rules = (rule for firewall in stack.cloud.firewalls.get_all() for rule in firewall.rules)
         return {cidr for rule in rules if rule.port == "50000" for cidr in rule.source_ips}
 
     # The second night starts from the state that the first one has left.

@@ -6,7 +6,7 @@ from collections.abc import Callable
 import pytest
 
 from tests.lab.helpers.node_events import last_order
-from tests.lab.helpers.rotation import SETTING
+from tests.lab.helpers.rotation import GENERATION_SETTING
 from tests.lab.helpers.stacks import SERVER, Stack
 from tests.lab.helpers.upgrade_results import touched
 
@@ -49,7 +49,9 @@ def _write(pool: Stack, options: str = "") -> None:
 
 
 def _workers(cluster: Stack) -> list[str]:
-    return sorted(one.name for one in cluster.cloud.servers.get_all(label_selector="pool=batch"))
+    return sorted(
+        server.name for server in cluster.cloud.servers.get_all(label_selector="pool=batch")
+    )
 
 
 def test_a_new_parent_needs_the_alias_that_the_preview_names(cluster: Stack, pool: Stack) -> None:
@@ -79,7 +81,7 @@ def test_the_token_of_another_project_destroys_nothing(cluster: Stack, pool: Sta
     foreign.write_text(state.replace(pool.lab.token, pool.lab.other_token))
     pool.ok("stack", "import", "--file", str(foreign))
     run = pool.run("destroy", "--yes", "--skip-preview")
-    left = [one for one in pool.resources() if one["type"] == SERVER]
+    left = [resource for resource in pool.resources() if resource["type"] == SERVER]
     foreign.write_text(state)
     pool.ok("stack", "import", "--file", str(foreign))
 
@@ -96,8 +98,8 @@ def test_a_destroy_keeps_a_retained_server(cluster: Stack, pool: Stack) -> None:
     assert "is kept, because it still contains host-batch-2" in run.text
 
 
-def test_a_server_without_a_node_object_holds_a_rotation(cluster: Stack) -> None:
-    cluster.set(SETTING, 2)
+def test_a_server_without_a_node_object_blocks_a_ca_rotation(cluster: Stack) -> None:
+    cluster.set(GENERATION_SETTING, 2)
     assert "host-batch-2 may still have the old CAs" in cluster.up().text
     assert cluster.run("up", "--yes", "--skip-preview").code
 

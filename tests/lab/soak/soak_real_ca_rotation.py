@@ -9,15 +9,15 @@ import pytest
 from lab.instance import Lab
 from tests.lab.helpers.real_nodes import (
     APPLICATION,
+    is_service_reachable,
     make_real_stack,
     needs_real_nodes,
     real_lab,
-    serves,
 )
 from tests.lab.helpers.rotation import (
-    SETTING,
-    access,
+    GENERATION_SETTING,
     assert_rejected,
+    refresh_credentials,
     rejections,
     saved_credentials,
     stages,
@@ -34,49 +34,49 @@ def test_only_the_new_credentials_work_and_a_new_pod_answers(
 ) -> None:
     count = os.environ.get("OXIDE_CONTROL_PLANES", "1")
     settings = {"controlPlanes": count, "workers": "1" if count == "1" else "0"}
-    real = make_real_stack(real_lab, tmp_path_factory.mktemp("project-real"), **settings)
+    stack = make_real_stack(real_lab, tmp_path_factory.mktemp("project-real"), **settings)
     try:
-        _rotate(real)
+        _rotate(stack)
     except BaseException:
-        _describe(real)
+        _describe(stack)
         raise
 
 
-def _rotate(real: Stack) -> None:
-    nodes = real.agreed()
-    original = saved_credentials(real, "original")
-    real.set_all({SETTING: 2, "rollout.nodeTimeout": 300})
+def _rotate(stack: Stack) -> None:
+    nodes = stack.consistent_nodes()
+    original = saved_credentials(stack, "original")
+    stack.set_all({GENERATION_SETTING: 2, "rollout.nodeTimeout": 300})
     for stage in ("2-accept", "2-issue", "2"):
         start = time.monotonic()
-        run = real.up()
+        run = stack.up()
         print(f"{run.text}\n{stage}: {time.monotonic() - start:.0f} s", flush=True)
-        access(real)
-        saved_credentials(real, stage)
-        assert stages(real) == dict.fromkeys(nodes, stage)
+        refresh_credentials(stack)
+        saved_credentials(stack, stage)
+        assert stages(stack) == dict.fromkeys(nodes, stage)
 
-    assert len(rejections(real, original)) == 2
+    assert len(rejections(stack, original)) == 2
     # These trust the new CAs, so it is the cluster that rejects them.
-    assert_rejected(real, real.project / "2-accept")
-    assert rejections(real, real.project / "2") == []
-    assert real.agreed() == nodes
+    assert_rejected(stack, stack.project / "2-accept")
+    assert rejections(stack, stack.project / "2") == []
+    assert stack.consistent_nodes() == nodes
     # Cilium and CoreDNS learn of these objects only if they reach the API.
-    real.apply(*APPLICATION)
-    assert serves(real)
-    real.assert_healthy()
-    assert real.up().changes == {}
+    stack.apply(*APPLICATION)
+    assert is_service_reachable(stack)
+    stack.assert_healthy()
+    assert stack.up().changes == {}
 
 
-def _describe(real: Stack) -> None:
+def _describe(stack: Stack) -> None:
     with suppress(AssertionError):
-        access(real)
+        refresh_credentials(stack)
     for command in (
         "get nodes,csr,pods -A -o wide",
         "-n kube-system logs --tail=20 --prefix -l k8s-app=cilium",
         "-n kube-system logs --tail=10 --prefix -l k8s-app=kube-dns",
     ):
         with suppress(AssertionError):
-            print(real.kubectl(*command.split()))
+            print(stack.kubectl(*command.split()))
     for address in ("10.0.0.11", "10.0.1.1"):
         for log in ("controller-runtime", "kubelet"):
             with suppress(AssertionError):
-                print(real.talosctl("-n", address, "logs", log, "--tail=25"))
+                print(stack.talosctl("-n", address, "logs", log, "--tail=25"))

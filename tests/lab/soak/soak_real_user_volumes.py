@@ -20,13 +20,13 @@ ADDRESS = "10.0.0.11"
 
 
 def _document(recipe: str) -> dict[str, Any]:
-    (block,) = (one.values[0] for one in blocks("yaml") if one.id == recipe)
+    (block,) = (block.values[0] for block in blocks("yaml") if block.id == recipe)
     (document,) = config_of(block)["prod:talos"]["patches"]["workers"]
     return dict(document)
 
 
 @pytest.fixture(scope="module")
-def real(real_lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
+def stack(real_lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
     patch = {"talos.patches.all[0]": _document("A directory")}
     stack = make_real_stack(real_lab, tmp_path_factory.mktemp("project"), workers="0", **patch)
     stack.kubectl("label", "namespace", "default", "pod-security.kubernetes.io/enforce=privileged")
@@ -59,31 +59,33 @@ def _boot_id(stack: Stack) -> str:
     return str(stack.nodes()[NODE]["status"]["nodeInfo"]["bootID"])
 
 
-def _about_volumes(stack: Stack) -> list[str]:
-    found = json.loads(stack.diagnose("--json").stdout)
-    assert [one for one in found if one["severity"] == "unknown"] == []
-    return [one["problem"] for one in found if "user volume" in one["problem"]]
+def _volume_problems(stack: Stack) -> list[str]:
+    findings = json.loads(stack.diagnose("--json").stdout)
+    assert [finding for finding in findings if finding["severity"] == "unknown"] == []
+    return [finding["problem"] for finding in findings if "user volume" in finding["problem"]]
 
 
-def test_a_ready_volume_is_not_reported(real: Stack) -> None:
-    assert "phase: ready" in real.talosctl("-n", ADDRESS, "get", "volumestatus", "u-data", "-oyaml")
-    assert _about_volumes(real) == []
+def test_a_ready_volume_is_not_reported(stack: Stack) -> None:
+    assert "phase: ready" in stack.talosctl(
+        "-n", ADDRESS, "get", "volumestatus", "u-data", "-oyaml"
+    )
+    assert _volume_problems(stack) == []
 
 
-def test_a_pod_reads_after_a_reboot_what_another_has_written(real: Stack) -> None:
-    _run(real, "writer", "echo before the reboot > /data/note")
-    before = _boot_id(real)
-    real.talosctl("-n", ADDRESS, "reboot", "--wait=false")
-    eventually("another boot", lambda: _boot_id(real) != before, 300)
+def test_the_data_of_a_user_volume_survives_a_reboot(stack: Stack) -> None:
+    _run(stack, "writer", "echo before the reboot > /data/note")
+    before = _boot_id(stack)
+    stack.talosctl("-n", ADDRESS, "reboot", "--wait=false")
+    eventually("another boot", lambda: _boot_id(stack) != before, 300)
 
-    assert _run(real, "reader", "cat /data/note") == "before the reboot\n"
+    assert _run(stack, "reader", "cat /data/note") == "before the reboot\n"
 
 
-def test_a_volume_without_its_disk_is_reported_while_the_node_is_ready(real: Stack) -> None:
-    real.set("talos.patches.all[1]", _document("A Hetzner volume for each worker") | {"name": "b"})
-    real.up()
-    (problem,) = eventually("a finding", lambda: _about_volumes(real))
+def test_a_volume_without_its_disk_is_reported_while_the_node_is_ready(stack: Stack) -> None:
+    stack.set("talos.patches.all[1]", _document("A Hetzner volume for each worker") | {"name": "b"})
+    stack.up()
+    (problem,) = eventually("a finding", lambda: _volume_problems(stack))
 
     print(problem)
     assert problem.startswith("the user volume b is not ready: ")
-    assert real.ready_nodes() == [NODE]
+    assert stack.ready_nodes() == [NODE]

@@ -8,14 +8,14 @@ import time
 import pytest
 
 from lab import api
-from tests.lab.helpers.addons import ALL, switch_on
+from tests.lab.helpers.addons import ADDON_SETTINGS, enable_addons
 from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.rollouts import (
     WAITING,
     failed_up,
     run_advised_kubectl,
+    stuck_pod_settings,
     temporary_settings,
-    waiting,
 )
 from tests.lab.helpers.terminal import opened_terminal
 
@@ -33,7 +33,7 @@ VALUES = {
 @pytest.fixture(scope="module")
 def stack(new_stack):
     stack = new_stack("rolled", controlPlanes=1, workers=2, cilium__timeout=TIMEOUT)
-    switch_on(stack, *ALL)
+    enable_addons(stack, *ADDON_SETTINGS)
     return stack
 
 
@@ -52,7 +52,7 @@ def agents(stack):
 
 
 def test_a_first_install_fails_until_its_value_is_removed(stack):
-    with temporary_settings(stack, waiting("cilium.values", "CrashLoopBackOff")):
+    with temporary_settings(stack, stuck_pod_settings("cilium.values", "CrashLoopBackOff")):
         for _ in range(2):
             assert re.search(r"stalled .*pod cilium-\w+ on rolled-.*: CrashLoop", failed_up(stack))
 
@@ -63,7 +63,7 @@ def test_a_first_install_fails_until_its_value_is_removed(stack):
 @pytest.mark.parametrize("release", VALUES)
 def test_a_pod_that_cannot_start_fails_the_change_and_its_retry(stack, release):
     reason = "ImagePullBackOff" if "hcloud" in release else "CrashLoopBackOff"
-    with temporary_settings(stack, waiting(VALUES[release], reason)):
+    with temporary_settings(stack, stuck_pod_settings(VALUES[release], reason)):
         for options in ((), ("--refresh",) if release == "hcloud-csi" else ()):
             text = failed_up(stack, *options)
             pod = rf"pod {release}-\S+ on rolled-\S+: {reason}"
@@ -89,7 +89,7 @@ def test_a_rejected_object_fails_the_change_and_its_retry(stack, release):
     stack.assert_healthy()
 
 
-def test_a_corrected_change_also_removes_what_the_rejected_one_should_have(stack):
+def test_a_corrected_change_also_applies_the_removals_of_the_rejected_one(stack):
     with temporary_settings(stack, {"cilium.values.podAnnotations.old": "mark"}):
         stack.up()
     with temporary_settings(stack, {"cilium.values.podLabels.team": "not a label"}):
@@ -132,7 +132,7 @@ def test_a_mirror_reaches_the_nodes_whose_agents_need_it(stack):
     mirror = {"apiVersion": "v1alpha1", "kind": "RegistryMirrorConfig", "name": "quay.io"}
     mirror["endpoints"] = [{"url": "https://mirror.example.com"}]
     stack.set("talos.patches.all[0]", json.dumps(mirror))
-    with temporary_settings(stack, waiting("cilium.values", "ImagePullBackOff")):
+    with temporary_settings(stack, stuck_pod_settings("cilium.values", "ImagePullBackOff")):
         text = failed_up(stack)
 
     assert "applying RegistryMirrorConfig/quay.io" in text, text
@@ -140,9 +140,11 @@ def test_a_mirror_reaches_the_nodes_whose_agents_need_it(stack):
     stack.up()
 
 
-def test_a_slow_image_pull_may_take_longer_than_a_pod_may_fail(stack):
+def test_a_slow_image_pull_may_exceed_the_rollout_timeout(stack):
     selector = "-l=app.kubernetes.io/name=metrics-server"
-    with temporary_settings(stack, waiting(VALUES["metrics-server"], "ContainerCreating")):
+    with temporary_settings(
+        stack, stuck_pod_settings(VALUES["metrics-server"], "ContainerCreating")
+    ):
         log = stack.project / "slow.log"
         with log.open("w") as output:
             process = stack.start("up", "--yes", "--skip-preview", output=output)
@@ -184,7 +186,7 @@ def test_a_dead_node_blocks_no_change_and_hides_no_failure(stack):
 
     assert "on rolled-worker-2: the node is down" in restart_all(stack, "dead")
     assert agents(stack)["rolled-worker-1"]["annotations"]["mark"] == "dead"
-    with temporary_settings(stack, waiting("cilium.values", "CrashLoopBackOff")):
+    with temporary_settings(stack, stuck_pod_settings("cilium.values", "CrashLoopBackOff")):
         assert "CrashLoopBackOff" in failed_up(stack)
 
     stack.set("rollout.skipNodes[0]", "rolled-worker-2")

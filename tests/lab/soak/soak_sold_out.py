@@ -6,48 +6,48 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from lab import api
-from tests.lab.helpers.addons import switch_on
+from tests.lab.helpers.addons import enable_addons
 from tests.lab.helpers.autoscaler_stand_in import autoscaler
 from tests.lab.helpers.node_lab import eventually
-from tests.lab.helpers.stacks import TRACEBACK, Run, Stack, typed
+from tests.lab.helpers.stacks import TRACEBACK, Run, Stack, run_shell
 
 
 @pytest.fixture
 def new_cluster(new_stack: Callable[..., Stack]) -> Iterator[Callable[..., Stack]]:
     """Creates stacks, and clears their faults and servers afterwards."""
-    made: list[Stack] = []
+    stacks: list[Stack] = []
 
     def make(name: str, **settings: object) -> Stack:
-        made.append(new_stack(name, **settings))
-        return made[-1]
+        stacks.append(new_stack(name, **settings))
+        return stacks[-1]
 
     yield make
-    for stack in made:
+    for stack in stacks:
         (stack.project / "commands.log").write_text(stack.log)
         api.clear_faults(stack.lab)
         stack.discard()
 
 
-def _failed(stack: Stack, said: str) -> Run:
+def _failed_up(stack: Stack, message: str) -> Run:
     run = stack.run("up", "--yes")
     assert run.code != 0, run.text
-    assert said in run.text, run.text
+    assert message in run.text, run.text
     assert TRACEBACK not in run.text, run.text
     return run
 
 
-def _follow(stack: Stack, run: Run, start: str) -> None:
+def _run_advised(stack: Stack, run: Run, start: str) -> None:
     """Run the printed command that starts like this."""
     command = re.search(f"`({re.escape(start)}[^`]*)`", run.text)
     assert command, run.text
-    done = typed(stack.lab, stack.project, command[1], answer="yes\n")
-    assert done.returncode == 0, done.stdout
+    process = run_shell(stack.lab, stack.project, command[1], answer="yes\n")
+    assert process.returncode == 0, process.stdout
 
 
 def _servers(stack: Stack) -> dict[str, str]:
     """Type and location of all servers in the project."""
-    found = stack.cloud.servers.get_all()
-    return {one.name: f"{one.server_type.name} {one.location.name}" for one in found}
+    servers = stack.cloud.servers.get_all()
+    return {server.name: f"{server.server_type.name} {server.location.name}" for server in servers}
 
 
 def _boot_ids(stack: Stack) -> dict[str, str]:
@@ -60,13 +60,13 @@ def test_a_fallback_type_finishes_a_first_run_and_brings_back_a_lost_control_pla
     stack = new_cluster("fall", controlPlanes=3, workers=1)
     api.plan_fault(stack.lab, {"kind": "sold_out", "server_type": "cx33", "stock": 2})
     api.plan_fault(stack.lab, {"kind": "sold_out", "server_type": "cx[245]3,cax*"})
-    _failed(stack, "resource_unavailable")
+    _failed_up(stack, "resource_unavailable")
     first = _servers(stack)
     assert [name.split("-")[1] for name in first] == ["cp", "cp"]
 
-    _follow(stack, stack.ok("preview"), "pulumi config set --path 'fallbackServerTypes")
+    _run_advised(stack, stack.ok("preview"), "pulumi config set --path 'fallbackServerTypes")
     stack.ok("up", "--yes")
-    assert _servers(stack) == dict.fromkeys(stack.agreed(), "cpx32 nbg1") | first
+    assert _servers(stack) == dict.fromkeys(stack.consistent_nodes(), "cpx32 nbg1") | first
     assert not stack.planned()
 
     # Now the flag is wrong.
@@ -77,7 +77,7 @@ def test_a_fallback_type_finishes_a_first_run_and_brings_back_a_lost_control_pla
     stack.cloud.servers.get_by_name(lost).delete().wait_until_finished()
     stack.ok("up", "--yes", "--refresh")
 
-    assert len(stack.agreed()) == 4
+    assert len(stack.consistent_nodes()) == 4
     assert _servers(stack)[lost] == "cpx32 nbg1"
     assert {name for name, id_ in _boot_ids(stack).items() if id_ != boots[name]} == {lost}
     assert not stack.planned()
@@ -110,7 +110,7 @@ def test_a_server_is_replaced_only_after_a_delivered_order(
     api.clear_faults(stack.lab)
     api.plan_fault(stack.lab, {"kind": "listed_unavailable", "server_type": "cx*"})
     stack.ok("up", "--yes", "--replace", "**Server::*-worker-1")
-    assert _servers(stack) == dict.fromkeys(stack.agreed(), "cx33 nbg1")
+    assert _servers(stack) == dict.fromkeys(stack.consistent_nodes(), "cx33 nbg1")
     assert not stack.planned()
 
 
@@ -150,37 +150,37 @@ def test_a_protected_cluster_moves_and_then_shrinks_to_its_limit(
 ) -> None:
     stack = new_cluster("move", controlPlanes=3, workers=0, deletionProtection=True)
     api.plan_fault(stack.lab, {"kind": "sold_out", "location": "nbg1"})
-    _failed(stack, "resource_unavailable")
+    _failed_up(stack, "resource_unavailable")
 
     stack.set("location", "fsn1")
     api.plan_fault(stack.lab, {"kind": "limit", "servers": 2})
-    _failed(stack, "resource_limit_exceeded")
+    _failed_up(stack, "resource_limit_exceeded")
     stack.set("location", "hel1")
-    _follow(stack, _failed(stack, "cannot move"), "pulumi config set controlPlaneLocations")
+    _run_advised(stack, _failed_up(stack, "cannot move"), "pulumi config set controlPlaneLocations")
     stack.ok("preview")
     stack.unset("controlPlaneLocations")
 
     stack.set_all({"location": "fsn1", "controlPlanes": 1})
     stack.ok("up", "--yes")
-    assert stack.agreed() == ["move-cp-1"]
+    assert stack.consistent_nodes() == ["move-cp-1"]
     assert _servers(stack) == {"move-cp-1": "cx33 fsn1"}
     assert stack.cloud_objects()["primary IPs"] == ["move-cp-1-ipv4"]
     assert "protected" in stack.run("destroy", "--preview-only").text
 
 
-@pytest.mark.parametrize("way", ["setting", "unprotect"])
+@pytest.mark.parametrize("method", ["setting", "unprotect"])
 def test_a_protected_cluster_whose_order_vanished_is_destroyed(
-    new_cluster: Callable[..., Stack], way: str
+    new_cluster: Callable[..., Stack], method: str
 ) -> None:
-    stack = new_cluster(way, controlPlanes=1, workers=1, deletionProtection=True)
+    stack = new_cluster(method, controlPlanes=1, workers=1, deletionProtection=True)
     api.plan_fault(stack.lab, {"kind": "order_vanishes", "count": 0})
     api.plan_fault(stack.lab, {"kind": "listed_unavailable"})
-    _failed(stack, "resource_unavailable")
+    _failed_up(stack, "resource_unavailable")
 
-    if way == "setting":
+    if method == "setting":
         stack.set("deletionProtection", False)
         # It fails at the server, after it has recorded the setting.
-        _failed(stack, "oxide recover")
+        _failed_up(stack, "oxide recover")
     else:
         stack.ok("state", "unprotect", "--all", "--yes")
     stack.ok("destroy", "--yes")
@@ -194,10 +194,10 @@ def test_a_vanished_order_is_repeated_and_the_autoscaler_falls_back(
     pool = {"name": "burst", "autoscale.max": 2, "labels.kind": "burst"}
     pool["fallbackServerTypes[0]"] = "cpx32"
     stack.set_all({f"workerPools[0].{key}": value for key, value in pool.items()})
-    switch_on(stack, "cloudController")
+    enable_addons(stack, "cloudController")
     api.plan_fault(stack.lab, {"kind": "order_vanishes"})
-    _failed(stack, "resource_unavailable")
-    _follow(stack, stack.run("up", "--yes"), "bin/oxide recover")
+    _failed_up(stack, "resource_unavailable")
+    _run_advised(stack, stack.run("up", "--yes"), "bin/oxide recover")
 
     api.plan_fault(stack.lab, {"kind": "unsupported_location", "server_type": "cx33", "count": 0})
     spec = {"nodeSelector": {"kind": "burst"}, "containers": [{"name": "web", "image": "nginx"}]}

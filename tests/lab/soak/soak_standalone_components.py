@@ -16,8 +16,8 @@ from tests.lab.helpers import node_events
 from tests.lab.helpers.examples import install, virtualenv_with
 from tests.lab.helpers.packages import wheel_of_checkout
 from tests.lab.helpers.released_state import untouched_nodes
-from tests.lab.helpers.stacks import Stack, ready_rows, typed
-from tests.lab.helpers.upgrade_results import running
+from tests.lab.helpers.stacks import Stack, ready_rows, run_shell
+from tests.lab.helpers.upgrade_results import running_versions
 from tests.support import ROOT
 from tests.support.released import WHEELS
 from tests.support.soak import SOAK
@@ -90,8 +90,8 @@ def test_the_control_plane_follows_its_arguments(stack: Stack) -> None:
     stack.up()
 
     nodes = stack.nodes()
-    assert running(stack) == dict.fromkeys(NODES, "v1.14.10")
-    assert {one["status"]["nodeInfo"]["kubeletVersion"] for one in nodes.values()} == {
+    assert running_versions(stack) == dict.fromkeys(NODES, "v1.14.10")
+    assert {node["status"]["nodeInfo"]["kubeletVersion"] for node in nodes.values()} == {
         f"v{KUBERNETES}"
     }
     assert nodes["parts-cp-1"]["metadata"]["labels"]["tier"] == "control"
@@ -104,7 +104,7 @@ def test_the_control_plane_follows_its_arguments(stack: Stack) -> None:
 def test_the_commands_need_no_stack_outputs(stack: Stack) -> None:
     script = 'eval "$(.venv/bin/oxide access)"\nkubectl get nodes\n.venv/bin/oxide status'
     script += "\n.venv/bin/oxide plan --detailed-exitcode"
-    shown = typed(stack.lab, stack.project, script)
+    shown = run_shell(stack.lab, stack.project, script)
 
     assert shown.returncode == 0, shown.stdout
     assert ready_rows(shown.stdout) >= len(NODES)

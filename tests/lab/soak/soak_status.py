@@ -38,7 +38,7 @@ def _environment() -> Iterator[None]:
 
 
 @pytest.fixture(scope="module")
-def prod(new_stack: Callable[..., Stack]) -> Stack:
+def stack(new_stack: Callable[..., Stack]) -> Stack:
     stack = new_stack("shop", controlPlanes=3, workers=2, talosVersion="v1.14.9")
     stack.up()
     return stack
@@ -46,53 +46,53 @@ def prod(new_stack: Callable[..., Stack]) -> Stack:
 
 def _screen(stack: Stack, name: str, code: int) -> str:
     start = time.monotonic()
-    done = stack.oxide("status")
+    process = stack.oxide("status")
     took = time.monotonic() - start
     fixes = stack.diagnose().stdout
-    text = f"$ oxide status  # {took:.1f} s\n{done.stdout}{done.stderr}\n$ oxide diagnose\n{fixes}"
+    text = f"$ oxide status  # {took:.1f} s\n{process.stdout}{process.stderr}\n$ oxide diagnose\n{fixes}"
     (stack.project.parent / f"status-{name}.txt").write_text(text)
-    assert done.returncode == code, text
-    assert max(map(len, done.stdout.splitlines())) <= 120
-    return done.stdout
+    assert process.returncode == code, text
+    assert max(map(len, process.stdout.splitlines())) <= 120
+    return process.stdout
 
 
 def _plan(stack: Stack, code: int) -> str:
-    done = stack.oxide(*DRIFT)
-    assert done.returncode == code, done.stdout + done.stderr
-    return done.stdout
+    process = stack.oxide(*DRIFT)
+    assert process.returncode == code, process.stdout + process.stderr
+    return process.stdout
 
 
-def test_an_untouched_cluster(prod: Stack) -> None:
-    assert "Cluster shop: healthy" in _screen(prod, "healthy", 0)
-    _plan(prod, 0)
+def test_an_untouched_cluster_is_healthy_and_has_no_drift(stack: Stack) -> None:
+    assert "Cluster shop: healthy" in _screen(stack, "healthy", 0)
+    _plan(stack, 0)
 
 
-def test_changes_by_hand(prod: Stack) -> None:
-    prod.kubectl("-n", "kube-system", "delete", "daemonset", "cilium")
-    assert re.search(r"cilium +DaemonSet +- +missing", _screen(prod, "without-cilium", 1))
+def test_manual_changes_are_reported_as_drift_and_repaired(stack: Stack) -> None:
+    stack.kubectl("-n", "kube-system", "delete", "daemonset", "cilium")
+    assert re.search(r"cilium +DaemonSet +- +missing", _screen(stack, "without-cilium", 1))
     patch = json.dumps({"machine": {"sysctls": {"vm.swappiness": "1"}}})
-    prod.talosctl("-n", "10.0.0.12", "patch", "machineconfig", "--patch", patch)
-    firewall = prod.cloud.firewalls.get_by_name("shop-worker")
+    stack.talosctl("-n", "10.0.0.12", "patch", "machineconfig", "--patch", patch)
+    firewall = stack.cloud.firewalls.get_by_name("shop-worker")
     firewall.set_rules(firewall.rules[1:])
-    plan = _plan(prod, 2)
+    plan = _plan(stack, 2)
 
     for name in ("shop-cp-2", "update firewall shop-worker", "DaemonSet cilium"):
         assert name in plan, plan
-    assert "shop-cp-2: has a different machine config (machine.sysctls" in prod.diagnose().stdout
-    prod.ok(*UP, "--refresh")
-    assert HEALTHY in prod.assert_healthy()
+    assert "shop-cp-2: has a different machine config (machine.sysctls" in stack.diagnose().stdout
+    stack.ok(*UP, "--refresh")
+    assert HEALTHY in stack.assert_healthy()
 
 
-def test_a_closed_firewall(prod: Stack) -> None:
-    firewall = prod.cloud.firewalls.get_by_name("shop-control-plane")
+def test_a_closed_firewall_makes_health_and_drift_unknown(stack: Stack) -> None:
+    firewall = stack.cloud.firewalls.get_by_name("shop-control-plane")
     for action in firewall.set_rules([]):
         action.wait_until_finished()
-    assert "health unknown" in _screen(prod, "closed-firewall", 1)
-    assert "drift unknown" in _plan(prod, 1)
+    assert "health unknown" in _screen(stack, "closed-firewall", 1)
+    assert "drift unknown" in _plan(stack, 1)
 
-    (found,) = findings_in(prod.diagnose("--json").stdout)
-    prod.ok(*shlex.split(found["next_step"].split("`")[1])[1:], "--yes")
-    assert HEALTHY in prod.assert_healthy()
+    (finding,) = findings_in(stack.diagnose("--json").stdout)
+    stack.ok(*shlex.split(finding["next_step"].split("`")[1])[1:], "--yes")
+    assert HEALTHY in stack.assert_healthy()
 
 
 def _expire(stack: Stack) -> None:
@@ -126,47 +126,47 @@ def _expire(stack: Stack) -> None:
     stack.ok("stack", "import", "--file", str(file))
 
 
-def test_expired_credentials_are_renewed_as_advised(prod: Stack) -> None:
-    _expire(prod)
+def test_expired_credentials_are_renewed_as_advised(stack: Stack) -> None:
+    _expire(stack)
     notice = "kubeconfig and talosconfig expired on"
-    assert notice in _screen(prod, "expired", 1)
-    assert notice in prod.oxide("access").stderr
+    assert notice in _screen(stack, "expired", 1)
+    assert notice in stack.oxide("access").stderr
 
-    assert notice in prod.ok("up", "--yes").text
-    assert prod.oxide("access").returncode == 0
-    assert HEALTHY in prod.assert_healthy()
-    prod.kubectl("-n", "kube-system", "delete", "configmap", "cilium-config")
-    assert "ConfigMap cilium-config" in prod.ok(*UP, "--refresh").text
+    assert notice in stack.ok("up", "--yes").text
+    assert stack.oxide("access").returncode == 0
+    assert HEALTHY in stack.assert_healthy()
+    stack.kubectl("-n", "kube-system", "delete", "configmap", "cilium-config")
+    assert "ConfigMap cilium-config" in stack.ok(*UP, "--refresh").text
 
 
-def test_a_failed_upgrade_that_also_removes_a_worker(prod: Stack) -> None:
-    plan_fault(prod.lab, {"kind": "image_not_found", "server": "shop-cp-2"})
-    prod.set_all({"talosVersion": "v1.14.10", "workers": 1})
-    assert prod.run(*UP).code != 0
-    text = _screen(prod, "failed-upgrade", 1)
+def test_status_reports_a_failed_upgrade_and_an_unfinished_removal(stack: Stack) -> None:
+    plan_fault(stack.lab, {"kind": "image_not_found", "server": "shop-cp-2"})
+    stack.set_all({"talosVersion": "v1.14.10", "workers": 1})
+    assert stack.run(*UP).code != 0
+    text = _screen(stack, "failed-upgrade", 1)
 
     assert "has Talos v1.14.9 instead of v1.14.10" in text
     assert "shop-worker-2: was removed from the settings" in text
-    assert prod.outputs()["versions"]["talos"] == "v1.14.9"
-    clear_faults(prod.lab)
-    prod.set("rollout.pause", True)
-    prod.up()
-    assert prod.outputs()["versions"]["talos"] == "v1.14.9"
-    _screen(prod, "paused", 0)
+    assert stack.outputs()["versions"]["talos"] == "v1.14.9"
+    clear_faults(stack.lab)
+    stack.set("rollout.pause", True)
+    stack.up()
+    assert stack.outputs()["versions"]["talos"] == "v1.14.9"
+    _screen(stack, "paused", 0)
 
-    prod.unset("rollout.pause")
-    prod.up()
-    assert prod.outputs()["versions"]["talos"] == "v1.14.10"
-    assert prod.up().changes == {}
-    eventually("the cluster is healthy", lambda: prod.diagnose().returncode == 0)
+    stack.unset("rollout.pause")
+    stack.up()
+    assert stack.outputs()["versions"]["talos"] == "v1.14.10"
+    assert stack.up().changes == {}
+    eventually("the cluster is healthy", lambda: stack.diagnose().returncode == 0)
 
 
-def test_a_hundred_nodes(new_stack: Callable[..., Stack]) -> None:
+def test_status_of_a_hundred_nodes_takes_under_15_seconds(new_stack: Callable[..., Stack]) -> None:
     large = new_stack("large", controlPlanes=3, workers=97, podCidr="10.0.128.0/17")
     large.ok(*UP, "--parallel=16")
     start = time.monotonic()
-    done = large.oxide("status")
+    process = large.oxide("status")
 
-    assert done.returncode == 0, done.stdout
+    assert process.returncode == 0, process.stdout
     assert time.monotonic() - start < 15
     _screen(large, "hundred", 0)

@@ -14,37 +14,37 @@ import pytest
 from lab import api
 from tests.lab.helpers import node_events
 from tests.lab.helpers.stacks import TRACEBACK, Stack
-from tests.lab.helpers.upgrade_results import cordoned, recorded, running
+from tests.lab.helpers.upgrade_results import cordoned, recorded_versions, running_versions
 
 NODE = "pulls-cp-2"
 
 
 @pytest.fixture(scope="module")
-def pulls(new_stack: Callable[..., Stack]) -> Stack:
+def stack(new_stack: Callable[..., Stack]) -> Stack:
     """An undeployed stack with three control planes."""
     return new_stack("pulls", controlPlanes="3", workers="0")
 
 
-def test_services_whose_images_no_registry_had_are_started_again(pulls: Stack) -> None:
+def test_services_are_restarted_after_a_failed_image_pull(stack: Stack) -> None:
     # Fail the image pulls of etcd and the kubelet on most control planes.
-    api.plan_fault(pulls.lab, {"kind": "service_image_not_found", "server": "*", "count": 6})
-    text = pulls.up().text
+    api.plan_fault(stack.lab, {"kind": "service_image_not_found", "server": "*", "count": 6})
+    text = stack.up().text
 
     assert "pulls-cp-1: restarting its kubelet: Failed to run pre stage" in text
     for name in ("pulls-cp-2", "pulls-cp-3"):
         assert f"rebooting {name} to restart etcd: Failed to run pre stage" in text
-    assert pulls.agreed() == ["pulls-cp-1", "pulls-cp-2", "pulls-cp-3"]
-    assert pulls.up().changes == {}
+    assert stack.consistent_nodes() == ["pulls-cp-1", "pulls-cp-2", "pulls-cp-3"]
+    assert stack.up().changes == {}
 
 
-def test_ctrl_c_ends_a_run_that_waits_for_an_installation(pulls: Stack) -> None:
-    pulls.set("talosVersion", "v1.14.7")
-    pulls.set("rollout.canary[0]", NODE)
-    api.plan_fault(pulls.lab, {"kind": "slow_install", "server": NODE, "seconds": 80, "count": 1})
-    before = node_events.last_order(pulls.lab)
-    process = pulls.start("up", "--yes", "--skip-preview")
+def test_ctrl_c_ends_a_run_that_waits_for_an_installation(stack: Stack) -> None:
+    stack.set("talosVersion", "v1.14.7")
+    stack.set("rollout.canary[0]", NODE)
+    api.plan_fault(stack.lab, {"kind": "slow_install", "server": NODE, "seconds": 80, "count": 1})
+    before = node_events.last_order(stack.lab)
+    process = stack.start("up", "--yes", "--skip-preview")
     deadline = time.monotonic() + 300
-    while not node_events.of_stack(pulls, "upgrade-begin", after=before):
+    while not node_events.of_stack(stack, "upgrade-begin", after=before):
         assert process.poll() is None, process.communicate()[0]
         assert time.monotonic() < deadline
         time.sleep(0.2)
@@ -53,8 +53,8 @@ def test_ctrl_c_ends_a_run_that_waits_for_an_installation(pulls: Stack) -> None:
 
     assert "interrupted. Talos may finish the installation of v1.14.7" in text
     assert TRACEBACK not in text
-    assert cordoned(pulls) == []
+    assert cordoned(stack) == []
 
-    pulls.up()
-    assert running(pulls)[NODE] == recorded(pulls)[NODE] == "v1.14.7"
-    assert cordoned(pulls) == []
+    stack.up()
+    assert running_versions(stack)[NODE] == recorded_versions(stack)[NODE] == "v1.14.7"
+    assert cordoned(stack) == []

@@ -21,7 +21,7 @@ REASON = "not finished booting: ext-tailscale (Waiting: Waiting for extension se
 
 
 @pytest.fixture(scope="module")
-def tailnet(new_stack: Callable[..., Stack]) -> Stack:
+def stack(new_stack: Callable[..., Stack]) -> Stack:
     stack = new_stack("tailnet", controlPlanes="1", workers="2")
     stack.unset("talos.image")
     stack.up()
@@ -42,43 +42,43 @@ def _assert_stops_at(stack: Stack, name: str) -> None:
     assert TRACEBACK not in run.text
 
 
-def test_removing_the_extension_repairs_the_only_control_plane(tailnet: Stack) -> None:
-    tailnet.set("talos.extensions[0]", "siderolabs/tailscale")
-    _assert_stops_at(tailnet, "tailnet-cp-1")
+def test_removing_the_extension_repairs_the_only_control_plane(stack: Stack) -> None:
+    stack.set("talos.extensions[0]", "siderolabs/tailscale")
+    _assert_stops_at(stack, "tailnet-cp-1")
 
-    tailnet.unset("talos.extensions")
-    tailnet.up()
+    stack.unset("talos.extensions")
+    stack.up()
 
-    tailnet.assert_healthy()
+    stack.assert_healthy()
 
 
-def test_an_update_and_its_retry_stop_at_the_first_worker_without_a_config(tailnet: Stack) -> None:
-    boot_id = _boot_id(tailnet, "tailnet-worker-2")
-    tailnet.set("talos.extensions[0]", "siderolabs/tailscale")
-    tailnet.set("talos.patches.controlPlanes[0]", CONFIG)
+def test_an_update_and_its_retry_stop_at_the_first_worker_without_a_config(stack: Stack) -> None:
+    boot_id = _boot_id(stack, "tailnet-worker-2")
+    stack.set("talos.extensions[0]", "siderolabs/tailscale")
+    stack.set("talos.patches.controlPlanes[0]", CONFIG)
 
     for _ in range(2):
-        _assert_stops_at(tailnet, "tailnet-worker-1")
+        _assert_stops_at(stack, "tailnet-worker-1")
 
-    assert "tailnet-worker-1" in tailnet.ready_nodes()
-    assert _boot_id(tailnet, "tailnet-worker-2") == boot_id
+    assert "tailnet-worker-1" in stack.ready_nodes()
+    assert _boot_id(stack, "tailnet-worker-2") == boot_id
 
 
 @pytest.mark.parametrize("command", ["status", "diagnose"])
-def test_the_worker_is_reported(tailnet: Stack, command: str) -> None:
-    result = tailnet.oxide(command)
+def test_a_worker_that_has_not_finished_booting_is_reported(stack: Stack, command: str) -> None:
+    result = stack.oxide(command)
     print(result.stdout)
 
     assert result.returncode == 1
     assert f"tailnet-worker-1: Talos has {REASON}" in " ".join(result.stdout.split())
 
 
-def test_the_missing_config_ends_the_boot_without_another_one(tailnet: Stack) -> None:
-    boot_id = _boot_id(tailnet, "tailnet-worker-1")
-    tailnet.set("talos.patches.workers[0]", CONFIG)
-    tailnet.up()
+def test_adding_the_missing_config_finishes_the_boot_without_a_reboot(stack: Stack) -> None:
+    boot_id = _boot_id(stack, "tailnet-worker-1")
+    stack.set("talos.patches.workers[0]", CONFIG)
+    stack.up()
 
-    assert _boot_id(tailnet, "tailnet-worker-1") == boot_id
-    assert cordoned(tailnet) == []
-    tailnet.assert_healthy()
-    assert tailnet.up().changes == {}
+    assert _boot_id(stack, "tailnet-worker-1") == boot_id
+    assert cordoned(stack) == []
+    stack.assert_healthy()
+    assert stack.up().changes == {}

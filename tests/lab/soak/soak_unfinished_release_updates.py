@@ -2,18 +2,18 @@
 
 from lab.api import plan_fault
 from tests.lab.helpers.availability import run_application
-from tests.lab.helpers.interrupted_runs import UP, killed
+from tests.lab.helpers.interrupted_runs import UP, kill_when
 from tests.lab.helpers.node_events import last_order, of_stack
 from tests.lab.helpers.released_state import use_checkout, use_release
-from tests.lab.helpers.upgrade_results import cordoned, running, unfinished
+from tests.lab.helpers.upgrade_results import cordoned, running_versions, unfinished
 
 RELEASE = "0.4.0"
 OLD = "v1.14.8"
 NEW = "v1.14.9"
 
 
-def _check_whole(stack, *nodes):
-    assert stack.agreed() == [f"{stack.name}-{node}" for node in nodes]
+def _assert_consistent(stack, *nodes):
+    assert stack.consistent_nodes() == [f"{stack.name}-{node}" for node in nodes]
     assert cordoned(stack) == unfinished(stack) == []
     assert stack.cloud.servers.get_all(label_selector=f"cluster={stack.name},oxide/change") == []
     assert stack.up().changes == {}
@@ -29,21 +29,22 @@ def test_a_killed_upgrade_is_finished(new_stack):
     plan_fault(stack.lab, {"kind": "slow_install", "server": node, "seconds": 5, "count": 1})
 
     def installs(_stack):
-        return any(one.node == node for one in of_stack(stack, "upgrade-begin", after=start))
+        return any(event.node == node for event in of_stack(stack, "upgrade-begin", after=start))
 
-    killed(stack, UP, installs)
+    kill_when(stack, UP, installs)
     assert cordoned(stack) == [node]
     use_checkout(stack.project)
     run = stack.recover()
 
     assert run.code == 0, run.text
-    assert set(running(stack).values()) == {NEW}
-    rebooted = [one.node for one in of_stack(stack, "reboot-end", after=start)]
+    assert set(running_versions(stack).values()) == {NEW}
+    rebooted = [event.node for event in of_stack(stack, "reboot-end", after=start)]
     assert rebooted == ["was-killed-cp-1", node]
     assert not any(
-        "oxide/change" in one["metadata"]["annotations"] for one in stack.nodes().values()
+        "oxide/change" in node_object["metadata"]["annotations"]
+        for node_object in stack.nodes().values()
     )
-    _check_whole(stack, "cp-1", "worker-1")
+    _assert_consistent(stack, "cp-1", "worker-1")
 
 
 def test_a_failed_scale_down_is_reverted_or_finished(new_stack):
@@ -60,4 +61,4 @@ def test_a_failed_scale_down_is_reverted_or_finished(new_stack):
     stack.set("workers", "2")
     stack.up()
 
-    _check_whole(stack, "cp-1", "worker-1", "worker-2")
+    _assert_consistent(stack, "cp-1", "worker-1", "worker-2")

@@ -11,11 +11,19 @@ from collections.abc import Callable, Iterator
 import pyrage
 import pytest
 
-from tests.lab.helpers.addons import deploy_web, switch_on
+from tests.lab.helpers.addons import deploy_web, enable_addons
 from tests.lab.helpers.node_lab import eventually
-from tests.lab.helpers.rotation import SETTING, access
+from tests.lab.helpers.rotation import GENERATION_SETTING, refresh_credentials
 from tests.lab.helpers.stacks import TRACEBACK, Stack
-from tests.lab.helpers.verify_command import COMMAND, Results, failure, follow, only, passed, verify
+from tests.lab.helpers.verify_command import (
+    COMMAND,
+    Results,
+    failure,
+    only,
+    passed,
+    run_fix,
+    verify,
+)
 from tests.support.object_storage import (
     ACCESS_KEY,
     REGION,
@@ -38,16 +46,16 @@ def storage() -> Iterator[ObjectStorage]:
 def stack(new_stack: Callable[..., Stack], storage: ObjectStorage) -> Stack:
     bucket = {"endpoint": storage.endpoint, "bucket": "backups", "region": REGION}
     bucket["agePublicKey"] = str(KEY.to_public())
-    made = new_stack("verified", controlPlanes="1", workers="1", backup__schedule="0 3 * * *")
+    stack = new_stack("verified", controlPlanes="1", workers="1", backup__schedule="0 3 * * *")
     keys = {"accessKey": ACCESS_KEY, "secretKey": SECRET_KEY}
-    made.set_all(
+    stack.set_all(
         {f"backup.bucket.{key}": value for key, value in bucket.items()},
         *(f"--secret=backup.bucket.{key}={value}" for key, value in keys.items()),
     )
-    switch_on(made, "cloudController", "csi")
-    made.up()
-    (made.project / "age.key").write_text(str(KEY))
-    return made
+    enable_addons(stack, "cloudController", "csi")
+    stack.up()
+    (stack.project / "age.key").write_text(str(KEY))
+    return stack
 
 
 def _backups(stack: Stack) -> Results:
@@ -56,7 +64,9 @@ def _backups(stack: Stack) -> Results:
 
 def _billed(stack: Stack) -> list[str]:
     cloud = stack.cloud
-    return [one.name for one in (*cloud.volumes.get_all(), *cloud.load_balancers.get_all())]
+    return [
+        resource.name for resource in (*cloud.volumes.get_all(), *cloud.load_balancers.get_all())
+    ]
 
 
 def _end_while_billed(stack: Stack, number: signal.Signals) -> tuple[int, str, list[str]]:
@@ -71,15 +81,15 @@ def _end_while_billed(stack: Stack, number: signal.Signals) -> tuple[int, str, l
         added = sorted(set(_billed(stack)) - before)
     finally:
         os.killpg(process.pid, number)
-        said, _ = process.communicate(timeout=200)
-    return process.returncode, said, added
+        output, _ = process.communicate(timeout=200)
+    return process.returncode, output, added
 
 
 def test_ctrl_c_leaves_nothing(stack: Stack) -> None:
-    code, said, _ = _end_while_billed(stack, signal.SIGINT)
+    code, output, _ = _end_while_billed(stack, signal.SIGINT)
 
-    assert code == 130, said
-    assert TRACEBACK not in said
+    assert code == 130, output
+    assert TRACEBACK not in output
     assert _billed(stack) == []
     assert "oxide-verify" not in stack.kubectl("get", "namespaces,persistentvolumes")
 
@@ -118,16 +128,16 @@ def test_a_backup_that_is_truncated_or_too_old_fails(stack: Stack, storage: Obje
 
 
 def test_a_backup_from_before_a_rotation_fails(stack: Stack, storage: ObjectStorage) -> None:
-    stack.set(SETTING, "2")
+    stack.set(GENERATION_SETTING, "2")
     for _ in range(3):
         stack.up()
-    access(stack)
+    refresh_credentials(stack)
 
-    found = failure(_backups(stack), "backup-content")
-    assert "from before a CA rotation" in found["problem"]
+    finding = failure(_backups(stack), "backup-content")
+    assert "from before a CA rotation" in finding["problem"]
 
     count = len(storage.buckets["backups"])
-    follow(stack, found)
+    run_fix(stack, finding)
     eventually("a new backup", lambda: len(storage.buckets["backups"]) > count)
     assert passed(_backups(stack)) == BACKUPS
 

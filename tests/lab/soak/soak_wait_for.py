@@ -44,14 +44,16 @@ def _set_status(stack: Stack, status: str) -> None:
     )
 
 
-def _is_held_up(stack: Stack, node: str) -> None:
+def _assert_drain_is_blocked(stack: Stack, node: str) -> None:
     run = stack.run("up", "--yes")
     assert run.code != 0
     assert "Drains will wait for rollout.waitFor[0]" in run.text
     assert f"{node} is not drained: rollout.waitFor[0] is not met after 3 s" in run.text
     assert "default/orders has False" in run.text
     assert TRACEBACK not in run.text
-    assert not any(one["spec"].get("unschedulable") for one in stack.nodes().values())
+    assert not any(
+        node_object["spec"].get("unschedulable") for node_object in stack.nodes().values()
+    )
 
 
 def test_drains_wait_for_a_custom_resource(new_stack: Callable[..., Stack]) -> None:
@@ -66,13 +68,13 @@ def test_drains_wait_for_a_custom_resource(new_stack: Callable[..., Stack]) -> N
     _set_status(stack, "False")
 
     stack.ok("config", "set", "test:count", "0")
-    _is_held_up(stack, "waits-beside-1")
+    _assert_drain_is_blocked(stack, "waits-beside-1")
     _set_status(stack, "True")
     stack.up()
 
     _set_status(stack, "False")
     stack.set("talos.patches.workers[0]", 'machine: {udev: {rules: ["SUBSYSTEM==\\"net\\""]}}')
-    _is_held_up(stack, "waits-worker-1")
+    _assert_drain_is_blocked(stack, "waits-worker-1")
     _set_status(stack, "True")
     stack.up()
     assert stack.ready_nodes() == ["waits-cp-1", "waits-worker-1"]

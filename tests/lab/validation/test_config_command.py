@@ -102,12 +102,14 @@ def test_the_files_with_secrets_are_valid_and_the_only_copies(stack: Stack, tmp_
         assert "planted-annotation" in file.read_text()
         assert "The keys and tokens are placeholders" in file.read_text()
         validate = ["talosctl", "validate", "--mode=cloud", "--config", str(file)]
-        done = subprocess.run(validate, env=stack.env, capture_output=True, text=True, check=False)
-        assert done.returncode == 0, done.stderr
+        process = subprocess.run(
+            validate, env=stack.env, capture_output=True, text=True, check=False
+        )
+        assert process.returncode == 0, process.stderr
     key = go_yaml.load_all((out / FILES[0]).read_text())[0]["machine"]["ca"]["key"]
     assert "NodeConfig" in events.read_text()
     state = stack.lab.state_of(stack.project, stack.name)
-    others = [events, state, *(one for one in temporary.rglob("*") if one.is_file())]
+    others = [events, state, *(path for path in temporary.rglob("*") if path.is_file())]
     secrets = f"planted-annotation|planted-leaf|{re.escape(key)}".encode()
     assert [file for file in others if re.search(secrets, file.read_bytes())] == []
     assert sorted(os.listdir(out)) == FILES

@@ -229,7 +229,7 @@ def test_the_errors_of_talosctl_are_reported_with_those_of_oxide() -> None:
         inbound("udp", "any"),
     ],
 )
-def test_a_running_cluster_keeps_a_mistake_and_gets_no_new_one(
+def test_an_invalid_setting_is_tolerated_only_if_the_cluster_already_has_it(
     stack: Stack, settings: dict[str, Any]
 ) -> None:
     stack.created_by_earlier_release(settings)
@@ -240,7 +240,7 @@ def test_a_running_cluster_keeps_a_mistake_and_gets_no_new_one(
     assert "oxide:" in stack.rejection(settings)
 
 
-def test_a_stack_of_an_earlier_release_is_warned_of_what_it_may_have(stack: Stack) -> None:
+def test_an_invalid_patch_that_an_earlier_release_may_have_applied_only_warns(stack: Stack) -> None:
     stack.created_by_earlier_release({})
 
     # No fixed worker can be running with this patch, but an empty autoscaled pool can have it.
@@ -266,7 +266,7 @@ def test_a_rejection_by_a_newer_talosctl_names_both_versions(stack: Stack) -> No
 @pytest.mark.parametrize(
     "script", [None, "#!/bin/sh\necho Talos v1.13.0\n"], ids=["missing", "older"]
 )
-def test_without_a_suitable_talosctl_a_later_run_catches_up(
+def test_without_a_suitable_talosctl_validation_is_deferred_to_a_later_run(
     stack: Stack, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, script: str | None
 ) -> None:
     stack.up({})

@@ -94,7 +94,7 @@ def test_talos_accepts_the_patches_of_all_recipes_together(generated: Path, tmp_
     assert "is valid for cloud mode" in _talosctl("validate", "--mode=cloud", f"--config={patched}")
 
 
-def test_talos_reads_the_texts_that_were_typed(generated: Path) -> None:
+def test_talos_reads_ambiguous_strings_unchanged(generated: Path) -> None:
     """
     In untyped fields, such as a worker's taint value, the Talos parser decides the type of an
     unquoted string.
@@ -109,11 +109,11 @@ def test_talos_reads_the_texts_that_were_typed(generated: Path) -> None:
         _patched(generated, to_patch([{"machine": {"kubelet": {"extraConfig": texts}}}]))
     )[0]
 
-    found = main["machine"]["kubelet"]["extraConfig"]
-    assert {text: found.get(text) for text in texts} == texts
+    extra_config = main["machine"]["kubelet"]["extraConfig"]
+    assert {text: extra_config.get(text) for text in texts} == texts
 
 
-def test_what_talos_reads_as_a_string_anyway_gives_the_config_of_the_release(
+def test_quoting_typed_string_fields_does_not_change_the_machine_config(
     generated: Path,
 ) -> None:
     """A new config of an autoscaled pool would replace all its nodes."""
@@ -127,7 +127,7 @@ def test_what_talos_reads_as_a_string_anyway_gives_the_config_of_the_release(
     assert _patched(generated, released) == _patched(generated, to_patch(documents))
 
 
-def test_kubectl_reads_the_names_that_were_typed(tmp_path: Path) -> None:
+def test_kubectl_reads_ambiguous_cluster_names_unchanged(tmp_path: Path) -> None:
     for name in ("4e21", "0x1", "08", "y", "on", "1-30"):
         (tmp_path / "kubeconfig").write_text(external_kubeconfig(RAW, name, CONTROL_PLANES, None))
         contexts = subprocess.run(
@@ -144,7 +144,7 @@ def test_kubectl_reads_the_names_that_were_typed(tmp_path: Path) -> None:
         assert name in [cluster["name"] for cluster in json.loads(contexts.stdout)["clusters"]]
 
 
-def test_the_judge_rejects_a_broken_document(generated: Path, tmp_path: Path) -> None:
+def test_talosctl_rejects_an_unknown_document(generated: Path, tmp_path: Path) -> None:
     broken = tmp_path / "broken.yaml"
     broken.write_text((generated / "worker.yaml").read_text() + "\n---\nkind: NoSuchDocument\n")
 
@@ -161,8 +161,8 @@ def _patched(generated: Path, patch: str) -> str:
 
 def _talosctl(*arguments: str) -> str:
     environment = {**os.environ, "PATH": f"{paths.BIN}{os.pathsep}{os.environ['PATH']}"}
-    done = subprocess.run(
+    process = subprocess.run(
         ["talosctl", *arguments], env=environment, capture_output=True, text=True, check=False
     )
-    assert done.returncode == 0, done.stdout + done.stderr
-    return done.stdout + done.stderr
+    assert process.returncode == 0, process.stdout + process.stderr
+    return process.stdout + process.stderr

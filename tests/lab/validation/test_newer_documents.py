@@ -63,16 +63,16 @@ SEQUENCE = [
 
 
 def _talosctl(*args: str) -> str:
-    done = subprocess.run([paths.BIN / "talosctl", *args], capture_output=True, text=True)
-    assert done.returncode == 0, done.stderr
-    return done.stdout
+    process = subprocess.run([paths.BIN / "talosctl", *args], capture_output=True, text=True)
+    assert process.returncode == 0, process.stderr
+    return process.stdout
 
 
 def test_documents_are_merged_as_talosctl_merges_them(tmp_path: Path) -> None:
     base = tmp_path / "base.yaml"
     base.write_text("version: v1alpha1\nmachine:\n    type: worker\n")
 
-    texts = [go_yaml.dump(one) for one in SEQUENCE]
+    texts = [go_yaml.dump(patch) for patch in SEQUENCE]
     older, newer = split_patches(texts)
 
     assert len(older) == 2
@@ -170,11 +170,11 @@ def test_talos_accepts_the_documents_of_the_settings_and_of_patches(stack: Stack
     assert "validate" in stack.up(OWN | patches(*SEQUENCE[:7]))
 
 
-def test_talosctl_judges_a_kind_that_oxide_does_not_know(stack: Stack) -> None:
+def test_talosctl_validates_a_kind_that_is_unknown_to_oxide(stack: Stack) -> None:
     assert "not registered" in stack.rejection(patches(document("SysctlsConfig")))
 
 
-def test_a_talosctl_of_another_minor_does_not_judge_it(
+def test_an_unknown_kind_requires_a_talosctl_of_the_clusters_minor_version(
     stack: Stack, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # To Oxide, this kind now is one of a later Talos.
@@ -186,7 +186,7 @@ def test_a_talosctl_of_another_minor_does_not_judge_it(
 
 
 @pytest.mark.parametrize("is_of_earlier_release", [False, True])
-def test_there_is_no_way_back_to_1_13_with_newer_documents(
+def test_a_downgrade_to_1_13_is_rejected_with_newer_documents(
     stack: Stack, is_of_earlier_release: bool
 ) -> None:
     settings = OWN | patches(SEQUENCE[0])

@@ -43,7 +43,7 @@ MORE: list[dict[str, Any]] = [
     {"workers": "0", "workerPools": [pool(location="nbg1", server_typ="cx43")]},
 ]
 
-ASKED = "etcd"
+PROMPT_INPUT = "etcd"
 """The user's input when a command prompts for a value."""
 
 
@@ -54,7 +54,7 @@ class Stack:
         (directory / "Pulumi.yaml").write_text("name: oxide\nruntime: yaml\n")
         (directory / "state").mkdir()
         self.file = directory / "Pulumi.paste.yaml"
-        self._where = {
+        self._run_options = {
             "cwd": directory,
             "env": {
                 "PATH": f"{paths.BIN}:{os.environ['PATH']}",
@@ -74,14 +74,14 @@ class Stack:
             check=True,
             capture_output=True,
             text=True,
-            input=ASKED,
-            **self._where,
+            input=PROMPT_INPUT,
+            **self._run_options,
         ).stdout
 
     def values(self) -> dict[str, str]:
         """All settings as the engine hands them to a program."""
-        found = json.loads(self.run("pulumi config --json --show-secrets"))
-        return {key: one["value"] for key, one in found.items()}
+        config = json.loads(self.run("pulumi config --json --show-secrets"))
+        return {key: setting["value"] for key, setting in config.items()}
 
 
 @pytest.fixture(scope="module")
@@ -89,7 +89,7 @@ def stack(tmp_path_factory: pytest.TempPathFactory) -> Stack:
     return Stack(tmp_path_factory.mktemp("paste"))
 
 
-def _said(values: dict[str, str], secret_keys: Iterable[str] = ()) -> tuple[str, ...]:
+def _messages(values: dict[str, str], secret_keys: Iterable[str] = ()) -> tuple[str, ...]:
     """The problems, or the warnings if there are no problems."""
     try:
         return ClusterConfig.parse(values, secret_keys=list(secret_keys)).warnings
@@ -100,13 +100,15 @@ def _said(values: dict[str, str], secret_keys: Iterable[str] = ()) -> tuple[str,
 def test_every_printed_command_solves_its_problem(stack: Stack) -> None:
     """Each stack is a namespace of one file, so that few processes paste all of the commands."""
     stacks = [*(raw(bad.values) for bad in BAD), *map(raw, MORE)]
-    config = {f"s{n}:{key}": _stored(v) for n, one in enumerate(stacks) for key, v in one.items()}
+    config = {
+        f"s{n}:{key}": _stored(v) for n, values in enumerate(stacks) for key, v in values.items()
+    }
     stack.file.write_text(json.dumps({"config": config}))
     before = _by_namespace(stack.values())
     solved: dict[str, set[str]] = {}
     changes: dict[tuple[str, ...], list[str]] = {}
     for name, values in before.items():
-        for line in _said(values):
+        for line in _messages(values):
             commands = re.findall(r"`pulumi config (set|rm) ([^`<$]*)`", line)
             for verb, words in commands:
                 solved.setdefault(name, set()).add(line)
@@ -118,7 +120,7 @@ def test_every_printed_command_solves_its_problem(stack: Stack) -> None:
                     changes.setdefault(("rm-all", *path), []).append(place)
                 else:
                     kind = "--secret" if secret else "--plaintext"
-                    pair = f"{place}={value[0] if value else ASKED}"
+                    pair = f"{place}={value[0] if value else PROMPT_INPUT}"
                     changes.setdefault(("set-all", *path), []).extend((kind, pair))
     assert len(solved) > 20
 
@@ -127,10 +129,10 @@ def test_every_printed_command_solves_its_problem(stack: Stack) -> None:
 
     after = _by_namespace(stack.values())
     assert {
-        line: said
+        line: remaining
         for name, lines in solved.items()
         for line in lines
-        if (said := set(_said(after.get(name, {}), ["backup"])))
+        if (remaining := set(_messages(after.get(name, {}), ["backup"])))
     } == {}
 
 
@@ -142,7 +144,7 @@ def test_commands_that_need_a_shell_are_pasted_as_they_are(stack: Stack) -> None
     )
     stack.run("pulumi config set --secret location fsn1")
 
-    lines = _said(_by_namespace(stack.values())["oxide"], ["location"])
+    lines = _messages(_by_namespace(stack.values())["oxide"], ["location"])
     for command in (command for line in lines for command in re.findall("`(pulumi [^`]*)`", line)):
         stack.run(command)
 
@@ -166,7 +168,7 @@ config:
 """
 
 
-def test_what_pulumi_ignores_or_changes_is_put_right_by_the_commands(stack: Stack) -> None:
+def test_the_printed_commands_fix_values_that_pulumi_ignores_or_changes(stack: Stack) -> None:
     def load() -> ClusterConfig:
         file = StackFile.read(stack.file.parent, "paste", "oxide")
         config = stack.values()
@@ -202,23 +204,23 @@ def _stored(value: str) -> Any:
 def _parsed(words: str) -> tuple[bool, list[str], str, *tuple[str, ...]]:
     """Whether a value is secret, --path or nothing, the key, and the value if there is one."""
     parts = shlex.split(words)
-    rest = [one for one in parts if one not in ("--secret", "--path", "--")]
+    rest = [word for word in parts if word not in ("--secret", "--path", "--")]
     return "--secret" in parts, ["--path"] * ("--path" in parts), *rest
 
 
 def _by_namespace(values: dict[str, str]) -> dict[str, dict[str, str]]:
-    found: dict[str, dict[str, str]] = {}
+    namespaces: dict[str, dict[str, str]] = {}
     for key, value in values.items():
         namespace, _, name = key.partition(":")
-        found.setdefault(namespace, {})[name] = value
-    return found
+        namespaces.setdefault(namespace, {})[name] = value
+    return namespaces
 
 
 def test_a_patch_of_several_lines_moves_to_the_right_key_unchanged(tmp_path: Path) -> None:
     stack = Stack(tmp_path)
     patch = "machine:\n  env:\n    A: it's `é` $HOME \\n!\n"
     stack.run(shlex.join(["pulumi", "config", "set", "--path", "talos.patches.al", patch]))
-    (problem,) = _said(_by_namespace(stack.values())["oxide"])
+    (problem,) = _messages(_by_namespace(stack.values())["oxide"])
 
     for command in re.findall("`(pulumi [^`]+)`", problem) * 2:
         stack.run(shlex.join(["bash", "-c", command]))

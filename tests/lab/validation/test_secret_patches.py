@@ -30,11 +30,11 @@ WorkerPool("db", {{"join": join, "count": 1}})
 
 @pytest.fixture(scope="module")
 def cluster(new_stack: Callable[..., Stack]) -> Iterator[Stack]:
-    made = new_stack("quiet", controlPlanes="1", workers="0")
-    made.ok("config", "set", "--secret", "--path", ENTRY, VALID)
-    made.up()
-    yield made
-    made.discard()
+    stack = new_stack("quiet", controlPlanes="1", workers="0")
+    stack.ok("config", "set", "--secret", "--path", ENTRY, VALID)
+    stack.up()
+    yield stack
+    stack.discard()
 
 
 @pytest.fixture
@@ -51,17 +51,21 @@ def _hide_talosctl(stack: Stack, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
         if program.name != "talosctl":
             (tmp_path / "bin" / program.name).symlink_to(program)
     env = stack.env
-    others = [one for one in env["PATH"].split(os.pathsep) if not Path(one, "talosctl").exists()]
+    others = [
+        directory
+        for directory in env["PATH"].split(os.pathsep)
+        if not Path(directory, "talosctl").exists()
+    ]
     env["PATH"] = os.pathsep.join([str(tmp_path / "bin"), *others])
     monkeypatch.setattr(Stack, "env", property(lambda _: env))
 
 
-def _assert_rejected(stack: Stack, said: str, *options: str) -> None:
+def _assert_rejected(stack: Stack, message: str, *options: str) -> None:
     run = stack.run("preview", *options)
 
     assert "hush" not in run.text
     assert run.code != 0
-    assert said in run.text, run.text
+    assert message in run.text, run.text
     assert TRACEBACK not in run.text, run.text
 
 
@@ -87,8 +91,8 @@ def test_without_talosctl_a_secret_inside_a_plain_patch_is_rejected(
 def test_a_targeted_run_that_skips_the_validation_shows_no_secret(stack: Stack) -> None:
     stack.ok("config", "set", "--secret", "--path", ENTRY, TYPO)
 
-    said = f"{ENTRY} line 1 (a secret, not shown) has an unknown key"
-    _assert_rejected(stack, said, "--target", stack.server_urn("quiet-cp-1"))
+    message = f"{ENTRY} line 1 (a secret, not shown) has an unknown key"
+    _assert_rejected(stack, message, "--target", stack.server_urn("quiet-cp-1"))
 
 
 def test_no_command_prints_the_secrets_that_a_helm_error_quotes(stack: Stack) -> None:
@@ -127,7 +131,9 @@ def test_a_pool_with_join_shows_no_secret(
     has_talosctl: bool,
 ) -> None:
     stack = new_stack(f"quiet-pool-{has_talosctl}".lower())
-    join = {key: one for key, one in JOIN.items() if key not in ("talosconfig", "machine_secrets")}
+    join = {
+        key: value for key, value in JOIN.items() if key not in ("talosconfig", "machine_secrets")
+    }
     (stack.project / "__main__.py").write_text(POOL.format(join=join))
     stack.ok("config", "set", "--secret", "mine:patch", TYPO)
     if not has_talosctl:
