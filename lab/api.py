@@ -16,13 +16,13 @@ _opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 def servers(lab: Lab) -> list[dict[str, Any]]:
     """All servers of the lab's project."""
-    found: list[dict[str, Any]] = []
+    all_servers: list[dict[str, Any]] = []
     page: int | None = 1
     while page:
-        answer = call(lab, "GET", f"/v1/servers?per_page=50&page={page}")
-        found += answer["servers"]
-        page = answer["meta"]["pagination"]["next_page"]
-    return found
+        response = call(lab, "GET", f"/v1/servers?per_page=50&page={page}")
+        all_servers += response["servers"]
+        page = response["meta"]["pagination"]["next_page"]
+    return all_servers
 
 
 def faults(lab: Lab) -> list[dict[str, Any]]:

@@ -52,21 +52,25 @@ def _parser() -> argparse.ArgumentParser:
         epilog=f"LAB_STATE selects the lab instance (currently {paths.default_state()}).",
     )
     commands = parser.add_subparsers(dest="command", required=True, metavar="COMMAND")
-    one = commands.add_parser(
+    subparser = commands.add_parser(
         "install", help="install the virtualenv, the tools and the lab's programs"
     )
-    one.add_argument("only", nargs="*", metavar="TOOL", help="install only these tools")
-    one.add_argument(
+    subparser.add_argument("only", nargs="*", metavar="TOOL", help="install only these tools")
+    subparser.add_argument(
         "--all",
         action="store_true",
         help="include the tools that are otherwise installed on first use",
     )
-    one.add_argument("--no-real-nodes", action="store_true", help="with --all: skip real nodes")
-    one = commands.add_parser("release", help="build lab-node archives for a release or a mirror")
-    one.add_argument("directory", type=Path, metavar="DIR")
+    subparser.add_argument(
+        "--no-real-nodes", action="store_true", help="with --all: skip real nodes"
+    )
+    subparser = commands.add_parser(
+        "release", help="build lab-node archives for a release or a mirror"
+    )
+    subparser.add_argument("directory", type=Path, metavar="DIR")
     commands.add_parser("up", help="start the lab and run `pulumi up` on its stack")
-    one = commands.add_parser("down", help="destroy the stack and stop the lab")
-    one.add_argument(
+    subparser = commands.add_parser("down", help="destroy the stack and stop the lab")
+    subparser.add_argument(
         "--force", action="store_true", help="delete the lab's state without running Pulumi"
     )
     commands.add_parser("env", help="print shell exports for pulumi, kubectl, talosctl and helm")
@@ -74,24 +78,30 @@ def _parser() -> argparse.ArgumentParser:
     commands.add_parser("stop", help="stop the daemons and keep all state")
     commands.add_parser("status", help="show daemons, IP addresses, servers and nodes")
     commands.add_parser("recover", help="recover the stack after pulumi was killed")
-    one = commands.add_parser("rehearse", help="test your stack's next update on a copy")
-    one.add_argument("directory", type=Path, metavar="DIR", help="the Pulumi project's directory")
-    one.add_argument("--stack", help="default: the selected stack")
-    one.add_argument(
+    subparser = commands.add_parser("rehearse", help="test your stack's next update on a copy")
+    subparser.add_argument(
+        "directory", type=Path, metavar="DIR", help="the Pulumi project's directory"
+    )
+    subparser.add_argument("--stack", help="default: the selected stack")
+    subparser.add_argument(
         "--objects", type=Path, metavar="FILE", help="workloads from `kubectl get -o yaml`"
     )
-    one = commands.add_parser("fault", help="inject a fault, such as lost_response")
-    one.add_argument(
+    subparser = commands.add_parser("fault", help="inject a fault, such as lost_response")
+    subparser.add_argument(
         "kind", help="the fault to inject; `list` shows pending faults, `clear` removes them"
     )
-    one.add_argument(
+    subparser.add_argument(
         "field", nargs="*", metavar="KEY=VALUE", help="server=lab-cp-1, seconds=30 ..."
     )
-    one = commands.add_parser("vpn", help="enable or disable access to private IP addresses")
-    one.add_argument("switch", choices=("on", "off"))
-    one.add_argument("network", nargs="?", default="", help="name or ID; default: all networks")
-    one = commands.add_parser("logs", help="show the daemons' logs")
-    one.add_argument("name", nargs="*", help="lab-node, hetzner; default: both")
-    one.add_argument("-n", "--lines", type=int, default=40, help="default: 40")
-    one.add_argument("-f", "--follow", action="store_true", help="follow the logs until Ctrl-C")
+    subparser = commands.add_parser("vpn", help="enable or disable access to private IP addresses")
+    subparser.add_argument("switch", choices=("on", "off"))
+    subparser.add_argument(
+        "network", nargs="?", default="", help="name or ID; default: all networks"
+    )
+    subparser = commands.add_parser("logs", help="show the daemons' logs")
+    subparser.add_argument("name", nargs="*", help="lab-node, hetzner; default: both")
+    subparser.add_argument("-n", "--lines", type=int, default=40, help="default: 40")
+    subparser.add_argument(
+        "-f", "--follow", action="store_true", help="follow the logs until Ctrl-C"
+    )
     return parser

@@ -10,13 +10,13 @@ import subprocess
 import time
 
 from lab import api, foreground, nodes_table, paths, stack, steps
-from lab import vpn as inside
+from lab import vpn as lab_vpn
 from lab.errors import LabError
-from lab.instance import FOREIGN, Lab
+from lab.instance import REAL_STACK_VARIABLES, Lab
 from lab.tools.install import install
 from lab.tools.progress import duration
 
-_NEXT = """
+_NEXT_STEPS = """
 Next:
   eval "$(make -s env)"        point pulumi, kubectl, talosctl and helm at the lab
   pulumi config set workers 5
@@ -42,13 +42,16 @@ def up(_args: argparse.Namespace) -> int:
         install({f"kubernetes-v{version}"})
     events = lab.state_dir / "events.json"
     if code := stack.up(lab, events):
-        print(f"\n{_fix(code)}. To delete everything, run `make down`.")
+        print(f"\n{_resume_hint(code)}. To delete everything, run `make down`.")
         if any(plugin.is_symlink() for plugin in paths.PLUGINS.iterdir()):
             print(_DOWNLOADED_PLUGINS)
         return code
-    print(f"\n{_finished(lab)}\n\nup in {duration(time.monotonic() - started)}", end="")
+    print(
+        f"\n{_save_credentials_and_list_nodes(lab)}\n\nup in {duration(time.monotonic() - started)}",
+        end="",
+    )
     print(f"; longest steps: {longest}" if (longest := steps.slowest(events)) else "")
-    print(_NEXT)
+    print(_NEXT_STEPS)
     return 0
 
 
@@ -72,7 +75,7 @@ def down(args: argparse.Namespace) -> int:
             return code
         stack.remove(lab)
     lab.stop()
-    lab.drop_real_nodes()
+    lab.use_emulated_nodes()
     return 0
 
 
@@ -80,7 +83,7 @@ def env(_args: argparse.Namespace) -> int:
     """Prints shell commands that point the shell's tools at this lab."""
     lab = Lab()
     lab.prepare()
-    for name in FOREIGN:
+    for name in REAL_STACK_VARIABLES:
         if name in os.environ:
             print(f"unset {name}")
     for name in ("HTTPS_PROXY", "https_proxy"):
@@ -101,8 +104,8 @@ def start(_args: argparse.Namespace) -> int:
 
 def stop(_args: argparse.Namespace) -> int:
     """Stops the daemons and keeps their state."""
-    ended = Lab().stop()
-    print(f"stopped: {', '.join(ended)}" if ended else "nothing was running")
+    stopped = Lab().stop()
+    print(f"stopped: {', '.join(stopped)}" if stopped else "nothing was running")
     return 0
 
 
@@ -114,9 +117,9 @@ def status(_args: argparse.Namespace) -> int:
     print(f"addresses  {lab.settings.public_prefix}.0.0/16")
     for daemon in lab.daemons:
         process = daemon.running()
-        told = f"pid {process.pid}" if process else "stopped"
+        state = f"pid {process.pid}" if process else "stopped"
         print(
-            f"{daemon.name:<10} {told}{'' if not process or daemon.answers() else ', not responding'}"
+            f"{daemon.name:<10} {state}{'' if not process or daemon.is_responding() else ', not responding'}"
         )
     if not lab.running():
         return 0
@@ -134,11 +137,11 @@ def vpn(args: argparse.Namespace) -> int:
     """Enables or disables access to the private networks for the lab's commands."""
     lab = Lab()
     if args.switch == "off":
-        inside.disconnect(lab)
+        lab_vpn.disconnect(lab)
         print('private IP addresses are now unreachable: run eval "$(make -s env)" in open shells')
         return 0
     lab.start()
-    proxy = inside.connect(lab, args.network)
+    proxy = lab_vpn.connect(lab, args.network)
     print(f'connected through {proxy}: run eval "$(make -s env)" in open shells')
     return 0
 
@@ -146,8 +149,8 @@ def vpn(args: argparse.Namespace) -> int:
 def recover(_args: argparse.Namespace) -> int:
     """Stops orphaned processes, starts the lab and runs `oxide recover` on the stack."""
     lab = Lab()
-    for one in lab.kill_orphans():
-        print(f"stopped {one}: its pulumi process has exited")
+    for orphan in lab.kill_orphans():
+        print(f"stopped {orphan}: its pulumi process has exited")
     lab.start()
     if not stack.exists(lab):
         raise LabError(f"there is no stack {lab.stack} to recover: run make up")
@@ -162,7 +165,7 @@ def recover(_args: argparse.Namespace) -> int:
     ]
     if code := foreground.run(command, env=lab.env(), cwd=paths.ROOT):
         return code
-    print(f"\n{_finished(lab)}")
+    print(f"\n{_save_credentials_and_list_nodes(lab)}")
     return 0
 
 
@@ -199,7 +202,7 @@ def _chosen_lab() -> Lab:
     """The instance, with the kind of nodes that LAB_NODES names."""
     lab = Lab()
     if has_chosen_real_nodes():
-        lab.take_real_nodes()
+        lab.use_real_nodes()
     return lab
 
 
@@ -213,13 +216,13 @@ def has_chosen_real_nodes() -> bool:
     return bool(chosen)
 
 
-def _fix(code: int) -> str:
+def _resume_hint(code: int) -> str:
     if code == foreground.KILLED:
         return "pulumi was killed: run `make recover` to finish the update"
     return "Run `make up` to resume"
 
 
-def _finished(lab: Lab) -> str:
+def _save_credentials_and_list_nodes(lab: Lab) -> str:
     """Saves the credentials of a cluster that is up and returns its table of nodes."""
     outputs = stack.save_credentials(lab)
     roles = {node["name"]: node["role"] for node in outputs.get("nodes", [])}

@@ -44,11 +44,11 @@ class Daemon:
     def running(self) -> procfs.Process | None:
         """Returns the daemon's process; a recycled pid is not mistaken for it."""
         try:
-            noted = json.loads(self._pid_file.read_text())
+            recorded = json.loads(self._pid_file.read_text())
         except (OSError, ValueError):
             return None
-        process = procfs.look(noted["pid"])
-        return process if process and process.started == noted["started"] else None
+        process = procfs.find_process(recorded["pid"])
+        return process if process and process.started == recorded["started"] else None
 
     def start(self) -> None:
         """
@@ -59,9 +59,9 @@ class Daemon:
         """
         child = self._spawn() if self.running() is None else None
         deadline = time.monotonic() + START_SECONDS
-        while not self.answers():
+        while not self.is_responding():
             if self.running() is None:
-                _collect(child)
+                _reap(child)
                 raise LabError(f"{self.name} exited during startup:\n{self._tail()}")
             if time.monotonic() > deadline:
                 raise LabError(
@@ -70,7 +70,7 @@ class Daemon:
                 )
             time.sleep(0.05)
 
-    def answers(self) -> bool:
+    def is_responding(self) -> bool:
         """Returns whether the daemon is ready. Another process on its port does not count."""
         process = self.running()
         try:
@@ -91,7 +91,7 @@ class Daemon:
             for member in procfs.everything():
                 if member.session == process.pid:
                     _signal(member.pid, signal.SIGKILL)
-            _collect(process.pid)
+            _reap(process.pid)
         self._pid_file.unlink(missing_ok=True)
         return process is not None
 
@@ -118,17 +118,17 @@ class Daemon:
                     f"{self.name} cannot be started: {error.strerror}: {self.command[0]} "
                     "(run `make install`)"
                 ) from None
-        process = procfs.look(child.pid)
+        process = procfs.find_process(child.pid)
         if process is not None:
-            noted = {"pid": process.pid, "started": process.started}
-            self._pid_file.write_text(json.dumps(noted))
+            recorded = {"pid": process.pid, "started": process.started}
+            self._pid_file.write_text(json.dumps(recorded))
         _children[child.pid] = child
         return child.pid
 
     def _tail(self) -> str:
         lines = self.log.read_text(errors="replace").splitlines() if self.log.exists() else []
-        shown = "\n".join(f"  {line}" for line in lines[-8:]) or "  (its log is empty)"
-        return f"{shown}\n  log: {self.log}"
+        tail = "\n".join(f"  {line}" for line in lines[-8:]) or "  (its log is empty)"
+        return f"{tail}\n  log: {self.log}"
 
 
 _opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
@@ -137,7 +137,7 @@ _children: dict[int, subprocess.Popen[bytes]] = {}
 """Daemons that this process started and therefore must reap."""
 
 
-def _collect(pid: int | None) -> None:
+def _reap(pid: int | None) -> None:
     if pid in _children:
         _children.pop(pid).wait()
 

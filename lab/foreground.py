@@ -33,7 +33,7 @@ def run(command: Sequence[str], *, env: Mapping[str, str], cwd: Path) -> int:
     signals = {signal.SIGINT, signal.SIGTERM}
     interrupted = threading.Event()
 
-    def pass_on() -> None:
+    def forward_signals() -> None:
         while True:
             info = signal.sigwaitinfo(signals)
             if child.poll() is not None:
@@ -44,18 +44,18 @@ def run(command: Sequence[str], *, env: Mapping[str, str], cwd: Path) -> int:
 
     # Block the signals only after the child has started, because it would inherit the mask. Until
     # then a no-op handler, which the child does not inherit, catches them.
-    before = {number: signal.signal(number, _ignore) for number in signals}
+    old_handlers = {number: signal.signal(number, _ignore) for number in signals}
     try:
         child = subprocess.Popen(command, env=dict(env), cwd=cwd)
         signal.pthread_sigmask(signal.SIG_BLOCK, signals)
-        waiter = threading.Thread(target=pass_on, daemon=True)
+        waiter = threading.Thread(target=forward_signals, daemon=True)
         waiter.start()
         code = child.wait()
         signal.pthread_kill(waiter.ident or 0, signal.SIGTERM)
         waiter.join()
         signal.pthread_sigmask(signal.SIG_UNBLOCK, signals)
     finally:
-        for number, handler in before.items():
+        for number, handler in old_handlers.items():
             signal.signal(number, handler)
     if interrupted.is_set():
         return INTERRUPTED

@@ -17,7 +17,7 @@ from lab.daemon import Daemon
 from lab.errors import LabError
 from lab.program import project_name
 
-FOREIGN = ("PULUMI_CONFIG_PASSPHRASE", "PULUMI_ACCESS_TOKEN", "PULUMI_STACK")
+REAL_STACK_VARIABLES = ("PULUMI_CONFIG_PASSPHRASE", "PULUMI_ACCESS_TOKEN", "PULUMI_STACK")
 """Variables that would point the lab's commands at the user's real stacks."""
 
 RESCUE_PORT = "10022"
@@ -116,7 +116,7 @@ class Lab:
         """Whether its servers run the real Talos."""
         return self._real_nodes.exists()
 
-    def take_real_nodes(self) -> None:
+    def use_real_nodes(self) -> None:
         """
         Switches to real Talos nodes until `make down`. They must already be installed.
 
@@ -133,7 +133,7 @@ class Lab:
         self.state_dir.mkdir(parents=True, exist_ok=True)
         self._real_nodes.touch()
 
-    def drop_real_nodes(self) -> None:
+    def use_emulated_nodes(self) -> None:
         """Switches back to emulated nodes for new servers."""
         self._real_nodes.unlink(missing_ok=True)
 
@@ -174,7 +174,7 @@ class Lab:
             ],
             health=f"{nodes_url}/_lab/health",
             directory=log,
-            env={"LAB_HETZNER": self.endpoint, **_excepted(_LOOPBACK, _PRIVATE)},
+            env={"LAB_HETZNER": self.endpoint, **_no_proxy_with(_LOOPBACK, _PRIVATE)},
         )
         hetzner = Daemon(
             name="hetzner",
@@ -223,8 +223,11 @@ class Lab:
 
     def stop(self) -> list[str]:
         """Stops the daemons and orphaned plugins, keeps all state, and returns their names."""
-        ended = orphans.end(self.home)
-        return [*ended, *(one.name for one in reversed(self.daemons) if one.stop())]
+        stopped_orphans = orphans.end(self.home)
+        return [
+            *stopped_orphans,
+            *(daemon.name for daemon in reversed(self.daemons) if daemon.stop()),
+        ]
 
     def running(self) -> bool:
         """Returns whether all daemons are running."""
@@ -236,7 +239,7 @@ class Lab:
 
     def variables(self) -> dict[str, str]:
         """The variables with which pulumi, kubectl, talosctl and helm act on this lab only."""
-        found = {
+        variables = {
             "PATH": _path_with(paths.BIN),
             "PULUMI_HOME": str(self.home),
             # Skip the .attrs files: a kill between writing a state and its .attrs file would make
@@ -258,16 +261,18 @@ class Lab:
             "LAB_STATE": str(self.state_dir),
         }
         if os.environ.get("LAB_PLUGINS") != provider_plugins.DOWNLOAD:
-            found["PULUMI_DISABLE_AUTOMATIC_PLUGIN_ACQUISITION"] = "true"
+            variables["PULUMI_DISABLE_AUTOMATIC_PLUGIN_ACQUISITION"] = "true"
         if vpn := self.vpn_url:
             # Replace the user's NO_PROXY, so that private IP addresses always use this proxy.
-            found |= dict.fromkeys(("HTTPS_PROXY", "https_proxy"), vpn)
-            return found | dict.fromkeys(("NO_PROXY", "no_proxy"), _NO_VPN)
-        return found | _excepted(_LOOPBACK)
+            variables |= dict.fromkeys(("HTTPS_PROXY", "https_proxy"), vpn)
+            return variables | dict.fromkeys(("NO_PROXY", "no_proxy"), _NO_VPN)
+        return variables | _no_proxy_with(_LOOPBACK)
 
     def env(self) -> dict[str, str]:
         """The whole environment for a child that acts on this lab."""
-        kept = {name: value for name, value in os.environ.items() if name not in FOREIGN}
+        kept = {
+            name: value for name, value in os.environ.items() if name not in REAL_STACK_VARIABLES
+        }
         return {**kept, **self.variables()}
 
     def pulumi(
@@ -300,9 +305,9 @@ class Lab:
             **{"capture_output": True, "text": True, "stdin": subprocess.DEVNULL, **options},
         )
         if check and result.returncode != 0:
-            written = f"{result.stdout or ''}\n{result.stderr or ''}".strip().splitlines()
-            told = "\n".join(f"  {line}" for line in written[-15:])
-            raise LabError(f"pulumi {' '.join(arguments[:2])} failed:\n{told}")
+            lines = f"{result.stdout or ''}\n{result.stderr or ''}".strip().splitlines()
+            tail = "\n".join(f"  {line}" for line in lines[-15:])
+            raise LabError(f"pulumi {' '.join(arguments[:2])} failed:\n{tail}")
         return result
 
     @property
@@ -321,7 +326,7 @@ def running(state_dir: Path, *, real_nodes: bool = False) -> Iterator[Lab]:
     """
     lab = Lab(state_dir)
     if real_nodes:
-        lab.take_real_nodes()
+        lab.use_real_nodes()
     # The pipe closes however this process exits, and the guard then stops the lab.
     guard = subprocess.Popen(
         ["sh", "-c", f"read _; exec {shlex.quote(str(paths.PYTHON))} -m lab stop"],
@@ -348,14 +353,14 @@ def write_private(file: Path, text: str) -> None:
         output.write(text)
 
 
-def _excepted(*ranges: str) -> dict[str, str]:
+def _no_proxy_with(*ranges: str) -> dict[str, str]:
     """Returns the user's NO_PROXY variables with these CIDRs added."""
-    found = {}
+    variables = {}
     for name in ("NO_PROXY", "no_proxy"):
         before = os.environ.get(name, "")
-        missing = [one for one in ranges if one not in before]
-        found[name] = ",".join(filter(None, [before, *missing]))
-    return found
+        missing = [cidr for cidr in ranges if cidr not in before]
+        variables[name] = ",".join(filter(None, [before, *missing]))
+    return variables
 
 
 def _path_with(first: Path) -> str:

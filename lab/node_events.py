@@ -52,11 +52,11 @@ class Event:
 
 def parse(entries: Iterable[dict[str, Any]]) -> list[Event]:
     """Events from the daemon's JSON, oldest first."""
-    found = [
+    events = [
         Event(e["order"], datetime.fromisoformat(e["time"]), e["server"], e["event"], e["detail"])
         for e in entries
     ]
-    return sorted(found, key=lambda event: event.order)
+    return sorted(events, key=lambda event: event.order)
 
 
 def of_lab(lab: Lab, after: int = 0) -> list[Event]:
@@ -71,19 +71,19 @@ def last_order(lab: Lab) -> int:
     return max((event.order for event in of_lab(lab)), default=0)
 
 
-def spans(events: Iterable[Event], what: str) -> list[tuple[str, datetime, datetime | None]]:
+def spans(events: Iterable[Event], operation: str) -> list[tuple[str, datetime, datetime | None]]:
     """
     The node, start and end of each operation of one kind, such as "reboot", ordered by start.
 
     The end is None for an unfinished operation.
     """
     open_spans: dict[str, int] = {}
-    found: list[tuple[str, datetime, datetime | None]] = []
+    all_spans: list[tuple[str, datetime, datetime | None]] = []
     for event in events:
-        if event.kind == f"{what}-begin":
-            open_spans[event.node] = len(found)
-            found.append((event.node, event.time, None))
-        elif event.kind == f"{what}-end" and event.node in open_spans:
+        if event.kind == f"{operation}-begin":
+            open_spans[event.node] = len(all_spans)
+            all_spans.append((event.node, event.time, None))
+        elif event.kind == f"{operation}-end" and event.node in open_spans:
             index = open_spans.pop(event.node)
-            found[index] = (event.node, found[index][1], event.time)
-    return found
+            all_spans[index] = (event.node, all_spans[index][1], event.time)
+    return all_spans

@@ -55,8 +55,12 @@ def render(nodes: Sequence[Mapping[str, Any]], roles: Mapping[str, str]) -> str:
 def _row(node: Mapping[str, Any], roles: Mapping[str, str]) -> tuple[str, ...]:
     labels = node["metadata"].get("labels", {})
     info = node["status"].get("nodeInfo", {})
-    conditions = {one["type"]: one["status"] for one in node["status"].get("conditions", [])}
-    addresses = {one["type"]: one["address"] for one in node["status"].get("addresses", [])}
+    conditions = {
+        condition["type"]: condition["status"] for condition in node["status"].get("conditions", [])
+    }
+    addresses = {
+        address["type"]: address["address"] for address in node["status"].get("addresses", [])
+    }
     status = "Ready" if conditions.get("Ready") == "True" else "NotReady"
     if node["spec"].get("unschedulable"):
         status += ", cordoned"

@@ -38,7 +38,7 @@ def find(home: Path) -> list[procfs.Process]:
 def end(home: Path) -> list[str]:
     """Stops the orphans of `home` and returns their names and pids."""
     orphans = find(home)
-    told = [f"{_title(process)} (pid {process.pid})" for process in orphans]
+    names = [f"{_title(process)} (pid {process.pid})" for process in orphans]
     for number in (signal.SIGINT, signal.SIGKILL):
         for process in orphans:
             if _alive(process):
@@ -47,21 +47,21 @@ def end(home: Path) -> list[str]:
         deadline = time.monotonic() + _GRACE
         while any(map(_alive, orphans)) and time.monotonic() < deadline:
             time.sleep(0.05)
-    return told
+    return names
 
 
 def _is_helper(process: procfs.Process, processes: Mapping[int, procfs.Process]) -> bool:
-    if _is_engines_own(process):
+    if _is_pulumi_child(process):
         return True
     if _program(process) != "talosctl":
         return False
     # A shell makes each command a process group leader and outlives it. A command that a plugin
     # started is in the plugin's group or is its descendant.
     leader = processes.get(process.group)
-    return leader is None or any(map(_is_engines_own, (leader, *_ancestors(process, processes))))
+    return leader is None or any(map(_is_pulumi_child, (leader, *_ancestors(process, processes))))
 
 
-def _is_engines_own(process: procfs.Process) -> bool:
+def _is_pulumi_child(process: procfs.Process) -> bool:
     name = _program(process)
     if name.startswith(("pulumi-resource-", "pulumi-language-")):
         return True
@@ -79,25 +79,25 @@ def _title(process: procfs.Process) -> str:
     name = _program(process)
     if not name.startswith("python"):
         return name
-    arguments = [one for one in process.command[1:] if not one.startswith("-")]
+    arguments = [argument for argument in process.command[1:] if not argument.startswith("-")]
     return Path(arguments[0]).name if arguments else name
 
 
 def _has_engine(process: procfs.Process, processes: Mapping[int, procfs.Process]) -> bool:
-    return any(_program(one) == "pulumi" for one in _ancestors(process, processes))
+    return any(_program(ancestor) == "pulumi" for ancestor in _ancestors(process, processes))
 
 
 def _ancestors(
     process: procfs.Process, processes: Mapping[int, procfs.Process]
 ) -> list[procfs.Process]:
-    found = []
+    ancestors = []
     current = processes.get(process.parent)
     while current is not None and current.pid > 1:
-        found.append(current)
+        ancestors.append(current)
         current = processes.get(current.parent)
-    return found
+    return ancestors
 
 
 def _alive(process: procfs.Process) -> bool:
-    now = procfs.look(process.pid)
+    now = procfs.find_process(process.pid)
     return now is not None and now.started == process.started

@@ -44,7 +44,7 @@ class Process:
         return dict(item.partition("=")[::2] for item in text.split("\0") if item)
 
 
-def look(pid: int) -> Process | None:
+def find_process(pid: int) -> Process | None:
     """Returns the process with this pid, or None if it does not exist or is a zombie."""
     text = _read(_PROC / str(pid) / "stat")
     if not text:
@@ -66,7 +66,7 @@ def look(pid: int) -> Process | None:
 def everything() -> Iterator[Process]:
     """Yields all processes."""
     for entry in os.listdir(_PROC):
-        if entry.isdecimal() and (process := look(int(entry))):
+        if entry.isdecimal() and (process := find_process(int(entry))):
             yield process
 
 

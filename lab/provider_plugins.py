@@ -44,16 +44,16 @@ def wanted() -> list[Plugin]:
     Raises:
         LabError: an SDK is not installed.
     """
-    found = []
+    plugins = []
     for name, package in _SDKS.items():
         files = list(
             (paths.VENV / "lib").glob(f"python3*/site-packages/{package}/pulumi-plugin.json")
         )
         if not files:
             raise LabError(f"{package} is not installed in .venv: run make install")
-        asked = json.loads(files[0].read_text())
-        found.append(Plugin(name, asked["version"], asked.get("server", "")))
-    return found
+        manifest = json.loads(files[0].read_text())
+        plugins.append(Plugin(name, manifest["version"], manifest.get("server", "")))
+    return plugins
 
 
 def place(home: Path, environ: Mapping[str, str] = os.environ) -> None:
@@ -92,11 +92,11 @@ def _installed(plugin: Plugin) -> Path:
 
 def _official(directory: Path, plugin: Plugin) -> Path:
     directory = directory.expanduser().resolve()
-    places = [directory / plugin.executable, directory / plugin.folder / plugin.executable]
-    for file in places:
+    candidates = [directory / plugin.executable, directory / plugin.folder / plugin.executable]
+    for file in candidates:
         if file.is_file():
             return file
     raise LabError(
         f"LAB_PLUGINS={directory} has no {plugin.name} plugin {plugin.version}: put it at "
-        f"{places[0].name} or {plugin.folder}/{plugin.executable} there, or unset LAB_PLUGINS"
+        f"{candidates[0].name} or {plugin.folder}/{plugin.executable} there, or unset LAB_PLUGINS"
     )

@@ -8,18 +8,18 @@ from threading import Event, Thread
 
 
 @contextmanager
-def repeated(look: Callable[[], object], pause: float) -> Iterator[None]:
+def repeated(poll: Callable[[], object], pause: float) -> Iterator[None]:
     """Call a function in a thread every `pause` seconds until the block ends."""
-    over = Event()
+    stop = Event()
 
     def run() -> None:
-        while not over.wait(pause):
-            look()
+        while not stop.wait(pause):
+            poll()
 
     thread = Thread(target=run, daemon=True)
     thread.start()
     try:
         yield
     finally:
-        over.set()
+        stop.set()
         thread.join()

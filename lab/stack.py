@@ -92,8 +92,8 @@ def save_credentials(lab: Lab) -> dict[str, Any]:
     Raises:
         LabError: an output is missing.
     """
-    shown = lab.pulumi("stack", "output", "--json", "--show-secrets", "--stack", lab.stack)
-    outputs: dict[str, Any] = json.loads(shown.stdout)
+    result = lab.pulumi("stack", "output", "--json", "--show-secrets", "--stack", lab.stack)
+    outputs: dict[str, Any] = json.loads(result.stdout)
     for name, file in (("kubeconfig", lab.kubeconfig), ("talosconfig", lab.talosconfig)):
         if not isinstance(outputs.get(name), str):
             raise LabError(f"stack {lab.stack} has no output {name}: run make up again")

@@ -7,24 +7,24 @@ from pathlib import Path
 from typing import Any
 
 
-def slowest(events: Path, most: int = 5) -> str:
+def slowest(events: Path, limit: int = 5) -> str:
     """
     Returns the slowest steps with their durations. Empty if no step took a second.
 
     Args:
         events: the file of `pulumi --event-log`, with one event per line.
-        most: the maximum number of steps.
+        limit: the maximum number of steps.
     """
-    begun: dict[str, int] = {}
-    took: dict[str, int] = {}
+    start_times: dict[str, int] = {}
+    durations: dict[str, int] = {}
     lines = events.read_text().splitlines() if events.exists() else []
     for event in map(json.loads, lines):
         if urn := _resource(event.get("resourcePreEvent")):
-            begun[urn] = event["timestamp"]
+            start_times[urn] = event["timestamp"]
         elif urn := _resource(event.get("resOutputsEvent")):
-            took[urn] = event["timestamp"] - begun.get(urn, event["timestamp"])
-    longest = sorted(took, key=lambda urn: took[urn], reverse=True)[:most]
-    return ", ".join(f"{_name(urn)} {took[urn]} s" for urn in longest if took[urn])
+            durations[urn] = event["timestamp"] - start_times.get(urn, event["timestamp"])
+    longest = sorted(durations, key=lambda urn: durations[urn], reverse=True)[:limit]
+    return ", ".join(f"{_name(urn)} {durations[urn]} s" for urn in longest if durations[urn])
 
 
 def _resource(event: dict[str, Any] | None) -> str:

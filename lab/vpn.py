@@ -19,14 +19,18 @@ def connect(lab: Lab, network: str = "") -> str:
     Raises:
         LabError: the network does not exist.
     """
-    chosen = ""
+    network_id = ""
     if network:
-        found = api.call(lab, "GET", "/v1/networks?per_page=50")["networks"]
-        known = {reference: str(n["id"]) for n in found for reference in (n["name"], str(n["id"]))}
-        if network not in known:
-            raise LabError(f"there is no network {network}: the lab has {sorted(known) or 'none'}")
-        chosen = known[network]
-    lab.vpn_file.write_text(chosen)
+        networks = api.call(lab, "GET", "/v1/networks?per_page=50")["networks"]
+        network_ids = {
+            reference: str(n["id"]) for n in networks for reference in (n["name"], str(n["id"]))
+        }
+        if network not in network_ids:
+            raise LabError(
+                f"there is no network {network}: the lab has {sorted(network_ids) or 'none'}"
+            )
+        network_id = network_ids[network]
+    lab.vpn_file.write_text(network_id)
     return lab.vpn_url or ""
 
 

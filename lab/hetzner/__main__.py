@@ -30,32 +30,32 @@ def _arguments() -> argparse.Namespace:
 
 def main() -> int:
     """Run and return the exit code."""
-    given = _arguments()
+    args = _arguments()
     defaults = Settings(token="")
     settings = Settings(
-        token=given.token,
-        other_token=given.other_token,
-        state_file=given.state_file,
-        nodes_url=given.nodes,
-        public_prefix=given.public_prefix,
-        rescue_port=given.rescue_port,
-        talos_versions=tuple(given.talos_version or defaults.talos_versions),
-        action_seconds=given.action_seconds,
-        requests_per_hour=given.requests_per_hour,
-        server_limit=given.server_limit,
+        token=args.token,
+        other_token=args.other_token,
+        state_file=args.state_file,
+        nodes_url=args.nodes,
+        public_prefix=args.public_prefix,
+        rescue_port=args.rescue_port,
+        talos_versions=tuple(args.talos_version or defaults.talos_versions),
+        action_seconds=args.action_seconds,
+        requests_per_hour=args.requests_per_hour,
+        server_limit=args.server_limit,
     )
     try:
-        bound = serve.listen(given.listen)
+        listener = serve.listen(args.listen)
     except (OSError, ValueError) as error:
-        print(f"hetzner: cannot listen on {given.listen}: {error}", file=sys.stderr)
+        print(f"hetzner: cannot listen on {args.listen}: {error}", file=sys.stderr)
         return 1
-    host, port = bound.getsockname()
+    host, port = listener.getsockname()
     print(f"hetzner: http://{host}:{port}/v1", flush=True)
     server = serve.server(settings)
     # uvicorn raises the signal again once it has stopped; a requested stop is not a failure.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     signal.signal(signal.SIGINT, lambda *_: sys.exit(0))
-    server.run(sockets=[bound])
+    server.run(sockets=[listener])
     return 0 if server.started else 1
 
 

@@ -29,7 +29,7 @@ def _listing(call: Call, actions: Sequence[Record]) -> Reply:
     return call.listing("actions", actions, board.view, sort=SORT, exact=("id", "status"))
 
 
-def _one(call: Call, key: int) -> Reply:
+def _get(call: Call, key: int) -> Reply:
     action = call.store.find("action", key)
     return Reply(200, {"action": call.project.board.view(action)})
 
@@ -59,18 +59,18 @@ def _of_object(kind: str) -> Handler:
     return handler
 
 
-def _one_of_object(kind: str) -> Handler:
+def _get_of_object(kind: str) -> Handler:
     def handler(call: Call) -> Reply:
         action = call.store.find("action", call.params["action"])
         if {"id": call.params["id"], "type": kind} not in action["resources"]:
             raise not_found("action", action["id"])
-        return _one(call, action["id"])
+        return _get(call, action["id"])
 
     return handler
 
 
 def _by_id(call: Call) -> Reply:
-    return _one(call, call.params["id"])
+    return _get(call, call.params["id"])
 
 
 ROUTES = [
@@ -82,5 +82,5 @@ for _collection, _kind in KINDS.items():
         Route("GET", f"/{_collection}/actions", _of_kind(_kind)),
         Route("GET", f"/{_collection}/actions/{{id:int}}", _by_id),
         Route("GET", f"/{_collection}/{{id:int}}/actions", _of_object(_kind)),
-        Route("GET", f"/{_collection}/{{id:int}}/actions/{{action:int}}", _one_of_object(_kind)),
+        Route("GET", f"/{_collection}/{{id:int}}/actions/{{action:int}}", _get_of_object(_kind)),
     ]

@@ -16,10 +16,10 @@ from lab.hetzner.store import Record, Store
 Subject = tuple[str, int]
 """Kind and id of an object that an action is about."""
 
-KEPT = 2000
+KEPT_ACTIONS = 2000
 """Number of finished actions that are kept in the state."""
 
-_NOT_REPEATED = {
+_FAIL_ON_RESTART = {
     "stop_server",
     "shutdown_server",
     "reboot_server",
@@ -56,7 +56,7 @@ class ActionBoard:
         self._store = store
         self._seconds = seconds
         self._changed = changed
-        self._held: Counter[Subject] = Counter()
+        self._lock_counts: Counter[Subject] = Counter()
         self._clock: dict[int, tuple[float, float]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -66,9 +66,9 @@ class ActionBoard:
         board._store = store
         return board
 
-    def is_held(self, kind: str, key: int) -> bool:
+    def is_locked(self, kind: str, key: int) -> bool:
         """Whether an unfinished action locks the object."""
-        return self._held[kind, key] > 0
+        return self._lock_counts[kind, key] > 0
 
     def begin(
         self,
@@ -79,7 +79,7 @@ class ActionBoard:
         work: Callable[[], Awaitable[object]] | None = None,
         late: bool = False,
         then: Callable[[], object] | None = None,
-        holds: Iterable[Subject] = (),
+        locks: Iterable[Subject] = (),
         transition: tuple[Record, str] | None = None,
         next_command: str = "",
         failure: ActionFailed | None = None,
@@ -94,7 +94,7 @@ class ActionBoard:
             work: the function to run. Default: none.
             late: run the work after the duration has passed instead of during it.
             then: called just before the action succeeds.
-            holds: objects that are locked until the action finishes.
+            locks: objects that are locked until the action finishes.
             transition: an object and the status that it shows until the action finishes.
             next_command: name of a second action, which finishes at the same time with the same
                 result.
@@ -111,8 +111,8 @@ class ActionBoard:
         if work is None and seconds == 0:
             self._end(records, failure, then)
             return records
-        held = list(holds)
-        self._held.update(held)
+        locked_objects = list(locks)
+        self._lock_counts.update(locked_objects)
         if transition:
             transition[0]["transition"] = transition[1]
         self._clock[record["id"]] = (time.monotonic(), seconds)
@@ -131,7 +131,7 @@ class ActionBoard:
             except Exception as problem:
                 print(f"hetzner: {command} failed: {problem!r}", file=sys.stderr)
                 error = ActionFailed("server_error", "the action could not be carried out")
-            self._held.subtract(held)
+            self._lock_counts.subtract(locked_objects)
             if transition:
                 transition[0]["transition"] = None
             self._clock.pop(record["id"], None)
@@ -174,16 +174,16 @@ class ActionBoard:
 
     def _prune(self) -> None:
         finished = [a["id"] for a in self._store.all("action") if a["status"] != "running"]
-        if len(finished) > KEPT + 500:
-            for key in finished[:-KEPT]:
+        if len(finished) > KEPT_ACTIONS + 500:
+            for key in finished[:-KEPT_ACTIONS]:
                 self._store.remove("action", key)
 
     def view(self, record: Record) -> dict[str, Any]:
         """The action as the API shows it."""
         began, seconds = self._clock.get(record["id"], (0.0, 0.0))
         if record["status"] == "running" and seconds:
-            done = min(95, int(100 * (time.monotonic() - began) / seconds))
-            return {**record, "progress": done}
+            percent = min(95, int(100 * (time.monotonic() - began) / seconds))
+            return {**record, "progress": percent}
         return dict(record)
 
     def settle_interrupted(self) -> None:
@@ -194,7 +194,7 @@ class ActionBoard:
         power cycle fails, and so does the deletion of a load balancer, which still exists.
         """
         for record in self._store.where("action", status="running"):
-            lost = record["command"] in _NOT_REPEATED
+            lost = record["command"] in _FAIL_ON_RESTART
             failure = ActionFailed("action_failed", "interrupted by a restart") if lost else None
             self._end([record], failure, None)
 

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from lab.hetzner.actions import ActionFailed
 from lab.hetzner.bodies import Body
 from lab.hetzner.errors import not_found
-from lab.hetzner.paging import Query, narrowed, ordered, page_of
+from lab.hetzner.paging import Query, filtered, ordered, page_of
 from lab.hetzner.project import Project
 from lab.hetzner.store import Record, Store
 
@@ -79,7 +79,7 @@ class Call:
         exact: Sequence[str] = (),
     ) -> Reply:
         """The response to a list request: filtered, sorted and paginated."""
-        kept = ordered(narrowed(records, self.query, exact), self.query, sort)
+        kept = ordered(filtered(records, self.query, exact), self.query, sort)
         page, meta = page_of(kept, self.query)
         return Reply(200, {key: [view(record) for record in page], "meta": meta})
 
@@ -87,7 +87,7 @@ class Call:
         """Give the object the name and the labels of an update request."""
         labels = body.labels()
         body.check()
-        self.store.require_free_name(kind, name, but=record["id"])
+        self.store.require_free_name(kind, name, except_id=record["id"])
         if name is not None:
             record["name"] = name
         if labels is not None:

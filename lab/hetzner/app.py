@@ -83,7 +83,7 @@ ROUTES: list[Route] = [
 _READS_POWER = ("/servers", "/primary_ips")
 
 
-class Gateway(Exception):
+class GatewayError(Exception):
     """A simulated gateway error: a proxy in front of the API responds with this status."""
 
     def __init__(self, status: int) -> None:
@@ -91,7 +91,7 @@ class Gateway(Exception):
         self.status = status
 
 
-class Dropped(Exception):
+class ResponseDropped(Exception):
     """The response must not reach the client."""
 
 
@@ -100,8 +100,8 @@ class Api:
 
     def __init__(self, project: Project) -> None:
         self._project = project
-        self._first = project.seen_by("")
-        self._other = project.seen_by("other")
+        self._first = project.scoped_to("")
+        self._other = project.scoped_to("other")
         self.accounting = Accounting()
         settings = project.settings
         self.buckets: defaultdict[str, Bucket] = defaultdict(
@@ -114,17 +114,17 @@ class Api:
 
         async def handle(request: Request) -> Response:
             path = request.url.path.removeprefix(PREFIX)
-            shown = template or "(unknown)"
+            route_name = template or "(unknown)"
             headers = {"X-Correlation-Id": uuid.uuid4().hex[:16]}
             try:
                 reply = await self._answer(request, path, route, headers)
             except ApiError as error:
                 reply = Reply(error.status, error.body())
-            except Gateway as error:
-                self.accounting.count(request.method, shown, error.status)
+            except GatewayError as error:
+                self.accounting.count(request.method, route_name, error.status)
                 return HTMLResponse(f"<h1>{HTTPStatus(error.status).phrase}</h1>", error.status)
-            except Dropped:
-                self.accounting.count(request.method, shown, 0)
+            except ResponseDropped:
+                self.accounting.count(request.method, route_name, 0)
                 abort = request.scope.get("lab.abort")
                 if abort:
                     abort()
@@ -133,7 +133,7 @@ class Api:
                 print(f"hetzner: {request.method} {path}: {error!r}", file=sys.stderr)
                 message = "internal error of the emulator, see its log"
                 reply = Reply(500, ApiError(500, "server_error", message).body())
-            self.accounting.count(request.method, shown, reply.status)
+            self.accounting.count(request.method, route_name, reply.status)
             if reply.body is None:
                 return Response(status_code=reply.status, headers=headers)
             if pagination := reply.body.get("meta", {}).get("pagination"):
@@ -151,7 +151,7 @@ class Api:
         if fault := faults.take("delay", method, path):
             await asyncio.sleep(fault.seconds)
         if fault := faults.take("gateway", method, path):
-            raise Gateway(fault.status or 502)
+            raise GatewayError(fault.status or 502)
         if fault := faults.take("error", method, path):
             message = fault.message or "planned fault"
             raise ApiError(fault.status or 503, fault.code or "unavailable", message)
@@ -168,15 +168,15 @@ class Api:
         if method != "GET" and (fault := faults.take("action_fails", method, path)):
             message = fault.message or "planned fault"
             failure = ActionFailed(fault.code or "action_failed", message)
-        seen = self._other if token == self._project.settings.other_token else self._first
-        call = Call(seen, request.path_params, request.query_params, fields, failure)
+        project = self._other if token == self._project.settings.other_token else self._first
+        call = Call(project, request.path_params, request.query_params, fields, failure)
         reply = route.handler(call)
         if method != "GET":
             self._project.balancers.touch()
             await self._project.file.flush()
         if faults.take("lost_response", method, path):
-            raise Dropped
-        for fault in faults.lasting("omitted_field"):
+            raise ResponseDropped
+        for fault in faults.persistent("omitted_field"):
             if reply.body and re.search(fault.path, path):
                 body = {key: _without(value, fault.field) for key, value in reply.body.items()}
                 reply = Reply(reply.status, body)
@@ -257,6 +257,6 @@ def create_app(settings: Settings) -> Starlette:
         for route in ROUTES
     ]
     methods = ["GET", "POST", "PUT", "DELETE", "PATCH"]
-    rest = HttpRoute("/{path:path}", api.endpoint(None), methods=methods)
+    fallback = HttpRoute("/{path:path}", api.endpoint(None), methods=methods)
     lab = lab_routes.routes(project, api.accounting, api.buckets)
-    return Starlette(routes=[*served, *lab, rest], lifespan=lifespan)
+    return Starlette(routes=[*served, *lab, fallback], lifespan=lifespan)

@@ -13,7 +13,7 @@ from lab.hetzner.labels import parse_selector
 from lab.hetzner.node_client import NodeClient
 from lab.hetzner.store import Record, Store
 
-FRESH_SECONDS = 0.2
+CACHE_SECONDS = 0.2
 """Maximum age of a cached health status."""
 
 UNKNOWN = "unknown"
@@ -26,7 +26,7 @@ def selected(store: Store, target: Record) -> list[int]:
 
 
 def _destinations(store: Store, balancer: Record) -> list[Record]:
-    found: list[Record] = []
+    destinations: list[Record] = []
     for target in balancer["targets"]:
         if target["type"] == "ip":
             wanted = [{"ip": target["ip"]["ip"]}]
@@ -35,8 +35,8 @@ def _destinations(store: Store, balancer: Record) -> list[Record]:
                 [target["server"]["id"]] if target["type"] == "server" else selected(store, target)
             )
             wanted = [{"server": key, "private": target["use_private_ip"]} for key in servers]
-        found += [one for one in wanted if one not in found]
-    return found
+        destinations += [destination for destination in wanted if destination not in destinations]
+    return destinations
 
 
 def spec_of(store: Store, balancer: Record) -> dict[str, Any]:
@@ -68,9 +68,9 @@ class Balancers:
         self._store = store
         self._client = client
         self._sent: dict[int, dict[str, Any]] = {}
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._running: asyncio.Task[None] | None = None
-        self._again = False
+        self._needs_sync = False
         self._health: dict[tuple[int, int | str, bool], dict[str, str]] = {}
         self._refreshed = 0.0
 
@@ -78,13 +78,13 @@ class Balancers:
         """Schedule a sync, because the objects may have changed."""
         if self._client is None:
             return
-        self._again = True
+        self._needs_sync = True
         if self._running is None or self._running.done():
-            self._running = asyncio.create_task(self._follow())
+            self._running = asyncio.create_task(self._sync_until_current())
 
-    async def _follow(self) -> None:
-        while self._again:
-            self._again = False
+    async def _sync_until_current(self) -> None:
+        while self._needs_sync:
+            self._needs_sync = False
             try:
                 await self.sync()
             except ActionFailed as error:
@@ -99,10 +99,10 @@ class Balancers:
         """
         if self._client is None:
             return
-        async with self._turn:
+        async with self._lock:
             wanted = {
                 balancer["id"]: spec_of(
-                    self._store.around("load_balancer", balancer["id"]), balancer
+                    self._store.project_of("load_balancer", balancer["id"]), balancer
                 )
                 for balancer in self._store.all("load_balancer")
             }
@@ -120,41 +120,47 @@ class Balancers:
         if self._client is None:
             return
         try:
-            kept = await self._client.call("GET", "/load_balancers") or []
-            self._sent = {one["id"]: {} for one in kept} | self._sent
+            existing = await self._client.call("GET", "/load_balancers") or []
+            self._sent = {balancer["id"]: {} for balancer in existing} | self._sent
             await self.sync()
         except ActionFailed as error:
             print(f"hetzner: load balancers: {error.message}", file=sys.stderr)
 
     async def refresh(self) -> None:
         """Fetch the health of all targets, unless the cache is fresh."""
-        if self._client is None or time.monotonic() - self._refreshed < FRESH_SECONDS:
+        if self._client is None or time.monotonic() - self._refreshed < CACHE_SECONDS:
             return
         try:
-            statuses = await self._client.call("GET", "/load_balancers", patience=0)
+            statuses = await self._client.call("GET", "/load_balancers", retry_seconds=0)
         except ActionFailed:
             statuses = []
         self._refreshed = time.monotonic()
         self._health = {
-            (status["id"], one.get("ip") or one["server"], one.get("private", False)): one["health"]
+            (
+                status["id"],
+                target.get("ip") or target["server"],
+                target.get("private", False),
+            ): target["health"]
             for status in statuses or []
-            for one in status["targets"]
+            for target in status["targets"]
         }
 
-    def health(self, balancer: Record, where: int | str, private: bool) -> list[dict[str, Any]]:
+    def health(
+        self, balancer: Record, destination: int | str, private: bool
+    ) -> list[dict[str, Any]]:
         """
         The health of a target for each listening port of the load balancer.
 
         Args:
             balancer: the target's load balancer.
-            where: the server's ID, or the address of an IP target.
+            destination: the server's ID, or the address of an IP target.
             private: whether the target uses the private IP address.
         """
-        known = self._health.get((balancer["id"], where, private), {})
+        health_by_port = self._health.get((balancer["id"], destination, private), {})
         return [
             {
                 "listen_port": service["listen_port"],
-                "status": known.get(str(service["listen_port"]), UNKNOWN),
+                "status": health_by_port.get(str(service["listen_port"]), UNKNOWN),
             }
             for service in balancer["services"]
         ]

@@ -28,15 +28,15 @@ class Body:
     """
 
     def __init__(
-        self, fields: dict[str, Any], at: str = "", problems: dict[str, list[str]] | None = None
+        self, fields: dict[str, Any], prefix: str = "", problems: dict[str, list[str]] | None = None
     ) -> None:
         self._fields = fields
-        self._at = at
+        self._prefix = prefix
         self._problems: dict[str, list[str]] = {} if problems is None else problems
 
     def fail(self, name: str, message: str) -> None:
         """Record a field as invalid."""
-        self._problems.setdefault(self._at + name, []).append(message)
+        self._problems.setdefault(self._prefix + name, []).append(message)
 
     def check(self) -> None:
         """Raise `invalid_input` if any field read so far was invalid."""
@@ -160,11 +160,11 @@ class Body:
         if not isinstance(value, dict):
             self.fail(name, "is not an object")
             return None
-        return Body(value, f"{self._at}{name}.", self._problems)
+        return Body(value, f"{self._prefix}{name}.", self._problems)
 
     def children(self, name: str, *, required: bool = False) -> list[Body]:
         """A list of nested objects; empty if the field is missing."""
         items = self._list(name, dict, "objects", required) or []
         return [
-            Body(item, f"{self._at}{name}.{i}.", self._problems) for i, item in enumerate(items)
+            Body(item, f"{self._prefix}{name}.{i}.", self._problems) for i, item in enumerate(items)
         ]

@@ -30,8 +30,8 @@ def _location(
 
 
 LOCATIONS: dict[str, Record] = {
-    place["name"]: place
-    for place in (
+    location["name"]: location
+    for location in (
         _location(1, "fsn1", "DE", "Falkenstein", 50.47612, 12.370071, "eu-central"),
         _location(2, "nbg1", "DE", "Nuremberg", 49.452102, 11.076665, "eu-central"),
         _location(3, "hel1", "FI", "Helsinki", 60.169855, 24.938379, "eu-central"),
@@ -41,7 +41,7 @@ LOCATIONS: dict[str, Record] = {
     )
 }
 
-ZONES = sorted({place["network_zone"] for place in LOCATIONS.values()})
+ZONES = sorted({location["network_zone"] for location in LOCATIONS.values()})
 
 
 def price(net: float, digits: int = 4) -> dict[str, str]:
@@ -49,16 +49,16 @@ def price(net: float, digits: int = 4) -> dict[str, str]:
     return {"net": f"{net:.{digits}f}", "gross": f"{net * _VAT:.{digits}f}"}
 
 
-def _prices(monthly: float, places: tuple[str, ...]) -> list[dict[str, Any]]:
+def _prices(monthly: float, locations: tuple[str, ...]) -> list[dict[str, Any]]:
     return [
         {
-            "location": place,
+            "location": location,
             "price_hourly": price(monthly / 624),
             "price_monthly": price(monthly),
-            "included_traffic": 20 * 1024**4 if place in EU else 1024**4,
-            "price_per_tb_traffic": price(1.0 if place in EU else 7.4),
+            "included_traffic": 20 * 1024**4 if location in EU else 1024**4,
+            "price_per_tb_traffic": price(1.0 if location in EU else 7.4),
         }
-        for place in places
+        for location in locations
     ]
 
 
@@ -71,7 +71,7 @@ def _server_type(
     name: str,
     size: tuple[int, float, int],
     monthly: float,
-    places: tuple[str, ...],
+    locations: tuple[str, ...],
     *,
     retired: dict[str, str] | None = None,
     retired_in: tuple[str, ...] = (),
@@ -90,7 +90,7 @@ def _server_type(
         "memory": size[1],
         "disk": size[2],
         "deprecated": retired is not None and not retired_in,
-        "prices": _prices(monthly, places),
+        "prices": _prices(monthly, locations),
         "storage_type": "local",
         "cpu_type": "dedicated" if dedicated else "shared",
         "architecture": "arm" if arm else "x86",
@@ -98,30 +98,30 @@ def _server_type(
         "deprecation": None if retired_in else retired,
         "locations": [
             {
-                "id": LOCATIONS[place]["id"],
-                "name": place,
+                "id": LOCATIONS[location]["id"],
+                "name": location,
                 "recommended": retired is None,
-                "available": retired is None or (bool(retired_in) and place not in retired_in),
-                "deprecation": retired if not retired_in or place in retired_in else None,
+                "available": retired is None or (bool(retired_in) and location not in retired_in),
+                "deprecation": retired if not retired_in or location in retired_in else None,
             }
-            for place in places
+            for location in locations
         ],
     }
 
 
 _OLD = _ANNOUNCED_2024
-_GONE_EU: dict[str, Any] = {"retired": ANNOUNCED_2025, "retired_in": EU}
+_RETIRED_IN_EU: dict[str, Any] = {"retired": ANNOUNCED_2025, "retired_in": EU}
 
 SERVER_TYPES: dict[str, Record] = {
     kind["name"]: kind
     for kind in (
         _server_type(1, "cx11", (1, 2, 20), 3.29, EU, retired=_OLD),
         _server_type(3, "cx21", (2, 4, 40), 4.85, EU, retired=_OLD),
-        _server_type(22, "cpx11", (2, 2, 40), 17.49, EVERYWHERE, **_GONE_EU),
-        _server_type(23, "cpx21", (3, 4, 80), 31.99, EVERYWHERE, **_GONE_EU),
-        _server_type(24, "cpx31", (4, 8, 160), 62.49, EVERYWHERE, **_GONE_EU),
-        _server_type(25, "cpx41", (8, 16, 240), 120.49, EVERYWHERE, **_GONE_EU),
-        _server_type(26, "cpx51", (16, 32, 360), 237.99, EVERYWHERE, **_GONE_EU),
+        _server_type(22, "cpx11", (2, 2, 40), 17.49, EVERYWHERE, **_RETIRED_IN_EU),
+        _server_type(23, "cpx21", (3, 4, 80), 31.99, EVERYWHERE, **_RETIRED_IN_EU),
+        _server_type(24, "cpx31", (4, 8, 160), 62.49, EVERYWHERE, **_RETIRED_IN_EU),
+        _server_type(25, "cpx41", (8, 16, 240), 120.49, EVERYWHERE, **_RETIRED_IN_EU),
+        _server_type(26, "cpx51", (16, 32, 360), 237.99, EVERYWHERE, **_RETIRED_IN_EU),
         _server_type(45, "cax11", (2, 4, 40), 5.99, EU),
         _server_type(93, "cax21", (4, 8, 80), 10.49, EU),
         _server_type(94, "cax31", (8, 16, 160), 20.99, EU),
@@ -182,10 +182,10 @@ ISOS: dict[str, Record] = {}
 """Empty, because nothing in the lab boots from an ISO."""
 
 
-def lookup(things: dict[str, Record], reference: str) -> Record | None:
+def lookup(records: dict[str, Record], reference: str) -> Record | None:
     """The entry with this name or id, or None."""
-    by_id = (thing for thing in things.values() if str(thing["id"]) == reference)
-    return things.get(reference) or next(by_id, None)
+    by_id = (record for record in records.values() if str(record["id"]) == reference)
+    return records.get(reference) or next(by_id, None)
 
 
 def server_type(name: str) -> Record:

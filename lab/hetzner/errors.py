@@ -33,9 +33,11 @@ class ApiError(Exception):
 
 def invalid_input(problems: Mapping[str, Sequence[str]]) -> ApiError:
     """422: invalid request fields, with the reasons for each."""
-    said = "; ".join(f"invalid input in field '{n}': {', '.join(m)}" for n, m in problems.items())
+    message = "; ".join(
+        f"invalid input in field '{n}': {', '.join(m)}" for n, m in problems.items()
+    )
     fields = [{"name": name, "messages": list(messages)} for name, messages in problems.items()]
-    return ApiError(422, "invalid_input", said or "invalid input", {"fields": fields})
+    return ApiError(422, "invalid_input", message or "invalid input", {"fields": fields})
 
 
 def invalid_field(name: str, message: str) -> ApiError:
@@ -74,9 +76,9 @@ def conflict(kind: str) -> ApiError:
     return ApiError(409, "conflict", f"{kind} was changed concurrently, please retry")
 
 
-def protected(kind: str, what: str = "deletion") -> ApiError:
+def protected(kind: str, operation: str = "deletion") -> ApiError:
     """423: the object is protected against the request."""
-    return ApiError(423, "protected", f"{kind.replace('_', ' ')} {what} is protected")
+    return ApiError(423, "protected", f"{kind.replace('_', ' ')} {operation} is protected")
 
 
 def limit_exceeded(limits: Iterable[str], message: str) -> ApiError:

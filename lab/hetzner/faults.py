@@ -86,7 +86,7 @@ class Fault:
     def covers(self, server_type: str, location: str) -> bool:
         """Whether it applies to this server type in this location."""
         return all(
-            any(fnmatchcase(name, one) for one in (patterns or "*").split(","))
+            any(fnmatchcase(name, pattern) for pattern in (patterns or "*").split(","))
             for name, patterns in ((server_type, self.server_type), (location, self.location))
         )
 
@@ -112,7 +112,7 @@ class Faults:
         """Forget all faults."""
         self.planned.clear()
 
-    def lasting(self, kind: str) -> list[Fault]:
+    def persistent(self, kind: str) -> list[Fault]:
         """The faults of a persistent kind, which apply until they are cleared."""
         return [fault for fault in self.planned if fault.kind == kind]
 

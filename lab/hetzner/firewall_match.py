@@ -7,7 +7,7 @@ from ipaddress import ip_address, ip_network
 from lab.hetzner.labels import parse_selector
 from lab.hetzner.store import Record, Store
 
-MOST_ON_A_SERVER = 5
+MAX_FIREWALLS_PER_SERVER = 5
 
 
 def has_public_net(store: Store, server: Record) -> bool:
@@ -31,7 +31,7 @@ def firewalls_of(store: Store, server: Record) -> list[Record]:
             direct.append(firewall)
         elif any(is_selected(store, selector, server) for selector in selectors):
             selecting.append(firewall)
-    return [*direct, *selecting][:MOST_ON_A_SERVER]
+    return [*direct, *selecting][:MAX_FIREWALLS_PER_SERVER]
 
 
 def servers_of(store: Store, firewall: Record) -> list[int]:

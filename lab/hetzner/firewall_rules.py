@@ -8,9 +8,9 @@ import re
 from lab.hetzner.bodies import Body
 from lab.hetzner.store import Record
 
-MOST_RULES = 50
-MOST_RANGES = 100
-MOST_EFFECTIVE = 500
+MAX_RULES = 50
+MAX_CIDRS = 100
+MAX_EFFECTIVE_RULES = 500
 """Maximum effective rules per firewall. A rule counts once for each of its CIDRs."""
 
 _ANY_PORT = "any"
@@ -21,8 +21,8 @@ _WITH_PORTS = ("tcp", "udp")
 def _ranges(body: Body, name: str) -> list[str]:
     """The canonical form of the CIDR blocks of a field."""
     texts = body.strings(name) or []
-    if len(texts) > MOST_RANGES:
-        body.fail(name, f"has more than {MOST_RANGES} entries")
+    if len(texts) > MAX_CIDRS:
+        body.fail(name, f"has more than {MAX_CIDRS} entries")
     ranges = []
     for text in texts:
         try:
@@ -50,11 +50,11 @@ def _check_port(body: Body, protocol: str | None, port: str | None) -> None:
 def read_rules(body: Body, *, required: bool = False) -> list[Record]:
     """Parse the `rules` of a request. Problems are recorded in the body."""
     items = body.children("rules", required=required)
-    if len(items) > MOST_RULES:
-        body.fail("rules", f"has more than {MOST_RULES} entries")
+    if len(items) > MAX_RULES:
+        body.fail("rules", f"has more than {MAX_RULES} entries")
     rules = [_rule(item) for item in items]
-    if sum(len(r["source_ips"]) + len(r["destination_ips"]) for r in rules) > MOST_EFFECTIVE:
-        body.fail("rules", f"stand for more than {MOST_EFFECTIVE} effective rules")
+    if sum(len(r["source_ips"]) + len(r["destination_ips"]) for r in rules) > MAX_EFFECTIVE_RULES:
+        body.fail("rules", f"stand for more than {MAX_EFFECTIVE_RULES} effective rules")
     return rules
 
 
@@ -68,12 +68,12 @@ def _rule(body: Body) -> Record:
     destinations = _ranges(body, "destination_ips")
     if direction is not None:
         needed, other = ("source_ips", "destination_ips")[:: 1 if direction == "in" else -1]
-        given = {"source_ips": sources, "destination_ips": destinations}
-        if not given[needed] and not body.has(needed):
+        cidrs = {"source_ips": sources, "destination_ips": destinations}
+        if not cidrs[needed] and not body.has(needed):
             body.fail(needed, f"is required for direction {direction}")
-        elif not given[needed]:
+        elif not cidrs[needed]:
             body.fail(needed, "must not be empty")
-        if given[other]:
+        if cidrs[other]:
             body.fail(other, f"is not allowed for direction {direction}")
     return {
         "direction": direction,

@@ -10,7 +10,7 @@ from lab.hetzner.api import Call, Reply, Route
 from lab.hetzner.bodies import NAME, Body
 from lab.hetzner.errors import limit_exceeded, refused
 from lab.hetzner.firewall_match import (
-    MOST_ON_A_SERVER,
+    MAX_FIREWALLS_PER_SERVER,
     firewalls_of,
     has_public_net,
     is_selected,
@@ -20,7 +20,7 @@ from lab.hetzner.firewall_rules import read_rules
 from lab.hetzner.labels import parse_selector
 from lab.hetzner.store import Record, Store
 
-MOST_FIREWALLS = 50
+MAX_FIREWALLS = 50
 """Maximum firewalls across all projects of an account."""
 
 SHARE = 0.25
@@ -46,8 +46,8 @@ def require_applicable(store: Store, server: Record) -> None:
     if not has_public_net(store, server):
         message = f"server {server['id']} has no public network interface"
         raise refused("private_net_only_server", message)
-    if len(firewalls_of(store, server)) >= MOST_ON_A_SERVER:
-        message = f"a server has at most {MOST_ON_A_SERVER} firewalls"
+    if len(firewalls_of(store, server)) >= MAX_FIREWALLS_PER_SERVER:
+        message = f"a server has at most {MAX_FIREWALLS_PER_SERVER} firewalls"
         raise limit_exceeded(["firewalls_per_server"], message)
 
 
@@ -120,8 +120,8 @@ def _create(call: Call) -> Reply:
     resources = _read_resources(body, "apply_to")
     body.check()
     call.store.require_free_name("firewall", name)
-    if len(call.store.of(None).all("firewall")) >= MOST_FIREWALLS:
-        message = f"there are at most {MOST_FIREWALLS} firewalls in all projects"
+    if len(call.store.of(None).all("firewall")) >= MAX_FIREWALLS:
+        message = f"there are at most {MAX_FIREWALLS} firewalls in all projects"
         raise limit_exceeded(["firewalls"], message)
     fields: Record = {
         "name": name,

@@ -31,8 +31,8 @@ def _create(call: Call) -> Reply:
     labels = body.labels()
     server_id = body.integer("server")
     home = body.reference("home_location", required=server_id is None)
-    place = catalog.lookup(catalog.LOCATIONS, home) if home else None
-    if home and place is None:
+    location = catalog.lookup(catalog.LOCATIONS, home) if home else None
+    if home and location is None:
         body.fail("home_location", f"'{home}' does not exist")
     body.check()
     call.store.require_free_name("floating_ip", name)
@@ -47,7 +47,7 @@ def _create(call: Call) -> Reply:
         "type": version,
         "server": server_id,
         "dns_ptr": dns,
-        "home_location": place["name"] if place else server["location"] if server else "",
+        "home_location": location["name"] if location else server["location"] if server else "",
         "blocked": False,
         "protection": {"delete": False},
         "labels": labels or {},
@@ -80,7 +80,7 @@ def _delete(call: Call) -> Reply:
     return Reply(204)
 
 
-def _done(call: Call, command: str, record: Record) -> Reply:
+def _start_action(call: Call, command: str, record: Record) -> Reply:
     return call.started(call.begin(command, ("floating_ip", record["id"])))
 
 
@@ -90,13 +90,13 @@ def _assign(call: Call) -> Reply:
     key = body.integer("server", required=True)
     body.check()
     record["server"] = call.store.find("server", key or 0)["id"]
-    return _done(call, "assign_floating_ip", record)
+    return _start_action(call, "assign_floating_ip", record)
 
 
 def _unassign(call: Call) -> Reply:
     record = call.target("floating_ip")
     record["server"] = None
-    return _done(call, "unassign_floating_ip", record)
+    return _start_action(call, "unassign_floating_ip", record)
 
 
 def _protect(call: Call) -> Reply:
@@ -105,7 +105,7 @@ def _protect(call: Call) -> Reply:
     delete = body.flag("delete", record["protection"]["delete"])
     body.check()
     record["protection"] = {"delete": delete}
-    return _done(call, "change_protection", record)
+    return _start_action(call, "change_protection", record)
 
 
 def _change_dns_ptr(call: Call) -> Reply:
@@ -115,7 +115,7 @@ def _change_dns_ptr(call: Call) -> Reply:
     name = body.text("dns_ptr")
     body.check()
     set_dns_ptr(record, ip, name)
-    return _done(call, "change_dns_ptr", record)
+    return _start_action(call, "change_dns_ptr", record)
 
 
 ROUTES = [

@@ -11,7 +11,7 @@ from lab.hetzner.errors import limit_exceeded, not_found, refused
 from lab.hetzner.store import Record
 
 PROTOCOLS = ("tcp", "http", "https")
-_USUAL_PORTS = {"http": (80, 80), "https": (443, 80)}
+_DEFAULT_PORTS = {"http": (80, 80), "https": (443, 80)}
 _PORT: dict[str, Any] = {"low": 1, "high": 65535}
 
 
@@ -24,7 +24,7 @@ def _http(body: Body, old: Record | None) -> Record:
         "sticky_sessions": False,
         "timeout_idle": 60,
     }
-    given = {
+    requested = {
         "cookie_name": body.text("cookie_name"),
         "cookie_lifetime": body.integer("cookie_lifetime", low=1, high=86400),
         "certificates": body.integers("certificates") if body.has("certificates") else None,
@@ -32,23 +32,23 @@ def _http(body: Body, old: Record | None) -> Record:
         "sticky_sessions": body.flag("sticky_sessions"),
         "timeout_idle": body.integer("timeout_idle", low=1, high=3600),
     }
-    return {**base, **{name: value for name, value in given.items() if value is not None}}
+    return {**base, **{name: value for name, value in requested.items() if value is not None}}
 
 
 def _health_check(body: Body, old: Record) -> Record:
-    given: dict[str, Any] = {
+    requested: dict[str, Any] = {
         "protocol": body.text("protocol", choices=("tcp", "http")),
         "port": body.integer("port", **_PORT),
         "interval": body.integer("interval", low=3, high=60),
         "timeout": body.integer("timeout", low=1, high=60),
         "retries": body.integer("retries", low=1, high=5),
     }
-    check = {**old, **{name: value for name, value in given.items() if value is not None}}
+    check = {**old, **{name: value for name, value in requested.items() if value is not None}}
     http = body.child("http")
     if check["protocol"] == "tcp":
         return {**check, "http": None}
     base = old["http"] or _default_http_check()
-    asked = (
+    requested_http = (
         {
             "domain": http.text("domain", maximum=128),
             "path": http.text("path", maximum=256),
@@ -59,7 +59,7 @@ def _health_check(body: Body, old: Record) -> Record:
         if http
         else {}
     )
-    return {**check, "http": {**base, **{n: v for n, v in asked.items() if v is not None}}}
+    return {**check, "http": {**base, **{n: v for n, v in requested_http.items() if v is not None}}}
 
 
 def _default_http_check() -> Record:
@@ -70,17 +70,22 @@ def _default_http_check() -> Record:
 def new_service(body: Body) -> Record:
     """Parse a service from a request. Problems are recorded in the body."""
     protocol = body.text("protocol", required=True, choices=PROTOCOLS)
-    usual = _USUAL_PORTS.get(protocol or "", (None, None))
-    listen = body.integer("listen_port", required=usual[0] is None, **_PORT) or usual[0]
-    destination = body.integer("destination_port", required=usual[1] is None, **_PORT) or usual[1]
-    web = protocol in ("http", "https")
+    default_ports = _DEFAULT_PORTS.get(protocol or "", (None, None))
+    listen = (
+        body.integer("listen_port", required=default_ports[0] is None, **_PORT) or default_ports[0]
+    )
+    destination = (
+        body.integer("destination_port", required=default_ports[1] is None, **_PORT)
+        or default_ports[1]
+    )
+    is_http = protocol in ("http", "https")
     check: Record = {
-        "protocol": "http" if web else "tcp",
+        "protocol": "http" if is_http else "tcp",
         "port": destination,
         "interval": 15,
         "timeout": 10,
         "retries": 3,
-        "http": _default_http_check() if web else None,
+        "http": _default_http_check() if is_http else None,
     }
     wanted_check = body.child("health_check")
     wanted_http = body.child("http")
@@ -89,7 +94,7 @@ def new_service(body: Body) -> Record:
         "listen_port": listen,
         "destination_port": destination,
         "proxyprotocol": body.flag("proxyprotocol", False),
-        "http": _http(wanted_http or Body({}), None) if web else None,
+        "http": _http(wanted_http or Body({}), None) if is_http else None,
         "health_check": _health_check(wanted_check, check) if wanted_check else check,
     }
 
@@ -119,7 +124,7 @@ def _target(call: Call) -> Record:
     return balancer
 
 
-def _done(call: Call, command: str, balancer: Record) -> Reply:
+def _start_action(call: Call, command: str, balancer: Record) -> Reply:
     subject = ("load_balancer", balancer["id"])
     work = call.project.balancers.sync
     return call.started(call.begin(command, subject, work=work))
@@ -128,9 +133,9 @@ def _done(call: Call, command: str, balancer: Record) -> Reply:
 def _find(balancer: Record, body: Body) -> int:
     port = body.integer("listen_port", required=True)
     body.check()
-    for place, service in enumerate(balancer["services"]):
+    for index, service in enumerate(balancer["services"]):
         if service["listen_port"] == port:
-            return place
+            return index
     raise not_found("service", port)
 
 
@@ -140,36 +145,36 @@ def _add(call: Call) -> Reply:
     service = new_service(body)
     body.check()
     add(balancer, service)
-    return _done(call, "add_service", balancer)
+    return _start_action(call, "add_service", balancer)
 
 
 def _update(call: Call) -> Reply:
     balancer = _target(call)
     body = call.body()
-    place = _find(balancer, body)
-    old = balancer["services"][place]
+    index = _find(balancer, body)
+    old = balancer["services"][index]
     protocol = body.text("protocol", choices=PROTOCOLS) or old["protocol"]
     destination = body.integer("destination_port", **_PORT) or old["destination_port"]
     check = body.child("health_check")
     http = body.child("http")
-    web = protocol in ("http", "https")
+    is_http = protocol in ("http", "https")
     new = {
         **old,
         "protocol": protocol,
         "destination_port": destination,
         "proxyprotocol": body.flag("proxyprotocol", old["proxyprotocol"]),
-        "http": _http(http or Body({}), old["http"]) if web else None,
+        "http": _http(http or Body({}), old["http"]) if is_http else None,
         "health_check": _health_check(check, old["health_check"]) if check else old["health_check"],
     }
     body.check()
-    balancer["services"][place] = new
-    return _done(call, "update_service", balancer)
+    balancer["services"][index] = new
+    return _start_action(call, "update_service", balancer)
 
 
 def _delete(call: Call) -> Reply:
     balancer = _target(call)
     del balancer["services"][_find(balancer, call.body())]
-    return _done(call, "delete_service", balancer)
+    return _start_action(call, "delete_service", balancer)
 
 
 ROUTES = [

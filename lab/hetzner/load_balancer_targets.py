@@ -102,8 +102,8 @@ def view(project: Project, balancer: Record, target: Record) -> dict[str, Any]:
     health = project.balancers.health
     private = target["use_private_ip"]
     if target["type"] != "label_selector":
-        where = target["ip"]["ip"] if target["type"] == "ip" else target["server"]["id"]
-        return {**target, "health_status": health(balancer, where, private)}
+        destination = target["ip"]["ip"] if target["type"] == "ip" else target["server"]["id"]
+        return {**target, "health_status": health(balancer, destination, private)}
     chosen = [
         {
             "type": "server",
@@ -122,7 +122,7 @@ def _target(call: Call) -> Record:
     return balancer
 
 
-def _done(call: Call, command: str, balancer: Record) -> Reply:
+def _start_action(call: Call, command: str, balancer: Record) -> Reply:
     subject = ("load_balancer", balancer["id"])
     work = call.project.balancers.sync
     return call.started(call.begin(command, subject, work=work))
@@ -134,7 +134,7 @@ def _add(call: Call) -> Reply:
     target = read_target(body)
     body.check()
     add(call.store, balancer, target)
-    return _done(call, "add_target", balancer)
+    return _start_action(call, "add_target", balancer)
 
 
 def _remove(call: Call) -> Reply:
@@ -146,7 +146,7 @@ def _remove(call: Call) -> Reply:
     if len(kept) == len(balancer["targets"]):
         raise refused("load_balancer_target_not_found", "target not found", 404)
     balancer["targets"] = kept
-    return _done(call, "remove_target", balancer)
+    return _start_action(call, "remove_target", balancer)
 
 
 ROUTES = [

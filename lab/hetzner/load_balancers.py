@@ -54,17 +54,17 @@ def _type_of(body: Body) -> Record | None:
     return kind
 
 
-def _place_of(body: Body) -> Record | None:
+def _location_of(body: Body) -> Record | None:
     zone = body.text("network_zone", choices=catalog.ZONES)
-    location = body.reference("location")
-    if (zone is None) == (location is None):
+    reference = body.reference("location")
+    if (zone is None) == (reference is None):
         body.fail("location", "exactly one of location and network_zone is required")
         return None
-    place = catalog.lookup(catalog.LOCATIONS, location) if location else None
-    if location and place is None:
-        body.fail("location", f"'{location}' does not exist")
-    inside = (p for p in catalog.LOCATIONS.values() if p["network_zone"] == zone)
-    return place or next(inside, None)
+    location = catalog.lookup(catalog.LOCATIONS, reference) if reference else None
+    if reference and location is None:
+        body.fail("location", f"'{reference}' does not exist")
+    in_zone = (p for p in catalog.LOCATIONS.values() if p["network_zone"] == zone)
+    return location or next(in_zone, None)
 
 
 def _attach(
@@ -88,7 +88,7 @@ def _create(call: Call) -> Reply:
     body = call.body()
     name = body.text("name", required=True, pattern=NAME)
     kind = _type_of(body)
-    place = _place_of(body)
+    location = _location_of(body)
     labels = body.labels()
     algorithm = body.child("algorithm")
     chosen = algorithm.text("type", required=True, choices=ALGORITHMS) if algorithm else None
@@ -108,7 +108,7 @@ def _create(call: Call) -> Reply:
         "ipv6": addresses.first_host(ipv6),
         "dns_ptr": {"ipv4": addresses.reverse_name(ipv4), "ipv6": ""},
         "private_net": [],
-        "location": place["name"] if place else "",
+        "location": location["name"] if location else "",
         "load_balancer_type": kind["name"] if kind else "",
         "protection": {"delete": False},
         "labels": labels or {},
@@ -128,7 +128,7 @@ def _create(call: Call) -> Reply:
     balancer = store.add("load_balancer", fields)
     subject = ("load_balancer", balancer["id"])
     work = call.project.balancers.sync
-    action = call.begin("create_load_balancer", subject, share=0.5, work=work, holds=[subject])
+    action = call.begin("create_load_balancer", subject, share=0.5, work=work, locks=[subject])
     return call.started(action, load_balancer=view(call.project, balancer))
 
 
@@ -149,12 +149,12 @@ def _delete(call: Call) -> Reply:
         raise protected("load_balancer")
     subject = ("load_balancer", balancer["id"])
 
-    def vanish() -> None:
+    def remove() -> None:
         call.store.remove(*subject)
         call.project.balancers.touch()
 
     # The load balancer and its network attachment exist until the action finishes.
-    action = call.begin("delete_load_balancer", subject, share=SHARE, then=vanish, holds=[subject])
+    action = call.begin("delete_load_balancer", subject, share=SHARE, then=remove, locks=[subject])
     return call.started(action)
 
 
@@ -164,10 +164,10 @@ def _target(call: Call) -> Record:
     return balancer
 
 
-def _done(call: Call, command: str, balancer: Record, share: float = 0.0) -> Reply:
+def _start_action(call: Call, command: str, balancer: Record, share: float = 0.0) -> Reply:
     subject = ("load_balancer", balancer["id"])
     work = call.project.balancers.sync
-    return call.started(call.begin(command, subject, share=share, work=work, holds=[subject]))
+    return call.started(call.begin(command, subject, share=share, work=work, locks=[subject]))
 
 
 def _attach_to_network(call: Call) -> Reply:
@@ -178,7 +178,7 @@ def _attach_to_network(call: Call) -> Reply:
     ip_range = body.text("ip_range")
     body.check()
     _attach(call.store, balancer, call.store.find("network", key or 0), ip, ip_range)
-    return _done(call, "attach_to_network", balancer, SHARE)
+    return _start_action(call, "attach_to_network", balancer, SHARE)
 
 
 def _detach_from_network(call: Call) -> Reply:
@@ -192,7 +192,7 @@ def _detach_from_network(call: Call) -> Reply:
         raise refused("load_balancer_not_attached_to_network", message)
     balancer["private_net"] = []
     load_balancer_targets.drop_private(balancer)
-    return _done(call, "detach_from_network", balancer, SHARE)
+    return _start_action(call, "detach_from_network", balancer, SHARE)
 
 
 def _change_algorithm(call: Call) -> Reply:
@@ -201,7 +201,7 @@ def _change_algorithm(call: Call) -> Reply:
     algorithm = body.text("type", required=True, choices=ALGORITHMS)
     body.check()
     balancer["algorithm"] = algorithm
-    return _done(call, "change_algorithm", balancer)
+    return _start_action(call, "change_algorithm", balancer)
 
 
 def _change_type(call: Call) -> Reply:
@@ -216,13 +216,13 @@ def _change_type(call: Call) -> Reply:
         message = f"type {kind['name']} does not fit for load balancer {balancer['id']}"
         raise refused("invalid_load_balancer_type", message)
     balancer["load_balancer_type"] = kind["name"]
-    return _done(call, "change_load_balancer_type", balancer, SHARE)
+    return _start_action(call, "change_load_balancer_type", balancer, SHARE)
 
 
 def _enable_public(call: Call) -> Reply:
     balancer = _target(call)
     balancer["public"] = True
-    return _done(call, "enable_public_interface", balancer, SHARE)
+    return _start_action(call, "enable_public_interface", balancer, SHARE)
 
 
 def _disable_public(call: Call) -> Reply:
@@ -234,7 +234,7 @@ def _disable_public(call: Call) -> Reply:
         message = "the load balancer has targets that use the public IP"
         raise refused("targets_without_use_private_ip", message)
     balancer["public"] = False
-    return _done(call, "disable_public_interface", balancer, SHARE)
+    return _start_action(call, "disable_public_interface", balancer, SHARE)
 
 
 def _protect(call: Call) -> Reply:
@@ -255,8 +255,8 @@ def _change_dns_ptr(call: Call) -> Reply:
     version = next((v for v in ("ipv4", "ipv6") if balancer[v] == ip), None)
     if version is None:
         raise invalid_field("ip", f"{ip} does not belong to load balancer {balancer['id']}")
-    usual = addresses.reverse_name(balancer["ipv4"]) if version == "ipv4" else ""
-    balancer["dns_ptr"][version] = name or usual
+    default_name = addresses.reverse_name(balancer["ipv4"]) if version == "ipv4" else ""
+    balancer["dns_ptr"][version] = name or default_name
     return call.started(call.begin("change_dns_ptr", ("load_balancer", balancer["id"])))
 
 

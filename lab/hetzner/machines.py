@@ -17,7 +17,7 @@ from lab.hetzner.store import Record, Store
 INITIALIZING = "initializing"
 """Status of a server that is being created: its disk is not ready, and it has no machine yet."""
 
-FRESH_SECONDS = 0.2
+CACHE_SECONDS = 0.2
 """Maximum age of a cached power state."""
 
 
@@ -47,7 +47,7 @@ class Machines:
         self._touched: defaultdict[int, int] = defaultdict(int)
         self._refreshed = 0.0
         self._refreshing: asyncio.Task[None] | None = None
-        self._complained = False
+        self._has_warned = False
         self.synced = client is None
         """Whether all servers have been sent to the daemon since startup."""
 
@@ -57,7 +57,7 @@ class Machines:
         return self._client is not None
 
     @asynccontextmanager
-    async def _turn(self, client: NodeClient, key: int) -> AsyncIterator[NodeClient]:
+    async def _locked(self, client: NodeClient, key: int) -> AsyncIterator[NodeClient]:
         """Serialize the operations on a machine, and invalidate any refresh that overlaps them."""
         async with self._locks[key]:
             self._touched[key] += 1
@@ -70,7 +70,7 @@ class Machines:
         """Create the machine with the power state of the record."""
         if self._client is None:
             return
-        async with self._turn(self._client, key) as client:
+        async with self._locked(self._client, key) as client:
             await self._put(client, key)
 
     async def apply(self, key: int) -> None:
@@ -78,10 +78,10 @@ class Machines:
         server = self._store.get("server", key)
         if self._client is None or (server and server["transition"] == INITIALIZING):
             return
-        async with self._turn(self._client, key) as client:
+        async with self._locked(self._client, key) as client:
             # Read the power state first: a machine that powered itself off must not be started
             # again.
-            self._adopt(key, await client.call("GET", f"/servers/{key}"))
+            self._adopt_power_state(key, await client.call("GET", f"/servers/{key}"))
             await self._put(client, key)
 
     async def apply_all(self, keys: Iterable[int]) -> None:
@@ -92,14 +92,14 @@ class Machines:
         """Run a power action: poweron, poweroff, reboot, shutdown or reset."""
         if self._client is None:
             return
-        async with self._turn(self._client, key) as client:
+        async with self._locked(self._client, key) as client:
             await client.call("POST", f"/servers/{key}/actions/{verb}", {})
 
     async def rebuild(self, key: int) -> None:
         """Replace the machine by one with an empty disk."""
         if self._client is None:
             return
-        async with self._turn(self._client, key) as client:
+        async with self._locked(self._client, key) as client:
             await client.call("DELETE", f"/servers/{key}")
             await self._put(client, key)
 
@@ -107,7 +107,7 @@ class Machines:
         """Delete the machine."""
         if self._client is None:
             return
-        async with self._turn(self._client, key) as client:
+        async with self._locked(self._client, key) as client:
             await client.call("DELETE", f"/servers/{key}")
         self._locks.pop(key, None)
 
@@ -122,17 +122,21 @@ class Machines:
         if server is not None:
             await client.call("PUT", f"/servers/{key}", self._describe(server))
 
-    def _adopt(self, key: int, seen: Any) -> None:
+    def _adopt_power_state(self, key: int, machine: Any) -> None:
         server = self._store.get("server", key)
-        if server is None or not isinstance(seen, dict) or seen.get("power") not in ("on", "off"):
+        if (
+            server is None
+            or not isinstance(machine, dict)
+            or machine.get("power") not in ("on", "off")
+        ):
             return
-        if server["power"] != seen["power"]:
-            server["power"] = seen["power"]
+        if server["power"] != machine["power"]:
+            server["power"] = machine["power"]
             self._changed()
 
     async def refresh(self) -> None:
         """Fetch the power state of all machines, unless the cache is fresh."""
-        if self._client is None or time.monotonic() - self._refreshed < FRESH_SECONDS:
+        if self._client is None or time.monotonic() - self._refreshed < CACHE_SECONDS:
             return
         if self._refreshing is None or self._refreshing.done():
             self._refreshing = asyncio.create_task(self._refresh(self._client))
@@ -141,21 +145,21 @@ class Machines:
     async def _refresh(self, client: NodeClient) -> None:
         before = dict(self._touched)
         try:
-            machines = await client.call("GET", "/servers", patience=0)
+            machines = await client.call("GET", "/servers", retry_seconds=0)
         except ActionFailed as error:
-            if not self._complained:
+            if not self._has_warned:
                 print(f"hetzner: power status unknown: {error.message}", file=sys.stderr)
-            self._complained = True
+            self._has_warned = True
             return
         finally:
             self._refreshed = time.monotonic()
-        self._complained = False
-        for seen in machines or []:
-            key = seen["id"]
+        self._has_warned = False
+        for machine in machines or []:
+            key = machine["id"]
             server = self._store.get("server", key)
-            quiet = before.get(key, 0) == self._touched[key] and self._touched[key] % 2 == 0
-            if server is not None and quiet and not server["transition"]:
-                self._adopt(key, seen)
+            is_idle = before.get(key, 0) == self._touched[key] and self._touched[key] % 2 == 0
+            if server is not None and is_idle and not server["transition"]:
+                self._adopt_power_state(key, machine)
 
     async def reconcile(self) -> None:
         """At startup, send all servers to the daemon and delete machines without a record."""

@@ -10,9 +10,9 @@ from lab.hetzner.bodies import Body
 from lab.hetzner.errors import invalid_field, limit_exceeded, refused
 from lab.hetzner.store import Record, Store
 
-MOST_SUBNETS = 50
-MOST_ROUTES = 100
-MOST_ATTACHMENTS = 100
+MAX_SUBNETS = 50
+MAX_ROUTES = 100
+MAX_ATTACHMENTS = 100
 
 SUBNET_TYPES = ("cloud", "server", "vswitch")
 
@@ -43,14 +43,16 @@ def new_subnet(network: Record, body: Body) -> Record:
     wanted = read_range(body, "ip_range", longest_prefix=30, required=False)
     vswitch = body.integer("vswitch_id", required=kind == "vswitch")
     body.check()
-    whole = Network(network["ip_range"])
+    network_cidr = Network(network["ip_range"])
     taken = [Network(s["ip_range"]) for s in network["subnets"]]
-    if len(taken) >= MOST_SUBNETS:
-        raise limit_exceeded(["subnets"], f"a network has at most {MOST_SUBNETS} subnets")
+    if len(taken) >= MAX_SUBNETS:
+        raise limit_exceeded(["subnets"], f"a network has at most {MAX_SUBNETS} subnets")
     if wanted is None:
-        wanted = _first_free_24(whole, taken)
-    if not wanted.subnet_of(whole):
-        raise invalid_field("ip_range", f"{wanted} is not within the network's range {whole}")
+        wanted = _first_free_24(network_cidr, taken)
+    if not wanted.subnet_of(network_cidr):
+        raise invalid_field(
+            "ip_range", f"{wanted} is not within the network's range {network_cidr}"
+        )
     routes = [Network(route["destination"]) for route in network["routes"]]
     for other in taken + [route for route in routes if route.prefixlen]:
         if wanted.overlaps(other):
@@ -64,8 +66,12 @@ def new_subnet(network: Record, body: Body) -> Record:
     return {**subnet, "vswitch_id": vswitch} if kind == "vswitch" else subnet
 
 
-def _first_free_24(whole: Network, taken: list[Network]) -> Network:
-    sizes = whole.subnets(new_prefix=24) if whole.prefixlen <= 24 else iter([whole])
+def _first_free_24(network_cidr: Network, taken: list[Network]) -> Network:
+    sizes = (
+        network_cidr.subnets(new_prefix=24)
+        if network_cidr.prefixlen <= 24
+        else iter([network_cidr])
+    )
     for candidate in sizes:
         if not any(candidate.overlaps(other) for other in taken):
             return candidate
@@ -85,8 +91,8 @@ def new_route(network: Record, body: Body) -> Record:
         raise invalid_field("gateway", "is not an address of the network")
     if gateway == addresses.gateway_of(network["ip_range"]) or via == addresses.PUBLIC_GATEWAY:
         raise invalid_field("gateway", "is reserved")
-    if len(network["routes"]) >= MOST_ROUTES:
-        raise limit_exceeded(["routes"], f"a network has at most {MOST_ROUTES} routes")
+    if len(network["routes"]) >= MAX_ROUTES:
+        raise limit_exceeded(["routes"], f"a network has at most {MAX_ROUTES} routes")
     others = [Network(route["destination"]) for route in network["routes"]]
     subnets = (
         [Network(subnet["ip_range"]) for subnet in network["subnets"]] if target.prefixlen else []
@@ -110,15 +116,15 @@ def attachments(store: Store, network: Record) -> list[tuple[str, Record, dict[s
 
 def used_addresses(store: Store, network: Record) -> set[str]:
     """The addresses in use inside the network."""
-    inside = attachments(store, network)
-    used = {attachment["ip"] for _, _, attachment in inside}
-    return used.union(*(attachment.get("alias_ips", []) for _, _, attachment in inside))
+    attached = attachments(store, network)
+    used = {attachment["ip"] for _, _, attachment in attached}
+    return used.union(*(attachment.get("alias_ips", []) for _, _, attachment in attached))
 
 
 def require_room(store: Store, network: Record) -> None:
     """Raise `resource_limit_exceeded` if nothing more can be attached to the network."""
-    if len(attachments(store, network)) >= MOST_ATTACHMENTS:
-        message = f"a network takes at most {MOST_ATTACHMENTS} resources"
+    if len(attachments(store, network)) >= MAX_ATTACHMENTS:
+        message = f"a network takes at most {MAX_ATTACHMENTS} resources"
         raise limit_exceeded(["network_attachments"], message)
 
 
@@ -165,10 +171,10 @@ def checked_address(network: Record, subnets: list[Network], ip: str, used: set[
     address: Address | None = addresses.parse_address(ip)
     if address is None:
         raise invalid_field("ip", f"'{ip}' is not an IPv4 address")
-    home = next((subnet for subnet in subnets if address in subnet), None)
-    if home is None:
+    matching_subnet = next((subnet for subnet in subnets if address in subnet), None)
+    if matching_subnet is None:
         raise invalid_field("ip", f"{ip} is not part of the subnet")
-    if not addresses.is_assignable(address, home, network["ip_range"]):
+    if not addresses.is_assignable(address, matching_subnet, network["ip_range"]):
         raise refused("ip_not_available", f"IP {ip} is reserved")
     if str(address) in used:
         raise refused("ip_not_available", f"IP {ip} is not available")

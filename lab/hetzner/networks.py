@@ -18,11 +18,11 @@ SHARE = 0.05
 
 def view(store: Store, network: Record) -> dict[str, Any]:
     """The network as the API shows it."""
-    inside = attachments(store, network)
+    attached = attachments(store, network)
     return {
         **network,
-        "servers": [record["id"] for kind, record, _ in inside if kind == "server"],
-        "load_balancers": [record["id"] for kind, record, _ in inside if kind == "load_balancer"],
+        "servers": [record["id"] for kind, record, _ in attached if kind == "server"],
+        "load_balancers": [record["id"] for kind, record, _ in attached if kind == "load_balancer"],
     }
 
 
@@ -33,7 +33,7 @@ def _list(call: Call) -> Reply:
 def _create(call: Call) -> Reply:
     body = call.body()
     name = body.text("name", required=True, pattern=NAME)
-    whole = read_range(body, "ip_range", longest_prefix=24)
+    cidr = read_range(body, "ip_range", longest_prefix=24)
     labels = body.labels()
     expose = body.flag("expose_routes_to_vswitch", False)
     subnets = body.children("subnets")
@@ -43,7 +43,7 @@ def _create(call: Call) -> Reply:
     fields: Record = {
         "name": name,
         "created": now(),
-        "ip_range": str(whole),
+        "ip_range": str(cidr),
         "subnets": [],
         "routes": [],
         "protection": {"delete": False},
@@ -75,12 +75,12 @@ def _delete(call: Call) -> Reply:
     network = call.target("network")
     if network["protection"]["delete"]:
         raise protected("network")
-    call.project.require_calm("network", network["id"])
-    inside = attachments(call.store, network)
-    if any(kind == "load_balancer" for kind, _, _ in inside):
+    call.project.require_idle("network", network["id"])
+    attached = attachments(call.store, network)
+    if any(kind == "load_balancer" for kind, _, _ in attached):
         raise refused("service_error", "network has attached resources")
     servers = []
-    for _, record, attachment in inside:
+    for _, record, attachment in attached:
         record["private_net"].remove(attachment)
         servers.append(record["id"])
     call.store.remove("network", network["id"])
@@ -102,33 +102,33 @@ def _change(call: Call, network: Record, command: str) -> Reply:
     ]
     # Update the machines: the default route decides whether they reach the internet.
     work = (lambda: machines.apply_all(servers)) if "route" in command else None
-    return call.started(call.begin(command, subject, share=SHARE, work=work, holds=[subject]))
+    return call.started(call.begin(command, subject, share=SHARE, work=work, locks=[subject]))
 
 
-def _calm(call: Call) -> Record:
+def _idle_network(call: Call) -> Record:
     network = call.target("network")
-    call.project.require_calm("network", network["id"])
+    call.project.require_idle("network", network["id"])
     return network
 
 
 def _add_subnet(call: Call) -> Reply:
-    network = _calm(call)
+    network = _idle_network(call)
     network["subnets"].append(new_subnet(network, call.body()))
     return _change(call, network, "add_subnet")
 
 
 def _delete_subnet(call: Call) -> Reply:
-    network = _calm(call)
+    network = _idle_network(call)
     body = call.body()
     ip_range = str(read_range(body, "ip_range", longest_prefix=32))
     body.check()
     subnet = next((s for s in network["subnets"] if s["ip_range"] == ip_range), None)
     if subnet is None:
         raise not_found("subnet", ip_range)
-    inside = Network(subnet["ip_range"])
+    subnet_cidr = Network(subnet["ip_range"])
     for kind, _, attachment in attachments(call.store, network):
         for text in (attachment["ip"], *attachment.get("alias_ips", [])):
-            if Network(text).subnet_of(inside):
+            if Network(text).subnet_of(subnet_cidr):
                 # The Terraform provider retries on exactly this code and these messages.
                 message = "cannot remove subnet because servers are attached to it"
                 if kind == "load_balancer":
@@ -139,13 +139,13 @@ def _delete_subnet(call: Call) -> Reply:
 
 
 def _add_route(call: Call) -> Reply:
-    network = _calm(call)
+    network = _idle_network(call)
     network["routes"].append(new_route(network, call.body()))
     return _change(call, network, "add_route")
 
 
 def _delete_route(call: Call) -> Reply:
-    network = _calm(call)
+    network = _idle_network(call)
     body = call.body()
     route = {
         "destination": body.text("destination", required=True),
@@ -159,7 +159,7 @@ def _delete_route(call: Call) -> Reply:
 
 
 def _change_ip_range(call: Call) -> Reply:
-    network = _calm(call)
+    network = _idle_network(call)
     body = call.body()
     wider = read_range(body, "ip_range", longest_prefix=24)
     body.check()

@@ -33,30 +33,32 @@ class NodeClient:
 
     Args:
         url: the base URL.
-        patience: seconds for which a refused connection is retried.
+        retry_seconds: how long a refused connection is retried.
     """
 
-    def __init__(self, url: str, patience: float) -> None:
+    def __init__(self, url: str, retry_seconds: float) -> None:
         parts = urlsplit(url)
         self._url = url
         self._host = parts.hostname or "127.0.0.1"
         self._port = parts.port or 80
-        self._patience = patience
+        self._retry_seconds = retry_seconds
         self._threads = ThreadPoolExecutor(max_workers=16, thread_name_prefix="nodes")
 
     async def call(
-        self, method: str, path: str, body: Any = None, *, patience: float | None = None
+        self, method: str, path: str, body: Any = None, *, retry_seconds: float | None = None
     ) -> Any:
         """
         Send a request and return the JSON response, or None for 404 or an empty body.
 
         Raises:
-            NodeUnreachable: the daemon did not respond within `patience` seconds.
+            NodeUnreachable: the daemon did not respond within `retry_seconds`.
             ActionFailed: the daemon rejected the request.
         """
-        deadline = time.monotonic() + (self._patience if patience is None else patience)
+        deadline = time.monotonic() + (
+            self._retry_seconds if retry_seconds is None else retry_seconds
+        )
         loop = asyncio.get_running_loop()
-        told = ""
+        last_logged = ""
         while True:
             try:
                 status, text = await loop.run_in_executor(
@@ -65,9 +67,9 @@ class NodeClient:
                 if status != http.HTTPStatus.SERVICE_UNAVAILABLE:
                     break
                 # The daemon is busy and reports what it waits for. Retry without a timeout.
-                if text != told:
+                if text != last_logged:
                     print(f"hetzner: {method} {path} waits: {text[:300]}", file=sys.stderr)
-                told = text
+                last_logged = text
                 await asyncio.sleep(_BUSY_PAUSE)
             except (OSError, http.client.HTTPException) as error:
                 if time.monotonic() >= deadline:

@@ -12,13 +12,13 @@ from lab.hetzner.labels import parse_selector
 
 Record = dict[str, Any]
 
-DEFAULT_PAGE = 25
-LARGEST_PAGE = 50
+DEFAULT_PAGE_SIZE = 25
+MAX_PAGE_SIZE = 50
 
-__all__ = ["Query", "Record", "narrowed", "ordered", "page_of"]
+__all__ = ["Query", "Record", "filtered", "ordered", "page_of"]
 
 
-def narrowed(records: Iterable[Record], query: Query, exact: Sequence[str] = ()) -> list[Record]:
+def filtered(records: Iterable[Record], query: Query, exact: Sequence[str] = ()) -> list[Record]:
     """
     The records that match the query's filters.
 
@@ -68,7 +68,7 @@ def _positive(query: Query, name: str, default: int) -> int:
 def page_of(records: list[Record], query: Query) -> tuple[list[Record], dict[str, Any]]:
     """One page of the records and the `meta` object that describes it."""
     page = _positive(query, "page", 1)
-    size = min(_positive(query, "per_page", DEFAULT_PAGE), LARGEST_PAGE)
+    size = min(_positive(query, "per_page", DEFAULT_PAGE_SIZE), MAX_PAGE_SIZE)
     last = max(1, -(-len(records) // size))
     meta = {
         "page": page,

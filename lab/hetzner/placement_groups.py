@@ -10,10 +10,10 @@ from lab.hetzner.bodies import NAME
 from lab.hetzner.errors import limit_exceeded, refused
 from lab.hetzner.store import Record, Store
 
-MOST_SERVERS = 10
+MAX_SERVERS = 10
 """Maximum servers in a spread group."""
 
-MOST_GROUPS = 50
+MAX_GROUPS = 50
 """Maximum placement groups in a project."""
 
 
@@ -25,8 +25,8 @@ def view(store: Store, group: Record) -> dict[str, Any]:
 
 def require_room(store: Store, group: Record) -> None:
     """Raise `placement_group_member_limit_reached` if the group is full."""
-    if len(view(store, group)["servers"]) >= MOST_SERVERS:
-        message = f"placement group {group['id']} already has {MOST_SERVERS} servers"
+    if len(view(store, group)["servers"]) >= MAX_SERVERS:
+        message = f"placement group {group['id']} already has {MAX_SERVERS} servers"
         raise refused("placement_group_member_limit_reached", message)
 
 
@@ -44,8 +44,8 @@ def _create(call: Call) -> Reply:
     labels = body.labels()
     body.check()
     call.store.require_free_name("placement_group", name)
-    if len(call.store.all("placement_group")) >= MOST_GROUPS:
-        message = f"a project has at most {MOST_GROUPS} placement groups"
+    if len(call.store.all("placement_group")) >= MAX_GROUPS:
+        message = f"a project has at most {MAX_GROUPS} placement groups"
         raise limit_exceeded(["placement_groups"], message)
     fields = {"name": name, "labels": labels or {}, "type": kind, "created": now()}
     group = call.store.add("placement_group", fields)

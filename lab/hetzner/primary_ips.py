@@ -95,7 +95,7 @@ def _rewire(call: Call, command: str, record: Record, server_id: int) -> Record:
         ("server", server_id),
         share=SHARE,
         work=lambda: machines.apply(server_id),
-        holds=[("server", server_id)],
+        locks=[("server", server_id)],
     )
 
 
@@ -109,29 +109,29 @@ def _create(call: Call) -> Reply:
     name = body.text("name", required=True, pattern=NAME)
     version = body.text("type", required=True, choices=TYPES)
     labels = body.labels()
-    location = body.reference("location")
+    reference = body.reference("location")
     assignee = body.integer("assignee_id")
     body.text("assignee_type", choices=("server",), required=assignee is not None)
     auto_delete = body.flag("auto_delete", False)
     if body.has("datacenter"):
         body.fail("datacenter", "was removed, use location")
-    if assignee is None and location is None and not body.has("datacenter"):
+    if assignee is None and reference is None and not body.has("datacenter"):
         body.fail("location", "Missing data for required field.")
-    place = catalog.lookup(catalog.LOCATIONS, location) if location else None
-    if location and place is None:
-        body.fail("location", f"'{location}' does not exist")
+    location = catalog.lookup(catalog.LOCATIONS, reference) if reference else None
+    if reference and location is None:
+        body.fail("location", f"'{reference}' does not exist")
     body.check()
     call.store.require_free_name("primary_ip", name)
     server = call.store.find("server", assignee) if assignee else None
-    home = place["name"] if place else server["location"] if server else ""
+    location_name = location["name"] if location else server["location"] if server else ""
     if server:
-        _require_assignable(call, server, version, home)
+        _require_assignable(call, server, version, location_name)
     stock.require_room(call.project, primary_ips=1)
     fields = {"name": name, "labels": labels or {}, "auto_delete": auto_delete}
-    record = new(call.project, version or "", home, **fields, assignee_id=assignee)
+    record = new(call.project, version or "", location_name, **fields, assignee_id=assignee)
     action = _rewire(call, "assign_primary_ip", record, server["id"]) if server else None
-    shown = call.project.board.view(action) if action else None
-    return Reply(201, {"primary_ip": view(record), "action": shown})
+    action_view = call.project.board.view(action) if action else None
+    return Reply(201, {"primary_ip": view(record), "action": action_view})
 
 
 def _get(call: Call) -> Reply:
@@ -156,7 +156,7 @@ def _delete(call: Call) -> Reply:
         message = f"primary IP {record['id']} must be unassigned before it can be deleted"
         raise refused("must_be_unassigned", message)
     call.store.remove("primary_ip", record["id"])
-    call.project.hand_back(record)
+    call.project.recycle_address(record)
     return Reply(204)
 
 

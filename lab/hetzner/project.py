@@ -30,21 +30,21 @@ class Project:
         self.file = StateFile(settings.state_file, self.store.dump)
         self.board = ActionBoard(self.store, settings.action_seconds, self.file.touch)
         url = settings.nodes_url
-        client = NodeClient(url, settings.node_patience) if url else None
+        client = NodeClient(url, settings.node_retry_seconds) if url else None
         self.machines = Machines(self.store, client, self._machine_of, self.file.touch)
         self.balancers = Balancers(self.store, client)
         self.rescue = Rescue(self.store, self.faults, settings.rescue_port)
         self._background: set[asyncio.Task[None]] = set()
 
-    def seen_by(self, project: str) -> Project:
+    def scoped_to(self, project: str) -> Project:
         """A view with only one project's objects. All projects share the machines."""
-        one = copy.copy(self)
-        one.store = self.store.of(project)
-        one.board = self.board.on(one.store)
-        return one
+        view = copy.copy(self)
+        view.store = self.store.of(project)
+        view.board = self.board.on(view.store)
+        return view
 
     def _machine_of(self, server: Record) -> dict[str, Any]:
-        return machine_spec.machine_of(self.store.around("server", server["id"]), server)
+        return machine_spec.machine_of(self.store.project_of("server", server["id"]), server)
 
     async def open(self) -> None:
         """Load the saved state, if any, and sync the servers to their machines."""
@@ -75,16 +75,16 @@ class Project:
 
     def require_unlocked(self, kind: str, key: int) -> None:
         """Raise `locked` while an action holds the object."""
-        if self.board.is_held(kind, key):
+        if self.board.is_locked(kind, key):
             raise locked(kind, key)
 
-    def require_calm(self, kind: str, key: int) -> None:
+    def require_idle(self, kind: str, key: int) -> None:
         """Raise `conflict` while an action changes the object."""
-        if self.board.is_held(kind, key):
+        if self.board.is_locked(kind, key):
             raise conflict(kind)
 
     def new_public_ipv4(self, location: str = "") -> str:
-        """The address that was last handed back in `location`, or the pool's next free one."""
+        """The address that was last recycled in `location`, or the pool's next free one."""
         store = self.store.of(None)
         used = {r["ip"] for kind in ("primary_ip", "floating_ip") for r in store.all(kind)}
         used |= {balancer["ipv4"] for balancer in store.all("load_balancer")}
@@ -97,7 +97,7 @@ class Project:
             return address(last)
         return self._next_address("public_ipv4", address, used, 254 * 254)
 
-    def hand_back(self, deleted: Record | None) -> None:
+    def recycle_address(self, deleted: Record | None) -> None:
         """Give a deleted primary IP's address to its location's next order, as Hetzner may."""
         if deleted and deleted["type"] == "ipv4":
             number = addresses.public_number(deleted["ip"])

@@ -61,8 +61,8 @@ class Rescue:
         if self._faults.take("rescue_boots_base_image", "", ""):
             hostname = server["name"]
             key_ids = server["ssh_keys"]
-        found = [self._store.get("ssh_key", key) for key in key_ids]
-        keys = {key["public_key"].split()[1] for key in found if key}
+        ssh_keys = [self._store.get("ssh_key", key) for key in key_ids]
+        keys = {key["public_key"].split()[1] for key in ssh_keys if key}
         shell = partial(run, machine=server, hostname=hostname)
         allows = partial(admits, self._store, server, _SSH_PORT)
         self._running[server["id"]] = _SshServer((address["ip"], self._port), keys, shell, allows)
@@ -172,7 +172,7 @@ def _id_of(schematic: str) -> str:
 
 
 def _answer(shell: _Shell, channel: paramiko.Channel) -> None:
-    said, code = shell(channel.makefile("rb").read().decode())
-    channel.sendall_stderr(said.encode())
+    output, code = shell(channel.makefile("rb").read().decode())
+    channel.sendall_stderr(output.encode())
     channel.send_exit_status(code)
     channel.close()

@@ -39,14 +39,14 @@ def listen(address: str) -> socket.socket:
         )
     # Name the protocol: asyncio disables Nagle's algorithm only on TCP sockets, and with it
     # responses take 40 ms.
-    bound = socket.socket(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP)
-    bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    listener = socket.socket(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP)
+    listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     try:
-        bound.bind((host, int(port)))
+        listener.bind((host, int(port)))
     except OSError:
-        bound.close()
+        listener.close()
         raise
-    return bound
+    return listener
 
 
 def server(settings: Settings) -> uvicorn.Server:

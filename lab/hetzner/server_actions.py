@@ -17,7 +17,7 @@ COPY_SHARE = 0.5
 """Duration of a disk copy, relative to a server creation."""
 
 
-def _done(call: Call, command: str, server: Record, **more: Any) -> Reply:
+def _start_action(call: Call, command: str, server: Record, **more: Any) -> Reply:
     return call.started(call.begin(command, ("server", server["id"])), **more)
 
 
@@ -30,7 +30,7 @@ def _protect(call: Call) -> Reply:
         body.fail("delete", "must have the same value as rebuild")
     body.check()
     server["protection"] = {"delete": delete, "rebuild": rebuild}
-    return _done(call, "change_protection", server)
+    return _start_action(call, "change_protection", server)
 
 
 def _change_dns_ptr(call: Call) -> Reply:
@@ -44,20 +44,20 @@ def _change_dns_ptr(call: Call) -> Reply:
     if address is None:
         raise invalid_field("ip", f"{ip} does not belong to server {server['id']}")
     primary_ips.set_dns_ptr(address, ip, name)
-    return _done(call, "change_dns_ptr", server)
+    return _start_action(call, "change_dns_ptr", server)
 
 
 def _enable_backup(call: Call) -> Reply:
     server = target(call)
     server["backup_window"] = "22-02"
-    return _done(call, "enable_backup", server)
+    return _start_action(call, "enable_backup", server)
 
 
 def _disable_backup(call: Call) -> Reply:
     server = target(call)
     server["backup_window"] = None
     drop_backups(call.store, server["id"])
-    return _done(call, "disable_backup", server)
+    return _start_action(call, "disable_backup", server)
 
 
 def _enable_rescue(call: Call) -> Reply:
@@ -68,23 +68,25 @@ def _enable_rescue(call: Call) -> Reply:
     body.check()
     server["rescue_keys"] = [call.store.find("ssh_key", key)["id"] for key in keys]
     server["rescue_enabled"] = True
-    return _done(call, "enable_rescue", server, root_password=secrets.token_urlsafe(15))
+    return _start_action(call, "enable_rescue", server, root_password=secrets.token_urlsafe(15))
 
 
 def _disable_rescue(call: Call) -> Reply:
     server = target(call)
     server["rescue_enabled"] = False
-    return _done(call, "disable_rescue", server)
+    return _start_action(call, "disable_rescue", server)
 
 
 def _reset_password(call: Call) -> Reply:
-    return _done(call, "reset_password", target(call), root_password=secrets.token_urlsafe(15))
+    return _start_action(
+        call, "reset_password", target(call), root_password=secrets.token_urlsafe(15)
+    )
 
 
 def _request_console(call: Call) -> Reply:
     password = secrets.token_urlsafe(15)
     url = "wss://console.invalid/"
-    return _done(call, "request_console", target(call), wss_url=url, password=password)
+    return _start_action(call, "request_console", target(call), wss_url=url, password=password)
 
 
 def _create_image(call: Call) -> Reply:
@@ -117,7 +119,7 @@ def _create_image(call: Call) -> Reply:
         key,
         share=COPY_SHARE,
         then=lambda: image.update(status="available"),
-        holds=[key],
+        locks=[key],
     )
     return call.started(action, image=image_seed.view(image))
 

@@ -73,7 +73,7 @@ def _rewire(call: Call, command: str, server: Record, network_id: int) -> Reply:
         ("network", network_id),
         share=SHARE,
         work=lambda: machines.apply(key),
-        holds=[("server", key)],
+        locks=[("server", key)],
     )
     return call.started(action)
 
@@ -123,14 +123,14 @@ def _change_alias_ips(call: Call) -> Reply:
     body.check()
     network = call.store.find("network", key or 0)
     old = _attachment(server, key)
-    place = server["private_net"].index(old)
-    server["private_net"][place] = {**old, "alias_ips": []}
+    index = server["private_net"].index(old)
+    server["private_net"][index] = {**old, "alias_ips": []}
     try:
         aliases = _aliases(call, network, wanted or [], set())
     except Exception:
-        server["private_net"][place] = old
+        server["private_net"][index] = old
         raise
-    server["private_net"][place] = {**old, "alias_ips": aliases}
+    server["private_net"][index] = {**old, "alias_ips": aliases}
     return _rewire(call, "change_alias_ips", server, network["id"])
 
 

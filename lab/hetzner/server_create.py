@@ -17,7 +17,7 @@ from lab.hetzner.server_view import view
 from lab.hetzner.servers import forget
 from lab.hetzner.store import Record
 
-MOST_USER_DATA = 32 * 1024
+MAX_USER_DATA = 32 * 1024
 """Maximum size of the user data, in bytes."""
 
 DEFAULT_LOCATIONS = ("fsn1", "nbg1", "hel1", "ash", "hil", "sin")
@@ -55,30 +55,30 @@ def usable_image(call: Call, reference: str, architecture: str) -> Record:
     return image
 
 
-def _place(body: Body, kind: Record, ips: dict[str, Record]) -> str:
+def _choose_location(body: Body, kind: Record, ips: dict[str, Record]) -> str:
     """
     The location: the requested one, or else that of the primary IPs, or else any with the type.
     """
-    sold = {place["name"]: place["available"] for place in kind["locations"]}
+    availability = {offer["name"]: offer["available"] for offer in kind["locations"]}
     wanted = body.reference("location")
     body.check()
     if wanted is None:
-        homes = [ip["location"] for ip in ips.values()] + list(DEFAULT_LOCATIONS)
-        wanted = next((name for name in homes if sold.get(name)), "")
-    place = catalog.lookup(catalog.LOCATIONS, wanted)
-    if place is None:
+        candidates = [ip["location"] for ip in ips.values()] + list(DEFAULT_LOCATIONS)
+        wanted = next((name for name in candidates if availability.get(name)), "")
+    location = catalog.lookup(catalog.LOCATIONS, wanted)
+    if location is None:
         raise invalid_field("location", f"location {wanted} not found")
-    if place["name"] not in sold:
+    if location["name"] not in availability:
         raise unsupported_location()
-    if not sold[place["name"]]:
-        message = f"server type {kind['name']} is not available in {place['name']}"
+    if not availability[location["name"]]:
+        message = f"server type {kind['name']} is not available in {location['name']}"
         raise refused("resource_unavailable", message, 412)
-    return str(place["name"])
+    return str(location["name"])
 
 
-def _own_ips(call: Call, net: Body | None) -> dict[str, Record]:
+def _requested_ips(call: Call, net: Body | None) -> dict[str, Record]:
     """The existing primary IPs that the request names, by type."""
-    found = {}
+    ips = {}
     for version in primary_ips.TYPES:
         key = net.integer(version) if net else None
         if not key:
@@ -89,14 +89,14 @@ def _own_ips(call: Call, net: Body | None) -> dict[str, Record]:
             raise refused("primary_ip_version_mismatch", message, 412)
         if ip["assignee_id"]:
             raise refused("primary_ip_assigned", f"primary IP {key} is already assigned")
-        found[version] = ip
-    return found
+        ips[version] = ip
+    return ips
 
 
 def _checked_user_data(body: Body) -> str:
     user_data = body.text("user_data") or ""
-    if len(user_data.encode()) > MOST_USER_DATA:
-        body.fail("user_data", f"is too long (maximum is {MOST_USER_DATA} bytes)")
+    if len(user_data.encode()) > MAX_USER_DATA:
+        body.fail("user_data", f"is too long (maximum is {MAX_USER_DATA} bytes)")
     return user_data
 
 
@@ -123,8 +123,8 @@ def _create(call: Call) -> Reply:
     store.require_free_name("server", name)
     kind = orderable_type(call, type_name or "")
     image = usable_image(call, image_name or "", kind["architecture"])
-    ips = _own_ips(call, net)
-    location = _place(body, kind, ips)
+    ips = _requested_ips(call, net)
+    location = _choose_location(body, kind, ips)
     for ip in ips.values():
         if ip["location"] != location:
             message = f"primary IP {ip['id']} is in {ip['location']}, the server in {location}"
@@ -136,11 +136,11 @@ def _create(call: Call) -> Reply:
     if group:
         placement_groups.require_room(store, group)
     networks = [store.find("network", key) for key in network_ids]
-    walls = [store.find("firewall", key or 0) for key in firewall_ids]
-    if len(walls) > firewall_match.MOST_ON_A_SERVER:
-        message = f"a server has at most {firewall_match.MOST_ON_A_SERVER} firewalls"
+    firewalls = [store.find("firewall", key or 0) for key in firewall_ids]
+    if len(firewalls) > firewall_match.MAX_FIREWALLS_PER_SERVER:
+        message = f"a server has at most {firewall_match.MAX_FIREWALLS_PER_SERVER} firewalls"
         raise limit_exceeded(["firewalls_per_server"], message)
-    if walls and not versions:
+    if firewalls and not versions:
         message = "firewalls need a server with a public network interface"
         raise refused("private_net_only_server", message)
     ssh_keys = [call.named("ssh_key", key)["id"] for key in keys]
@@ -182,7 +182,7 @@ def _create(call: Call) -> Reply:
     for version in versions:
         ip = ips.get(version) or primary_ips.new(call.project, version, location, auto_delete=True)
         ip["assignee_id"] = key
-    for firewall in walls:
+    for firewall in firewalls:
         resource = {"type": "server", "server": {"id": key}}
         if resource not in firewall["applied_to"]:
             firewall["applied_to"].append(resource)
@@ -211,7 +211,7 @@ def _begin(call: Call, server: Record, start: bool, *, with_password: bool) -> R
         share=1.0,
         work=create,
         late=True,
-        holds=[("server", key)],
+        locks=[("server", key)],
         transition=(server, INITIALIZING),
         next_command="start_server" if start else "",
     )

@@ -10,7 +10,7 @@ from lab.hetzner.errors import protected, refused
 from lab.hetzner.firewall_match import has_public_net
 from lab.hetzner.image_seed import system_of
 from lab.hetzner.primary_ips import require_off
-from lab.hetzner.server_create import MOST_USER_DATA, orderable_type, usable_image
+from lab.hetzner.server_create import MAX_USER_DATA, orderable_type, usable_image
 from lab.hetzner.store import Record
 
 SHARE = 0.5
@@ -24,14 +24,14 @@ def target(call: Call) -> Record:
     return server
 
 
-def _press(
-    call: Call, command: str, verb: str, shown: str | None, then: Callable[[Record], object]
+def _power_action(
+    call: Call, command: str, verb: str, status: str | None, then: Callable[[Record], object]
 ) -> Reply:
     server = target(call)
     key = server["id"]
     machines = call.project.machines
 
-    async def press() -> None:
+    async def switch_power() -> None:
         await machines.power(key, verb)
         if verb in ("poweron", "reboot", "reset"):
             call.project.rescue.boot(server)
@@ -42,19 +42,19 @@ def _press(
         command,
         ("server", key),
         share=SHARE,
-        work=press,
+        work=switch_power,
         then=lambda: then(server),
-        holds=[("server", key)],
-        transition=(server, shown) if shown else None,
+        locks=[("server", key)],
+        transition=(server, status) if status else None,
     )
     return call.started(action)
 
 
-def _turn(power: str) -> Callable[[Record], object]:
+def _set_power(power: str) -> Callable[[Record], object]:
     return lambda server: server.update(power=power)
 
 
-def _leave(_: Record) -> None:
+def _keep_power(_: Record) -> None:
     return None
 
 
@@ -63,25 +63,25 @@ def _poweron(call: Call) -> Reply:
     if not server["private_net"] and not has_public_net(call.store, server):
         message = f"server {server['id']} needs a network interface to be powered on"
         raise refused("service_error", message)
-    return _press(call, "start_server", "poweron", "starting", _turn("on"))
+    return _power_action(call, "start_server", "poweron", "starting", _set_power("on"))
 
 
 def _poweroff(call: Call) -> Reply:
-    return _press(call, "stop_server", "poweroff", "stopping", _turn("off"))
+    return _power_action(call, "stop_server", "poweroff", "stopping", _set_power("off"))
 
 
 def _shutdown(call: Call) -> Reply:
     # The action only confirms that the signal was sent. A machine powers off when its OS reacts.
-    then = _leave if call.project.machines.exist else _turn("off")
-    return _press(call, "shutdown_server", "shutdown", None, then)
+    then = _keep_power if call.project.machines.exist else _set_power("off")
+    return _power_action(call, "shutdown_server", "shutdown", None, then)
 
 
 def _reboot(call: Call) -> Reply:
-    return _press(call, "reboot_server", "reboot", None, _leave)
+    return _power_action(call, "reboot_server", "reboot", None, _keep_power)
 
 
 def _reset(call: Call) -> Reply:
-    return _press(call, "reset_server", "reset", None, _leave)
+    return _power_action(call, "reset_server", "reset", None, _keep_power)
 
 
 def _change_type(call: Call) -> Reply:
@@ -95,12 +95,12 @@ def _change_type(call: Call) -> Reply:
     old = catalog.server_type(server["server_type"])
     new = orderable_type(call, reference or "")
     require_off(server)
-    sold = {place["name"] for place in new["locations"] if place["available"]}
+    available_in = {offer["name"] for offer in new["locations"] if offer["available"]}
     if (
         new["architecture"] != old["architecture"]
         or new["disk"] < server["primary_disk_size"]
         or new["name"] == old["name"]
-        or server["location"] not in sold
+        or server["location"] not in available_in
     ):
         message = f"server type {new['name']} does not fit for server {server['id']}"
         raise refused("invalid_server_type", message)
@@ -122,8 +122,8 @@ def _change_type(call: Call) -> Reply:
         share=1.0,
         work=migrate,
         late=True,
-        then=lambda: _turn("on")(server),
-        holds=[("server", key)],
+        then=lambda: _set_power("on")(server),
+        locks=[("server", key)],
         transition=(server, "migrating"),
     )
     return call.started(action)
@@ -134,8 +134,8 @@ def _rebuild(call: Call) -> Reply:
     body = call.body()
     reference = body.reference("image", required=True)
     user_data = body.text("user_data")
-    if user_data is not None and len(user_data.encode()) > MOST_USER_DATA:
-        body.fail("user_data", f"is too long (maximum is {MOST_USER_DATA} bytes)")
+    if user_data is not None and len(user_data.encode()) > MAX_USER_DATA:
+        body.fail("user_data", f"is too long (maximum is {MAX_USER_DATA} bytes)")
     body.check()
     if server["protection"]["rebuild"]:
         raise protected("server", "rebuild")
@@ -156,7 +156,7 @@ def _rebuild(call: Call) -> Reply:
         share=1.0,
         work=rebuild,
         late=True,
-        holds=[("server", key)],
+        locks=[("server", key)],
         transition=(server, "rebuilding"),
     )
     return call.started(action, root_password=None)

@@ -70,7 +70,7 @@ def _delete(call: Call) -> Reply:
         call.project.rescue.end(key)
         await call.project.machines.destroy(key)
         # Not earlier: the machine listens on the address.
-        call.project.hand_back(address if address and address["auto_delete"] else None)
+        call.project.recycle_address(address if address and address["auto_delete"] else None)
 
     action = call.begin("delete_server", ("server", key), share=SHARE, work=destroy)
     return Reply(200, {"action": call.project.board.view(action)})

@@ -32,5 +32,5 @@ class Settings:
     """Rate limit of one token, refilled evenly over the hour. 0: unlimited."""
     server_limit: int = 250
     """Maximum servers in a project. Further orders fail with `resource_limit_exceeded`."""
-    node_patience: float = 15.0
+    node_retry_seconds: float = 15.0
     """Seconds for which an unreachable machine daemon is retried before the action fails."""

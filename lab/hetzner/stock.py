@@ -12,7 +12,7 @@ from lab.hetzner.store import Record
 
 def server_types(project: Project) -> dict[str, Record]:
     """Return the catalog's server types after the injected retirements and removals."""
-    removed = project.faults.lasting("removed_type")
+    removed = project.faults.persistent("removed_type")
     return {
         name: _with_retirements(project, kind)
         for name, kind in catalog.SERVER_TYPES.items()
@@ -21,13 +21,17 @@ def server_types(project: Project) -> dict[str, Record]:
 
 
 def _with_retirements(project: Project, kind: Record) -> Record:
-    faults = project.faults.lasting("retired")
-    end = {"deprecation": catalog.ANNOUNCED_2025}
+    faults = project.faults.persistent("retired")
+    deprecation = {"deprecation": catalog.ANNOUNCED_2025}
     offers = [dict(offer) for offer in kind["locations"]]
-    ended = [x for x in offers if any(fault.covers(kind["name"], x["name"]) for fault in faults)]
-    for offer in ended:
-        offer.update(end, available=False, recommended=False)
-    everywhere = {**end, "deprecated": True} if ended == offers else {}
+    retired = [
+        offer
+        for offer in offers
+        if any(fault.covers(kind["name"], offer["name"]) for fault in faults)
+    ]
+    for offer in retired:
+        offer.update(deprecation, available=False, recommended=False)
+    everywhere = {**deprecation, "deprecated": True} if retired == offers else {}
     return {**kind, **everywhere, "locations": offers}
 
 
@@ -37,7 +41,7 @@ def listed_types(project: Project) -> dict[str, Record]:
 
 def _listed(project: Project, kind: Record) -> Record:
     """Return a server type with its `available` flags set according to the injected faults."""
-    hidden = project.faults.lasting("listed_unavailable")
+    hidden = project.faults.persistent("listed_unavailable")
 
     def is_available(location: str) -> bool:
         is_hidden = any(fault.covers(kind["name"], location) for fault in hidden)
@@ -75,17 +79,19 @@ def require_room(
     project: Project, *, servers: int = 0, cores: int = 0, primary_ips: int = 0
 ) -> None:
     """Raise `resource_limit_exceeded` unless the project may have this much more."""
-    there = project.store.all("server")
-    limits = project.faults.lasting("limit")
-    used_cores = sum(catalog.server_type(one["server_type"])["cores"] for one in there)
+    existing_servers = project.store.all("server")
+    limits = project.faults.persistent("limit")
+    used_cores = sum(
+        catalog.server_type(server["server_type"])["cores"] for server in existing_servers
+    )
     addresses = len(project.store.all("primary_ip"))
-    most_servers = [project.settings.server_limit, *(one.servers for one in limits)]
+    server_limits = [project.settings.server_limit, *(fault.servers for fault in limits)]
     for name, used, more, allowed in (
-        ("server", len(there), servers, most_servers),
-        ("core", used_cores, cores, [one.cores for one in limits]),
-        ("primary_ip", addresses, primary_ips, [one.primary_ips for one in limits]),
+        ("server", len(existing_servers), servers, server_limits),
+        ("core", used_cores, cores, [fault.cores for fault in limits]),
+        ("primary_ip", addresses, primary_ips, [fault.primary_ips for fault in limits]),
     ):
-        if more > 0 and any(most is not None and used + more > most for most in allowed):
+        if more > 0 and any(limit is not None and used + more > limit for limit in allowed):
             raise limit_exceeded([f"{name}_limit"], f"{name.replace('_', ' ')} limit reached")
 
 
@@ -93,9 +99,11 @@ def _is_sold_out(project: Project, server_type: str, location: str) -> bool:
     # All projects draw from the same stock.
     sold = project.store.of(None).where("server", server_type=server_type, location=location)
     faults = [
-        one for one in project.faults.lasting("sold_out") if one.covers(server_type, location)
+        fault
+        for fault in project.faults.persistent("sold_out")
+        if fault.covers(server_type, location)
     ]
-    return bool(faults) and len(list(sold)) >= min(one.stock for one in faults)
+    return bool(faults) and len(list(sold)) >= min(fault.stock for fault in faults)
 
 
 def _take(project: Project, kind: str, server_type: str, location: str) -> Fault | None:

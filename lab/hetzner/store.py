@@ -53,11 +53,11 @@ class Store:
         view._project = project
         return view
 
-    def around(self, kind: str, key: int) -> Store:
+    def project_of(self, kind: str, key: int) -> Store:
         """The view of the project that owns this object."""
         return self.of(self._owners.get((kind, key), ""))
 
-    def _sees(self, kind: str, record: Record) -> bool:
+    def _is_visible(self, kind: str, record: Record) -> bool:
         return (
             self._project is None
             or (kind == "image" and record["type"] == "system")
@@ -76,7 +76,7 @@ class Store:
     def get(self, kind: str, key: int) -> Record | None:
         """The object, or None."""
         record = self._objects[kind].get(key)
-        return record if record is not None and self._sees(kind, record) else None
+        return record if record is not None and self._is_visible(kind, record) else None
 
     def find(self, kind: str, key: int) -> Record:
         """The object.
@@ -91,7 +91,7 @@ class Store:
 
     def all(self, kind: str) -> list[Record]:
         """All objects of the kind, oldest first."""
-        return [record for record in self._objects[kind].values() if self._sees(kind, record)]
+        return [record for record in self._objects[kind].values() if self._is_visible(kind, record)]
 
     def where(self, kind: str, **values: Any) -> Iterator[Record]:
         """The objects whose fields have exactly these values."""
@@ -111,10 +111,10 @@ class Store:
         self._objects[kind].pop(key, None)
         self._owners.pop((kind, key), None)
 
-    def require_free_name(self, kind: str, name: str | None, but: int = 0) -> None:
-        """Raise `uniqueness_error` if an object other than `with_values` has the name."""
+    def require_free_name(self, kind: str, name: str | None, except_id: int = 0) -> None:
+        """Raise `uniqueness_error` if an object other than `except_id` has the name."""
         for record in self.all(kind):
-            if name is not None and record["name"] == name and record["id"] != but:
+            if name is not None and record["name"] == name and record["id"] != except_id:
                 raise not_unique(kind, "name")
 
     def counts(self) -> dict[str, int]:
@@ -146,6 +146,8 @@ class Store:
             self._objects.update(
                 {kind: {r["id"]: r for r in state.get(kind, [])} for kind in FIRST_IDS}
             )
-            self._owners.update({(kind, key): one for kind, key, one in state.get("owners", [])})
+            self._owners.update(
+                {(kind, key): project for kind, key, project in state.get("owners", [])}
+            )
         except (KeyError, TypeError, AttributeError) as error:
             raise ValueError(f"not a state of the Hetzner emulator: {error}") from None

@@ -21,9 +21,9 @@ TOKEN = "t" * 64
 @contextmanager
 def running(settings: Settings) -> Iterator[str]:
     """Run an emulator on a free port, and yield its root URL without /v1."""
-    bound = serve.listen("127.0.0.1:0")
+    listener = serve.listen("127.0.0.1:0")
     server = serve.server(settings)
-    thread = threading.Thread(target=server.run, kwargs={"sockets": [bound]}, daemon=True)
+    thread = threading.Thread(target=server.run, kwargs={"sockets": [listener]}, daemon=True)
     thread.start()
     deadline = time.monotonic() + 10
     while not server.started and thread.is_alive() and time.monotonic() < deadline:
@@ -31,7 +31,7 @@ def running(settings: Settings) -> Iterator[str]:
     try:
         if not server.started:
             raise RuntimeError("the emulator did not start")
-        yield f"http://127.0.0.1:{bound.getsockname()[1]}"
+        yield f"http://127.0.0.1:{listener.getsockname()[1]}"
     finally:
         server.should_exit = True
         thread.join(timeout=5)
@@ -65,7 +65,7 @@ class FakeMachines:
         """Health of servers by listening port, for all load balancers."""
         self.faults: list[dict[str, Any]] = []
         """The pending faults."""
-        self.waits = 0
+        self.busy_responses = 0
         """Number of server PUTs that get a "busy" response first."""
 
     def answer(self, method: str, path: str, body: Any) -> tuple[int, Any]:
@@ -83,8 +83,8 @@ class FakeMachines:
         if parts == ["servers"]:
             return 200, [{"id": key, "power": m["power"]} for key, m in self.machines.items()]
         key = int(parts[1])
-        if method == "PUT" and self.waits:
-            self.waits -= 1
+        if method == "PUT" and self.busy_responses:
+            self.busy_responses -= 1
             return 503, {"error": "installs Kubernetes"}
         if method == "PUT":
             self.machines[key] = body

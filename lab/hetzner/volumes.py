@@ -35,14 +35,14 @@ def _create(call: Call) -> Reply:
     name = body.text("name", required=True, pattern=NAME)
     size = body.integer("size", required=True, **SIZES)
     labels = body.labels()
-    layout = body.text("format", choices=("ext4", "xfs"))
+    filesystem = body.text("format", choices=("ext4", "xfs"))
     server_id = body.integer("server")
-    location = body.reference("location")
-    if (server_id is None) == (location is None):
+    reference = body.reference("location")
+    if (server_id is None) == (reference is None):
         body.fail("location", "exactly one of location and server is required")
-    place = catalog.lookup(catalog.LOCATIONS, location) if location else None
-    if location and place is None:
-        body.fail("location", f"'{location}' does not exist")
+    location = catalog.lookup(catalog.LOCATIONS, reference) if reference else None
+    if reference and location is None:
+        body.fail("location", f"'{reference}' does not exist")
     body.check()
     call.store.require_free_name("volume", name)
     server = call.store.find("server", server_id) if server_id else None
@@ -51,8 +51,8 @@ def _create(call: Call) -> Reply:
         "size": size,
         "server": server_id,
         "status": "available",
-        "location": place["name"] if place else server["location"] if server else "",
-        "format": layout,
+        "location": location["name"] if location else server["location"] if server else "",
+        "format": filesystem,
         "protection": {"delete": False},
         "labels": labels or {},
         "created": now(),

@@ -11,7 +11,7 @@ from urllib.request import urlopen
 
 Object = dict[str, Any]
 
-_LEFT_OUT = frozenset(
+_OMITTED_KINDS = frozenset(
     [
         "ControllerRevision",
         "Endpoints",
@@ -28,13 +28,13 @@ _LEFT_OUT = frozenset(
 )
 """Omitted kinds: objects that Kubernetes creates, and volumes, which become an emptyDir."""
 
-_OF_THE_API = ("clusterIP", "clusterIPs", "healthCheckNodePort", "loadBalancerClass")
+_ASSIGNED_SERVICE_FIELDS = ("clusterIP", "clusterIPs", "healthCheckNodePort", "loadBalancerClass")
 """Service fields that the original cluster's API server assigned."""
 
-_WAITS = {"image": "lab/box:1", "command": ["/bin/wait"]}
+_IDLE_CONTAINER = {"image": "lab/box:1", "command": ["/bin/wait"]}
 
 
-def fitted(one: Object, replaced: set[str]) -> Object:
+def adapt_to_lab(manifest: Object, replaced: set[str]) -> Object:
     """
     Returns an object adapted for the lab, or an empty dict if the lab does not need it.
 
@@ -42,22 +42,28 @@ def fitted(one: Object, replaced: set[str]) -> Object:
         replaced: Collects the images whose registry is unreachable. An idle placeholder container
             replaces them.
     """
-    metadata = one["metadata"]
-    is_made = "ownerReferences" in metadata or metadata["name"] == "kube-root-ca.crt"
-    if one["kind"] in _LEFT_OUT or metadata.get("namespace") == "kube-system" or is_made:
+    metadata = manifest["metadata"]
+    is_generated = "ownerReferences" in metadata or metadata["name"] == "kube-root-ca.crt"
+    if (
+        manifest["kind"] in _OMITTED_KINDS
+        or metadata.get("namespace") == "kube-system"
+        or is_generated
+    ):
         return {}
-    found = {key: value for key, value in one.items() if key != "status"}
+    adapted = {key: value for key, value in manifest.items() if key != "status"}
     kept = ("name", "namespace", "labels")
-    found["metadata"] = {key: metadata[key] for key in kept if key in metadata}
-    spec = found.get("spec") or {}
-    if one["kind"] == "Service":
-        found["spec"] = {key: value for key, value in spec.items() if key not in _OF_THE_API}
+    adapted["metadata"] = {key: metadata[key] for key in kept if key in metadata}
+    spec = adapted.get("spec") or {}
+    if manifest["kind"] == "Service":
+        adapted["spec"] = {
+            key: value for key, value in spec.items() if key not in _ASSIGNED_SERVICE_FIELDS
+        }
         # Load balancers cannot reach real nodes.
         if spec.get("type") == "LoadBalancer":
-            found["spec"]["type"] = "NodePort"
+            adapted["spec"]["type"] = "NodePort"
     for pod in _pods(spec):
-        _fit_pod(pod, replaced)
-    return found
+        _adapt_pod(pod, replaced)
+    return adapted
 
 
 def _pods(spec: Object) -> Iterator[Object]:
@@ -66,33 +72,40 @@ def _pods(spec: Object) -> Iterator[Object]:
     if "template" in spec:
         pod = spec["template"]["spec"]
         pod.setdefault("volumes", []).extend(
-            {"name": one["metadata"]["name"], "emptyDir": {}}
-            for one in spec.pop("volumeClaimTemplates", ())
+            {"name": claim["metadata"]["name"], "emptyDir": {}}
+            for claim in spec.pop("volumeClaimTemplates", ())
         )
         yield pod
 
 
-def _fit_pod(pod: Object, replaced: set[str]) -> None:
+def _adapt_pod(pod: Object, replaced: set[str]) -> None:
     # The lab has no credentials for private registries.
     pod.pop("imagePullSecrets", None)
     pod["volumes"] = [
-        {"name": one["name"], "emptyDir": {}} if "persistentVolumeClaim" in one else one
-        for one in pod.get("volumes") or ()
+        {"name": volume["name"], "emptyDir": {}} if "persistentVolumeClaim" in volume else volume
+        for volume in pod.get("volumes") or ()
     ]
     # Drop init containers with unreachable images: an idle placeholder would never finish.
-    before = [one for one in pod.pop("initContainers", None) or () if _is_there(one, replaced)]
-    pod["initContainers"] = before
+    init_containers = [
+        container
+        for container in pod.pop("initContainers", None) or ()
+        if _can_pull(container, replaced)
+    ]
+    pod["initContainers"] = init_containers
     pod["containers"] = [
-        one
-        if _is_there(one, replaced)
-        else {**{key: one[key] for key in ("name", "resources") if key in one}, **_WAITS}
-        for one in pod["containers"]
+        container
+        if _can_pull(container, replaced)
+        else {
+            **{key: container[key] for key in ("name", "resources") if key in container},
+            **_IDLE_CONTAINER,
+        }
+        for container in pod["containers"]
     ]
 
 
-def _is_there(container: Object, replaced: set[str]) -> bool:
+def _can_pull(container: Object, replaced: set[str]) -> bool:
     image = container["image"]
-    if _is_reached(_registry(image)):
+    if _is_reachable(_registry(image)):
         return True
     replaced.add(image)
     return False
@@ -104,7 +117,7 @@ def _registry(image: str) -> str:
 
 
 @cache
-def _is_reached(registry: str) -> bool:
+def _is_reachable(registry: str) -> bool:
     try:
         with urlopen(f"https://{registry}/v2/", timeout=5):
             return True

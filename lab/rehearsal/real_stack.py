@@ -20,8 +20,8 @@ from oxide_components.provider.nodes.resources.node import Node
 
 Settings = dict[str, Any]
 
-_DONE = ("update", "succeeded")
-_MADE_UP = "A" * 43 + "="
+_SUCCESSFUL_UPDATE = ("update", "succeeded")
+_SECRET_PLACEHOLDER = "A" * 43 + "="
 """The placeholder for secrets. It is valid both as a string and as a 32-byte Base64 key."""
 
 
@@ -48,53 +48,67 @@ def read(pulumi: PulumiCli) -> RealStack:
     """
     name = pulumi.stack_name().rpartition("/")[2]
     history = json.loads(pulumi.read("stack", "history", "--json", "--page-size=100"))
-    done = [one["config"] for one in history if (one["kind"], one["result"]) == _DONE]
+    deployed_configs = [
+        update["config"]
+        for update in history
+        if (update["kind"], update["result"]) == _SUCCESSFUL_UPDATE
+    ]
     resources = resources_of(exported(pulumi))
     clusters, nodes, kubernetes = (
-        [one["outputs"] for one in resources if one["type"] == kind.type_token]
+        [resource["outputs"] for resource in resources if resource["type"] == kind.type_token]
         for kind in (ClusterIdentity, Node, KubernetesVersion)
     )
-    if not (done and nodes and kubernetes) or len(clusters) != 1:
-        has = ", ".join(one["cluster_name"] for one in clusters if done) or "no deployed cluster"
-        raise LabError(f"a rehearsal needs a stack with one cluster: {name} has {has}")
+    if not (deployed_configs and nodes and kubernetes) or len(clusters) != 1:
+        cluster_names = (
+            ", ".join(identity["cluster_name"] for identity in clusters if deployed_configs)
+            or "no deployed cluster"
+        )
+        raise LabError(f"a rehearsal needs a stack with one cluster: {name} has {cluster_names}")
     project = yaml.safe_load(Path("Pulumi.yaml").read_text())
     file = Path(project.get("stackConfigDir") or "", f"Pulumi.{name}.yaml")
-    written = (yaml.safe_load(file.read_text()) or {}).get("config", {}) if file.exists() else {}
+    file_config = (
+        (yaml.safe_load(file.read_text()) or {}).get("config", {}) if file.exists() else {}
+    )
     unknown: dict[str, None] = {}
 
     def settings(config: Mapping[str, Any]) -> Settings:
-        found = {}
-        for key, one in config.items():
+        values = {}
+        for key, entry in config.items():
             owner, _, setting = key.partition(":")
             if owner == project["name"]:
                 # Pulumi hides the whole mapping that contains a secret. Read its other values from
                 # the file.
-                shown = one.get("objectValue", one.get("value"))
-                found[setting] = _plain(written.get(key)) if one["secret"] else shown
-            if owner != "hcloud" and (one["secret"] or owner != project["name"]):
-                unknown[f"secrets in {key}" if one["secret"] else key] = None
-        return found
+                value = entry.get("objectValue", entry.get("value"))
+                values[setting] = (
+                    _without_secrets(file_config.get(key)) if entry["secret"] else value
+                )
+            if owner != "hcloud" and (entry["secret"] or owner != project["name"]):
+                unknown[f"secrets in {key}" if entry["secret"] else key] = None
+        return values
 
-    recorded = settings(done[0])
+    recorded = settings(deployed_configs[0])
     wanted = settings(json.loads(pulumi.read("config", "--json")))
     # A paused upgrade can leave nodes on an older version. The copy uses the oldest.
-    numbers = {one["talos_version"]: re.findall(r"\d+", one["talos_version"]) for one in nodes}
+    numbers = {node["talos_version"]: re.findall(r"\d+", node["talos_version"]) for node in nodes}
     talos = min(numbers, key=lambda version: [int(number) for number in numbers[version]])
     versions = {"talosVersion": talos, "kubernetesVersion": kubernetes[0]["version"]}
     cluster = clusters[0]["cluster_name"]
-    names = {one["node_name"] for one in nodes}
+    names = {node["node_name"] for node in nodes}
     return RealStack(name, cluster, recorded, wanted, versions, names, list(unknown))
 
 
-def _plain(value: Any) -> Any:
+def _without_secrets(value: Any) -> Any:
     """
     Replaces the secrets in a value with placeholders. Secret list items are dropped, because no
     placeholder is a valid patch.
     """
     if isinstance(value, list):
-        return [_plain(one) for one in value if not _is_secret(one)]
+        return [_without_secrets(child) for child in value if not _is_secret(child)]
     if isinstance(value, dict) and not _is_secret(value):
-        return {key: _MADE_UP if _is_secret(one) else _plain(one) for key, one in value.items()}
+        return {
+            key: _SECRET_PLACEHOLDER if _is_secret(child) else _without_secrets(child)
+            for key, child in value.items()
+        }
     return None if _is_secret(value) else value
 
 

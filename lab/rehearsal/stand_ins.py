@@ -19,7 +19,7 @@ _CHARTS = {
     "csi": "hcloud-csi",
     "metricsServer": "metrics-server",
 }
-_LEFT_OUT = {
+_OMITTED_SETTINGS = {
     "talos": ("image", "schematicId"),
     "cilium": ("gatewayApi", "gatewayApiManifest", "repository"),
     "backup": ("bucket", "schedule", "restoreFrom", "ageKeyFile", "secretsFile"),
@@ -27,43 +27,52 @@ _LEFT_OUT = {
 }
 """Omitted settings: they need external services, secret files or an internet gateway."""
 
-_OF_THE_KERNEL = ("version", "encryption", "hubble")
+_FIXED_ON_REAL_NODES = ("version", "encryption", "hubble")
 """
 Settings that real nodes cannot follow: they have fixed images and use the host's kernel modules.
 """
 
 _KINDS = ("Deployment", "StatefulSet", "PodDisruptionBudget")
-_PLACING = ("affinity", "nodeSelector", "tolerations", "topologySpreadConstraints")
+_SCHEDULING_FIELDS = ("affinity", "nodeSelector", "tolerations", "topologySpreadConstraints")
 """
 The pod fields that affect scheduling. The lab lacks the pod's service account, priority class and
 volumes.
 """
 
 
-def fitted(settings: Settings, unknown: list[str], *, has_real_nodes: bool = False) -> Settings:
+def adapt_to_lab(
+    settings: Settings, unknown: list[str], *, has_real_nodes: bool = False
+) -> Settings:
     """Returns the settings for the lab, and adds the names of omitted settings to `unknown`."""
-    found = deepcopy(settings)
-    left_out = {**_LEFT_OUT, "cilium": (*_LEFT_OUT["cilium"], *has_real_nodes * _OF_THE_KERNEL)}
-    for group in (*left_out, "addons", "rollout"):
-        value = found.get(group)
+    adapted = deepcopy(settings)
+    omitted = {
+        **_OMITTED_SETTINGS,
+        "cilium": (*_OMITTED_SETTINGS["cilium"], *has_real_nodes * _FIXED_ON_REAL_NODES),
+    }
+    for group in (*omitted, "addons", "rollout"):
+        value = adapted.get(group)
         value = yaml.safe_load(value) if isinstance(value, str) else value
-        found[group] = value if isinstance(value, dict) else {}
-        for key in left_out.get(group, ()):
-            if found[group].pop(key, None) and f"{group}.{key}" not in unknown:
+        adapted[group] = value if isinstance(value, dict) else {}
+        for key in omitted.get(group, ()):
+            if adapted[group].pop(key, None) and f"{group}.{key}" not in unknown:
                 unknown.append(f"{group}.{key}")
     chart = paths.REAL_NODES / "chart" if has_real_nodes else "./lab/charts/cilium"
-    found["cilium"]["chart"] = str(chart)
-    found["backup"]["directory"] = "etcd-snapshots"
+    adapted["cilium"]["chart"] = str(chart)
+    adapted["backup"]["directory"] = "etcd-snapshots"
     for name, chart in _CHARTS.items():
-        addon = found["addons"].get(name)
+        addon = adapted["addons"].get(name)
         if isinstance(addon, dict) or str(addon).lower() in ("true", "yes", "on"):
-            own = addon if isinstance(addon, dict) else {}
-            found["addons"][name] = {**own, "repository": "", "chart": f"./lab/charts/{chart}"}
+            addon_settings = addon if isinstance(addon, dict) else {}
+            adapted["addons"][name] = {
+                **addon_settings,
+                "repository": "",
+                "chart": f"./lab/charts/{chart}",
+            }
     # Limit the drain to 60 s. Pods are Ready within seconds here, so a PDB that blocks longer
     # blocks forever.
-    drain = str(found["rollout"].get("drainTimeout"))
-    found["rollout"]["drainTimeout"] = min(int(drain) if drain.isdigit() else 60, 60)
-    return {**found, "adminCidrs": ["127.0.0.0/8"]}
+    drain = str(adapted["rollout"].get("drainTimeout"))
+    adapted["rollout"]["drainTimeout"] = min(int(drain) if drain.isdigit() else 60, 60)
+    return {**adapted, "adminCidrs": ["127.0.0.0/8"]}
 
 
 def place_kubernetes(directory: Path, real: RealStack) -> None:
@@ -76,20 +85,20 @@ def place_kubernetes(directory: Path, real: RealStack) -> None:
     """
     # Small files are placeholder scripts for versions that are not installed yet.
     files = [f for f in paths.KUBERNETES.glob("*/kube-apiserver") if f.stat().st_size > 10_000]
-    there = {one.parent.name[1:].rpartition(".")[0]: one.parent for one in files}
+    installed = {file.parent.name[1:].rpartition(".")[0]: file.parent for file in files}
     for version in (real.versions["kubernetesVersion"], real.wanted.get("kubernetesVersion")):
         minor = re.search(r"\d+\.\d+", str(version))
-        if minor and minor[0] not in there:
+        if minor and minor[0] not in installed:
             raise LabError(f"the lab has no Kubernetes {minor[0]}: try make install-all")
     directory.mkdir(parents=True)
-    for name, own in there.items():
+    for name, build_directory in installed.items():
         for patch in range(50):
-            (directory / f"v{name}.{patch}").symlink_to(own)
+            (directory / f"v{name}.{patch}").symlink_to(build_directory)
 
 
-def objects(file: Path, fit: Callable[[Object], Object] | None = None) -> list[Object]:
+def objects(file: Path, adapt: Callable[[Object], Object] | None = None) -> list[Object]:
     """
-    Reads workloads and PDBs from kubectl's output. With `fit`, converts every object with it
+    Reads workloads and PDBs from kubectl's output. With `adapt`, converts every object with it
     instead.
 
     Raises:
@@ -97,27 +106,40 @@ def objects(file: Path, fit: Callable[[Object], Object] | None = None) -> list[O
     """
     try:
         documents = filter(None, yaml.safe_load_all(file.read_text()))
-        listed = [one for document in documents for one in document.get("items", [document])]
-        return [found for one in listed if (found := (fit or _plain)(one))]
+        manifests = [
+            manifest for document in documents for manifest in document.get("items", [document])
+        ]
+        return [
+            adapted for manifest in manifests if (adapted := (adapt or _scheduling_only)(manifest))
+        ]
     except (ValueError, yaml.YAMLError, AttributeError, KeyError, TypeError):
         raise LabError(f"{file} is not valid output of `kubectl get -o yaml`") from None
 
 
-def _plain(one: Object) -> Object:
+def _scheduling_only(manifest: Object) -> Object:
     """
     Reduces an object to the fields that matter for scheduling and drains. Empty for other kinds.
     """
-    metadata = one["metadata"]
-    if one["kind"] not in _KINDS or metadata.get("namespace") == "kube-system":
+    metadata = manifest["metadata"]
+    if manifest["kind"] not in _KINDS or metadata.get("namespace") == "kube-system":
         return {}
-    spec = one["spec"]
+    spec = manifest["spec"]
     if "template" in spec:
         pod = spec["template"]["spec"]
-        spec["template"]["spec"] = {key: pod[key] for key in _PLACING if key in pod}
+        spec["template"]["spec"] = {key: pod[key] for key in _SCHEDULING_FIELDS if key in pod}
         spec["template"]["spec"]["containers"] = [
-            {"name": each["name"], "image": each["image"], "resources": each.get("resources")}
-            for each in pod["containers"]
+            {
+                "name": container["name"],
+                "image": container["image"],
+                "resources": container.get("resources"),
+            }
+            for container in pod["containers"]
         ]
         spec.pop("volumeClaimTemplates", None)
-    place = {"name": metadata["name"], "namespace": metadata.get("namespace", "default")}
-    return {"apiVersion": one["apiVersion"], "kind": one["kind"], "metadata": place, "spec": spec}
+    identity = {"name": metadata["name"], "namespace": metadata.get("namespace", "default")}
+    return {
+        "apiVersion": manifest["apiVersion"],
+        "kind": manifest["kind"],
+        "metadata": identity,
+        "spec": spec,
+    }

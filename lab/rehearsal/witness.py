@@ -21,25 +21,26 @@ _State = tuple[str, str, bool]
 def watched(kubeconfig: str) -> Iterator[list[Event]]:
     """Yields a list that collects node events while the block runs."""
     api = KubernetesApi(kubeconfig, timeout=2)
-    seen = list[Event]()
+    events = list[Event]()
     before: dict[str, _State] | None = None
 
-    def look() -> None:
+    def poll() -> None:
         nonlocal before
         # The API is down while the only control plane restarts.
         with suppress(ApiUnavailableError):
             after = _nodes(api)
             for node, kind in _differences(before or after, after):
-                seen.append(Event(len(seen), datetime.now(UTC), node, kind, ""))
+                events.append(Event(len(events), datetime.now(UTC), node, kind, ""))
             before = after
 
-    with repeated(look, _INTERVAL):
-        yield seen
+    with repeated(poll, _INTERVAL):
+        yield events
 
 
 def _nodes(api: KubernetesApi) -> dict[str, _State]:
     return {
-        one.name: (one.boot_id, one.kubelet_version, one.is_cordoned) for one in api.list_nodes()
+        node.name: (node.boot_id, node.kubelet_version, node.is_cordoned)
+        for node in api.list_nodes()
     }
 
 
@@ -47,15 +48,15 @@ def _differences(before: dict[str, _State], after: dict[str, _State]) -> Iterato
     """Yields the node and event kind for each change, as the lab's event log would record it."""
     for node in before.keys() - after.keys():
         yield node, "reset-begin"
-    for node, (boot, kubelet, is_out) in after.items():
-        old_boot, old_kubelet, was_out = before.get(node, (boot, kubelet, False))
+    for node, (boot, kubelet, is_cordoned) in after.items():
+        old_boot, old_kubelet, was_cordoned = before.get(node, (boot, kubelet, False))
         if node not in before:
             yield node, "boot-end"
-        elif is_out and not was_out:
+        elif is_cordoned and not was_cordoned:
             yield node, "cordon"
         if boot != old_boot:
             yield node, "reboot-begin"
         if kubelet != old_kubelet:
             yield node, "apply"
-        if was_out and not is_out:
+        if was_cordoned and not is_cordoned:
             yield node, "uncordon"

@@ -26,7 +26,7 @@ class ReleaseServer(ThreadingHTTPServer):
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.files: dict[str, bytes] = {}
         self.faults: dict[str, str] = {}
-        self.asked: list[str] = []
+        self.requested_paths: list[str] = []
         self.end = threading.Event()
 
     def publish(self, release: Release, *programs: str) -> None:
@@ -58,7 +58,7 @@ class _Handler(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         path = self.path.removeprefix("/")
-        self.server.asked.append(path)
+        self.server.requested_paths.append(path)
         fault = self.server.faults.get(path)
         if fault == "silent":
             self.server.end.wait()

@@ -45,7 +45,7 @@ def test_an_unbootstrapped_cluster_has_a_talos_api_but_no_kubernetes(
         assert "bootstrap" in lab.status(IDS[CP])["message"]
 
 
-def test_private_addresses_are_not_for_the_operator_and_unknown_ones_for_no_client(
+def test_an_unknown_node_address_is_unavailable(
     cluster: Cluster,
 ) -> None:
     assert "Unavailable" in refusal(lambda: cluster.talosctl("10.0.0.99", "version"))

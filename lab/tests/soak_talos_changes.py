@@ -39,7 +39,7 @@ def cluster(lab: NodeLab, tmp_path_factory: pytest.TempPathFactory) -> Cluster:
     return make_cluster(lab, tmp_path_factory)
 
 
-def base(cluster: Cluster, node: str, *patches: dict[str, Any]) -> str:
+def config_of(cluster: Cluster, node: str, *patches: dict[str, Any]) -> str:
     """The config of a node with changes."""
     return cluster.config("controlplane" if node == CP else "worker", NAMES[node], *patches)
 
@@ -73,22 +73,22 @@ def taints(cluster: Cluster, node: str) -> list[dict[str, str]]:
 
 @pytest.mark.parametrize("node", [CP, WORKER])
 def test_the_live_config_is_readable_through_a_control_plane(cluster: Cluster, node: str) -> None:
-    applied = list(yaml.safe_load_all(base(cluster, node)))
+    applied = list(yaml.safe_load_all(config_of(cluster, node)))
     assert cluster.live_config(node) == applied
     assert cluster.live_config(node, "persistent") == applied
 
 
 def test_a_dry_run_shows_the_change_and_makes_none(cluster: Cluster) -> None:
-    text = base(cluster, WORKER, {"machine": {"nodeLabels": {"example.org/zone": "a"}}})
-    shown = cluster.apply(WORKER, text, "--mode=no-reboot", "--dry-run")
-    assert "Applied configuration without a reboot (skipped in dry-run)." in shown
-    assert "+        example.org/zone: a" in shown
-    assert cluster.live_config(WORKER) == list(yaml.safe_load_all(base(cluster, WORKER)))
-    same = cluster.apply(WORKER, base(cluster, WORKER), "--mode=no-reboot", "--dry-run")
+    text = config_of(cluster, WORKER, {"machine": {"nodeLabels": {"example.org/zone": "a"}}})
+    output = cluster.apply(WORKER, text, "--mode=no-reboot", "--dry-run")
+    assert "Applied configuration without a reboot (skipped in dry-run)." in output
+    assert "+        example.org/zone: a" in output
+    assert cluster.live_config(WORKER) == list(yaml.safe_load_all(config_of(cluster, WORKER)))
+    same = cluster.apply(WORKER, config_of(cluster, WORKER), "--mode=no-reboot", "--dry-run")
     assert "No changes." in same
 
 
-def test_labels_and_annotations_come_and_go_with_the_config(cluster: Cluster) -> None:
+def test_labels_and_annotations_are_added_and_removed_with_the_config(cluster: Cluster) -> None:
     patch = {
         "machine": {
             "nodeLabels": {"example.org/zone": "a", "node.kubernetes.io/instance-role": "web"},
@@ -96,51 +96,51 @@ def test_labels_and_annotations_come_and_go_with_the_config(cluster: Cluster) ->
         }
     }
     for node in (CP, WORKER):
-        said = cluster.apply(node, base(cluster, node, patch), "--mode=no-reboot")
-        assert "Applied configuration without a reboot" in said
+        output = cluster.apply(node, config_of(cluster, node, patch), "--mode=no-reboot")
+        assert "Applied configuration without a reboot" in output
         eventually("label", lambda n=node: labels(cluster, n).get("example.org/zone") == "a")
-    shown = cluster.nodes()[NAMES[WORKER]]["metadata"]
-    assert shown["labels"]["node.kubernetes.io/instance-role"] == "web"
-    assert shown["annotations"]["example.org/note"] == "b"
+    metadata = cluster.nodes()[NAMES[WORKER]]["metadata"]
+    assert metadata["labels"]["node.kubernetes.io/instance-role"] == "web"
+    assert metadata["annotations"]["example.org/note"] == "b"
     for node in (CP, WORKER):
-        cluster.apply(node, base(cluster, node), "--mode=no-reboot")
+        cluster.apply(node, config_of(cluster, node), "--mode=no-reboot")
         eventually("no label", lambda n=node: "example.org/zone" not in labels(cluster, n))
-    shown = cluster.nodes()[NAMES[WORKER]]["metadata"]
-    assert "example.org/note" not in shown["annotations"]
+    metadata = cluster.nodes()[NAMES[WORKER]]["metadata"]
+    assert "example.org/note" not in metadata["annotations"]
 
 
-def test_a_label_that_a_worker_may_not_set_keeps_all_its_labels_away(
+def test_one_forbidden_label_blocks_all_new_labels_of_a_worker(
     lab: NodeLab, cluster: Cluster
 ) -> None:
     forbidden = "node-role.kubernetes.io/worker"
     patch = {"machine": {"nodeLabels": {forbidden: "", "example.org/zone": "a"}}}
-    cluster.apply(WORKER, base(cluster, WORKER, patch), "--mode=no-reboot")
+    cluster.apply(WORKER, config_of(cluster, WORKER, patch), "--mode=no-reboot")
     reason = "is not allowed to modify labels: node-role.kubernetes.io/worker"
     complains(lab, cluster, IDS[WORKER], WORKER, reason)
     assert not {forbidden, "example.org/zone"} & set(labels(cluster, WORKER))
     assert re.search(r"HEALTH +OK", cluster.talosctl(WORKER, "service", "kubelet"))
-    cluster.apply(CP, base(cluster, CP, patch), "--mode=no-reboot")
+    cluster.apply(CP, config_of(cluster, CP, patch), "--mode=no-reboot")
     eventually("control planes may", lambda: forbidden in labels(cluster, CP))
     for node in (CP, WORKER):
-        cluster.apply(node, base(cluster, node), "--mode=no-reboot")
+        cluster.apply(node, config_of(cluster, node), "--mode=no-reboot")
     eventually("no reason", lambda: "labels" not in lab.status(1002).get("message", ""))
 
 
-def test_taints_of_a_control_plane_come_and_go(cluster: Cluster) -> None:
+def test_control_plane_taints_are_added_and_removed_with_the_config(cluster: Cluster) -> None:
     assert taints(cluster, CP) == [CONTROL_PLANE_TAINT]
-    mine = {"key": "example.org/only", "value": "tests", "effect": "NoSchedule"}
+    taint = {"key": "example.org/only", "value": "tests", "effect": "NoSchedule"}
     patch = {"machine": {"nodeTaints": {"example.org/only": "tests:NoSchedule"}}}
-    cluster.apply(CP, base(cluster, CP, patch), "--mode=no-reboot")
-    eventually("taint", lambda: mine in taints(cluster, CP))
-    cluster.apply(CP, base(cluster, CP), "--mode=no-reboot")
+    cluster.apply(CP, config_of(cluster, CP, patch), "--mode=no-reboot")
+    eventually("taint", lambda: taint in taints(cluster, CP))
+    cluster.apply(CP, config_of(cluster, CP), "--mode=no-reboot")
     eventually("no taint", lambda: taints(cluster, CP) == [CONTROL_PLANE_TAINT])
 
 
 def test_schedulable_control_planes_lose_their_taint_and_get_it_back(cluster: Cluster) -> None:
     patch = {"cluster": {"allowSchedulingOnControlPlanes": True}}
-    cluster.apply(CP, base(cluster, CP, patch), "--mode=no-reboot")
+    cluster.apply(CP, config_of(cluster, CP, patch), "--mode=no-reboot")
     eventually("no taint", lambda: taints(cluster, CP) == [])
-    cluster.apply(CP, base(cluster, CP), "--mode=no-reboot")
+    cluster.apply(CP, config_of(cluster, CP), "--mode=no-reboot")
     eventually("taint", lambda: taints(cluster, CP) == [CONTROL_PLANE_TAINT])
     ready(cluster)
 
@@ -152,26 +152,26 @@ def test_schedulable_control_planes_lose_their_taint_and_get_it_back(cluster: Cl
         {"extraArgs": {"rotate-server-certificates": "true"}},
     ],
 )
-def test_a_change_of_the_kubelet_restarts_it_and_its_node_stays(
+def test_a_kubelet_change_restarts_the_kubelet_without_a_reboot(
     lab: NodeLab, cluster: Cluster, change: dict[str, Any]
 ) -> None:
     before = len(lab.events())
     boot = cluster.boot_id(WORKER)
-    text = base(cluster, WORKER, {"machine": {"kubelet": change}})
+    text = config_of(cluster, WORKER, {"machine": {"kubelet": change}})
     cluster.apply(WORKER, text, "--mode=no-reboot")
     restart = f"{NAMES[WORKER]} kubelet: restarts"
     if not lab.is_real:
         eventually("restart", lambda: any(str(e).endswith(restart) for e in lab.events()[before:]))
     ready(cluster)
     assert cluster.boot_id(WORKER) == boot
-    cluster.apply(WORKER, base(cluster, WORKER), "--mode=no-reboot")
+    cluster.apply(WORKER, config_of(cluster, WORKER), "--mode=no-reboot")
     ready(cluster)
 
 
 def test_a_node_gets_another_address_without_a_reboot(lab: NodeLab, cluster: Cluster) -> None:
     def addresses() -> list[str]:
-        found = cluster.nodes()[NAMES[WORKER]]["status"]["addresses"]
-        return [address["address"] for address in found]
+        node_addresses = cluster.nodes()[NAMES[WORKER]]["status"]["addresses"]
+        return [address["address"] for address in node_addresses]
 
     def is_public() -> bool:
         # A real node sees a different public IP address on its own interface.
@@ -180,10 +180,10 @@ def test_a_node_gets_another_address_without_a_reboot(lab: NodeLab, cluster: Clu
 
     boot = cluster.boot_id(WORKER)
     other = {"nodeIP": {"validSubnets": ["0.0.0.0/0", "!10.0.0.0/8"]}}
-    text = base(cluster, WORKER, {"machine": {"kubelet": other}})
+    text = config_of(cluster, WORKER, {"machine": {"kubelet": other}})
     cluster.apply(WORKER, text, "--mode=no-reboot")
     eventually("the public address", is_public)
-    cluster.apply(WORKER, base(cluster, WORKER), "--mode=no-reboot")
+    cluster.apply(WORKER, config_of(cluster, WORKER), "--mode=no-reboot")
     eventually("the private address", lambda: WORKER in addresses())
     ready(cluster)
     assert cluster.boot_id(WORKER) == boot
@@ -197,7 +197,7 @@ def test_settings_of_a_component_restart_its_pod_with_a_new_version(
     before = pod(cluster, component)
     assert is_ready(before)
     events = len(lab.events())
-    text = base(cluster, CP, {"cluster": {"controllerManager": {"extraArgs": {"v": "1"}}}})
+    text = config_of(cluster, CP, {"cluster": {"controllerManager": {"extraArgs": {"v": "1"}}}})
     watch = subprocess.Popen(
         [
             *("kubectl", f"--kubeconfig={cluster.kubeconfig}", "-n", "kube-system", "get", "pods"),
@@ -220,8 +220,8 @@ def test_settings_of_a_component_restart_its_pod_with_a_new_version(
         ),
     )
     watch.terminate()
-    seen, _ = watch.communicate(timeout=20)
-    assert '"ready": false' in seen
+    watch_output, _ = watch.communicate(timeout=20)
+    assert '"ready": false' in watch_output
     if not lab.is_real:
         steps = [e.detail for e in lab.events()[events:] if e.kind == "static-pod"]
         restarted = {step.partition(" restarts")[0] for step in steps if " restarts" in step}
@@ -233,12 +233,12 @@ def test_an_image_that_cannot_be_pulled_leaves_the_pod_not_ready(
     lab: NodeLab, cluster: Cluster
 ) -> None:
     image = "registry.k8s.io/kube-scheduler:v1.35.99"
-    text = base(cluster, CP, {"cluster": {"scheduler": {"image": image}}})
+    text = config_of(cluster, CP, {"cluster": {"scheduler": {"image": image}}})
     cluster.apply(CP, text, "--mode=no-reboot")
     eventually("not ready", lambda: not is_ready(pod(cluster, "kube-scheduler")))
     if not lab.is_real:
         eventually("reason", lambda: "failed to pull image" in lab.status(1001)["message"])
-    cluster.apply(CP, base(cluster, CP), "--mode=no-reboot")
+    cluster.apply(CP, config_of(cluster, CP), "--mode=no-reboot")
     eventually("ready", lambda: is_ready(pod(cluster, "kube-scheduler")))
 
 
@@ -250,7 +250,7 @@ def test_settings_of_etcd_wait_for_the_next_boot(lab: NodeLab, cluster: Cluster)
             command for command in lab.commands() if "/etcd " in command or "etcd\0" in command
         )
 
-    text = base(cluster, CP, {"cluster": {"etcd": {"extraArgs": {"max-txn-ops": "256"}}}})
+    text = config_of(cluster, CP, {"cluster": {"etcd": {"extraArgs": {"max-txn-ops": "256"}}}})
     cluster.apply(CP, text, "--mode=no-reboot")
     time.sleep(3)
     assert "max-txn-ops" not in settings()
@@ -261,7 +261,7 @@ def test_settings_of_etcd_wait_for_the_next_boot(lab: NodeLab, cluster: Cluster)
 
 def test_static_hosts_change_live(cluster: Cluster) -> None:
     host = {"apiVersion": "v1alpha1", "kind": "StaticHostConfig", "name": "10.0.0.14"}
-    text = base(cluster, WORKER, {**host, "hostnames": [ENDPOINT]})
+    text = config_of(cluster, WORKER, {**host, "hostnames": [ENDPOINT]})
     cluster.apply(WORKER, text, "--mode=no-reboot")
 
     def hosts() -> list[list[str]]:
@@ -269,7 +269,7 @@ def test_static_hosts_change_live(cluster: Cluster) -> None:
         return [line.split() for line in lines]
 
     eventually("host", lambda: ["10.0.0.14", ENDPOINT] in hosts())
-    cluster.apply(WORKER, base(cluster, WORKER), "--mode=no-reboot")
+    cluster.apply(WORKER, config_of(cluster, WORKER), "--mode=no-reboot")
     eventually("no host", lambda: ["10.0.0.14", ENDPOINT] not in hosts())
 
 
@@ -286,12 +286,14 @@ CHANGES = [
 
 
 @pytest.mark.parametrize("patch", CHANGES)
-def test_every_change_is_taken_without_a_reboot(cluster: Cluster, patch: dict[str, Any]) -> None:
+def test_a_config_change_is_applied_without_a_reboot(
+    cluster: Cluster, patch: dict[str, Any]
+) -> None:
     boot = cluster.boot_id(WORKER)
-    text = base(cluster, WORKER, patch)
+    text = config_of(cluster, WORKER, patch)
     cluster.apply(WORKER, text, "--mode=no-reboot")
     assert cluster.live_config(WORKER) == list(yaml.safe_load_all(text))
-    cluster.apply(WORKER, base(cluster, WORKER), "--mode=no-reboot")
+    cluster.apply(WORKER, config_of(cluster, WORKER), "--mode=no-reboot")
     assert cluster.boot_id(WORKER) == boot
 
 
@@ -306,17 +308,19 @@ def test_every_change_is_taken_without_a_reboot(cluster: Cluster, patch: dict[st
 def test_a_config_that_talos_rejects_changes_nothing(
     cluster: Cluster, patch: dict[str, Any], reason: str
 ) -> None:
-    error = refusal(lambda: cluster.apply(WORKER, base(cluster, WORKER, patch), "--mode=no-reboot"))
+    error = refusal(
+        lambda: cluster.apply(WORKER, config_of(cluster, WORKER, patch), "--mode=no-reboot")
+    )
     assert "code = InvalidArgument" in error
     assert reason in error
-    assert cluster.live_config(WORKER) == list(yaml.safe_load_all(base(cluster, WORKER)))
+    assert cluster.live_config(WORKER) == list(yaml.safe_load_all(config_of(cluster, WORKER)))
 
 
 def test_a_staged_config_waits_for_the_next_boot(cluster: Cluster) -> None:
-    text = base(cluster, WORKER, {"machine": {"nodeLabels": {"stage": "two"}}})
-    said = cluster.apply(WORKER, text, "--mode=staged")
-    assert "Staged configuration to be applied after the next reboot" in said
-    old = list(yaml.safe_load_all(base(cluster, WORKER)))
+    text = config_of(cluster, WORKER, {"machine": {"nodeLabels": {"stage": "two"}}})
+    output = cluster.apply(WORKER, text, "--mode=staged")
+    assert "Staged configuration to be applied after the next reboot" in output
+    old = list(yaml.safe_load_all(config_of(cluster, WORKER)))
     new = list(yaml.safe_load_all(text))
     assert cluster.live_config(WORKER) == old
     assert cluster.live_config(WORKER, "persistent") == new

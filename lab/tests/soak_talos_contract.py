@@ -26,14 +26,14 @@ Both = list[tuple[NodeLab, Cluster]]
 SECOND = "10.0.0.12"
 SECOND_ID = 1003
 
-IN_TIME = 20
+QUERY_TIMEOUT = 20
 """Oxide's timeout for a query, in seconds."""
 
-OF_THE_NODE = (
+NODE_COMMANDS = (
     *("version", "read /proc/sys/kernel/random/boot_id", "get machineconfig v1alpha1"),
     *("get extensions", "service kubelet", "service nothing", "list /var/lib/nothing"),
 )
-OF_ETCD = (
+ETCD_COMMANDS = (
     *("service etcd", "list /var/lib/etcd", "etcd members", "etcd status", "etcd snapshot etcd.db"),
     *("etcd downgrade validate 3.5", "etcd downgrade cancel", "etcd remove-member 1"),
 )
@@ -43,83 +43,92 @@ OF_ETCD = (
 def both(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Both]:
     """A control plane and a worker of each kind, before their bootstrap."""
     with ExitStack() as labs:
-        found = []
+        clusters = []
         for kind in ("emulated", "real"):
             lab = labs.enter_context(contextmanager(running)(tmp_path_factory, kind))
             cluster = Cluster(tmp_path_factory.mktemp(kind), lab.public(IDS[CP]))
             put(lab, cluster)
-            found.append((lab, cluster))
-        yield found
+            clusters.append((lab, cluster))
+        yield clusters
 
 
-def answer(cluster: Cluster, node: str, command: str) -> str:
+def response(cluster: Cluster, node: str, command: str) -> str:
     """The exit code, and talosctl's output with numbers masked."""
     try:
-        done = subprocess.run(
+        result = subprocess.run(
             [cluster.binary("talosctl"), "--talosconfig=talosconfig", "-n", node, *command.split()],
             cwd=cluster.directory,
             capture_output=True,
             text=True,
-            timeout=IN_TIME,
+            timeout=QUERY_TIMEOUT,
         )
     except subprocess.TimeoutExpired:
         return "no answer"
     # A service's events differ from run to run.
-    text = done.stdout.partition("\nEVENTS")[0] + done.stderr
+    text = result.stdout.partition("\nEVENTS")[0] + result.stderr
     text = re.sub(r"[\w+/=]{100,}|\b[0-9a-f]{8}-[0-9a-f-]{27}\b|\b[0-9a-f]{6,}\b", "0", text)
     text = re.sub(r"\d+(\.\d+)*( [kM]B)?", "0", text)
     # The error for a powered-off server depends on the network.
     text = re.sub(r'(Error while dialing)[^"]*', r"\1", text)
-    return f"{done.returncode}: " + re.sub(r"[ \t-]+", " ", text)
+    return f"{result.returncode}: " + re.sub(r"[ \t-]+", " ", text)
 
 
 def differences(both: Both, node: str, *commands: str) -> dict[str, list[str]]:
     """The emulated and real responses that differ. Commands run concurrently, because many hang."""
     with ThreadPoolExecutor(2 * len(commands)) as threads:
-        sent = {one: [threads.submit(answer, c, node, one) for _, c in both] for one in commands}
-    answers = {command: [one.result() for one in pair] for command, pair in sent.items()}
-    return {command: pair for command, pair in answers.items() if pair[0] != pair[1]}
+        futures = {
+            command: [threads.submit(response, c, node, command) for _, c in both]
+            for command in commands
+        }
+    responses = {command: [future.result() for future in pair] for command, pair in futures.items()}
+    return {command: pair for command, pair in responses.items() if pair[0] != pair[1]}
 
 
-def agree(both: Both, node: str, *questions: str) -> None:
+def assert_same_responses(both: Both, node: str, *commands: str) -> None:
     """Retry until the responses match: the two kinds of nodes reach a state at different times."""
-    left = questions
+    differing = commands
 
     def same() -> bool:
-        nonlocal left
-        left = differences(both, node, *left)
-        assert not left, left
+        nonlocal differing
+        differing = differences(both, node, *differing)
+        assert not differing, differing
         return True
 
     eventually("the same answers", same)
 
 
-def test_before_the_bootstrap(both: Both) -> None:
-    agree(
-        both, CP, *OF_THE_NODE, *OF_ETCD, "kubeconfig -", "get staticpods", "logs etcd --tail=100"
+def test_emulator_matches_talos_before_bootstrap(both: Both) -> None:
+    assert_same_responses(
+        both,
+        CP,
+        *NODE_COMMANDS,
+        *ETCD_COMMANDS,
+        "kubeconfig -",
+        "get staticpods",
+        "logs etcd --tail=100",
     )
 
 
-def test_a_running_cluster(both: Both) -> None:
+def test_emulator_matches_talos_in_a_running_cluster(both: Both) -> None:
     for _, cluster in both:
         bootstrap(cluster)
 
-    agree(
+    assert_same_responses(
         both,
         CP,
-        *OF_THE_NODE,
-        *OF_ETCD,
+        *NODE_COMMANDS,
+        *ETCD_COMMANDS,
         "kubeconfig -",
         "get staticpods",
         "get nodename",
         "etcd alarm list",
         "bootstrap",
     )
-    agree(both, CP, "bootstrap --recover-from=etcd.db", "etcd leave")
-    agree(both, WORKER, *OF_THE_NODE, *OF_ETCD, "kubeconfig -", "bootstrap")
+    assert_same_responses(both, CP, "bootstrap --recover-from=etcd.db", "etcd leave")
+    assert_same_responses(both, WORKER, *NODE_COMMANDS, *ETCD_COMMANDS, "kubeconfig -", "bootstrap")
 
 
-def test_configs_that_are_taken_and_rejected(both: Both) -> None:
+def test_emulator_matches_talos_on_valid_and_invalid_configs(both: Both) -> None:
     for _, cluster in both:
         files = {
             "good": cluster.config("worker", NAMES[WORKER]),
@@ -133,21 +142,23 @@ def test_configs_that_are_taken_and_rejected(both: Both) -> None:
             (cluster.directory / name).write_text(text)
 
     for mode in ("staged", "no-reboot"):
-        agree(both, WORKER, *(f"apply-config --mode={mode} --file={name}" for name in files))
+        assert_same_responses(
+            both, WORKER, *(f"apply-config --mode={mode} --file={name}" for name in files)
+        )
 
 
-def test_a_missing_image(both: Both) -> None:
+def test_emulator_matches_talos_on_a_missing_installer_image(both: Both) -> None:
     assert not differences(
         both, WORKER, "upgrade --image=registry.invalid/installer/none:v1.14.8 --no-reboot"
     )
 
 
-def test_a_kubelet_that_starts_again(both: Both) -> None:
-    agree(both, WORKER, "service kubelet start")
-    agree(both, WORKER, "service kubelet restart")
+def test_emulator_matches_talos_on_a_kubelet_restart(both: Both) -> None:
+    assert_same_responses(both, WORKER, "service kubelet start")
+    assert_same_responses(both, WORKER, "service kubelet restart")
 
 
-def test_a_worker_that_is_reset(both: Both) -> None:
+def test_emulator_matches_talos_on_a_worker_reset(both: Both) -> None:
     wipe = "--system-labels-to-wipe=STATE --system-labels-to-wipe=EPHEMERAL"
     assert not differences(
         both, WORKER, f"reset --graceful=false --reboot=false {wipe} --wait=false"
@@ -156,42 +167,42 @@ def test_a_worker_that_is_reset(both: Both) -> None:
         "both are off", lambda: all(lab.status(IDS[WORKER])["power"] == "off" for lab, _ in both)
     )
 
-    agree(both, WORKER, "version", "service kubelet")
+    assert_same_responses(both, WORKER, "version", "service kubelet")
 
 
-def two_members(both: Both) -> None:
+def wait_for_two_voters(both: Both) -> None:
     for _, cluster in both:
         eventually(
-            "two votes", lambda c=cluster: answer(c, SECOND, "etcd members").count("false") == 2
+            "two votes", lambda c=cluster: response(c, SECOND, "etcd members").count("false") == 2
         )
 
 
-def test_a_lost_quorum(both: Both) -> None:
+def test_emulator_matches_talos_after_quorum_loss(both: Both) -> None:
     for lab, cluster in both:
         lab.put(SECOND_ID, "demo-cp-2", SECOND, cluster.config("controlplane", "demo-cp-2"))
-    two_members(both)
+    wait_for_two_voters(both)
     for lab, cluster in both:
         lab.call("POST", f"/servers/{SECOND_ID}/actions/poweroff")
-        eventually("no leader", lambda c=cluster: "no leader" in answer(c, CP, "etcd status"))
+        eventually("no leader", lambda c=cluster: "no leader" in response(c, CP, "etcd status"))
 
-    agree(both, CP, *OF_ETCD)
+    assert_same_responses(both, CP, *ETCD_COMMANDS)
 
 
-def test_a_control_plane_that_has_left_etcd(both: Both) -> None:
+def test_emulator_matches_talos_after_a_member_leaves_etcd(both: Both) -> None:
     for lab, _ in both:
         lab.call("POST", f"/servers/{SECOND_ID}/actions/poweron")
-    two_members(both)
+    wait_for_two_voters(both)
 
     assert not differences(both, SECOND, "etcd leave")
-    agree(both, SECOND, *OF_ETCD, "etcd leave")
-    agree(both, CP, "etcd members")
+    assert_same_responses(both, SECOND, *ETCD_COMMANDS, "etcd leave")
+    assert_same_responses(both, CP, "etcd members")
 
 
-def test_a_reboot(both: Both) -> None:
+def test_emulator_matches_talos_on_a_reboot(both: Both) -> None:
     assert not differences(both, SECOND, "reboot --wait=false")
 
 
-def test_a_killed_lab_leaves_nothing_after_its_next_start_and_end(both: Both) -> None:
+def test_a_killed_lab_is_cleaned_up_by_the_next_start_and_stop(both: Both) -> None:
     lab, _ = both[1]
     assert cgroups(lab.directory)
     lab.stop(signal.SIGKILL)

@@ -45,7 +45,7 @@ def test_a_server_without_user_data_waits_in_maintenance_mode(
     lab.call("DELETE", "/servers/1099")
 
 
-def test_nothing_answers_on_a_server_that_went_off_while_it_booted(lab: NodeLab) -> None:
+def test_a_server_powered_off_during_boot_refuses_connections(lab: NodeLab) -> None:
     lab.put(1097, "cut", "10.0.3.97", "")
     for milliseconds in range(30):
         lab.call("POST", "/servers/1097/actions/reset")
@@ -84,43 +84,45 @@ def _install(cluster: Cluster, version: str, schematic: str = "3") -> None:
     cluster.talosctl("10.0.0.11", "upgrade", f"--image={image}", "--no-reboot")
 
 
-def _boots(cluster: Cluster, version: str) -> None:
+def _reboot_into(cluster: Cluster, version: str) -> None:
     before = cluster.boot_id("10.0.0.11")
     cluster.talosctl("10.0.0.11", "reboot", "--wait=false")
     eventually("another boot", lambda: cluster.boot_id("10.0.0.11") != before)
     assert version in cluster.talosctl("10.0.0.11", "version")
 
 
-def test_etcd_goes_back_over_a_minor_only_when_it_is_asked_to(cluster: Cluster) -> None:
-    def runs() -> bool:
-        found = cluster.talosctl("10.0.0.11", "service", "etcd")
-        return re.search(r"^STATE +Running$", found, re.MULTILINE) is not None
+def test_an_etcd_minor_downgrade_must_be_enabled_first(cluster: Cluster) -> None:
+    def etcd_is_running() -> bool:
+        output = cluster.talosctl("10.0.0.11", "service", "etcd")
+        return re.search(r"^STATE +Running$", output, re.MULTILINE) is not None
 
-    def storage(version: str) -> bool:
+    def has_storage_version(version: str) -> bool:
         # Talos never responds to this command if etcd is not running.
-        return runs() and f" {version}.0" in cluster.talosctl("10.0.0.11", "etcd", "status")
+        return etcd_is_running() and f" {version}.0" in cluster.talosctl(
+            "10.0.0.11", "etcd", "status"
+        )
 
     def downgrade(*words: str) -> str:
         return cluster.talosctl("10.0.0.11", "etcd", "downgrade", *words)
 
-    eventually("version of the cluster", lambda: storage("3.7"))
+    eventually("version of the cluster", lambda: has_storage_version("3.7"))
     _install(cluster, "v1.13.13")
-    _boots(cluster, "v1.13.13")
+    _reboot_into(cluster, "v1.13.13")
     log = "is not supported"
     eventually("refusal", lambda: log in cluster.talosctl("10.0.0.11", "logs", "etcd"))
-    assert not runs()
+    assert not etcd_is_running()
 
     _install(cluster, "v1.14.8")
-    _boots(cluster, "v1.14.8")
-    eventually("etcd is back", lambda: storage("3.7"))
+    _reboot_into(cluster, "v1.14.8")
+    eventually("etcd is back", lambda: has_storage_version("3.7"))
     assert "invalid downgrade target" in refusal(lambda: downgrade("validate", "3.5"))
     assert "cancel success" in downgrade("cancel")
     downgrade("validate", "3.6")
     downgrade("enable", "3.6")
-    eventually("older data", lambda: storage("3.6"))
+    eventually("older data", lambda: has_storage_version("3.6"))
     assert "in progress" in refusal(lambda: downgrade("validate", "3.5"))
     downgrade("cancel")
-    eventually("newer data", lambda: storage("3.7"))
+    eventually("newer data", lambda: has_storage_version("3.7"))
 
 
 def test_a_second_installation_leaves_no_old_system_to_fall_back_to(
@@ -145,7 +147,7 @@ def test_a_second_installation_leaves_no_old_system_to_fall_back_to(
         (1014, "bad-ca", "ca", "unknown authority"),
     ],
 )
-def test_a_wrong_config_keeps_a_node_out_and_its_message_says_why(
+def test_a_misconfigured_node_does_not_join_and_reports_the_reason(
     lab: NodeLab, cluster: Cluster, server: int, name: str, change: str, reason: str
 ) -> None:
     text = cluster.config("worker", name)
@@ -176,7 +178,7 @@ def test_a_control_plane_without_a_matching_address_does_not_start_etcd(
     cluster.kubectl("delete", "node", "bad-etcd", "--ignore-not-found")
 
 
-def test_the_firewall_drops_what_no_rule_lets_in(lab: NodeLab, cluster: Cluster) -> None:
+def test_the_firewall_drops_connections_that_no_rule_allows(lab: NodeLab, cluster: Cluster) -> None:
     config = cluster.config("controlplane", "demo-cp-1")
     rule = {"direction": "in", "protocol": "tcp", "port": "50000", "source_ips": ["10.9.0.0/16"]}
     lab.put(1001, "demo-cp-1", "10.0.0.11", config, firewall=[rule])
@@ -212,7 +214,7 @@ def test_a_restarted_daemon_brings_the_cluster_back_from_disk(
     eventually("kept object", lambda: cluster.kubectl("get", "configmap", "kept"))
 
 
-def test_a_killed_daemon_takes_its_children_along(lab: NodeLab) -> None:
+def test_child_processes_exit_when_the_daemon_is_killed(lab: NodeLab) -> None:
     assert lab.children()
     lab.stop(signal.SIGKILL)
     eventually("no children", lambda: lab.children() == [])

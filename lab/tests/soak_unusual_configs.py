@@ -20,7 +20,7 @@ from tests.support.hetzner_steps import finish, new_network, talos
 
 __all__ = ["lab", "shared_lab"]
 
-VIRTUAL = "10.0.0.5"
+VIP = "10.0.0.5"
 
 
 @pytest.fixture
@@ -42,7 +42,7 @@ def manifest() -> Iterator[str]:
         server.shutdown()
 
 
-def test_virtual_address_manifests_by_url_and_a_kubelet_of_a_foreign_cloud(
+def test_a_vip_extra_manifests_and_an_external_cloud_provider_take_effect(
     lab: Lab, manifest: str, tmp_path: Path
 ) -> None:
     cloud = Client(lab.token, api_endpoint=lab.endpoint, poll_interval=0.1)
@@ -50,7 +50,7 @@ def test_virtual_address_manifests_by_url_and_a_kubelet_of_a_foreign_cloud(
     address = cloud.primary_ips.create("ipv4", "unusual", Location("nbg1")).primary_ip
     cluster = Cluster(tmp_path, address.ip)
     cluster.control_planes = ["10.0.0.11"]
-    device = {"interface": "eth1", "vip": {"ip": VIRTUAL, "hcloud": {"apiToken": lab.token}}}
+    device = {"interface": "eth1", "vip": {"ip": VIP, "hcloud": {"apiToken": lab.token}}}
     unusual = {
         "machine": {
             "kubelet": {"extraArgs": {"cloud-provider": "external"}},
@@ -59,7 +59,7 @@ def test_virtual_address_manifests_by_url_and_a_kubelet_of_a_foreign_cloud(
         "cluster": {"extraManifests": [manifest], "extraManifestHeaders": {"X-Key": "sesame"}},
     }
 
-    def server(name: str, ip: str, user_data: str = "", **options: object) -> BoundServer:
+    def create_server(name: str, ip: str, user_data: str = "", **options: object) -> BoundServer:
         created = cloud.servers.create(
             name,
             ServerType("cx33"),
@@ -72,12 +72,12 @@ def test_virtual_address_manifests_by_url_and_a_kubelet_of_a_foreign_cloud(
         finish(created.server.attach_to_network(network, ip=ip))
         return created.server
 
-    def aliases(one: BoundServer) -> list[str]:
-        return list(cloud.servers.get_by_id(one.id).private_net[0].alias_ips)
+    def aliases(server: BoundServer) -> list[str]:
+        return list(cloud.servers.get_by_id(server.id).private_net[0].alias_ips)
 
-    former = server("former", "10.0.0.9")
-    finish(former.change_alias_ips(network, [VIRTUAL]))
-    node = server(
+    former = create_server("former", "10.0.0.9")
+    finish(former.change_alias_ips(network, [VIP]))
+    node = create_server(
         "demo-cp-1",
         "10.0.0.11",
         cluster.config("controlplane", "demo-cp-1", unusual),
@@ -85,12 +85,12 @@ def test_virtual_address_manifests_by_url_and_a_kubelet_of_a_foreign_cloud(
     )
     eventually("bootstrap", lambda: cluster.talosctl("10.0.0.11", "bootstrap") or True)
 
-    eventually("the address moves", lambda: aliases(node) == [VIRTUAL])
+    eventually("the address moves", lambda: aliases(node) == [VIP])
     assert aliases(former) == []
     cluster.fetch_kubeconfig()
     eventually("manifest", lambda: cluster.kubectl("get", "configmap", "fetched"))
     taints = eventually("node", lambda: cluster.nodes()["demo-cp-1"]["spec"]["taints"])
     assert "node.cloudprovider.kubernetes.io/uninitialized" in [taint["key"] for taint in taints]
-    for one in (former, node):
-        finish(one.delete())
+    for server in (former, node):
+        finish(server.delete())
     network.delete()

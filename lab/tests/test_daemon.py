@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from lab import daemon as module
+from lab import daemon as daemon_module
 from lab import procfs
 from lab.daemon import Daemon
 from lab.errors import LabError
@@ -35,7 +35,7 @@ http.server.HTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()
 """
 
 
-def make(tmp_path: Path, port: int, *command: str) -> Daemon:
+def new_daemon(tmp_path: Path, port: int, *command: str) -> Daemon:
     (tmp_path / "serve.py").write_text(SERVER)
     serve = (sys.executable, "serve.py", str(port))
     return Daemon(
@@ -48,7 +48,7 @@ def make(tmp_path: Path, port: int, *command: str) -> Daemon:
 
 
 def test_a_daemon_is_started_once_and_stopped(tmp_path: Path, port: int) -> None:
-    daemon = make(tmp_path, port)
+    daemon = new_daemon(tmp_path, port)
     daemon.start()
     first = daemon.running()
     daemon.start()
@@ -64,17 +64,17 @@ def test_a_daemon_is_started_once_and_stopped(tmp_path: Path, port: int) -> None
     assert not daemon.stop()
 
 
-def test_a_daemon_that_ends_at_once_shows_its_log(tmp_path: Path, port: int) -> None:
-    daemon = make(tmp_path, port, "/bin/sh", "-c", "echo address already in use; exit 1")
+def test_a_daemon_that_exits_at_startup_fails_with_its_log(tmp_path: Path, port: int) -> None:
+    daemon = new_daemon(tmp_path, port, "/bin/sh", "-c", "echo address already in use; exit 1")
 
     with pytest.raises(LabError, match=r"example exited during startup:\n  address already in use"):
         daemon.start()
-    assert daemon.command not in [child.args for child in module._children.values()]
+    assert daemon.command not in [child.args for child in daemon_module._children.values()]
 
 
-def test_another_daemon_at_its_port_is_not_mistaken_for_it(tmp_path: Path, port: int) -> None:
-    other = make(tmp_path, port)
-    daemon = make(tmp_path, port)
+def test_start_fails_if_another_daemon_has_the_port(tmp_path: Path, port: int) -> None:
+    other = new_daemon(tmp_path, port)
+    daemon = new_daemon(tmp_path, port)
     daemon.directory = tmp_path / "second"
     other.start()
     try:
@@ -86,11 +86,11 @@ def test_another_daemon_at_its_port_is_not_mistaken_for_it(tmp_path: Path, port:
         other.stop()
 
 
-def test_a_daemon_that_does_not_answer_is_named(
+def test_start_times_out_if_the_daemon_does_not_respond(
     tmp_path: Path, port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(module, "START_SECONDS", 0.2)
-    daemon = make(tmp_path, port, "sleep", "60")
+    monkeypatch.setattr(daemon_module, "START_SECONDS", 0.2)
+    daemon = new_daemon(tmp_path, port, "sleep", "60")
     try:
         with pytest.raises(LabError, match="example is not responding at http"):
             daemon.start()
@@ -98,32 +98,34 @@ def test_a_daemon_that_does_not_answer_is_named(
         daemon.stop()
 
 
-def test_a_missing_program_names_make_install(tmp_path: Path, port: int) -> None:
+def test_the_error_for_a_missing_program_suggests_make_install(tmp_path: Path, port: int) -> None:
     with pytest.raises(
         LabError, match=r"No such file or directory: /nonexistent \(run `make install"
     ):
-        make(tmp_path, port, "/nonexistent").start()
+        new_daemon(tmp_path, port, "/nonexistent").start()
 
 
 def test_a_recycled_pid_is_left_alone(tmp_path: Path, port: int) -> None:
-    daemon = make(tmp_path, port)
-    with subprocess.Popen(["sleep", "60"]) as stranger:
+    daemon = new_daemon(tmp_path, port)
+    with subprocess.Popen(["sleep", "60"]) as other_process:
         daemon.directory.mkdir()
-        noted = {"pid": stranger.pid, "started": "1@another-boot"}
-        (daemon.directory / "example.pid").write_text(json.dumps(noted))
+        recorded = {"pid": other_process.pid, "started": "1@another-boot"}
+        (daemon.directory / "example.pid").write_text(json.dumps(recorded))
 
         assert daemon.running() is None
         assert not daemon.stop()
-        assert stranger.poll() is None
-        stranger.kill()
+        assert other_process.poll() is None
+        other_process.kill()
 
 
-def test_what_a_daemon_started_ends_with_it(
+def test_stopping_a_daemon_kills_its_children(
     tmp_path: Path, port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(module, "STOP_SECONDS", 0.5)
-    deaf = f"trap '' TERM; sleep 60 & echo $! > child; exec {sys.executable} serve.py {port}"
-    daemon = make(tmp_path, port, "/bin/sh", "-c", deaf)
+    monkeypatch.setattr(daemon_module, "STOP_SECONDS", 0.5)
+    ignores_sigterm = (
+        f"trap '' TERM; sleep 60 & echo $! > child; exec {sys.executable} serve.py {port}"
+    )
+    daemon = new_daemon(tmp_path, port, "/bin/sh", "-c", ignores_sigterm)
     daemon.start()
 
     daemon.stop()
@@ -131,6 +133,6 @@ def test_what_a_daemon_started_ends_with_it(
     child = int((tmp_path / "child").read_text())
     # The kernel takes a moment to remove a killed process.
     deadline = time.monotonic() + 5
-    while procfs.look(child) and time.monotonic() < deadline:
+    while procfs.find_process(child) and time.monotonic() < deadline:
         time.sleep(0.05)
-    assert procfs.look(child) is None
+    assert procfs.find_process(child) is None

@@ -38,22 +38,24 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[ReleaseS
 
 
 @pytest.fixture
-def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
+def short_stall_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     """Shorten the stall timeout, but keep it above the pauses of a busy machine."""
-    monkeypatch.setattr(fetch, "STALL", 2)
+    monkeypatch.setattr(fetch, "STALL_TIMEOUT", 2)
 
 
-def take(name: str, release: Release, *beside: str) -> bool:
+def try_download(name: str, release: Release, *companions: str) -> bool:
     """Returns whether a program was downloaded."""
-    one = Executable(package="", file=paths.BIN / name, release=release, beside=beside)
-    return Downloads(Progress()).install([one]) == []
+    executable = Executable(
+        package="", file=paths.BIN / name, release=release, companions=companions
+    )
+    return Downloads(Progress()).install([executable]) == []
 
 
-def unfinished() -> list[Path]:
+def temporary_dirs() -> list[Path]:
     return list(paths.LAB.glob("build-*"))
 
 
-def test_upstream_publishes_under_these_names(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_release_urls_follow_upstream_naming(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("platform.machine", lambda: "x86_64")
     pulumi = "github.com/pulumi/pulumi/releases/download/v3.250.0"
     talos = "github.com/pulumiverse/pulumi-talos/releases/download/v0.8.1"
@@ -94,15 +96,15 @@ def test_a_checksum_is_found_in_every_form_that_upstream_uses(text: str) -> None
 @pytest.mark.parametrize(
     "text", ["", "<html>Log in</html>", "a" * 63, f"{'a' * 64}  one.tar.gz.sig"]
 )
-def test_what_is_no_checksum_of_a_file_is_not_taken_for_one(text: str) -> None:
+def test_a_malformed_or_unrelated_checksum_is_ignored(text: str) -> None:
     assert releases.checksum_of("one.tar.gz", text) is None
 
 
-def test_a_program_is_unpacked_with_what_it_needs_and_nothing_else(server: ReleaseServer) -> None:
+def test_only_the_program_and_its_companions_are_unpacked(server: ReleaseServer) -> None:
     pulumi = releases.pulumi("v3.250.0")
     server.publish(pulumi, "pulumi", "pulumi-language-go", "pulumi-language-python")
 
-    assert take("pulumi", pulumi, "pulumi-language-python")
+    assert try_download("pulumi", pulumi, "pulumi-language-python")
 
     programs = sorted(paths.BIN.iterdir())
     assert [file.name for file in programs] == ["pulumi", "pulumi-language-python"]
@@ -120,7 +122,7 @@ def test_a_wrong_checksum_keeps_the_old_program(
     paths.BIN.mkdir(parents=True)
     (paths.BIN / "kubectl").write_text("old")
 
-    assert not take("kubectl", kubectl)
+    assert not try_download("kubectl", kubectl)
 
     checksum = hashlib.sha256(PROGRAM).hexdigest()
     assert capsys.readouterr().err.splitlines()[-1] == (
@@ -128,16 +130,16 @@ def test_a_wrong_checksum_keeps_the_old_program(
         "building instead"
     )
     assert (paths.BIN / "kubectl").read_text() == "old"
-    assert unfinished() == []
+    assert temporary_dirs() == []
 
 
 @pytest.mark.parametrize(
     ("fault", "problem"),
     [("cut", "truncated after 500 of 1000 bytes"), ("stalls", "timed out after 2 s")],
 )
-def test_a_download_that_breaks_off_is_told_with_its_address(
+def test_a_truncated_or_stalled_download_is_reported_with_its_url(
     server: ReleaseServer,
-    impatient: None,
+    short_stall_timeout: None,
     capsys: pytest.CaptureFixture[str],
     fault: str,
     problem: str,
@@ -146,29 +148,29 @@ def test_a_download_that_breaks_off_is_told_with_its_address(
     server.publish(talosctl)
     server.faults[talosctl.path] = fault
 
-    assert not take("talosctl", talosctl)
+    assert not try_download("talosctl", talosctl)
 
-    told = f"  talosctl: {server.url}/{talosctl.path}: {problem}; building instead"
-    assert told in capsys.readouterr().err.splitlines()
-    assert unfinished() == []
+    message = f"  talosctl: {server.url}/{talosctl.path}: {problem}; building instead"
+    assert message in capsys.readouterr().err.splitlines()
+    assert temporary_dirs() == []
 
 
-def test_an_answer_that_never_comes_is_given_up(
-    server: ReleaseServer, impatient: None, capsys: pytest.CaptureFixture[str]
+def test_a_request_without_a_response_times_out(
+    server: ReleaseServer, short_stall_timeout: None, capsys: pytest.CaptureFixture[str]
 ) -> None:
     helm = releases.helm("v3.19.5")
     server.publish(helm, "helm")
     server.faults[helm.checksum] = "silent"
 
-    assert not take("helm", helm)
+    assert not try_download("helm", helm)
 
     assert f"{helm.checksum}: timed out after 2 s" in capsys.readouterr().err
 
 
-def test_an_unreachable_server_costs_one_question_and_one_line(
+def test_an_unreachable_server_is_probed_and_reported_once(
     server: ReleaseServer, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr(download, "ANSWER", 0.5)
+    monkeypatch.setattr(download, "PROBE_TIMEOUT", 0.5)
     tools = [
         Executable(package="", file=paths.BIN / "helm", release=releases.helm("v3.19.5")),
         Executable(package="", file=paths.BIN / "etcd", release=releases.etcd("v3.6.9")),
@@ -221,7 +223,7 @@ def test_an_interrupted_download_leaves_nothing(server: ReleaseServer) -> None:
 
 
 @pytest.fixture
-def compiler(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def go_calls(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """Puts only a failing `go` on PATH, and returns the file that logs its calls."""
     calls = tmp_path / "calls"
     calls.touch()
@@ -234,14 +236,14 @@ def compiler(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 @pytest.fixture
-def published(server: ReleaseServer, monkeypatch: pytest.MonkeyPatch) -> ReleaseServer:
+def full_mirror(server: ReleaseServer, monkeypatch: pytest.MonkeyPatch) -> ReleaseServer:
     """A mirror with all that the lab installs."""
     known = dict.fromkeys(releases._KWOK, hashlib.sha256(PROGRAM).hexdigest())
     monkeypatch.setattr(releases, "_KWOK", known)
     programs: dict[Release, list[str]] = defaultdict(list)
-    for one in everything():
-        assert one.release
-        programs[one.release] += one.names
+    for executable in all_executables():
+        assert executable.release
+        programs[executable.release] += executable.names
     for release, names in programs.items():
         server.publish(release, *names)
     return server
@@ -250,71 +252,73 @@ def published(server: ReleaseServer, monkeypatch: pytest.MonkeyPatch) -> Release
 TOOLS = {tool.name for tool in catalog()}
 
 
-def everything() -> list[Executable]:
-    return [one for tool in catalog() for one in tool.executables]
+def all_executables() -> list[Executable]:
+    return [executable for tool in catalog() for executable in tool.executables]
 
 
-def test_where_upstream_can_be_reached_nothing_is_compiled(
-    published: ReleaseServer, compiler: Path
+def test_nothing_is_compiled_if_all_downloads_succeed(
+    full_mirror: ReleaseServer, go_calls: Path
 ) -> None:
     install.install(TOOLS)
 
-    assert compiler.read_text() == ""
-    assert all(one.file.read_bytes() == PROGRAM for one in everything())
+    assert go_calls.read_text() == ""
+    assert all(executable.file.read_bytes() == PROGRAM for executable in all_executables())
     assert (paths.BIN / "pulumi-language-python").read_bytes() == PROGRAM
 
 
-def test_nothing_is_downloaded_twice(published: ReleaseServer, compiler: Path) -> None:
+def test_nothing_is_downloaded_twice(full_mirror: ReleaseServer, go_calls: Path) -> None:
     install.install(TOOLS)
-    published.asked.clear()
+    full_mirror.requested_paths.clear()
     for stamp in paths.STAMPS.iterdir():
         stamp.write_text("made from other pins")
 
     install.install(TOOLS)
 
-    assert published.asked == []
+    assert full_mirror.requested_paths == []
 
 
-def test_what_cannot_be_downloaded_is_built(published: ReleaseServer, compiler: Path) -> None:
-    (helm,) = (one for one in everything() if one.file.name == "helm")
+def test_a_failed_download_falls_back_to_a_build(
+    full_mirror: ReleaseServer, go_calls: Path
+) -> None:
+    (helm,) = (executable for executable in all_executables() if executable.file.name == "helm")
     assert helm.release
-    published.faults[helm.release.path] = "cut"
+    full_mirror.faults[helm.release.path] = "cut"
 
     with pytest.raises(InstallError, match="helm could not be built"):
         install.install(TOOLS)
 
 
-def test_the_setting_build_asks_no_server(
-    published: ReleaseServer, compiler: Path, monkeypatch: pytest.MonkeyPatch
+def test_lab_tools_build_sends_no_request(
+    full_mirror: ReleaseServer, go_calls: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("LAB_TOOLS", "build")
 
     with pytest.raises(InstallError, match="could not be built"):
         install.install(TOOLS)
 
-    assert published.asked == []
+    assert full_mirror.requested_paths == []
 
 
-def test_the_setting_download_calls_no_compiler(
-    server: ReleaseServer, compiler: Path, monkeypatch: pytest.MonkeyPatch
+def test_lab_tools_download_calls_no_compiler(
+    server: ReleaseServer, go_calls: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("LAB_TOOLS", "download")
 
     with pytest.raises(InstallError, match=r"helm: http.*HTTP 404 Not Found\): unset LAB_TOOLS"):
         install.install({"helm"})
 
-    assert compiler.read_text() == ""
+    assert go_calls.read_text() == ""
 
 
-def test_another_value_of_the_setting_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_invalid_lab_tools_value_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("LAB_TOOLS", "source")
 
     with pytest.raises(InstallError, match="LAB_TOOLS=source is neither `download` nor `build`"):
         install.install({"helm"})
 
 
-def test_a_fit_tool_on_path_is_preferred_to_a_download(
-    published: ReleaseServer, compiler: Path, tmp_path: Path
+def test_a_compatible_tool_on_path_is_preferred_to_a_download(
+    full_mirror: ReleaseServer, go_calls: Path, tmp_path: Path
 ) -> None:
     helm = tmp_path / "path" / "helm"
     helm.write_text("#!/bin/sh\necho v3.19.0\n")
@@ -323,11 +327,11 @@ def test_a_fit_tool_on_path_is_preferred_to_a_download(
     install.install({"helm"})
 
     assert (paths.BIN / "helm").readlink() == helm
-    assert published.asked == []
+    assert full_mirror.requested_paths == []
 
 
-def test_archives_of_lab_node_serve_where_its_sources_are_the_same(
-    server: ReleaseServer, compiler: Path, tmp_path: Path
+def test_a_published_lab_node_archive_can_be_installed(
+    server: ReleaseServer, go_calls: Path, tmp_path: Path
 ) -> None:
     (tmp_path / "path" / "go").write_text(
         "#!/bin/sh\n[ $1 = version ] && { echo go1.26.1; exit; }\n"
@@ -339,7 +343,7 @@ def test_archives_of_lab_node_serve_where_its_sources_are_the_same(
 
     release = own_programs().executables[0].release
     assert release
-    assert take("lab-node", release)
+    assert try_download("lab-node", release)
     assert (paths.BIN / "lab-node").read_text() in ("amd64\n", "arm64\n")
 
 

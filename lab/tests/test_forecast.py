@@ -32,7 +32,7 @@ def test_the_time_left_follows_the_speed_of_the_machine(clock, slowness):
             assert minutes == pytest.approx(real_minutes, rel=0.2, abs=1)
 
 
-def test_the_share_grows_across_builds_and_stays_below_100(clock):
+def test_the_percentage_grows_across_builds_and_stays_below_100(clock):
     forecast = Forecast(PACKAGES)
     first = forecast.update("tools", 0)
     texts = []

@@ -37,7 +37,9 @@ sys.exit(foreground.run([sys.executable, "-c", sys.argv[1]], env=os.environ, cwd
 @pytest.mark.parametrize(
     ("script", "code"), [("exit 0", 0), ("exit 7", 7), ("kill -KILL $$", foreground.KILLED)]
 )
-def test_the_exit_code_is_the_commands(script: str, code: int, tmp_path: Path) -> None:
+def test_run_returns_the_exit_code_and_restores_signal_handling(
+    script: str, code: int, tmp_path: Path
+) -> None:
     before = signal.getsignal(signal.SIGINT)
 
     assert foreground.run(["sh", "-c", script], env=os.environ, cwd=tmp_path) == code

@@ -25,7 +25,9 @@ TESTS = [
 
 def _module_of(package: str) -> Path:
     directory = MODULE / package
-    return next(one for one in (directory, *directory.parents) if (one / "go.mod").exists())
+    return next(
+        folder for folder in (directory, *directory.parents) if (folder / "go.mod").exists()
+    )
 
 
 @cache
@@ -52,7 +54,7 @@ def _output(events: list[dict[str, Any]]) -> str:
 
 
 @pytest.mark.parametrize(
-    "module", sorted({_module_of(package) for package, _ in TESTS}), ids=lambda one: one.name
+    "module", sorted({_module_of(package) for package, _ in TESTS}), ids=lambda module: module.name
 )
 def test_go_test_succeeds(module: Path) -> None:
     """Reports failures outside of any single test, such as a compile error."""

@@ -10,11 +10,11 @@ from lab.hetzner import addresses
 from lab.hetzner.addresses import NoAddress
 
 
-def test_public_addresses_start_at_one_one_and_avoid_the_ends_of_each_octet() -> None:
-    given_out = [addresses.public_ipv4("127.16", number) for number in range(300)]
-    assert given_out[0] == "127.16.1.1"
-    assert given_out[253:255] == ["127.16.1.254", "127.16.2.1"]
-    assert len(set(given_out)) == 300
+def test_public_ipv4_addresses_are_sequential_and_skip_0_and_255() -> None:
+    allocated = [addresses.public_ipv4("127.16", number) for number in range(300)]
+    assert allocated[0] == "127.16.1.1"
+    assert allocated[253:255] == ["127.16.1.254", "127.16.2.1"]
+    assert len(set(allocated)) == 300
     with pytest.raises(NoAddress):
         addresses.public_ipv4("127.16", 254 * 254)
 
@@ -25,7 +25,7 @@ def test_ipv6_networks_are_distinct_and_start_after_the_first() -> None:
     assert addresses.first_host("2001:db8:0:1::/64") == "2001:db8:0:1::1"
 
 
-def test_free_addresses_leave_out_routers_and_what_is_used() -> None:
+def test_allocation_skips_gateways_and_used_addresses() -> None:
     first = IPv4Network("10.0.0.0/24")
     second = IPv4Network("10.0.1.0/24")
     assert addresses.first_free(first, "10.0.0.0/21", set()) == "10.0.0.2"
@@ -41,15 +41,15 @@ def test_a_free_address_is_always_assignable_and_unused(
     subnet = IPv4Network(f"10.1.{net}.0/{prefix}")
     used = {str(subnet.network_address + number) for number in taken}
     try:
-        found = addresses.first_free(subnet, "10.0.0.0/8", used)
+        address = addresses.first_free(subnet, "10.0.0.0/8", used)
     except NoAddress:
         assert len(used) == subnet.num_addresses - 3
         return
-    assert found not in used
-    assert addresses.is_assignable(IPv4Address(found), subnet, "10.0.0.0/8")
+    assert address not in used
+    assert addresses.is_assignable(IPv4Address(address), subnet, "10.0.0.0/8")
 
 
-def test_attachments_without_a_choice_prefer_the_last_subnet_of_the_zone() -> None:
+def test_subnets_of_the_zone_are_tried_highest_first() -> None:
     subnets = [
         {"ip_range": "10.0.9.0/24", "network_zone": "eu-central"},
         {"ip_range": "10.0.10.0/24", "network_zone": "eu-central"},
@@ -60,7 +60,7 @@ def test_attachments_without_a_choice_prefer_the_last_subnet_of_the_zone() -> No
 
 
 @pytest.mark.parametrize("text", ["10.0.0.1/24", "10.0.0.0", "fd00::/64", "x", "10.0.0.0/33"])
-def test_ranges_with_host_bits_or_of_other_kinds_are_none(text: str) -> None:
+def test_parse_network_rejects_invalid_ipv4_cidrs(text: str) -> None:
     assert addresses.parse_network(text) is None
 
 

@@ -23,7 +23,9 @@ pytest_plugins = ["tests.support.hetzner_fixtures"]
 PUBLIC_KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEB lab"
 
 
-def test_a_cluster_s_objects_come_up_and_go_without_leftovers(cloud: Client, root: str) -> None:
+def test_cluster_resources_are_created_and_deleted_without_leftovers(
+    cloud: Client, root: str
+) -> None:
     network = new_network(cloud, "10.0.0.0/24", "10.0.1.0/24")
     rule = FirewallRule("in", "tcp", ["192.0.2.0/24"], port="50000", description="Talos API")
     firewall = cloud.firewalls.create("cp", [rule]).firewall
@@ -123,8 +125,8 @@ def test_a_bad_server_is_rejected_with_the_documented_error_and_leaves_nothing(
 ) -> None:
     new_server(cloud, "taken")
     good = {"name": "a", "server_type": "cx33", "image": talos(cloud).id, "location": "nbg1"}
-    answer, body, _ = ask("POST", f"{root}/v1/servers", {**good, **fields})
-    assert (answer, body["error"]["code"]) == (status, code)
+    actual_status, body, _ = ask("POST", f"{root}/v1/servers", {**good, **fields})
+    assert (actual_status, body["error"]["code"]) == (status, code)
     if field:
         assert field in [entry["name"] for entry in body["error"]["details"]["fields"]]
     assert len(cloud.servers.get_all()) == 1
@@ -142,10 +144,10 @@ def test_a_placement_group_takes_ten_servers(cloud: Client) -> None:
     group = cloud.placement_groups.create("g", "spread").placement_group
     for number in range(10):
         cloud.servers.create(f"w-{number}", ServerType("cx23"), talos(cloud), placement_group=group)
-    late = refusal(
+    error_code = refusal(
         cloud.servers.create, "w-10", ServerType("cx23"), talos(cloud), placement_group=group
     )
-    assert late == "placement_group_member_limit_reached"
+    assert error_code == "placement_group_member_limit_reached"
 
 
 def test_firewalls_and_placement_groups_have_their_limits(cloud: Client) -> None:
@@ -166,11 +168,11 @@ def test_firewalls_and_placement_groups_have_their_limits(cloud: Client) -> None
 
 def test_a_rule_may_be_for_any_port(cloud: Client) -> None:
     rule = FirewallRule("in", "tcp", ["0.0.0.0/0"], port="any")
-    made = cloud.firewalls.create("all", [rule]).firewall
-    assert cloud.firewalls.get_by_id(made.id).rules[0].port == "any"
+    firewall = cloud.firewalls.create("all", [rule]).firewall
+    assert cloud.firewalls.get_by_id(firewall.id).rules[0].port == "any"
 
 
-def test_power_type_and_protection_follow_the_rules(slow_cloud: Client) -> None:
+def test_invalid_power_type_and_protection_changes_are_rejected(slow_cloud: Client) -> None:
     cloud = slow_cloud
     server = new_server(cloud, "a")
     assert refusal(server.change_type, ServerType("cx43"), True) == "server_not_stopped"
@@ -191,7 +193,7 @@ def test_power_type_and_protection_follow_the_rules(slow_cloud: Client) -> None:
     assert refusal(server.rebuild, talos(cloud)) == "protected"
 
 
-def test_backups_go_with_the_option_and_with_the_server(cloud: Client) -> None:
+def test_disabling_backups_or_deleting_the_server_deletes_its_backups(cloud: Client) -> None:
     def backups() -> int:
         return len(cloud.images.get_all(type=["backup"]))
 
@@ -206,16 +208,16 @@ def test_backups_go_with_the_option_and_with_the_server(cloud: Client) -> None:
         assert backups() == 0
 
 
-def test_a_server_shows_its_image_as_the_list_of_images_does(cloud: Client, root: str) -> None:
-    made = new_server(cloud, "helper").create_image("made", "snapshot")
-    finish(made.action)
-    server = new_server(cloud, "a", image=made.image)
+def test_the_image_of_a_server_matches_the_images_endpoint(cloud: Client, root: str) -> None:
+    snapshot = new_server(cloud, "helper").create_image("made", "snapshot")
+    finish(snapshot.action)
+    server = new_server(cloud, "a", image=snapshot.image)
 
-    shown = ask("GET", f"{root}/v1/servers/{server.id}")[1]["server"]["image"]
-    assert shown == ask("GET", f"{root}/v1/images/{made.image.id}")[1]["image"]
+    image = ask("GET", f"{root}/v1/servers/{server.id}")[1]["server"]["image"]
+    assert image == ask("GET", f"{root}/v1/images/{snapshot.image.id}")[1]["image"]
 
 
-def test_what_is_protected_is_not_deleted(cloud: Client) -> None:
+def test_a_protected_resource_cannot_be_deleted(cloud: Client) -> None:
     network = new_network(cloud, "10.0.0.0/24")
     balancer = cloud.load_balancers.create(
         "lb", LoadBalancerType("lb11"), location=Location("nbg1"), network=network
@@ -223,20 +225,20 @@ def test_what_is_protected_is_not_deleted(cloud: Client) -> None:
     finish(balancer.action)
     volume = cloud.volumes.create(10, "data", location=Location("nbg1"))
     finish(volume.action)
-    for thing in (balancer.load_balancer, volume.volume, talos(cloud), network):
-        finish(thing.change_protection(delete=True))
-        assert refusal(thing.delete) == "protected"
-        finish(thing.change_protection(delete=False))
-        thing.delete()
+    for resource in (balancer.load_balancer, volume.volume, talos(cloud), network):
+        finish(resource.change_protection(delete=True))
+        assert refusal(resource.delete) == "protected"
+        finish(resource.change_protection(delete=False))
+        resource.delete()
 
 
-def test_the_token_of_another_project_sees_nothing_of_this_one() -> None:
+def test_projects_are_isolated_by_token() -> None:
     settings = Settings(token=TOKEN, other_token="o" * 64, action_seconds=0.01)
     with running(settings) as root:
-        mine = client(root)
+        cloud = client(root)
         other = Client("o" * 64, api_endpoint=f"{root}/v1", poll_interval=0.01)
-        server = new_server(mine, "a")
-        network = new_network(mine, "10.0.0.0/24")
+        server = new_server(cloud, "a")
+        network = new_network(cloud, "10.0.0.0/24")
         assert (
             other.servers.get_all() == other.networks.get_all() == other.primary_ips.get_all() == []
         )
@@ -246,21 +248,21 @@ def test_the_token_of_another_project_sees_nothing_of_this_one() -> None:
         image = other.images.get_by_name_and_architecture("debian-13", "x86")
         twin = new_server(other, "a", image=image)
         assert (twin.id, twin.public_net.ipv4.ip) != (server.id, server.public_net.ipv4.ip)
-        assert [one.id for one in mine.servers.get_all()] == [server.id]
+        assert [listed.id for listed in cloud.servers.get_all()] == [server.id]
         status, body, _ = ask("GET", f"{root}/v1/servers", token="x" * 64)
         assert (status, body["error"]["code"]) == (401, "unauthorized")
 
 
-def test_catalogue_marks_what_can_no_longer_be_ordered(cloud: Client) -> None:
+def test_the_catalog_marks_deprecated_and_unavailable_server_types(cloud: Client) -> None:
     types = {kind.name: kind for kind in cloud.server_types.get_all()}
     cx22 = types["cx22"].locations[0]
     assert cx22.deprecation.unavailable_after.year == 2025
-    assert {place.location.name: place.available for place in types["cpx11"].locations} == {
+    assert {location.location.name: location.available for location in types["cpx11"].locations} == {
         "fsn1": False, "nbg1": False, "hel1": False, "ash": True, "hil": True, "sin": True,
     }  # fmt: skip
-    assert [place.deprecation for place in types["cx33"].locations] == [None] * 3
+    assert [location.deprecation for location in types["cx33"].locations] == [None] * 3
     assert types["cax11"].architecture == "arm"
-    assert {place.network_zone for place in cloud.locations.get_all()} == {
+    assert {location.network_zone for location in cloud.locations.get_all()} == {
         "eu-central", "us-east", "us-west", "ap-southeast",
     }  # fmt: skip
     assert [kind.name for kind in cloud.load_balancer_types.get_all()] == ["lb11", "lb21", "lb31"]

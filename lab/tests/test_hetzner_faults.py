@@ -15,7 +15,7 @@ def test_a_fault_is_used_up_after_its_count() -> None:
     assert faults.planned == []
 
 
-def test_a_fault_without_an_end_stays_until_cleared() -> None:
+def test_a_fault_with_count_zero_stays_until_cleared() -> None:
     faults = Faults()
     faults.plan({"kind": "delay", "count": 0})
     assert all(faults.take("delay", "GET", "/x") for _ in range(5))
@@ -33,7 +33,7 @@ def test_a_fault_without_an_end_stays_until_cleared() -> None:
         ("GET", "/servers", {}, False),
     ],
 )
-def test_missing_stock_is_limited_to_a_type_and_a_place(
+def test_no_stock_matches_only_its_server_type_and_location(
     method: str, path: str, body: dict[str, str], hit: bool
 ) -> None:
     faults = Faults()
@@ -42,7 +42,7 @@ def test_missing_stock_is_limited_to_a_type_and_a_place(
 
 
 @pytest.mark.parametrize("fields", [{"kind": "x"}, {"kind": "error", "what": 1}, {}])
-def test_nonsense_is_rejected(fields: dict[str, object]) -> None:
+def test_an_invalid_fault_is_rejected(fields: dict[str, object]) -> None:
     with pytest.raises((ValueError, TypeError)):
         Faults().plan(fields)
     with pytest.raises(re.error):

@@ -21,7 +21,9 @@ def test_a_sixth_firewall_is_accepted_but_not_applied(cloud: Client) -> None:
     server = new_server(cloud, "a")
     sixth.reload()
 
-    assert [one.firewall.id for one in server.public_net.firewalls] == [one.id for one in five]
+    assert [applied.firewall.id for applied in server.public_net.firewalls] == [
+        firewall.id for firewall in five
+    ]
     assert not sixth.applied_to[0].applied_to_resources
 
 

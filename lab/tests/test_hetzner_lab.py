@@ -27,7 +27,7 @@ from tests.support.hetzner_steps import finish, new_server, refusal, talos
 pytest_plugins = ["tests.support.hetzner_fixtures"]
 
 
-def test_actions_can_be_asked_for_in_bulk_and_by_object(cloud: Client, root: str) -> None:
+def test_actions_are_listed_by_id_and_by_resource(cloud: Client, root: str) -> None:
     created = cloud.servers.create("a", ServerType("cx33"), talos(cloud))
     ids = [created.action.id, created.next_actions[0].id]
     query = "&".join(f"id={key}" for key in ids)
@@ -41,33 +41,33 @@ def test_actions_can_be_asked_for_in_bulk_and_by_object(cloud: Client, root: str
     assert ask("GET", f"{root}/v1/actions")[0] == 410
 
 
-def test_faults_hit_the_requests_they_are_planned_for(cloud: Client, root: str) -> None:
-    def plan(**fault: Any) -> None:
+def test_injected_faults_affect_matching_requests(cloud: Client, root: str) -> None:
+    def inject_fault(**fault: Any) -> None:
         assert ask("POST", f"{root}/_lab/faults", fault)[0] == 201
 
-    plan(kind="no_stock", server_type="cx33", count=1)
+    inject_fault(kind="no_stock", server_type="cx33", count=1)
     assert refusal(new_server, cloud, "a") == "resource_unavailable"
-    plan(kind="error", method="GET", path="^/networks", status=503, count=2)
+    inject_fault(kind="error", method="GET", path="^/networks", status=503, count=2)
     assert refusal(cloud.networks.get_all) == "unavailable"
-    plan(kind="action_fails", method="POST", path="^/servers$", code="action_failed")
+    inject_fault(kind="action_fails", method="POST", path="^/servers$", code="action_failed")
     with pytest.raises(ActionFailedException):
         new_server(cloud, "b")
-    plan(kind="lost_response", method="POST", path="^/networks$")
+    inject_fault(kind="lost_response", method="POST", path="^/networks$")
     with pytest.raises((ConnectionError, RemoteDisconnected)):
         ask("POST", f"{root}/v1/networks", {"name": "lost", "ip_range": "10.0.0.0/16"})
     assert ask("DELETE", f"{root}/_lab/faults")[0] == 200
     assert [network.name for network in cloud.networks.get_all()] == ["lost"]
-    plan(kind="delay", seconds=0.1)
+    inject_fault(kind="delay", seconds=0.1)
     began = time.monotonic()
     ask("GET", f"{root}/v1/locations")
     assert time.monotonic() - began >= 0.1
-    plan(kind="rate_limit", seconds=30)
+    inject_fault(kind="rate_limit", seconds=30)
     status, body, headers = ask("GET", f"{root}/v1/servers")
     assert (status, body["error"]["code"]) == (429, "rate_limit_exceeded")
     assert headers["RateLimit-Remaining"] == "0"
-    plan(kind="gateway", status=503)
-    with urllib.request.urlopen(f"{root}/_lab/health") as answer:
-        assert answer.status == 200
+    inject_fault(kind="gateway", status=503)
+    with urllib.request.urlopen(f"{root}/_lab/health") as response:
+        assert response.status == 200
     assert refusal(cloud.servers.get_all) == "503"
     assert ask("POST", f"{root}/_lab/faults", {"kind": "slow_boot", "server": "*"})[0] == 422
 
@@ -78,7 +78,7 @@ def lab(tmp_path: Path) -> Iterator[Lab]:
         yield started
 
 
-def test_faults_are_planned_listed_and_cleared_with_the_command_line(lab: Lab) -> None:
+def test_faults_are_injected_listed_and_cleared_from_the_command_line(lab: Lab) -> None:
     def fault(*arguments: str) -> str:
         command = [sys.executable, "-m", "lab", "fault", *arguments]
         return subprocess.run(
@@ -97,15 +97,15 @@ def test_requests_are_counted_by_template_and_limited_by_token(root: str) -> Non
     assert body["requests"] == {"GET /servers/{id}": 1}
     assert ask("DELETE", f"{root}/_lab/requests")[1]["total"] == 0
     with running(Settings(token="", requests_per_hour=2)) as other:
-        seen = [ask("GET", f"{other}/v1/locations", token="a") for _ in range(3)]
-        assert [status for status, _, _ in seen] == [200, 200, 429]
-        assert [headers["RateLimit-Remaining"] for _, _, headers in seen] == ["1", "0", "0"]
+        responses = [ask("GET", f"{other}/v1/locations", token="a") for _ in range(3)]
+        assert [status for status, _, _ in responses] == [200, 200, 429]
+        assert [headers["RateLimit-Remaining"] for _, _, headers in responses] == ["1", "0", "0"]
         assert ask("GET", f"{other}/v1/locations", token="b")[0] == 200
         ask("DELETE", f"{other}/_lab/requests")
         assert ask("GET", f"{other}/v1/locations", token="a")[0] == 200
 
 
-def test_errors_have_the_api_s_form(root: str) -> None:
+def test_errors_have_the_status_and_code_of_the_hetzner_api(root: str) -> None:
     for request, status, code in (
         (("GET", "/v1/servers", None, "wrong"), 401, "unauthorized"),
         (("GET", "/v1/servers", None, ""), 401, "unauthorized"),
@@ -116,6 +116,6 @@ def test_errors_have_the_api_s_form(root: str) -> None:
         (("POST", "/v1/servers", b"[]", TOKEN), 400, "json_error"),
     ):
         method, path, body, token = request
-        answer, error, _ = ask(method, root + path, body, token)
-        assert (answer, error["error"]["code"]) == (status, code), request
+        actual_status, error, _ = ask(method, root + path, body, token)
+        assert (actual_status, error["error"]["code"]) == (status, code), request
         assert re.match(r"\S", error["error"]["message"])

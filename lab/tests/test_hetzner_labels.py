@@ -37,13 +37,13 @@ def test_a_selector_selects_as_documented(selector: str, expected: bool) -> None
 
 
 @pytest.mark.parametrize("selector", ["", ",", "a=b=c", "a in b", "-x", "a,,b", "a=b c"])
-def test_what_is_no_selector_is_rejected(selector: str) -> None:
+def test_an_invalid_selector_is_rejected(selector: str) -> None:
     with pytest.raises(ValueError, match="invalid label selector"):
         parse_selector(selector)
 
 
 @given(st.dictionaries(WORDS, WORDS, min_size=1, max_size=5))
-def test_labels_are_selected_by_the_equality_of_each_of_them(labels: dict[str, str]) -> None:
+def test_a_selector_matches_only_if_all_terms_match(labels: dict[str, str]) -> None:
     selector = ",".join(f"{key}={value}" for key, value in labels.items())
     assert parse_selector(selector)(labels)
     missing = dict(list(labels.items())[1:])
@@ -51,14 +51,14 @@ def test_labels_are_selected_by_the_equality_of_each_of_them(labels: dict[str, s
 
 
 @pytest.mark.parametrize("key", ["a", "a.b-c_d", "example.com/a", "A" * 63])
-def test_good_keys_are_accepted(key: str) -> None:
+def test_a_valid_label_key_is_accepted(key: str) -> None:
     assert problem_with_key(key) is None
 
 
 @pytest.mark.parametrize(
     "key", ["", "-a", "a-", "a b", "a" * 64, "/a", "a/", "Ex_ample/a", "hetzner.cloud/a"]
 )
-def test_bad_keys_are_named(key: str) -> None:
+def test_the_error_for_an_invalid_label_key_names_the_key(key: str) -> None:
     assert key in (problem_with_key(key) or "")
 
 

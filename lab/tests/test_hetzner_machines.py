@@ -32,7 +32,7 @@ def machines() -> Iterator[tuple[FakeMachines, str]]:
 
 def settings(url: str, state: Path | None = None, seconds: float = 0.02) -> Settings:
     return Settings(
-        token=TOKEN, nodes_url=url, state_file=state, action_seconds=seconds, node_patience=0.1
+        token=TOKEN, nodes_url=url, state_file=state, action_seconds=seconds, node_retry_seconds=0.1
     )
 
 
@@ -44,7 +44,7 @@ def wait_for_sync(root: str) -> None:
     raise AssertionError("machines were not synced")
 
 
-def test_a_machine_is_described_as_the_server_was_ordered(
+def test_the_machine_spec_matches_the_ordered_server(
     machines: tuple[FakeMachines, str],
 ) -> None:
     fake, url = machines
@@ -91,7 +91,9 @@ def test_a_machine_is_described_as_the_server_was_ordered(
     }
 
 
-def test_a_machine_starts_when_its_server_is_made(machines: tuple[FakeMachines, str]) -> None:
+def test_a_machine_exists_only_after_its_server_is_created(
+    machines: tuple[FakeMachines, str],
+) -> None:
     fake, url = machines
     with running(settings(url, seconds=1.5)) as root:
         cloud = client(root)
@@ -104,11 +106,11 @@ def test_a_machine_starts_when_its_server_is_made(machines: tuple[FakeMachines, 
         assert fake.machines[created.server.id]["firewall"] == []
 
 
-def test_a_creation_lasts_as_long_as_its_machine_waits(
+def test_server_creation_retries_while_the_node_daemon_is_busy(
     machines: tuple[FakeMachines, str], capsys: pytest.CaptureFixture[str]
 ) -> None:
     fake, url = machines
-    fake.waits = 2
+    fake.busy_responses = 2
     with running(settings(url)) as root:
         server = new_server(client(root), "a")
         assert fake.machines[server.id]["power"] == "on"
@@ -148,15 +150,15 @@ def test_a_changed_route_reaches_running_machines(machines: tuple[FakeMachines, 
         assert fake.machines[server.id]["private"][0]["gateway"] == ""
 
 
-def test_buttons_are_pressed_and_a_machine_that_went_off_by_itself_stays_off(
+def test_power_actions_are_forwarded_and_a_halted_machine_stays_off(
     machines: tuple[FakeMachines, str],
 ) -> None:
     fake, url = machines
     with running(settings(url)) as root:
         cloud = client(root)
         server = new_server(cloud, "a")
-        for press in (server.reboot, server.reset, server.power_off, server.power_on):
-            finish(press())
+        for power_action in (server.reboot, server.reset, server.power_off, server.power_on):
+            finish(power_action())
         verbs = [path.rsplit("/", 1)[1] for method, path in fake.calls if method == "POST"]
         assert verbs == ["reboot", "reset", "poweroff", "poweron"]
         fake.machines[server.id]["power"] = "off"
@@ -192,7 +194,7 @@ def test_faults_of_machines_are_forwarded(machines: tuple[FakeMachines, str]) ->
         assert fake.faults == []
 
 
-def test_after_a_restart_objects_are_kept_and_machines_are_handed_over_again(
+def test_a_restart_keeps_resources_and_resyncs_machines(
     machines: tuple[FakeMachines, str], tmp_path: Path
 ) -> None:
     fake, url = machines
@@ -216,7 +218,7 @@ def test_after_a_restart_objects_are_kept_and_machines_are_handed_over_again(
         assert new_server(cloud, "new").id == 1003
 
 
-def test_what_was_running_at_a_restart_is_finished(tmp_path: Path) -> None:
+def test_a_server_creation_interrupted_by_a_restart_succeeds(tmp_path: Path) -> None:
     with fake_machines() as (fake, url):
         state = tmp_path / "hetzner.json"
         with running(settings(url, state, seconds=30)) as root:
@@ -244,9 +246,11 @@ def test_a_hundred_servers_come_up_together_quickly(
         user_data = "x" * 11_000
 
         def create(number: int) -> None:
-            own = Client(TOKEN, api_endpoint=f"{root}/v1", poll_interval=0.2)
+            thread_client = Client(TOKEN, api_endpoint=f"{root}/v1", poll_interval=0.2)
             name = f"w-{number}"
-            created = own.servers.create(name, ServerType("cx23"), image, user_data=user_data)
+            created = thread_client.servers.create(
+                name, ServerType("cx23"), image, user_data=user_data
+            )
             finish(created.action, *created.next_actions)
 
         began = time.monotonic()
@@ -256,7 +260,7 @@ def test_a_hundred_servers_come_up_together_quickly(
         assert len(fake.machines) == 100
 
 
-def test_the_program_stops_on_sigterm_at_once_and_rejects_foreign_addresses(
+def test_the_emulator_exits_on_sigterm_and_listens_only_on_loopback(
     tmp_path: Path,
 ) -> None:
     state = tmp_path / "hetzner.json"

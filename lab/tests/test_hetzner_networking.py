@@ -18,7 +18,7 @@ from tests.support.hetzner_steps import finish, new_network, new_server, refusal
 pytest_plugins = ["tests.support.hetzner_fixtures"]
 
 
-def test_addresses_are_freed_with_a_server_unless_they_were_the_user_s(cloud: Client) -> None:
+def test_deleting_a_server_deletes_only_its_automatic_primary_ips(cloud: Client) -> None:
     ip = cloud.primary_ips.create("ipv4", "kept", Location("nbg1")).primary_ip
     server = new_server(cloud, "a", public_net=ServerCreatePublicNetwork(ipv4=ip))
     assert len(cloud.primary_ips.get_all()) == 2
@@ -113,7 +113,7 @@ def test_firewalls_follow_label_selectors_and_keep_their_limits(cloud: Client) -
     assert refusal(private.power_on) == "service_error"
 
 
-def test_networks_check_their_ranges(slow_cloud: Client) -> None:
+def test_networks_reject_invalid_cidrs_and_concurrent_changes(slow_cloud: Client) -> None:
     cloud = slow_cloud
     network = new_network(cloud, "10.0.0.0/24")
     for bad in ("10.0.0.128/25", "10.0.8.0/24", "10.0.1.0/31", "10.0.1.1/24"):

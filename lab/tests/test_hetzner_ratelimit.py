@@ -32,7 +32,7 @@ def test_the_bucket_never_holds_more_than_its_size() -> None:
     assert [bucket.take() for _ in range(3)] == [True, True, False]
 
 
-def test_without_a_limit_nothing_is_rejected_or_announced() -> None:
+def test_a_limit_of_zero_allows_all_requests_and_sends_no_headers() -> None:
     bucket = Bucket(0, Clock(), Clock())
     assert all(bucket.take() for _ in range(10_000))
     assert bucket.headers() == {}

@@ -16,15 +16,15 @@ def test_ids_are_not_used_again_even_after_a_restart() -> None:
     first = store.add("server", {"name": "a"})
     assert first["id"] == 1001
     store.remove("server", first["id"])
-    again = Store()
-    again.load(store.dump())
-    assert again.add("server", {"name": "b"})["id"] == 1002
+    reloaded = Store()
+    reloaded.load(store.dump())
+    assert reloaded.add("server", {"name": "b"})["id"] == 1002
 
 
-def test_a_name_is_taken_for_others_only() -> None:
+def test_a_name_conflicts_only_with_another_object_of_the_same_kind() -> None:
     store = Store()
     key = store.add("network", {"name": "a"})["id"]
-    store.require_free_name("network", "a", but=key)
+    store.require_free_name("network", "a", except_id=key)
     store.require_free_name("firewall", "a")
     with pytest.raises(ApiError, match="already used"):
         store.require_free_name("network", "a")
@@ -33,23 +33,25 @@ def test_a_name_is_taken_for_others_only() -> None:
 def test_an_object_is_found_by_its_name_before_its_id() -> None:
     store = Store()
     plain = store.add("ssh_key", {"name": "me"})
-    odd = store.add("ssh_key", {"name": str(plain["id"])})
-    assert store.named("ssh_key", str(plain["id"])) is odd
-    assert store.named("ssh_key", str(odd["id"])) is odd
+    named_like_an_id = store.add("ssh_key", {"name": str(plain["id"])})
+    assert store.named("ssh_key", str(plain["id"])) is named_like_an_id
+    assert store.named("ssh_key", str(named_like_an_id["id"])) is named_like_an_id
     assert store.named("ssh_key", "nobody") is None
 
 
-def test_a_project_s_objects_stay_its_own_after_a_restart() -> None:
+def test_objects_keep_their_project_after_a_restart() -> None:
     store = Store()
     first = store.of("")
     other = store.of("other")
     key = other.add("network", {"name": "a"})["id"]
     first.require_free_name("network", "a")
-    again = Store()
-    seen = {name: again.of(name) for name in ("", "other")}
-    again.load(store.dump())
-    assert seen[""].all("network") == []
-    assert seen["other"].get("network", key) == again.around("network", key).find("network", key)
+    reloaded = Store()
+    views = {name: reloaded.of(name) for name in ("", "other")}
+    reloaded.load(store.dump())
+    assert views[""].all("network") == []
+    assert views["other"].get("network", key) == reloaded.project_of("network", key).find(
+        "network", key
+    )
 
 
 @pytest.mark.parametrize("text", ["", "[]", "{}", '{"next": 5, "counters": {}}'])
@@ -58,7 +60,7 @@ def test_a_damaged_state_is_rejected_with_a_reason(text: str) -> None:
         Store().load(text)
 
 
-def test_the_file_is_the_owner_s_only_and_replaced_as_a_whole(tmp_path: Path) -> None:
+def test_the_state_file_is_replaced_with_mode_0600(tmp_path: Path) -> None:
     path = tmp_path / "new" / "state.json"
     write_private(path, "old")
     path.chmod(0o644)

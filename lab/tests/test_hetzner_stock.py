@@ -16,22 +16,20 @@ from tests.support.hetzner_steps import finish, new_server, refusal
 pytest_plugins = ["tests.support.hetzner_fixtures"]
 
 
-def plan(root: str, kind: str, **fields: Any) -> None:
+def inject_fault(root: str, kind: str, **fields: Any) -> None:
     assert ask("POST", f"{root}/_lab/faults", {"kind": kind, **fields})[0] == 201
 
 
-def listed_in(cloud: Client, name: str) -> set[str]:
+def available_in(cloud: Client, name: str) -> set[str]:
     offers = cloud.server_types.get_by_name(name).locations
     return {offer.location.name for offer in offers if offer.available}
 
 
-def test_stock_ends_per_type_and_location_and_returns_with_a_deletion(
-    cloud: Client, root: str
-) -> None:
-    plan(root, "sold_out", server_type="cx*,cax*", location="nbg1", stock=1)
+def test_a_type_sells_out_per_location_until_a_server_is_deleted(cloud: Client, root: str) -> None:
+    inject_fault(root, "sold_out", server_type="cx*,cax*", location="nbg1", stock=1)
     first = new_server(cloud, "a")
-    assert listed_in(cloud, "cx33") == {"fsn1", "hel1"}
-    assert "nbg1" in listed_in(cloud, "cx23") & listed_in(cloud, "cpx32")
+    assert available_in(cloud, "cx33") == {"fsn1", "hel1"}
+    assert "nbg1" in available_in(cloud, "cx23") & available_in(cloud, "cpx32")
     assert refusal(new_server, cloud, "b") == "resource_unavailable"
     new_server(cloud, "b", location=Location("fsn1"))
     finish(first.delete())
@@ -41,41 +39,41 @@ def test_stock_ends_per_type_and_location_and_returns_with_a_deletion(
 def test_a_type_is_retired_and_then_removed_while_its_servers_stay(
     cloud: Client, root: str
 ) -> None:
-    plan(root, "retired", server_type="cx33", location="nbg1")
-    assert listed_in(cloud, "cx33") == {"fsn1", "hel1"}
+    inject_fault(root, "retired", server_type="cx33", location="nbg1")
+    assert available_in(cloud, "cx33") == {"fsn1", "hel1"}
     assert refusal(new_server, cloud, "a") == "resource_unavailable"
     new_server(cloud, "a", location=Location("fsn1"))
-    plan(root, "removed_type", server_type="cx33")
+    inject_fault(root, "removed_type", server_type="cx33")
     assert cloud.server_types.get_by_name("cx33") is None
     assert refusal(new_server, cloud, "b", location=Location("fsn1")) == "invalid_input"
     assert cloud.servers.get_by_name("a").server_type.name == "cx33"
 
 
-def test_the_flag_can_be_wrong_in_both_directions(cloud: Client, root: str) -> None:
-    plan(root, "listed_unavailable", server_type="cx33", location="nbg1")
-    plan(root, "no_stock", location="fsn1", count=0, after=1)
-    assert listed_in(cloud, "cx33") == {"fsn1", "hel1"}
+def test_the_available_flag_can_be_wrong_in_both_directions(cloud: Client, root: str) -> None:
+    inject_fault(root, "listed_unavailable", server_type="cx33", location="nbg1")
+    inject_fault(root, "no_stock", location="fsn1", count=0, after=1)
+    assert available_in(cloud, "cx33") == {"fsn1", "hel1"}
     new_server(cloud, "a")
     new_server(cloud, "b", location=Location("fsn1"))
     assert refusal(new_server, cloud, "c", location=Location("fsn1")) == "resource_unavailable"
 
 
 def test_a_listed_type_is_refused_as_unsupported(cloud: Client, root: str) -> None:
-    plan(root, "unsupported_location", server_type="cx33", location="nbg1")
-    assert "nbg1" in listed_in(cloud, "cx33")
+    inject_fault(root, "unsupported_location", server_type="cx33", location="nbg1")
+    assert "nbg1" in available_in(cloud, "cx33")
     new_server(cloud, "a", location=Location("fsn1"))
     order = {"name": "b", "server_type": "cx33", "image": "debian-13", "location": "nbg1"}
 
-    status, answer, _ = ask("POST", f"{root}/v1/servers", order)
+    status, body, _ = ask("POST", f"{root}/v1/servers", order)
 
-    assert (status, answer["error"]["code"]) == (422, "invalid_input")
-    assert answer["error"]["message"] == "unsupported location for server type"
-    assert answer["error"]["details"] == {}
+    assert (status, body["error"]["code"]) == (422, "invalid_input")
+    assert body["error"]["message"] == "unsupported location for server type"
+    assert body["error"]["details"] == {}
     new_server(cloud, "b")
 
 
 def test_an_accepted_order_vanishes_with_its_addresses(cloud: Client, root: str) -> None:
-    plan(root, "order_vanishes", server_type="cx33")
+    inject_fault(root, "order_vanishes", server_type="cx33")
     with pytest.raises(ActionFailedException):
         new_server(cloud, "a")
     assert cloud.servers.get_all() == cloud.primary_ips.get_all() == []
@@ -86,14 +84,16 @@ def test_an_accepted_order_vanishes_with_its_addresses(cloud: Client, root: str)
 def test_an_order_beyond_a_limit_is_rejected(
     cloud: Client, root: str, limit: dict[str, int]
 ) -> None:
-    plan(root, "limit", **limit)
+    inject_fault(root, "limit", **limit)
     new_server(cloud, "a")
     assert refusal(new_server, cloud, "b") == "resource_limit_exceeded"
 
 
-def test_type_changes_and_addresses_need_stock_and_room(cloud: Client, root: str) -> None:
-    plan(root, "limit", cores=4, primary_ips=2)
-    plan(root, "sold_out", server_type="cpx32")
+def test_type_changes_and_primary_ips_are_subject_to_stock_and_quota(
+    cloud: Client, root: str
+) -> None:
+    inject_fault(root, "limit", cores=4, primary_ips=2)
+    inject_fault(root, "sold_out", server_type="cpx32")
     server = new_server(cloud, "a")
     finish(server.power_off())
     for name, code in (("cpx32", "resource_unavailable"), ("cx43", "resource_limit_exceeded")):

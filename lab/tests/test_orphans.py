@@ -37,7 +37,7 @@ def running(name: str, home: Path, under: str = "") -> Iterator[subprocess.Popen
                 os.killpg(process.pid, signal.SIGKILL)
 
 
-def found(home: Path) -> set[str]:
+def orphan_names(home: Path) -> set[str]:
     return {Path(process.command[0]).name for process in orphans.find(home)}
 
 
@@ -45,16 +45,16 @@ def wait_for(name: str, home: Path) -> None:
     """Waits until the shell has exec'd the program."""
     for _ in range(2000):
         if any(
-            one.command and Path(one.command[0]).name == name
-            for one in procfs.everything()
-            if one.environment.get("PULUMI_HOME") == str(home)
+            process.command and Path(process.command[0]).name == name
+            for process in procfs.everything()
+            if process.environment.get("PULUMI_HOME") == str(home)
         ):
             return
         time.sleep(0.01)
     raise AssertionError(f"{name} did not start")
 
 
-def test_a_plugin_without_an_engine_is_ended(home: Path) -> None:
+def test_a_plugin_without_an_engine_is_stopped(home: Path) -> None:
     with running("pulumi-resource-hcloud", home) as plugin:
         wait_for("pulumi-resource-hcloud", home)
 
@@ -66,25 +66,25 @@ def test_a_plugin_of_a_running_engine_is_left_alone(home: Path) -> None:
     with running("pulumi-resource-hcloud", home, under="pulumi"):
         wait_for("pulumi-resource-hcloud", home)
 
-        assert found(home) == set()
+        assert orphan_names(home) == set()
 
 
 def test_a_plugin_of_another_instance_is_left_alone(home: Path, tmp_path: Path) -> None:
     with running("pulumi-resource-hcloud", home):
         wait_for("pulumi-resource-hcloud", home)
 
-        assert found(tmp_path / "other") == set()
+        assert orphan_names(tmp_path / "other") == set()
 
 
-def test_a_talosctl_below_an_orphaned_plugin_is_ended(home: Path) -> None:
+def test_talosctl_started_by_an_orphaned_plugin_is_an_orphan(home: Path) -> None:
     with running("talosctl", home, under="pulumi-resource-talos"):
         wait_for("talosctl", home)
 
-        assert found(home) == {"talosctl", "pulumi-resource-talos"}
+        assert orphan_names(home) == {"talosctl", "pulumi-resource-talos"}
 
 
-def test_a_talosctl_in_a_persons_shell_is_left_alone(home: Path) -> None:
+def test_talosctl_started_by_the_user_is_left_alone(home: Path) -> None:
     with running("talosctl", home):
         wait_for("talosctl", home)
 
-        assert found(home) == set()
+        assert orphan_names(home) == set()

@@ -29,7 +29,7 @@ def linked(home: Path) -> dict[str, Path]:
     }
 
 
-def test_stand_ins_serve_by_default(stand_ins: Path, tmp_path: Path) -> None:
+def test_installed_plugins_are_linked_by_default(stand_ins: Path, tmp_path: Path) -> None:
     provider_plugins.place(tmp_path / "home", {})
 
     assert linked(tmp_path / "home") == {
@@ -51,7 +51,7 @@ def test_official_plugins_are_taken_from_both_layouts(stand_ins: Path, tmp_path:
     assert set(linked(tmp_path / "home").values()) == {flat, nested}
 
 
-def test_download_leaves_the_place_to_pulumi(stand_ins: Path, tmp_path: Path) -> None:
+def test_lab_plugins_download_removes_the_plugin_links(stand_ins: Path, tmp_path: Path) -> None:
     provider_plugins.place(tmp_path / "home", {})
 
     provider_plugins.place(tmp_path / "home", {"LAB_PLUGINS": "download"})
@@ -64,14 +64,16 @@ def test_a_directory_without_the_plugin_is_rejected(stand_ins: Path, tmp_path: P
         provider_plugins.place(tmp_path / "home", {"LAB_PLUGINS": str(tmp_path)})
 
 
-def test_a_plugin_that_is_not_installed_is_named(stand_ins: Path, tmp_path: Path) -> None:
+def test_the_error_for_a_missing_plugin_suggests_make_install(
+    stand_ins: Path, tmp_path: Path
+) -> None:
     (stand_ins / "pulumi-resource-talos").unlink()
 
     with pytest.raises(LabError, match="pulumi-resource-talos is not installed: run make install"):
         provider_plugins.place(tmp_path / "home", {})
 
 
-def test_the_installed_sdks_say_which_versions_they_want() -> None:
+def test_required_plugins_are_read_from_the_installed_sdks() -> None:
     assert [plugin.name for plugin in provider_plugins.wanted()] == [
         "hcloud",
         "talos",

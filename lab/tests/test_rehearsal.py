@@ -56,7 +56,7 @@ def _read(*resources: Mapping[str, Any], **options: str) -> real_stack.RealStack
     return real_stack.read(pulumi)
 
 
-def test_secrets_are_made_up_and_foreign_settings_are_named() -> None:
+def test_secrets_get_placeholders_and_unrehearsed_settings_are_listed() -> None:
     real = _read(CLUSTER, CANARY, NODE, KUBERNETES)
 
     values = real.recorded["cilium"]["values"]
@@ -70,7 +70,7 @@ def test_secrets_are_made_up_and_foreign_settings_are_named() -> None:
 
 
 @pytest.mark.parametrize(
-    ("resources", "result", "has"),
+    ("resources", "result", "clusters"),
     [
         ([CLUSTER, NODE, KUBERNETES], "failed", "no deployed cluster"),
         ([NODE], "succeeded", "no deployed cluster"),
@@ -78,30 +78,30 @@ def test_secrets_are_made_up_and_foreign_settings_are_named() -> None:
     ],
     ids=["no successful update", "no cluster", "several clusters"],
 )
-def test_what_cannot_be_rehearsed_is_said_in_a_sentence(
-    resources: list[Any], result: str, has: str
+def test_a_stack_without_exactly_one_deployed_cluster_is_rejected(
+    resources: list[Any], result: str, clusters: str
 ) -> None:
-    with pytest.raises(LabError, match=f"needs a stack with one cluster: prod has {has}$"):
+    with pytest.raises(LabError, match=f"needs a stack with one cluster: prod has {clusters}$"):
         _read(*resources, result=result)
 
 
-def test_settings_that_ask_an_external_service_are_left_out_and_named() -> None:
+def test_settings_that_need_an_external_service_are_omitted_and_listed() -> None:
     unknown: list[str] = []
     settings = {
         "backup": '{"bucket": {"endpoint": "https://s3.example.com"}, "directory": "/mine"}',
         "network": {"publicNodes": "none", "cidr": "10.1.0.0/16"},
         "addons": {"csi": "true", "cloudController": False},
     }
-    found = stand_ins.fitted(settings, unknown)
+    adapted = stand_ins.adapt_to_lab(settings, unknown)
 
     assert unknown == ["backup.bucket", "network.publicNodes"]
-    assert found["network"] == {"cidr": "10.1.0.0/16"}
-    assert found["backup"] == {"directory": "etcd-snapshots"}
-    assert found["addons"]["csi"]["chart"] == "./lab/charts/hcloud-csi"
-    assert found["addons"]["cloudController"] is False
+    assert adapted["network"] == {"cidr": "10.1.0.0/16"}
+    assert adapted["backup"] == {"directory": "etcd-snapshots"}
+    assert adapted["addons"]["csi"]["chart"] == "./lab/charts/hcloud-csi"
+    assert adapted["addons"]["cloudController"] is False
 
 
-def test_applications_come_without_what_the_lab_lacks(tmp_path: Path) -> None:
+def test_workloads_are_reduced_to_their_scheduling_fields(tmp_path: Path) -> None:
     container = {"name": "db", "image": "postgres", "env": [{"name": "PASSWORD", "value": "x"}]}
     pod = {"containers": [container], "serviceAccountName": "db", "nodeSelector": {"disk": "ssd"}}
     spec = {"template": {"spec": pod}, "volumeClaimTemplates": [{}]}
@@ -111,16 +111,16 @@ def test_applications_come_without_what_the_lab_lacks(tmp_path: Path) -> None:
     ]
     file = tmp_path / "apps.yaml"
     file.write_text(yaml.safe_dump({"kind": "List", "items": items}))
-    (found,) = stand_ins.objects(file)
+    (adapted,) = stand_ins.objects(file)
 
-    assert found["metadata"] == {"name": "db", "namespace": "default"}
-    assert found["spec"]["template"]["spec"] == {
+    assert adapted["metadata"] == {"name": "db", "namespace": "default"}
+    assert adapted["spec"]["template"]["spec"] == {
         "containers": [{"name": "db", "image": "postgres", "resources": None}],
         "nodeSelector": {"disk": "ssd"},
     }
 
 
-def test_the_table_has_the_order_the_times_and_the_reasons(tmp_path: Path) -> None:
+def test_the_outcome_table_shows_node_order_downtime_and_errors(tmp_path: Path) -> None:
     def event(second: int, node: str, kind: str) -> Event:
         time = datetime(2026, 1, 1, tzinfo=UTC) + timedelta(seconds=second)
         return Event(second, time, node, kind, "")
@@ -132,7 +132,7 @@ def test_the_table_has_the_order_the_times_and_the_reasons(tmp_path: Path) -> No
         {"severity": "error", "message": "update failed"},
     ]
     log = tmp_path / "events.json"
-    log.write_text("\n".join(json.dumps({"diagnosticEvent": one}) for one in errors))
+    log.write_text("\n".join(json.dumps({"diagnosticEvent": error}) for error in errors))
     names = ["prod-worker-1", "prod-worker-10", "prod-worker-11"]
     refused = outcome.refusals(log, "prod", names)
     events = [
@@ -149,10 +149,10 @@ def test_the_table_has_the_order_the_times_and_the_reasons(tmp_path: Path) -> No
     ]
 
 
-def test_real_nodes_get_whole_manifests_without_what_only_their_cluster_has(
+def test_manifests_for_real_nodes_lose_cluster_specific_fields(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(containers, "_is_reached", lambda registry: registry == "ghcr.io")
+    monkeypatch.setattr(containers, "_is_reachable", lambda registry: registry == "ghcr.io")
     claim = {"name": "data", "persistentVolumeClaim": {"claimName": "data"}}
     pod = {
         "containers": [
@@ -164,23 +164,23 @@ def test_real_nodes_get_whole_manifests_without_what_only_their_cluster_has(
     }
     metadata = {"name": "shop", "namespace": "shop", "uid": "1", "labels": {"app": "shop"}}
     replaced = set[str]()
-    found = containers.fitted(
+    adapted = containers.adapt_to_lab(
         {"kind": "StatefulSet", "metadata": metadata, "spec": {"template": {"spec": pod}}}, replaced
     )
 
-    assert found["metadata"] == {key: metadata[key] for key in ("name", "namespace", "labels")}
-    shown = found["spec"]["template"]["spec"]
-    assert shown["volumes"] == [{"name": "data", "emptyDir": {}}]
-    assert shown["containers"] == [
+    assert adapted["metadata"] == {key: metadata[key] for key in ("name", "namespace", "labels")}
+    pod_spec = adapted["spec"]["template"]["spec"]
+    assert pod_spec["volumes"] == [{"name": "data", "emptyDir": {}}]
+    assert pod_spec["containers"] == [
         pod["containers"][0],
         {"name": "db", "image": "lab/box:1", "command": ["/bin/wait"]},
     ]
     assert replaced == {"postgres"}
     for kind, name in (("Node", "a"), ("ConfigMap", "kube-root-ca.crt")):
-        assert containers.fitted({"kind": kind, "metadata": {"name": name}}, replaced) == {}
+        assert containers.adapt_to_lab({"kind": kind, "metadata": {"name": name}}, replaced) == {}
     service = {"kind": "Service", "metadata": {"name": "shop"}}
     spec = {"type": "LoadBalancer", "clusterIP": "10.0.8.7", "ports": [{"port": 80}]}
-    assert containers.fitted({**service, "spec": spec}, replaced)["spec"] == {
+    assert containers.adapt_to_lab({**service, "spec": spec}, replaced)["spec"] == {
         "type": "NodePort",
         "ports": [{"port": 80}],
     }

@@ -21,11 +21,11 @@ def test_an_instance_keeps_its_identity(tmp_path: Path) -> None:
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
 
 
-def test_the_token_has_the_length_of_hetzners(tmp_path: Path) -> None:
+def test_the_api_token_has_64_characters(tmp_path: Path) -> None:
     assert len(settings.load(tmp_path / "lab.json", spread=True).token) == 64
 
 
-def test_an_octet_in_use_is_passed_over(tmp_path: Path) -> None:
+def test_an_octet_in_use_is_skipped(tmp_path: Path) -> None:
     first = settings.load(tmp_path / "a.json", spread=False)
     with socket.create_server((f"127.{first.octet}.0.1", settings.CLAIM_PORT)):
         second = settings.load(tmp_path / "b.json", spread=False)
@@ -36,7 +36,7 @@ def test_an_octet_in_use_is_passed_over(tmp_path: Path) -> None:
     assert {second.api_port, second.node_port}.isdisjoint({first.api_port, first.node_port})
 
 
-def test_instances_that_are_chosen_side_by_side_never_get_one_octet(tmp_path: Path) -> None:
+def test_concurrent_instances_get_different_octets(tmp_path: Path) -> None:
     """None of them is running yet, so none has bound its claim port."""
     choose = "import sys; from lab import settings; print(settings._allocate(False).octet, flush=True); sys.stdin.read()"
     command = [sys.executable, "-c", choose]

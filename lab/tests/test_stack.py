@@ -28,19 +28,23 @@ class RecordingLab:
 
     def __init__(self, state_dir: Path) -> None:
         self.state_dir = state_dir
-        self.asked: list[tuple[str, ...]] = []
+        self.commands: list[tuple[str, ...]] = []
 
     def has_stack(self, name: str) -> bool:
         return False
 
     def pulumi(self, *arguments: str) -> None:
-        self.asked.append(arguments)
+        self.commands.append(arguments)
 
 
 def configured(lab: RecordingLab) -> dict[str, str]:
     """Setting -> value of the last `pulumi config set-all`; empty when there was none."""
-    asked = [arguments for arguments in lab.asked if arguments[:2] == ("config", "set-all")]
-    values = [one.split("=", 1)[1] for one in asked[-1] if "=" in one] if asked else []
+    commands = [arguments for arguments in lab.commands if arguments[:2] == ("config", "set-all")]
+    values = (
+        [argument.split("=", 1)[1] for argument in commands[-1] if "=" in argument]
+        if commands
+        else []
+    )
     return dict(value.split("=", 1) for value in values)
 
 
@@ -49,15 +53,13 @@ def test_a_new_stack_gets_the_labs_settings(config_file: Path, tmp_path: Path) -
 
     stack.select(lab)
 
-    found = configured(lab)
-    assert (found["controlPlanes"], found["workers"]) == ("3", "2")
-    assert found["hcloud:endpoint"] == lab.endpoint
-    assert f"--secret=hcloud:token={lab.token}" in lab.asked[-1]
+    settings = configured(lab)
+    assert (settings["controlPlanes"], settings["workers"]) == ("3", "2")
+    assert settings["hcloud:endpoint"] == lab.endpoint
+    assert f"--secret=hcloud:token={lab.token}" in lab.commands[-1]
 
 
-def test_the_chart_of_cilium_is_that_for_the_nodes_whatever_an_earlier_lab_had(
-    config_file: Path, tmp_path: Path
-) -> None:
+def test_real_nodes_get_the_real_cilium_chart(config_file: Path, tmp_path: Path) -> None:
     lab: Any = RecordingLab(tmp_path)
     lab.has_real_nodes = True
     for chart in ({}, {"oxide:cilium": {"chart": "./lab/charts/cilium"}}):
@@ -67,15 +69,15 @@ def test_the_chart_of_cilium_is_that_for_the_nodes_whatever_an_earlier_lab_had(
         assert configured(lab)["cilium.chart"] == "./.lab/real/chart"
 
 
-def test_a_lab_keeps_its_kind_of_nodes(tmp_path: Path) -> None:
+def test_a_lab_with_emulated_nodes_cannot_switch_to_real_nodes(tmp_path: Path) -> None:
     lab = Lab(tmp_path)
     (tmp_path / "nodes" / "machines" / "1001").mkdir(parents=True)
 
     with pytest.raises(LabError, match="has emulated nodes"):
-        lab.take_real_nodes()
+        lab.use_real_nodes()
 
 
-def test_what_the_user_has_set_stays(config_file: Path, tmp_path: Path) -> None:
+def test_defaults_do_not_overwrite_user_settings(config_file: Path, tmp_path: Path) -> None:
     settings = {
         "oxide:workers": 5,
         "oxide:adminCidrs": ["127.0.0.1/32"],
@@ -90,7 +92,7 @@ def test_what_the_user_has_set_stays(config_file: Path, tmp_path: Path) -> None:
     assert configured(lab)["clusterName"] == "lab"
 
 
-def test_an_older_kubernetes_is_known_before_pulumi_waits_for_it(
+def test_the_kubernetes_version_is_read_from_the_stack_file(
     config_file: Path, tmp_path: Path
 ) -> None:
     lab: Any = RecordingLab(tmp_path)
@@ -115,19 +117,19 @@ def test_each_instance_has_settings_of_its_own(
 ) -> None:
     monkeypatch.setattr(paths, "LAB", tmp_path / ".lab")
     monkeypatch.setattr(Lab, "pulumi", lambda *_: None)
-    default, one, other = (
+    default, first, second = (
         Lab(tmp_path / name) for name in (".lab/state", "one/state", "other/state")
     )
     assert default.stack == "lab"
-    assert len({default.stack, one.stack, other.stack}) == 3
+    assert len({default.stack, first.stack, second.stack}) == 3
     config_file.write_text(yaml.safe_dump({"encryptionsalt": "v1:x", "config": {}}))
 
-    stack.select(one)
+    stack.select(first)
 
     assert "encryptionsalt" in config_file.read_text()
 
 
-def test_an_instance_keeps_the_stack_that_it_has(tmp_path: Path) -> None:
+def test_an_instance_keeps_the_name_of_its_existing_stack(tmp_path: Path) -> None:
     stacks = tmp_path / "state" / "pulumi" / ".pulumi" / "stacks" / "oxide"
     stacks.mkdir(parents=True)
     (stacks / "lab.json").touch()
@@ -135,7 +137,7 @@ def test_an_instance_keeps_the_stack_that_it_has(tmp_path: Path) -> None:
     assert Lab(tmp_path / "state").stack == "lab"
 
 
-def test_a_stack_of_another_project_is_not_the_labs(tmp_path: Path) -> None:
+def test_has_stack_ignores_stacks_of_other_projects(tmp_path: Path) -> None:
     stacks = tmp_path / "pulumi" / ".pulumi" / "stacks" / "mine"
     stacks.mkdir(parents=True)
     (stacks / "lab.json").touch()

@@ -11,7 +11,7 @@ def _event(second: int, kind: str, name: str, provider: str = "hcloud") -> str:
     return json.dumps({"timestamp": second, kind: {"metadata": metadata}})
 
 
-def test_steps_are_told_by_their_time_and_components_are_none(tmp_path: Path) -> None:
+def test_slowest_steps_are_sorted_by_duration_and_exclude_components(tmp_path: Path) -> None:
     events = tmp_path / "events.json"
     lines = [
         _event(10, "resourcePreEvent", "cluster", provider=""),
@@ -27,5 +27,5 @@ def test_steps_are_told_by_their_time_and_components_are_none(tmp_path: Path) ->
     events.write_text("\n".join(lines))
 
     assert slowest(events) == "bootstrap 64 s, server 4 s"
-    assert slowest(events, most=1) == "bootstrap 64 s"
+    assert slowest(events, limit=1) == "bootstrap 64 s"
     assert slowest(tmp_path / "none") == ""

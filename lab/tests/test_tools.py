@@ -50,12 +50,12 @@ def tool(lab_dir: Path, monkeypatch: pytest.MonkeyPatch) -> Tool:
         package="example/cmd/thing",
         file=paths.BIN / "thing",
         version_arguments=("--version",),
-        fits=lambda found: found[:2] == (1, 2),
-        beside=("companion",),
+        is_compatible=lambda version: version[:2] == (1, 2),
+        companions=("companion",),
     )
-    made = Tool(name="thing", module=module, executables=[executable])
-    monkeypatch.setattr(install, "makers_tools", lambda: [made])
-    return made
+    example_tool = Tool(name="thing", module=module, executables=[executable])
+    monkeypatch.setattr(install, "makers_tools", lambda: [example_tool])
+    return example_tool
 
 
 GO = """
@@ -70,11 +70,11 @@ echo product > "$2/thing"
 def builds(lab_dir: Path, script: Script, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A Go that only counts builds; returns the file with a line for each."""
     script(lab_dir / "go-bin" / "go", GO)
-    counted = lab_dir / "builds"
-    counted.touch()
-    monkeypatch.setenv("TEST_BUILDS", str(counted))
+    build_log = lab_dir / "builds"
+    build_log.touch()
+    monkeypatch.setenv("TEST_BUILDS", str(build_log))
     monkeypatch.setenv("PATH", f"{lab_dir / 'go-bin'}:{os.defpath}")
-    return counted
+    return build_log
 
 
 @pytest.mark.parametrize(
@@ -89,7 +89,7 @@ def builds(lab_dir: Path, script: Script, monkeypatch: pytest.MonkeyPatch) -> Pa
         ("no version here", None),
     ],
 )
-def test_a_release_is_read_from_what_tools_print(
+def test_the_release_version_is_parsed_from_tool_output(
     text: str, version: tuple[int, int, int] | None
 ) -> None:
     assert parse_version(text) == version
@@ -113,15 +113,15 @@ def test_a_tool_is_built_once(tool: Tool, builds: Path) -> None:
     assert (paths.BIN / "thing").read_text() == "product\n"
 
 
-def test_a_build_shows_its_share_of_the_tools_that_are_not_installed_yet(
+def test_build_progress_counts_only_tools_that_are_not_installed_yet(
     tool: Tool,
     builds: Path,
     lab_dir: Path,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    nothing = replace(tool, name="tools", executables=[])
-    monkeypatch.setattr(install, "makers_tools", lambda: [nothing, replace(tool, name="etcd")])
+    empty_tool = replace(tool, name="tools", executables=[])
+    monkeypatch.setattr(install, "makers_tools", lambda: [empty_tool, replace(tool, name="etcd")])
     monkeypatch.setattr("lab.tools.progress.NEWS_SECONDS", 0)
     monkeypatch.setattr("lab.tools.build._compiled", lambda _: 815)
     # This compiler runs until the installer has reported its progress.
@@ -130,7 +130,7 @@ def test_a_build_shows_its_share_of_the_tools_that_are_not_installed_yet(
     wait = f"until [ -e '{reported}' ]; do sleep 0.1; done"
     go.write_text(go.read_text().replace("echo built", f"{wait}; echo built"))
     news = Progress.news
-    monkeypatch.setattr(Progress, "news", lambda *given: (news(*given), reported.touch()))
+    monkeypatch.setattr(Progress, "news", lambda *arguments: (news(*arguments), reported.touch()))
 
     install.install({"tools", "etcd"})
 
@@ -138,12 +138,12 @@ def test_a_build_shows_its_share_of_the_tools_that_are_not_installed_yet(
 
 
 @pytest.mark.parametrize("only", [None, {"virtualenv"}], ids=["make up", "make env"])
-def test_nothing_waits_for_the_build_of_a_tool_that_it_does_not_need(
+def test_an_installation_does_not_wait_for_an_unrelated_build(
     tool: Tool, builds: Path, lab_dir: Path, monkeypatch: pytest.MonkeyPatch, only: set[str] | None
 ) -> None:
     extra = replace(tool.executables[0], file=paths.BIN / "extra")
-    later = replace(tool, name="extra", executables=[extra], on_demand=True)
-    monkeypatch.setattr(install, "makers_tools", lambda: [later])
+    on_demand_tool = replace(tool, name="extra", executables=[extra], on_demand=True)
+    monkeypatch.setattr(install, "makers_tools", lambda: [on_demand_tool])
     monkeypatch.setattr(install, "own_programs", lambda: replace(tool, executables=[]))
     monkeypatch.setattr(install, "kubernetes_plugin", lambda: replace(tool, executables=[]))
     monkeypatch.setattr(install, "talos_plugin", lambda: replace(tool, executables=[]))
@@ -185,7 +185,7 @@ def test_only_the_virtualenv_is_installed_without_linux(
         install.install()
 
 
-def test_a_tool_for_later_is_built_when_it_is_first_used(
+def test_an_on_demand_tool_is_installed_on_first_use(
     tool: Tool, builds: Path, script: Script, lab_dir: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(install, "makers_tools", lambda: [replace(tool, on_demand=True)])
@@ -204,14 +204,14 @@ def test_a_tool_for_later_is_built_when_it_is_first_used(
 
     assert builds.read_text() == ""
     for _ in range(2):
-        said = subprocess.run(
+        result = subprocess.run(
             [paths.BIN / "thing", "a b"], capture_output=True, text=True, check=True
         )
-        assert said.stdout == "thing a b\n"
+        assert result.stdout == "thing a b\n"
     assert (lab_dir / "asked").read_text() == "-m lab install thing\n"
 
 
-def test_the_quick_tier_installs_nothing_on_first_use(
+def test_lab_install_never_forbids_installation(
     tool: Tool, builds: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("LAB_INSTALL", "never")
@@ -275,7 +275,7 @@ def test_a_changed_pin_builds_again(tool: Tool, builds: Path) -> None:
     assert builds.read_text() == "built\nbuilt\n"
 
 
-def test_a_fit_tool_on_path_is_taken(
+def test_a_compatible_tool_on_path_is_linked(
     tool: Tool, builds: Path, script: Script, lab_dir: Path
 ) -> None:
     script(lab_dir / "go-bin" / "thing", "echo thing v1.2.9")
@@ -288,7 +288,7 @@ def test_a_fit_tool_on_path_is_taken(
     assert builds.read_text() == ""
 
 
-def test_a_tool_of_another_version_is_not_taken(
+def test_an_incompatible_tool_on_path_is_ignored(
     tool: Tool, script: Script, lab_dir: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     script(lab_dir / "other" / "thing", "echo thing v1.3.0")
@@ -298,7 +298,7 @@ def test_a_tool_of_another_version_is_not_taken(
     assert on_path.find(tool.executables[0]) is None
 
 
-def test_a_tool_without_its_companion_is_not_taken(
+def test_a_tool_on_path_without_its_companion_is_ignored(
     tool: Tool, script: Script, lab_dir: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     script(lab_dir / "other" / "thing", "echo thing v1.2.3")
@@ -307,7 +307,7 @@ def test_a_tool_without_its_companion_is_not_taken(
     assert on_path.find(tool.executables[0]) is None
 
 
-def test_a_failed_build_tells_the_reason_and_the_log(
+def test_a_failed_build_reports_the_compiler_error_and_the_log(
     tool: Tool, builds: Path, script: Script, lab_dir: Path
 ) -> None:
     broken = "echo '# example/cmd/thing'; echo 'main.go:3:1: syntax error'; exit 1"
@@ -327,7 +327,7 @@ def test_a_failed_build_tells_the_reason_and_the_log(
     ("go", "problem"),
     [(None, "there is no Go on PATH"), ("go1.22.4", "needs Go 1.26, found go version go1.22.4")],
 )
-def test_a_missing_or_old_go_is_named_with_the_way_out(
+def test_a_missing_or_old_go_fails_with_installation_advice(
     tool: Tool,
     script: Script,
     lab_dir: Path,
@@ -343,7 +343,7 @@ def test_a_missing_or_old_go_is_named_with_the_way_out(
         install.install({"thing"})
 
 
-def test_the_starter_of_programs_is_fetched_where_go_has_dropped_its_module(
+def test_the_python_exec_script_is_installed_with_an_empty_go_module_cache(
     script: Script, lab_dir: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """After `go clean -modcache`, `go list` names no directory, and succeeds."""
@@ -360,7 +360,7 @@ def test_the_starter_of_programs_is_fetched_where_go_has_dropped_its_module(
     assert "start" in (paths.BIN / name).read_text()
 
 
-def test_sources_count_without_their_tests(tmp_path: Path) -> None:
+def test_the_source_digest_ignores_go_test_files(tmp_path: Path) -> None:
     (tmp_path / "main.go").write_text("package main")
     before = stamps.source_digest(tmp_path)
 
@@ -373,5 +373,5 @@ def test_sources_count_without_their_tests(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("seconds", "text"), [(0.44, "0.4 s"), (12.4, "12 s"), (125, "2:05 min"), (59.9, "60 s")]
 )
-def test_durations_read_as_people_write_them(seconds: float, text: str) -> None:
+def test_durations_are_formatted_in_seconds_or_minutes(seconds: float, text: str) -> None:
     assert duration(seconds) == text

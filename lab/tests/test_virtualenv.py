@@ -18,7 +18,7 @@ def venv_without_pip(tmp_path, monkeypatch):
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", paths.VENV], check=True)
 
 
-def test_the_missing_package_is_named_before_anything_is_built(monkeypatch):
+def test_missing_python3_venv_is_reported_before_any_build(monkeypatch):
     monkeypatch.setitem(sys.modules, "ensurepip", None)
     monkeypatch.delenv("LAB_INSTALL", raising=False)
     monkeypatch.setattr(install, "_install", lambda *_: pytest.fail("a build has begun"))
@@ -27,7 +27,7 @@ def test_the_missing_package_is_named_before_anything_is_built(monkeypatch):
         install.install()
 
 
-def test_a_half_made_virtualenv_gets_pip():
+def test_an_incomplete_virtualenv_gets_pip():
     virtualenv.create()
 
     assert subprocess.run([paths.PYTHON, "-m", "pip", "--version"], check=False).returncode == 0

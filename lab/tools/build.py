@@ -65,7 +65,7 @@ def recipe(tool: Tool, executables: list[Executable]) -> list[str]:
         *tags,
         "-ldflags",
         f"-s -w{values}",
-        *(one.package for one in executables),
+        *(executable.package for executable in executables),
     ]
 
 
@@ -101,9 +101,9 @@ def build(
                 f"{tool.name} could not be built: {_reason(log)} (see {_short(log)})"
             )
         built = {file.name: file for file in Path(folder).iterdir()}
-        for one in executables:
-            one.file.parent.mkdir(parents=True, exist_ok=True)
-            built[_built_name(one, tool, built)].replace(one.file)
+        for executable in executables:
+            executable.file.parent.mkdir(parents=True, exist_ok=True)
+            built[_built_name(executable, tool, built)].replace(executable.file)
 
 
 def source(module: str, directory: Path, checksum: str = "") -> Path:
@@ -123,10 +123,10 @@ def source(module: str, directory: Path, checksum: str = "") -> Path:
         raise InstallError(
             f"cannot download {module}: {result.stderr.strip() or result.stdout.strip()}"
         )
-    found = json.loads(result.stdout)
-    if checksum and found["Sum"] != checksum:
-        raise InstallError(f"{module} has the checksum {found['Sum']}, not {checksum}")
-    return Path(found["Dir"])
+    download = json.loads(result.stdout)
+    if checksum and download["Sum"] != checksum:
+        raise InstallError(f"{module} has the checksum {download['Sum']}, not {checksum}")
+    return Path(download["Dir"])
 
 
 def remove_leftovers() -> None:
@@ -137,18 +137,18 @@ def remove_leftovers() -> None:
         shutil.rmtree(folder, ignore_errors=True)
 
 
-def _built_name(one: Executable, tool: Tool, built: dict[str, Path]) -> str:
+def _built_name(executable: Executable, tool: Tool, built: dict[str, Path]) -> str:
     # `go build` names the file after the last package element that is not a major version, or after
     # the module.
     last = next(
-        part for part in reversed(one.package.split("/")) if not re.fullmatch(r"v\d+", part)
+        part for part in reversed(executable.package.split("/")) if not re.fullmatch(r"v\d+", part)
     )
-    for name in (one.file.name, last):
+    for name in (executable.file.name, last):
         if name in built:
             return name
     if len(built) == 1:
         return next(iter(built))
-    raise InstallError(f"{tool.name}: {one.package} did not produce {one.file.name}")
+    raise InstallError(f"{tool.name}: {executable.package} did not produce {executable.file.name}")
 
 
 def _go(arguments: list[str], tool: Tool, log: Path, progress: Progress, architecture: str) -> int:
@@ -187,8 +187,8 @@ def _require_go(tool: Tool) -> None:
     output = subprocess.run(
         ["go", "version"], cwd=tool.module, capture_output=True, text=True, check=False
     ).stdout
-    found = re.search(r"go(\d+)\.(\d+)", output)
-    if found is None or (int(found[1]), int(found[2])) < NEEDED_GO:
+    match = re.search(r"go(\d+)\.(\d+)", output)
+    if match is None or (int(match[1]), int(match[2])) < NEEDED_GO:
         raise InstallError(
             f"{tool.name} needs Go {needed}, found {output.strip() or 'none'}: {hint}"
         )
@@ -201,8 +201,8 @@ def _compiled(log: Path) -> int:
 def _reason(log: Path) -> str:
     # Lines without a space name compiled packages.
     lines = [line.strip() for line in log.read_text(errors="replace").splitlines() if " " in line]
-    told = [line for line in lines if not line.startswith(("go: downloading", "#"))]
-    return told[0] if told else "no compiler output"
+    errors = [line for line in lines if not line.startswith(("go: downloading", "#"))]
+    return errors[0] if errors else "no compiler output"
 
 
 def _short(log: Path) -> str:

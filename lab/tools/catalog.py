@@ -50,9 +50,9 @@ class Executable:
     """Pinned version with its v; empty for the project's own programs."""
     version_arguments: tuple[str, ...] = ()
     """The arguments that print its version."""
-    fits: Callable[[Version], bool] = lambda _: False
+    is_compatible: Callable[[Version], bool] = lambda _: False
     """Returns whether a version found on PATH is compatible."""
-    beside: tuple[str, ...] = ()
+    companions: tuple[str, ...] = ()
     """Programs that it needs in the same directory."""
     release: Release | None = None
     """The published release that contains it and its companion programs, if any."""
@@ -60,7 +60,7 @@ class Executable:
     @property
     def names(self) -> tuple[str, ...]:
         """File names of the program and its companion programs."""
-        return (self.file.name, *self.beside)
+        return (self.file.name, *self.companions)
 
     def link_to(self, program: Path) -> None:
         """Installs symlinks to an existing program and its companion programs."""
@@ -96,19 +96,19 @@ class Tool:
 
 def parse_version(text: str) -> Version | None:
     """Returns the first x.y.z in a tool's output; None for a pre-release or no version."""
-    found = re.search(r"v?(\d+)\.(\d+)\.(\d+)([-.\w]*)", text)
-    if found is None or found[4]:
+    match = re.search(r"v?(\d+)\.(\d+)\.(\d+)([-.\w]*)", text)
+    if match is None or match[4]:
         return None
-    return int(found[1]), int(found[2]), int(found[3])
+    return int(match[1]), int(match[2]), int(match[3])
 
 
 def pinned(module: str, directory: Path = _LAB) -> str:
     """Reads the version of `module` from the go.mod in `directory`."""
     text = (directory / "go.mod").read_text()
-    found = re.search(rf"^(?:require)?\s*{re.escape(module)} (v\S+)", text, re.MULTILINE)
-    if found is None:
+    match = re.search(rf"^(?:require)?\s*{re.escape(module)} (v\S+)", text, re.MULTILINE)
+    if match is None:
         raise LookupError(f"{directory}/go.mod does not require {module}")
-    return found[1]
+    return match[1]
 
 
 def catalog() -> list[Tool]:
@@ -260,21 +260,21 @@ def node_source() -> str:
 
 def _plugins(directory: str, *names: str) -> list[Executable]:
     """Returns provider plugins, in the versions of the virtualenv's SDKs."""
-    asked: dict[str, provider_plugins.Plugin] = {}
+    required: dict[str, provider_plugins.Plugin] = {}
     # The lab's stand-in plugins work with every SDK version.
     if os.environ.get("LAB_TOOLS") != "build":
         with suppress(LabError):
-            asked = {one.name: one for one in provider_plugins.wanted()}
-    return [_plugin(directory, name, asked.get(name)) for name in names]
+            required = {plugin.name: plugin for plugin in provider_plugins.wanted()}
+    return [_plugin(directory, name, required.get(name)) for name in names]
 
 
-def _plugin(directory: str, name: str, asked: provider_plugins.Plugin | None) -> Executable:
+def _plugin(directory: str, name: str, required: provider_plugins.Plugin | None) -> Executable:
     file = f"pulumi-resource-{name}"
     return Executable(
         package=f"{directory}/{file}",
         file=paths.PLUGINS / file,
-        version=asked.version if asked else "",
-        release=releases.plugin(name, asked.version, asked.server) if asked else None,
+        version=required.version if required else "",
+        release=releases.plugin(name, required.version, required.server) if required else None,
     )
 
 
@@ -285,8 +285,8 @@ def _pulumi(version: str) -> Executable:
         file=paths.BIN / "pulumi",
         version=version,
         version_arguments=("version",),
-        fits=lambda found: oldest <= found < (4, 0, 0),
-        beside=(
+        is_compatible=lambda installed: oldest <= installed < (4, 0, 0),
+        companions=(
             "pulumi-language-python",
             "pulumi-language-python-exec",
         ),
@@ -301,7 +301,7 @@ def _components(version: str, names: tuple[str, ...]) -> list[Executable]:
             file=paths.KUBERNETES / version / component,
             version=version,
             version_arguments=("--version",),
-            fits=lambda found: found == parse_version(version),
+            is_compatible=lambda installed: installed == parse_version(version),
             release=releases.kubernetes(version, component),
         )
         for component in names
@@ -330,7 +330,7 @@ def _kubectl(version: str) -> Executable:
         file=paths.BIN / "kubectl",
         version=version,
         version_arguments=("version", "--client"),
-        fits=lambda found: found[0] == major and abs(found[1] - minor) <= 1,
+        is_compatible=lambda installed: installed[0] == major and abs(installed[1] - minor) <= 1,
         release=releases.kubernetes(version, "kubectl"),
     )
 
@@ -342,7 +342,7 @@ def _etcd(name: str, module: str, version_argument: str) -> Executable:
         file=paths.BIN / name,
         version=version,
         version_arguments=(version_argument,),
-        fits=lambda found: found[:2] == (3, 6),
+        is_compatible=lambda installed: installed[:2] == (3, 6),
         release=releases.etcd(version),
     )
 
@@ -354,7 +354,7 @@ def _kwok() -> Executable:
         file=paths.BIN / "kwok",
         version=version,
         version_arguments=("--version",),
-        fits=lambda found: found[:2] in ((0, 7), (0, 8)),
+        is_compatible=lambda installed: installed[:2] in ((0, 7), (0, 8)),
         release=releases.kwok(version),
     )
 
@@ -366,7 +366,7 @@ def _talosctl() -> Executable:
         file=paths.BIN / "talosctl",
         version=version,
         version_arguments=("version", "--client", "--short"),
-        fits=lambda found: found[:2] == (1, 14),
+        is_compatible=lambda installed: installed[:2] == (1, 14),
         release=releases.talosctl(version),
     )
 
@@ -378,6 +378,6 @@ def _helm() -> Executable:
         file=paths.BIN / "helm",
         version=version,
         version_arguments=("version", "--short"),
-        fits=lambda found: (3, 17, 0) <= found < (4, 0, 0),
+        is_compatible=lambda installed: (3, 17, 0) <= installed < (4, 0, 0),
         release=releases.helm(version),
     )

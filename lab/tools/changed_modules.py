@@ -1,4 +1,4 @@
-"""Copies of other makers' Go modules, with the few changes that real nodes need on a computer that is not theirs alone."""
+"""Copies of upstream Go modules, patched so that real nodes can run on a shared host."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _LAB = paths.ROOT / "lab"
 class _Change:
     file: str
     old: str
-    """Stands there exactly once."""
+    """Must occur in the file exactly once."""
     new: str
 
 
@@ -32,7 +32,7 @@ _RUNTIME = "internal/app/machined/pkg/runtime"
 _REGISTRATION = f"{_RUNTIME}/v1alpha2/v1alpha2_controller.go"
 _PLATFORM = f"{_RUNTIME}/v1alpha1/platform/container/container.go"
 _TALOS = (
-    # A config is checked as on a server: a container would ask for another one.
+    # Validate configs as on a cloud server: container mode would require a different config.
     _Change(
         _REGISTRATION,
         "ValidationMode: ctrl.v1alpha1Runtime.State().Platform().Mode()",
@@ -43,7 +43,7 @@ _TALOS = (
         "Mode:      s.Controller.Runtime().State().Platform().Mode(),\n\t\tinstalled",
         "Mode:      runtime.ModeCloud,\n\t\tinstalled",
     ),
-    # Who starts the container knows the installed version and the address that people use.
+    # lab-node passes the installed version and the public IP address to the container.
     _Change(
         _PLATFORM,
         "\n// Container is a platform",
@@ -69,7 +69,7 @@ _TALOS = (
     ),
     _Change(_REGISTRATION, "\t\t&network.EthernetSpecController{},\n", ""),
     _Change(_REGISTRATION, "\t\t&network.EthernetStatusController{},\n", ""),
-    # Restarts, upgrades and resets are played by who starts the container; for the last two he finds a file.
+    # lab-node emulates reboots, upgrades and resets. A file in /boot signals the last two.
     _Change(
         f"{_RUNTIME}/mode.go",
         "all ^ uint64(Reboot|Shutdown|Upgrade|Rollback|MetaKV)",
@@ -101,7 +101,7 @@ _TALOS = (
         '\t\tif err = os.WriteFile("/boot/wipe", nil, 0o600); err != nil {\n\t\t\treturn err\n\t\t}\n\n'
         "\t\treturn r.State().V1Alpha2().Resources().Create(ctx, resourceruntime.NewMachineResetSignal())",
     ),
-    # Images come from the lab, which answers where Talos' own cache of them would.
+    # Images come from the lab, which listens at the address of Talos' image cache.
     _Change(
         f"{_CONTROLLERS}/cri/registries_config.go",
         "if imageCacheConfig != nil && imageCacheConfig.TypedSpec()",
@@ -117,7 +117,7 @@ _TALOS = (
         '\tconfig2 "',
         '\t"github.com/siderolabs/talos/internal/pkg/containermode"\n\tconfig2 "',
     ),
-    # Computers with the old cgroups, which Talos itself does not have.
+    # Support hosts with cgroups v1, which Talos itself does not use.
     _Change(
         f"{_CONTROLLERS}/k8s/kubelet_spec.go",
         "\t\t\tkubeletConfig.ProtectKernelDefaults = false\n",
@@ -128,7 +128,7 @@ _TALOS = (
         'Source: constants.CgroupMountPath, Options: []string{"bind"',
         'Source: constants.CgroupMountPath, Options: []string{"rbind"',
     ),
-    # Not everybody may lower an OOM score, root neither.
+    # On some hosts, even root may not lower an OOM score.
     _Change(
         "internal/app/machined/pkg/system/runner/process/process.go",
         "!ok || pathError.Err != syscall.ENOENT {",
@@ -136,7 +136,7 @@ _TALOS = (
     ),
 )
 
-_WITHOUT = (
+_REMOVED_FILES = (
     # They tune network cards with a fork of a library that no registry has.
     f"{_CONTROLLERS}/network/ethernet_spec.go",
     f"{_CONTROLLERS}/network/ethernet_status.go",
@@ -148,7 +148,7 @@ _RUNC = (
         'bail("failed to update /proc/self/oom_score_adj")',
         'write_log(WARNING, "failed to update /proc/self/oom_score_adj")',
     ),
-    # What root lacks here counts as unknown, which is left out.
+    # Treat capabilities that root lacks on this host as unknown, so that runc skips them.
     _Change(
         "libcontainer/capabilities/capabilities.go",
         "\tfor _, c := range list {\n",
@@ -159,27 +159,27 @@ _RUNC = (
 
 def prepare() -> None:
     """
-    Makes the copies. The go.mod in `lab/real` leads to that of Talos.
+    Creates the patched copies. The go.mod in `lab/real` points to the copy of Talos.
 
     Raises:
-        InstallError: a module cannot be had, or is not as the changes expect it.
+        InstallError: a module cannot be downloaded, or a patch does not apply.
     """
     _change("talos", source("github.com/siderolabs/talos", _LAB), _TALOS)
-    for file in _WITHOUT:
+    for file in _REMOVED_FILES:
         (copy_of("talos") / file).unlink()
     _change("runc", source(f"github.com/opencontainers/runc@{RUNC}", _LAB, _RUNC_SUM), _RUNC)
 
 
 def copy_of(name: str) -> Path:
-    """Where the copy of a module lies; `name` is the last part of the module's."""
+    """The directory of a module's copy. `name` is the last element of the module path."""
     return paths.LAB / "modules" / name
 
 
 def copy(original: Path, target: Path) -> None:
-    """Copies a directory of a module, in which Go lets nobody write, to one in which everybody may."""
+    """Makes a writable copy of a directory in Go's read-only module cache."""
     shutil.rmtree(target, ignore_errors=True)
     shutil.copytree(original, target, copy_function=shutil.copyfile)
-    for folder in (target, *(one for one in target.rglob("*") if one.is_dir())):
+    for folder in (target, *(path for path in target.rglob("*") if path.is_dir())):
         folder.chmod(0o755)
 
 

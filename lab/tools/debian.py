@@ -10,7 +10,7 @@ from pathlib import Path
 
 from lab.tools.errors import InstallError
 
-_LEFT_OUT = re.compile(
+_SKIPPED_DEPENDENCIES = re.compile(
     r"lib([alt]|ub)san\d*|libitm\d*|libobjc.*|libgprofng.*|libclang1-.*|.*-dev|libc-dev-bin|dpkg|debconf|openssl|rpcsvc-proto"
 )
 """Dependencies to skip, because only the packages' programs are needed."""
@@ -31,8 +31,8 @@ def unpack(packages: Sequence[str], into: Path, work: Path) -> None:
     status = work / "status"
     (work / "lists" / "partial").mkdir(parents=True, exist_ok=True)
     status.touch()
-    for left in work.glob("*.deb"):
-        left.unlink()
+    for leftover in work.glob("*.deb"):
+        leftover.unlink()
     # With separate lists and an empty status file, apt-get leaves the host unchanged and treats all
     # packages as missing.
     options = [f"-oDir::State::lists={work / 'lists'}", f"-oDir::State::status={status}"]
@@ -43,7 +43,9 @@ def unpack(packages: Sequence[str], into: Path, work: Path) -> None:
         cwd=work,
     )
     names = set(re.findall(r"^Inst (\S+)", planned, re.MULTILINE))
-    wanted = sorted(name for name in names if name in packages or not _LEFT_OUT.fullmatch(name))
+    wanted = sorted(
+        name for name in names if name in packages or not _SKIPPED_DEPENDENCIES.fullmatch(name)
+    )
     _run("apt-get", *options, "-qq", "download", *wanted, cwd=work)
     shutil.rmtree(into, ignore_errors=True)
     for folder in ("bin", "sbin", "lib", "lib64"):
@@ -61,6 +63,6 @@ _UNPACK = 'dpkg-deb --fsys-tarfile "$1" | tar -x --keep-directory-symlink --excl
 def _run(*command: str, cwd: Path) -> str:
     result = subprocess.run(command, cwd=cwd, capture_output=True, text=True, check=False)
     if result.returncode != 0:
-        told = result.stderr.strip().splitlines() or ["no output"]
-        raise InstallError(f"{command[0]} failed: {told[-1]}")
+        errors = result.stderr.strip().splitlines() or ["no output"]
+        raise InstallError(f"{command[0]} failed: {errors[-1]}")
     return result.stdout

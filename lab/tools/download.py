@@ -18,11 +18,11 @@ from lab.tools import releases
 from lab.tools.build import PREFIX
 from lab.tools.catalog import Executable
 from lab.tools.errors import InstallError
-from lab.tools.fetch import FetchError, fetch, silence
+from lab.tools.fetch import FetchError, connection_error, fetch
 from lab.tools.progress import Progress
 from lab.tools.releases import Release
 
-ANSWER = 5.0
+PROBE_TIMEOUT = 5.0
 """Timeout for a server's first response, in seconds. A slower server is not tried again."""
 
 
@@ -40,16 +40,16 @@ class Downloads:
             InstallError: LAB_TOOLS is invalid.
         """
         self._progress = progress
-        self._way = os.environ.get("LAB_TOOLS", "")
-        if self._way not in ("", "download", "build"):
+        self._mode = os.environ.get("LAB_TOOLS", "")
+        if self._mode not in ("", "download", "build"):
             raise InstallError(
-                f"LAB_TOOLS={self._way} is neither `download` nor `build`: unset it to build "
+                f"LAB_TOOLS={self._mode} is neither `download` nor `build`: unset it to build "
                 "only the tools that cannot be downloaded"
             )
-        self._servers: dict[str, str] = {}
+        self._server_errors: dict[str, str] = {}
         """The error of each probed server. Empty for a reachable server."""
-        self._told: set[str] = set()
-        self._asking = threading.Lock()
+        self._reported: set[str] = set()
+        self._probe_lock = threading.Lock()
 
     def install(self, missing: list[Executable]) -> list[Executable]:
         """Installs what can be downloaded and returns the rest, which has to be built.
@@ -57,45 +57,56 @@ class Downloads:
         Raises:
             InstallError: something cannot be downloaded, and LAB_TOOLS allows nothing else.
         """
-        if self._way == "build":
+        if self._mode == "build":
             return missing
         wanted: dict[Release, tuple[str, ...]] = {}
-        for one in missing:
-            if one.release and not all((_home(one.release) / name).exists() for name in one.names):
-                wanted[one.release] = (*wanted.get(one.release, ()), *one.names)
+        for executable in missing:
+            if executable.release and not all(
+                (_download_dir(executable.release) / name).exists() for name in executable.names
+            ):
+                wanted[executable.release] = (
+                    *wanted.get(executable.release, ()),
+                    *executable.names,
+                )
         problems = self._fetch(wanted)
         rest = []
-        for one in missing:
-            if one.release is None or one.release in problems:
-                rest.append(one)
+        for executable in missing:
+            if executable.release is None or executable.release in problems:
+                rest.append(executable)
             else:
-                one.link_to(_home(one.release) / one.file.name)
-        if rest and self._way == "download":
-            unknown = [f"{one.file.name}: no published release" for one in rest if not one.release]
+                executable.link_to(_download_dir(executable.release) / executable.file.name)
+        if rest and self._mode == "download":
+            unknown = [
+                f"{executable.file.name}: no published release"
+                for executable in rest
+                if not executable.release
+            ]
             raise InstallError(
-                f"some tools cannot be downloaded ({'; '.join([*_once(problems), *unknown])}): "
+                f"some tools cannot be downloaded ({'; '.join([*_distinct(problems), *unknown])}): "
                 "unset LAB_TOOLS to build them"
             )
-        for problem in _once(problems):
-            if problem not in self._told:
-                self._told.add(problem)
+        for problem in _distinct(problems):
+            if problem not in self._reported:
+                self._reported.add(problem)
                 self._progress.note(f"{problem}; building instead")
         return rest
 
     def _fetch(self, wanted: Mapping[Release, tuple[str, ...]]) -> dict[Release, str]:
         """Downloads programs concurrently, and returns the error of each release that failed."""
-        self._ask(wanted)
-        silent = {server: why for server, why in self._servers.items() if why}
-        told = f"{', '.join(silent)} cannot be reached ({', '.join(_once(silent))})"
-        problems = {one: told for one in wanted if _server(one) in silent}
-        waiting = {one: names for one, names in wanted.items() if one not in problems}
+        self._probe_servers(wanted)
+        unreachable = {server: why for server, why in self._server_errors.items() if why}
+        message = (
+            f"{', '.join(unreachable)} cannot be reached ({', '.join(_distinct(unreachable))})"
+        )
+        problems = {release: message for release in wanted if _server(release) in unreachable}
+        waiting = {release: names for release, names in wanted.items() if release not in problems}
         if not waiting:
             return problems
         step = f"downloading {', '.join(name for name, *_ in waiting.values())}"
-        with self._progress.step(step), _fetching(dict(waiting)) as done:
+        with self._progress.step(step), _fetching(dict(waiting)) as results:
             while waiting:
                 try:
-                    release, place, problem = done.get(timeout=1)
+                    release, directory, problem = results.get(timeout=1)
                 except Empty:
                     rest = ", ".join(name for name, *_ in waiting.values())
                     self._progress.news(f"still downloading: {rest}")
@@ -104,25 +115,33 @@ class Downloads:
                 if problem:
                     problems[release] = f"{names[0]}: {problem}"
                     continue
-                home = _home(release)
-                home.mkdir(parents=True, exist_ok=True)
+                download_dir = _download_dir(release)
+                download_dir.mkdir(parents=True, exist_ok=True)
                 for name in names:
-                    (place / name).replace(home / name)
+                    (directory / name).replace(download_dir / name)
         return problems
 
-    def _ask(self, wanted: Iterable[Release]) -> None:
+    def _probe_servers(self, wanted: Iterable[Release]) -> None:
         """Probes all servers concurrently, each at most once."""
-        found: dict[str, str] = {}
+        errors: dict[str, str] = {}
 
-        def ask(server: str, release: Release) -> None:
-            found[server] = silence(releases.address(release.path), ANSWER)
+        def probe(server: str, release: Release) -> None:
+            errors[server] = connection_error(releases.address(release.path), PROBE_TIMEOUT)
 
-        with self._asking:
-            new = {_server(one): one for one in wanted if _server(one) not in self._servers}
-            _wait([_start(ask, server, release) for server, release in new.items()], ANSWER)
+        with self._probe_lock:
+            new = {
+                _server(release): release
+                for release in wanted
+                if _server(release) not in self._server_errors
+            }
+            _wait(
+                [_start(probe, server, release) for server, release in new.items()], PROBE_TIMEOUT
+            )
             # A DNS lookup can outlast the timeout. Its late result is ignored.
             for server in new:
-                self._servers[server] = found.get(server, f"timed out after {ANSWER:g} s")
+                self._server_errors[server] = errors.get(
+                    server, f"timed out after {PROBE_TIMEOUT:g} s"
+                )
 
 
 @contextmanager
@@ -136,28 +155,28 @@ def _fetching(
     Yields:
         Each finished release, the directory with its programs, and the error, if any.
     """
-    done: SimpleQueue[tuple[Release, Path, str]] = SimpleQueue()
+    results: SimpleQueue[tuple[Release, Path, str]] = SimpleQueue()
     stop = threading.Event()
 
-    def work(release: Release, place: Path) -> None:
+    def work(release: Release, directory: Path) -> None:
         problem = ""
         try:
-            fetch(release, set(wanted[release]), place, stop)
+            fetch(release, set(wanted[release]), directory, stop)
         except FetchError as error:
             problem = str(error)
-        except Exception as error:  # whatever it is, somebody waits for the answer
+        except Exception as error:  # the caller waits for a result, whatever the error
             problem = f"{releases.address(release.path)}: {error}"
-        done.put((release, place, problem))
+        results.put((release, directory, problem))
 
     paths.LAB.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=paths.LAB, prefix=PREFIX) as folder:
         threads = []
         try:
             for number, release in enumerate(wanted):
-                place = Path(folder, str(number))
-                place.mkdir()
-                threads.append(_start(work, release, place))
-            yield done
+                directory = Path(folder, str(number))
+                directory.mkdir()
+                threads.append(_start(work, release, directory))
+            yield results
         finally:
             # Threads that write must stop before the directory is deleted. Threads that wait for a
             # server may keep running.
@@ -165,7 +184,7 @@ def _fetching(
             _wait(threads, 1)
 
 
-def _home(release: Release) -> Path:
+def _download_dir(release: Release) -> Path:
     return paths.DOWNLOADS / release.path
 
 
@@ -173,7 +192,7 @@ def _server(release: Release) -> str:
     return urlsplit(releases.address(release.path)).netloc
 
 
-def _once(problems: Mapping[Any, str]) -> list[str]:
+def _distinct(problems: Mapping[Any, str]) -> list[str]:
     return list(dict.fromkeys(problems.values()))
 
 

@@ -16,7 +16,7 @@ from urllib.request import Request, urlopen
 from lab.tools import releases
 from lab.tools.releases import Release
 
-STALL = 20.0
+STALL_TIMEOUT = 20.0
 """Seconds without data after which a download is aborted."""
 
 _ALGORITHMS = {40: "sha1", 64: "sha256", 128: "sha512"}
@@ -27,14 +27,14 @@ class FetchError(Exception):
     """A failed download. The message is one line with the URL and the reason."""
 
 
-def fetch(release: Release, names: set[str], place: Path, stop: threading.Event) -> None:
+def fetch(release: Release, names: set[str], directory: Path, stop: threading.Event) -> None:
     """
-    Downloads a release and puts only the named programs into `place`.
+    Downloads a release and puts only the named programs into `directory`.
 
     Args:
         release: the published file.
         names: the program names. A release that is not an archive has one.
-        place: an empty directory.
+        directory: an empty directory.
         stop: cancels the download at the next chunk.
 
     Raises:
@@ -42,42 +42,42 @@ def fetch(release: Release, names: set[str], place: Path, stop: threading.Event)
     """
     url = releases.address(release.path)
     expected = _checksum(release)
-    total = hashlib.new(_ALGORITHMS[len(expected)])
-    got = place / "download"
-    with _answer(url) as answer, got.open("wb") as output:
-        for chunk in _chunks(answer, stop):
-            total.update(chunk)
+    digest = hashlib.new(_ALGORITHMS[len(expected)])
+    download = directory / "download"
+    with _response(url) as response, download.open("wb") as output:
+        for chunk in _chunks(response, stop):
+            digest.update(chunk)
             output.write(chunk)
         size = output.tell()
-        length = int(answer.headers["Content-Length"] or size)
+        length = int(response.headers["Content-Length"] or size)
     if size < length:
         raise FetchError(f"{url}: truncated after {size} of {length} bytes")
-    if total.hexdigest() != expected:
-        raise FetchError(f"{url}: its checksum is {total.hexdigest()}, not {expected}")
+    if digest.hexdigest() != expected:
+        raise FetchError(f"{url}: its checksum is {digest.hexdigest()}, not {expected}")
     if url.endswith(".tar.gz"):
-        if missing := _unpack(got, names, place, stop):
+        if missing := _unpack(download, names, directory, stop):
             raise FetchError(f"{url}: the archive does not contain {', '.join(sorted(missing))}")
-        got.unlink()
+        download.unlink()
     else:
-        got.rename(place / next(iter(names)))
+        download.rename(directory / next(iter(names)))
     for name in names:
-        (place / name).chmod(0o755)
+        (directory / name).chmod(0o755)
 
 
-def silence(url: str, patience: float) -> str:
+def connection_error(url: str, timeout: float) -> str:
     """
     Returns the reason why a URL's server is unreachable, or "" if it sends any HTTP response.
 
     Args:
         url: any URL on the server.
-        patience: the timeout in seconds for each step: DNS, connection and response.
+        timeout: the seconds allowed for each step: DNS, connection and response.
     """
     try:
-        _open(url, patience).close()
-    except HTTPError as refusal:
-        refusal.close()
+        _open(url, timeout).close()
+    except HTTPError as http_error:
+        http_error.close()
     except (OSError, HTTPException) as error:
-        return _why(error, patience)
+        return _reason(error, timeout)
     return ""
 
 
@@ -85,16 +85,16 @@ def _checksum(release: Release) -> str:
     if "/" not in release.checksum:
         return release.checksum
     url = releases.address(release.checksum)
-    with _answer(url) as answer:
-        text = answer.read().decode(errors="replace")
+    with _response(url) as response:
+        text = response.read().decode(errors="replace")
     name = release.path.rpartition("/")[2]
-    found = releases.checksum_of(name, text)
-    if found is None:
+    checksum = releases.checksum_of(name, text)
+    if checksum is None:
         raise FetchError(f"{url}: no checksum listed for {name}")
-    return found
+    return checksum
 
 
-def _unpack(archive: Path, names: set[str], place: Path, stop: threading.Event) -> set[str]:
+def _unpack(archive: Path, names: set[str], directory: Path, stop: threading.Event) -> set[str]:
     """
     Extracts programs from any directory of the archive, and returns the names that are missing.
     """
@@ -105,7 +105,7 @@ def _unpack(archive: Path, names: set[str], place: Path, stop: threading.Event) 
             source = packed.extractfile(member) if name in missing and member.isreg() else None
             if source is None:
                 continue
-            with (place / name).open("wb") as output:
+            with (directory / name).open("wb") as output:
                 for chunk in _chunks(source, stop):
                     output.write(chunk)
             missing.remove(name)
@@ -115,27 +115,27 @@ def _unpack(archive: Path, names: set[str], place: Path, stop: threading.Event) 
 
 
 @contextmanager
-def _answer(url: str) -> Iterator[HTTPResponse]:
+def _response(url: str) -> Iterator[HTTPResponse]:
     """Yields a server's response. HTTP errors, disconnects and timeouts raise FetchError."""
     try:
-        with _open(url, STALL) as answer:
-            yield answer
-    except HTTPError as refusal:
-        refusal.close()
-        raise FetchError(f"{url}: HTTP {refusal.code} {refusal.reason}") from None
+        with _open(url, STALL_TIMEOUT) as response:
+            yield response
+    except HTTPError as http_error:
+        http_error.close()
+        raise FetchError(f"{url}: HTTP {http_error.code} {http_error.reason}") from None
     except (OSError, HTTPException) as error:
-        raise FetchError(f"{url}: {_why(error, STALL)}") from None
+        raise FetchError(f"{url}: {_reason(error, STALL_TIMEOUT)}") from None
 
 
-def _open(url: str, patience: float) -> Any:
+def _open(url: str, timeout: float) -> Any:
     # Some servers reject urllib's default User-Agent.
-    return urlopen(Request(url, headers={"User-Agent": "oxide-lab"}), timeout=patience)
+    return urlopen(Request(url, headers={"User-Agent": "oxide-lab"}), timeout=timeout)
 
 
-def _why(error: Exception, patience: float) -> str:
+def _reason(error: Exception, timeout: float) -> str:
     cause = getattr(error, "reason", error)
     if isinstance(cause, TimeoutError):
-        return f"timed out after {patience:g} s"
+        return f"timed out after {timeout:g} s"
     return getattr(cause, "strerror", None) or str(cause) or type(cause).__name__
 
 

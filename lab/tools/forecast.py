@@ -49,19 +49,19 @@ class Forecast:
             return f"{compiled} packages compiled"
         self._compiled[tool] = compiled
         now = time.monotonic()
-        done = sum(self._compiled.values())
+        total_compiled = sum(self._compiled.values())
         if self._warm_up_packages < _WARM_UP:
             self._warm_up_end = now
-            self._warm_up_packages = done
-        measured = done - self._warm_up_packages
+            self._warm_up_packages = total_compiled
+        measured = total_compiled - self._warm_up_packages
         left = self._packages_left(tool)
-        percent = 100 * done // (done + left)
+        percent = 100 * total_compiled // (total_compiled + left)
         if measured < _SAMPLE:
             minutes = round(left / _USUAL_SPEED)
         else:
             minutes = round((left + _LINKING) / measured * (now - self._warm_up_end) / 60)
         rest = f"about {minutes} min" if minutes else "less than a minute"
-        return f"{percent} % of the build ({done} of about {done + left} packages), {rest} left"
+        return f"{percent} % of the build ({total_compiled} of about {total_compiled + left} packages), {rest} left"
 
     def _packages_left(self, tool: str) -> int:
         others = self._compiled.keys() - {tool}

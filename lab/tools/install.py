@@ -62,7 +62,7 @@ def install(only: set[str] | None = None, *, everything: bool = False, real: boo
     downloads = Downloads(progress)
     paths.BIN.mkdir(parents=True, exist_ok=True)
 
-    def take(tools: list[Tool]) -> None:
+    def install_tools(tools: list[Tool]) -> None:
         for tool in tools:
             if only is not None and tool.name not in only:
                 continue
@@ -72,17 +72,17 @@ def install(only: set[str] | None = None, *, everything: bool = False, real: boo
             else:
                 _install_on_first_use(tool, progress)
 
-    def take_own() -> None:
+    def install_own_programs() -> None:
         if only is None or "virtualenv" in only:
             _install_virtualenv(progress)
         # The virtualenv comes first, because its SDKs determine the plugin versions.
-        take([own_programs(), kubernetes_plugin(), talos_plugin()])
+        install_tools([own_programs(), kubernetes_plugin(), talos_plugin()])
 
     # Run both parts concurrently: some steps wait for the network, others for the CPU.
-    with locks.installation(), ThreadPoolExecutor(1) as beside:
-        own = beside.submit(take_own)
+    with locks.installation(), ThreadPoolExecutor(1) as executor:
+        own = executor.submit(install_own_programs)
         try:
-            take(makers_tools())
+            install_tools(makers_tools())
             own.result()
             if real_nodes.NAME in (only or ()) or (
                 everything and real and not real_nodes.missing()
@@ -93,7 +93,7 @@ def install(only: set[str] | None = None, *, everything: bool = False, real: boo
             progress.stop()
             raise
         if only is None and not (paths.BIN / "pulumi").is_symlink():
-            take([language_host()])
+            install_tools([language_host()])
             launchers.place_program_starter()
     progress.total()
 
@@ -105,44 +105,48 @@ def _install_virtualenv(progress: Progress) -> None:
 
 def _install(tool: Tool, progress: Progress, downloads: Downloads) -> None:
     with locks.step(tool.name, progress):
-        made_from = _made_from(tool)
-        if _is_current(tool, made_from):
+        input_hash = _input_hash(tool)
+        if _is_current(tool, input_hash):
             return
         if missing := downloads.install(_not_on_path(tool, progress)):
-            names = ", ".join(one.file.name for one in missing)
+            names = ", ".join(executable.file.name for executable in missing)
             with _COMPILER, progress.step(f"building {names}"):
                 build(tool, missing, paths.LOG / f"{tool.name}.log", progress)
-        stamps.record(tool.name, made_from)
+        stamps.record(tool.name, input_hash)
 
 
 def _install_on_first_use(tool: Tool, progress: Progress) -> None:
     with locks.step_if_free(tool.name) as is_free:
-        if is_free and not _is_current(tool, _made_from(tool)):
-            for one in _not_on_path(tool, progress):
-                launchers.place_installer(one.file, tool.name)
+        if is_free and not _is_current(tool, _input_hash(tool)):
+            for executable in _not_on_path(tool, progress):
+                launchers.place_installer(executable.file, tool.name)
 
 
-def _is_current(tool: Tool, made_from: str) -> bool:
-    return stamps.is_current(tool.name, made_from, [one.file for one in tool.executables])
+def _is_current(tool: Tool, input_hash: str) -> bool:
+    return stamps.is_current(
+        tool.name, input_hash, [executable.file for executable in tool.executables]
+    )
 
 
 def _not_on_path(tool: Tool, progress: Progress) -> list[Executable]:
-    return [one for one in tool.executables if not _linked(one, progress)]
+    return [
+        executable for executable in tool.executables if not _link_from_path(executable, progress)
+    ]
 
 
-def _linked(one: Executable, progress: Progress) -> bool:
+def _link_from_path(executable: Executable, progress: Progress) -> bool:
     """Links a compatible program from PATH, and returns whether there was one."""
-    found = on_path.find(one)
-    if found is None:
+    program = on_path.find(executable)
+    if program is None:
         return False
-    if not one.file.is_symlink() or one.file.resolve() != found:
-        one.link_to(found)
-        progress.note(f"{one.file.name}: {found} from PATH")
+    if not executable.file.is_symlink() or executable.file.resolve() != program:
+        executable.link_to(program)
+        progress.note(f"{executable.file.name}: {program} from PATH")
     return True
 
 
-def _made_from(tool: Tool) -> str:
+def _input_hash(tool: Tool) -> str:
     pins = [(tool.module / name).read_bytes() for name in ("go.mod", "go.sum")]
     sources = [stamps.source_digest(directory) for directory in tool.sources]
-    versions = [one.version for one in tool.executables]
+    versions = [executable.version for executable in tool.executables]
     return stamps.digest([*recipe(tool, tool.executables), *versions, *pins, *sources])

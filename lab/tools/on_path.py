@@ -11,26 +11,26 @@ from lab import paths
 from lab.tools.catalog import Executable, parse_version
 
 
-def find(one: Executable) -> Path | None:
+def find(executable: Executable) -> Path | None:
     """Returns a program on PATH that is compatible with the pinned version, or None."""
-    if not one.version_arguments:
+    if not executable.version_arguments:
         return None
-    elsewhere = [
+    other_folders = [
         folder
         for folder in os.environ.get("PATH", "").split(os.pathsep)
         if folder and Path(folder).resolve() != paths.BIN
     ]
-    found = shutil.which(one.file.name, path=os.pathsep.join(elsewhere))
-    if found is None:
+    path = shutil.which(executable.file.name, path=os.pathsep.join(other_folders))
+    if path is None:
         return None
-    program = Path(found).resolve()
-    if not all((program.parent / name).exists() for name in one.beside):
+    program = Path(path).resolve()
+    if not all((program.parent / name).exists() for name in executable.companions):
         return None
-    version = parse_version(_ask(program, one.version_arguments))
-    return program if version is not None and one.fits(version) else None
+    version = parse_version(_output_of(program, executable.version_arguments))
+    return program if version is not None and executable.is_compatible(version) else None
 
 
-def _ask(program: Path, arguments: tuple[str, ...]) -> str:
+def _output_of(program: Path, arguments: tuple[str, ...]) -> str:
     try:
         result = subprocess.run(
             [str(program), *arguments],

@@ -20,7 +20,7 @@ class Progress:
     def __init__(self, tools: Collection[str] = ()) -> None:
         self.forecast = Forecast(tools)
         self._started = time.monotonic()
-        self._told = self._started
+        self._last_report = self._started
         self._seconds: dict[str, float] = {}
         self._stopped = False
 
@@ -42,8 +42,8 @@ class Progress:
         """
         if self._stopped:
             raise InstallError("the installation was stopped")
-        if time.monotonic() - self._told >= NEWS_SECONDS:
-            self._told = time.monotonic()
+        if time.monotonic() - self._last_report >= NEWS_SECONDS:
+            self._last_report = time.monotonic()
             self.note(f"  {text}")
 
     def stop(self) -> None:

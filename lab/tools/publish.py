@@ -26,7 +26,7 @@ def publish(folder: Path) -> None:
         InstallError: Go is missing or too old, or the build failed.
     """
     tool = own_programs()
-    (node,) = (one for one in tool.executables if one.file.name == "lab-node")
+    (node,) = (executable for executable in tool.executables if executable.file.name == "lab-node")
     folder.mkdir(parents=True, exist_ok=True)
     paths.LAB.mkdir(exist_ok=True)
     progress = Progress()
@@ -34,9 +34,9 @@ def publish(folder: Path) -> None:
         archive = folder / releases.lab_node_archive(node_source(), architecture)
         with (
             progress.step(f"building {archive}"),
-            tempfile.TemporaryDirectory(dir=paths.LAB, prefix=PREFIX) as place,
+            tempfile.TemporaryDirectory(dir=paths.LAB, prefix=PREFIX) as build_dir,
         ):
-            program = Path(place, node.file.name)
+            program = Path(build_dir, node.file.name)
             log = paths.LOG / f"release-{architecture}.log"
             build(tool, [replace(node, file=program)], log, progress, architecture)
             with tarfile.open(archive, "w:gz") as packed:

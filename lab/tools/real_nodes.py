@@ -75,15 +75,15 @@ _FOLDERS = (
     "usr/share/zoneinfo/Etc",
     "var",
 )
-"""Directories of the nodes' file system; those above them come with them."""
+"""Directories of the nodes' file system. Their parents are created too."""
 
 
 def install(progress: Progress) -> None:
     """
-    Builds and lays out everything, unless it is there.
+    Builds the programs and the nodes' file system, unless they are up to date.
 
     Raises:
-        InstallError: a build failed; says why.
+        InstallError: a build failed.
     """
     # It changes with the lab's own sources, and takes a moment.
     box = Tool(
@@ -95,14 +95,14 @@ def install(progress: Progress) -> None:
         paths.ROOT / "lab" / "tools" / f"{name}.py"
         for name in ("changed_modules", NAME.replace("-", "_"))
     ]
-    made_from = stamps.digest(
+    input_hash = stamps.digest(
         [
             *recipe(programs, programs.executables),
             stamps.source_digest(_SOURCE),
             *(file.read_bytes() for file in files),
         ]
     )
-    if stamps.is_current(NAME, made_from, [_REAL / "root", _REAL / "chart"]):
+    if stamps.is_current(NAME, input_hash, [_REAL / "root", _REAL / "chart"]):
         return
     with progress.step("sources of Talos, programs of Debian"):
         changed_modules.prepare()
@@ -115,20 +115,20 @@ def install(progress: Progress) -> None:
     with progress.step("file system of the nodes"):
         _lay_out_root()
         _lay_out_cilium()
-    stamps.record(NAME, made_from)
+    stamps.record(NAME, input_hash)
 
 
 def check_machine() -> None:
     """Raises InstallError if this machine cannot run real nodes."""
-    if lacks := missing():
+    if requirements := missing():
         raise InstallError(
-            f"real nodes need {' and '.join(lacks)}; on this machine, use emulated nodes "
+            f"real nodes need {' and '.join(requirements)}; on this machine, use emulated nodes "
             "(`make test-all`, or `make up` without LAB_NODES)"
         )
 
 
 def missing() -> list[str]:
-    """What this machine lacks for real nodes."""
+    """The requirements of real nodes that this machine does not meet."""
     needed = {
         "root": os.geteuid() == 0,
         "gcc": shutil.which("gcc") is not None,
@@ -137,7 +137,7 @@ def missing() -> list[str]:
         "Linux 6.15 or newer": _linux_version() >= (6, 15),
         "the host's cgroups in /sys/fs/cgroup": has_cgroups(Path("/sys/fs/cgroup")),
     }
-    return [name for name, there in needed.items() if not there]
+    return [name for name, is_met in needed.items() if not is_met]
 
 
 def _linux_version() -> tuple[int, ...]:
@@ -195,7 +195,7 @@ def _programs() -> Tool:
 
 
 def _coredns() -> Tool:
-    """Apart from the others, since Talos has a fork of it that is no program."""
+    """CoreDNS has its own module, because Talos uses a fork that is only a library."""
     module = _SOURCE / "coredns"
     version = pinned("github.com/coredns/coredns", module)
     file = _IMAGES / "coredns" / version / "coredns"
@@ -203,7 +203,7 @@ def _coredns() -> Tool:
 
 
 def _runc() -> Tool:
-    """The only one with C in it."""
+    """The only program that needs cgo."""
     library = _REAL / "libseccomp" / "usr"
     (folder,) = (library / "lib").glob("*-linux-gnu") or [library / "lib"]
     return Tool(
@@ -214,7 +214,7 @@ def _runc() -> Tool:
         variables={"main.version": changed_modules.RUNC.removeprefix("v")},
         environment={
             "CGO_ENABLED": "1",
-            # It would only say what stands in the next two.
+            # Skip pkg-config, which would only print the two flags below.
             "PKG_CONFIG": "true",
             "CGO_CFLAGS": f"-O2 -I{library / 'include'}",
             "CGO_LDFLAGS": f"-static -L{folder} -lseccomp",
@@ -223,7 +223,7 @@ def _runc() -> Tool:
 
 
 def _lay_out_root() -> None:
-    """What the image of Talos has, less what it never calls in a container."""
+    """Creates the root file system of Talos, without the parts that a container never uses."""
     talos = changed_modules.copy_of("talos")
     root = _REAL / "root"
     shutil.rmtree(root, ignore_errors=True)
@@ -252,7 +252,7 @@ def _lay_out_root() -> None:
     for name in ("containerd", "containerd-shim-runc-v2", "runc"):
         shutil.copy(_BIN / name, root / "usr/bin")
     shutil.copy(_BIN / "loopback", root / "opt/cni/bin")
-    for name, place in {
+    for name, destination in {
         "zoneinfo/Etc/UTC": "usr/share/zoneinfo/Etc/UTC",
         "nfsmount.conf": "etc/nfsmount.conf",
         "containerd.toml": "etc/containerd/config.toml",
@@ -260,7 +260,7 @@ def _lay_out_root() -> None:
         "cri-plugin.part": "etc/cri/conf.d/00-base.part",
         "lvm.conf": "etc/lvm/lvm.conf",
     }.items():
-        shutil.copyfile(talos / "hack" / name, root / place)
+        shutil.copyfile(talos / "hack" / name, root / destination)
     machinery = source("github.com/siderolabs/talos/pkg/machinery", _SOURCE)
     shutil.copyfile(machinery / "version" / "os-release", root / "etc/os-release")
     for name in (
@@ -304,14 +304,14 @@ def _lay_out_cilium() -> None:
         (tools / link).parent.mkdir(parents=True, exist_ok=True)
         (tools / link).unlink(missing_ok=True)
         (tools / link).symlink_to(target)
-    for place, line in {
+    for destination, line in {
         "etc/passwd": "root:x:0:0:root:/root:/bin/bash\n",
         "etc/group": "root:x:0:\n",
     }.items():
-        (tools / place).write_text(line)
+        (tools / destination).write_text(line)
     chart = _REAL / "chart"
     changed_modules.copy(module / "install" / "kubernetes" / "cilium", chart)
-    # Images that the lab has made have other digests than the makers' own.
+    # The lab's images have different digests than the upstream ones.
     values = chart / "values.yaml"
     values.write_text(values.read_text().replace("useDigest: true", "useDigest: false"))
     # Cilium attaches its programs to cgroups version 2, which nodes have there on every host.

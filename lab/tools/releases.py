@@ -139,11 +139,11 @@ def checksum_of(name: str, text: str) -> str | None:
         text: a single checksum, or the output of sha1sum, sha256sum or sha512sum.
     """
     for line in text.splitlines():
-        found = re.fullmatch(
+        match = re.fullmatch(
             r"([0-9a-f]{40}|[0-9a-f]{64}|[0-9a-f]{128})(?:\s+\*?(?:\./)?(\S+))?\s*", line
         )
-        if found and found[2] in (None, name):
-            return found[1]
+        if match and match[2] in (None, name):
+            return match[1]
     return None
 
 

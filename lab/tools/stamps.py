@@ -34,17 +34,17 @@ def source_digest(directory: Path) -> str:
     return digest(parts)
 
 
-def is_current(name: str, made_from: str, products: Iterable[Path]) -> bool:
+def is_current(name: str, input_hash: str, products: Iterable[Path]) -> bool:
     """Returns whether `name` was built from the same inputs and all its files exist."""
     stamp = paths.STAMPS / name
     return (
         stamp.exists()
-        and stamp.read_text() == made_from
+        and stamp.read_text() == input_hash
         and all(product.exists() for product in products)
     )
 
 
-def record(name: str, made_from: str) -> None:
+def record(name: str, input_hash: str) -> None:
     """Records that `name` is installed."""
     paths.STAMPS.mkdir(parents=True, exist_ok=True)
-    (paths.STAMPS / name).write_text(made_from)
+    (paths.STAMPS / name).write_text(input_hash)

@@ -20,7 +20,7 @@ _LOCK = "requirements-dev.txt"
 
 def is_current() -> bool:
     """Returns whether `.venv` is up to date."""
-    return stamps.is_current(_STAMP, _made_from(), [paths.PYTHON])
+    return stamps.is_current(_STAMP, _input_hash(), [paths.PYTHON])
 
 
 def install(progress: Progress) -> None:
@@ -35,7 +35,7 @@ def install(progress: Progress) -> None:
     with progress.step("installing Python packages into .venv"):
         create()
         _install_packages()
-    stamps.record(_STAMP, _made_from())
+    stamps.record(_STAMP, _input_hash())
 
 
 def check_python() -> None:
@@ -58,7 +58,7 @@ def _has_pip() -> bool:
     return paths.PYTHON.exists() and paths.PYTHON.with_name("pip").exists()
 
 
-def _made_from() -> str:
+def _input_hash() -> str:
     files = (paths.ROOT / name for name in ("pyproject.toml", _LOCK))
     return stamps.digest([str(paths.VENV), *(file.read_bytes() for file in files)])
 
