@@ -18,28 +18,32 @@ from tests.support.running_cluster import Living
 GROUP = node_group("demo", "worker")
 
 
-def autoscaler(most: int, groups: Iterable[str]) -> dict[str, Any]:
+def autoscaler(max_nodes: int, groups: Iterable[str]) -> dict[str, Any]:
     """The autoscaler's pod."""
-    command = [f"--nodes=0:{most}:cx33:nbg1:{group}" for group in groups]
+    command = [f"--nodes=0:{max_nodes}:cx33:nbg1:{group}" for group in groups]
     return {"metadata": {"name": "autoscaler-1"}, "spec": {"containers": [{"command": command}]}}
 
 
 def server(name: str, address: str, config: str = "", network: int = 7) -> Any:
     """A Hetzner server. With a config, it is one that the autoscaler created."""
-    made = {NODE_GROUP_LABEL: "demo-worker", "pool": "worker", "config": config} if config else {}
-    made["cluster"] = "demo"
+    initial_labels = (
+        {NODE_GROUP_LABEL: "demo-worker", "pool": "worker", "config": config} if config else {}
+    )
+    initial_labels["cluster"] = "demo"
     link = SimpleNamespace(network=SimpleNamespace(id=network), ip=address)
     id_ = int(name.rsplit("-", 1)[1])
-    found = SimpleNamespace(id=id_, name=name, labels=made, private_net=[link], protection={})
+    fake_server = SimpleNamespace(
+        id=id_, name=name, labels=initial_labels, private_net=[link], protection={}
+    )
 
     def update(*, labels: dict[str, str]) -> Any:
-        found.labels = labels
-        return found
+        fake_server.labels = labels
+        return fake_server
 
-    found.update = update
-    found.reload = lambda: None
-    found.status = "running"
-    return found
+    fake_server.update = update
+    fake_server.reload = lambda: None
+    fake_server.status = "running"
+    return fake_server
 
 
 class Pool:
@@ -51,28 +55,28 @@ class Pool:
         self.servers = [
             server(f"demo-worker-{i}", f"10.0.1.{i}", "old" if i < 3 else "new") for i in (1, 2, 3)
         ]
-        self.serves: list[str] = []
+        self.node_groups: list[str] = []
         """The node groups that the autoscaler manages. Empty if it has no Deployment."""
         self.replicas = 1
-        self.most = 5
-        self.autoscalers: list[Any] = []
-        """Its pods."""
+        self.max_nodes = 5
+        self.autoscaler_pods: list[Any] = []
+        """The pods of its Deployment."""
         self.pods: dict[str, Any] = {}
         """Pods on nodes."""
-        self.is_silent = False
+        self.hetzner_is_down = False
         """Whether Hetzner is unreachable."""
         fakes: Any = self.cluster
         fakes.request = self._request
-        self._others, fakes.items = self.cluster.items, self._items
+        self._cluster_items, fakes.items = self.cluster.items, self._items
         for module in (cluster_access, new_nodes):
             monkeypatch.setattr(module, "Talosctl", lambda _: self.cluster)
         monkeypatch.setattr(autoscaled_pool, "KubernetesApi", lambda *_, **__: self.cluster)
-        hetzner = SimpleNamespace(servers=SimpleNamespace(get_all=self._listed))
+        hetzner = SimpleNamespace(servers=SimpleNamespace(get_all=self._list_servers))
         monkeypatch.setattr(hetzner_api, "client", lambda *_: hetzner)
         monkeypatch.setattr(autoscaled_pool, "remove_server", self._remove)
 
-    def _listed(self, **_selector: Any) -> list[Any]:
-        if self.is_silent:
+    def _list_servers(self, **_selector: Any) -> list[Any]:
+        if self.hetzner_is_down:
             raise ConnectTimeout("timed out")
         # A user has renamed it.
         control_plane = server("office-1", "10.0.0.11")
@@ -88,39 +92,44 @@ class Pool:
             self.cluster.done.append(f"delete pod {path.rpartition('/pods/')[2]}")
             return 200, b"{}"
         assert path.endswith("/deployments/cluster-autoscaler")
-        if not self.serves:
+        if not self.node_groups:
             return 404, b""
         if method == "PATCH":
             (container,) = patch["spec"]["template"]["spec"]["containers"]
-            self.serves = [one.rpartition(":")[2] for one in container["command"]]
+            self.node_groups = [option.rpartition(":")[2] for option in container["command"]]
             self.replicas = patch["spec"]["replicas"]
-            served = ", ".join(self.serves) if self.replicas else "nothing"
+            served = ", ".join(self.node_groups) if self.replicas else "nothing"
             self.cluster.done.append(f"the autoscaler serves {served}")
         return 200, json.dumps(self._deployment()).encode()
 
     def _items(self, path: str) -> list[dict[str, Any]]:
         if "/deployments?" in path:
-            return [self._deployment()] if self.serves else []
+            return [self._deployment()] if self.node_groups else []
         if path.startswith("/api/v1/nodes?labelSelector=hcloud"):
-            found = self._others("/api/v1/nodes")
-            return [node for node in found if "-worker-" in node["metadata"]["name"]]
+            nodes = self._cluster_items("/api/v1/nodes")
+            return [node for node in nodes if "-worker-" in node["metadata"]["name"]]
         if path.endswith("labelSelector=app%3Dcluster-autoscaler"):
-            return self.autoscalers
+            return self.autoscaler_pods
         if (name := path.rpartition("spec.nodeName%3D")[2]) in self.pods:
             return [self.pods[name]]
-        return self._others(path)
+        return self._cluster_items(path)
 
     def _deployment(self) -> dict[str, Any]:
-        return {"spec": {"replicas": self.replicas, "template": autoscaler(self.most, self.serves)}}
+        return {
+            "spec": {
+                "replicas": self.replicas,
+                "template": autoscaler(self.max_nodes, self.node_groups),
+            }
+        }
 
     def props(self, **changes: Any) -> dict[str, Any]:
-        known = self.living.props("demo-cp-1")
+        node_props = self.living.props("demo-cp-1")
         return {
-            **{key: known[key] for key in ("cluster_name", "control_planes")},
+            **{key: node_props[key] for key in ("cluster_name", "control_planes")},
             "pool": "worker",
             "config": "new",
             "held": "",
-            "option": f"0:{self.most}:cx33:nbg1:{GROUP}",
+            "option": f"0:{self.max_nodes}:cx33:nbg1:{GROUP}",
             "kubeconfig": "planted-kubeconfig",
             "talosconfig": "planted-talosconfig",
             "drain_timeout": 60.0,

@@ -9,10 +9,10 @@ from oxide_components.common.facts import naming
 
 
 class FakeBalancer:
-    """Acts as both the load balancer and the API client. Changes are logged in `done`."""
+    """Acts as both the load balancer and the API client. Changes are logged in `actions`."""
 
-    def __init__(self, done: list[str], *servers: int) -> None:
-        self._done = done
+    def __init__(self, actions: list[str], *servers: int) -> None:
+        self._actions = actions
         self.server_ids = list(servers)
         # A user has renamed it.
         self.name = "ingress"
@@ -37,13 +37,13 @@ class FakeBalancer:
         return [self]
 
     def remove_target(self, target: Any) -> "FakeBalancer":
-        self._done.append(f"leave {target.server.id}")
+        self._actions.append(f"leave {target.server.id}")
         self.server_ids.remove(target.server.id)
         return self
 
     def add_target(self, target: Any) -> "FakeBalancer":
         assert target.use_private_ip
-        self._done.append(f"join {target.server.id}")
+        self._actions.append(f"join {target.server.id}")
         if target.server.id in self.server_ids:
             raise refused("target_already_defined")
         self.server_ids.append(target.server.id)

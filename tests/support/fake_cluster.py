@@ -16,7 +16,7 @@ from .clock import Clock
 from .fake_etcd import FakeEtcd
 
 _STATIC_PODS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
-_MARK = "talos.dev/config-version"
+_CONFIG_VERSION = "talos.dev/config-version"
 _LOCATION = "csi.hetzner.cloud/location"
 
 BOOT_SECONDS = 20.0
@@ -29,7 +29,7 @@ def address_of(index: int) -> str:
 
 
 class FakeCluster(KubernetesApi):
-    """Nodes, etcd members and Node objects. Every mutating call is logged in `done`."""
+    """Nodes, etcd members and Node objects. Every mutating call is logged in `actions`."""
 
     def __init__(self, control_planes: int, workers: int, clock: Clock | None = None) -> None:
         self.members = {f"demo-cp-{i}": address_of(i) for i in range(1, control_planes + 1)}
@@ -37,11 +37,11 @@ class FakeCluster(KubernetesApi):
         self.alive |= {f"10.0.1.{i}": f"demo-worker-{i}" for i in range(1, workers + 1)}
         self.addresses = {name: address for address, name in self.alive.items()}
         self.nodes = {name: _node(name, address) for name, address in self.addresses.items()}
-        self.sick: set[str] = set()
-        self.sickness = "unwell"
-        """The error that the etcd members of `sick` nodes report."""
-        self.blocked: set[str] = set()
-        self.databases: set[str] = set()
+        self.unhealthy_members: set[str] = set()
+        self.etcd_error = "unwell"
+        """The error that the `unhealthy_members` report."""
+        self.pdb_blocked: set[str] = set()
+        self.volume_nodes: set[str] = set()
         """Nodes with a pod whose volume is in their location."""
         self.local_volumes: set[str] = set()
         """Nodes with a bound local volume that no pod uses."""
@@ -57,7 +57,7 @@ class FakeCluster(KubernetesApi):
         self.configs = dict.fromkeys(self.nodes, "")
         self.staged: dict[str, str] = {}
         self.boots = dict.fromkeys(self.nodes, 1)
-        self.lost: set[str] = set()
+        self.never_boots: set[str] = set()
         """Nodes that do not come back from a restart."""
         self.versions = dict.fromkeys(self.nodes, "v1.13.9")
         """Talos version that each node runs."""
@@ -70,7 +70,7 @@ class FakeCluster(KubernetesApi):
         self.images_missing = False
         self.boot_seconds = BOOT_SECONDS
         self.dead_kubelets: set[str] = set()
-        self.given_up: dict[str, str] = {}
+        self.failed_services: dict[str, str] = {}
         """The errors of services that Talos no longer restarts, keyed by `SERVICE NODE`."""
         self.kubelet_starts = dict.fromkeys(self.nodes, 1)
         self.learners: set[str] = set()
@@ -80,19 +80,19 @@ class FakeCluster(KubernetesApi):
             lambda: [name for name in self.members if name in self.alive.values()],
         )
         self.leader = "id-demo-cp-1"
-        self.no_data: set[str] = set()
+        self.no_etcd_data: set[str] = set()
         self.api_unready: set[str] = set()
         """Public addresses whose Kubernetes API does not serve."""
-        self.outdated: dict[str, str] = {}
+        self.outdated_pods: dict[str, str] = {}
         """The outdated version marker of each static pod, by pod name."""
         self.conflicts = 0
         self.keeps_cordons = False
-        self.cordons_fail = False
+        self.uncordon_fails = False
         """Whether uncordoning fails because the API has become unreachable."""
         self.calls: list[str] = []
-        self.lists = 0
+        self.node_list_count = 0
         """How often Node objects were listed."""
-        self.during: dict[str, Callable[[], None]] = {}
+        self.before_call: dict[str, Callable[[], None]] = {}
         """Hooks that run just before a call, keyed by the call's first words."""
         self.client = "v1.14.8"
         """Version of talosctl."""
@@ -108,7 +108,9 @@ class FakeCluster(KubernetesApi):
 
     def run(self, *args: str, node: str, endpoint: str, timeout: float = 30) -> str:
         if "," in node:
-            return "".join(self.run(*args, node=one, endpoint=endpoint) for one in node.split(","))
+            return "".join(
+                self.run(*args, node=address, endpoint=endpoint) for address in node.split(",")
+            )
         words = [arg for arg in args if not arg.startswith("--")]
         via = address_of(int(endpoint.rsplit(".", 1)[1]))
         if via not in self.alive or node not in self.alive:
@@ -117,8 +119,8 @@ class FakeCluster(KubernetesApi):
             return ""
         name = self.alive[node]
         self.calls.append(f"{' '.join(words)} {name}")
-        if happening := self.during.get(words[0]):
-            happening()
+        if hook := self.before_call.get(words[0]):
+            hook()
         match words:
             case ["get", "machineconfig", "v1alpha1", "-o", "yaml"]:
                 return yaml.safe_dump({"node": node, "spec": self.configs[name]})
@@ -137,7 +139,7 @@ class FakeCluster(KubernetesApi):
                 return f"boot-{self.boots[name]}\n"
             case ["reboot"]:
                 self.done.append(f"reboot {name}")
-                self.goes_down(name)
+                self.reboot(name)
                 return ""
             case ["version"]:
                 return f"Client:\n\tTag:  v1.13.0\nServer:\n\tTag:  {self.versions[name]}\n"
@@ -155,14 +157,14 @@ class FakeCluster(KubernetesApi):
             case ["kubeconfig", "-"]:
                 return "answer"
             case ["list", "/var/lib/etcd"]:
-                holds = name in self.members and name not in self.no_data
-                return "NODE   NAME\n.\nmember\n" if holds else "NODE   NAME\n.\n"
-            case ["etcd", "members" | "status" as question] if not self.etcd.is_running(name):
+                has_data = name in self.members and name not in self.no_etcd_data
+                return "NODE   NAME\n.\nmember\n" if has_data else "NODE   NAME\n.\n"
+            case ["etcd", "members" | "status" as subcommand] if not self.etcd.is_running(name):
                 # Talos waits for etcd until the caller's timeout.
                 self.clock.sleep(timeout)
-                raise NoAnswerError(f"talosctl etcd {question} on {node}: no answer")
+                raise NoAnswerError(f"talosctl etcd {subcommand} on {node}: no answer")
             case ["bootstrap"]:
-                self.no_data.clear()
+                self.no_etcd_data.clear()
                 return ""
             case ["etcd", "members"]:
                 rows = [
@@ -174,24 +176,24 @@ class FakeCluster(KubernetesApi):
                 ]
                 return _table(rows)
             case ["etcd", "status"]:
-                state = [self.sickness if name in self.sick else ""]
-                heads = ["NODE", "MEMBER", "LEADER", "LEARNER", "PROTOCOL", "STORAGE", "ERRORS"]
+                state = [self.etcd_error if name in self.unhealthy_members else ""]
+                headers = ["NODE", "MEMBER", "LEADER", "LEARNER", "PROTOCOL", "STORAGE", "ERRORS"]
                 learner = str(name in self.learners).lower()
-                versions = [f"{self.etcd.member(name)}.9", f"{self.etcd.cluster}.0"]
+                versions = [f"{self.etcd.member(name)}.9", f"{self.etcd.cluster_version}.0"]
                 return _table(
-                    [heads, [node, f"id-{name}", self.leader, learner, *versions, *state]]
+                    [headers, [node, f"id-{name}", self.leader, learner, *versions, *state]]
                 )
             case ["etcd", "downgrade", action, *minor]:
                 return self.etcd.downgrade(action, *minor)
             case ["service", service]:
-                ended = service == "etcd" and not self.etcd.is_running(name)
-                waits = "error running etcd, going to restart forever" if ended else None
-                return service_text(self.given_up.get(f"{service} {name}"), waits)
+                has_exited = service == "etcd" and not self.etcd.is_running(name)
+                waits = "error running etcd, going to restart forever" if has_exited else None
+                return service_text(self.failed_services.get(f"{service} {name}"), waits)
             case ["service", service, "start"]:
                 # Talos does not allow starting etcd through its API.
                 assert service == "kubelet"
                 self.done.append(f"start {service} {name}")
-                self.given_up.pop(f"{service} {name}", None)
+                self.failed_services.pop(f"{service} {name}", None)
                 self.nodes[name]["status"]["conditions"] = [{"type": "Ready", "status": "True"}]
                 return ""
             case ["containers"]:
@@ -235,20 +237,20 @@ class FakeCluster(KubernetesApi):
         yield name
         self._files[name] = "gone"
 
-    def goes_down(self, name: str) -> None:
-        """Shut the node down. Unless it is in `lost`, it then boots with its staged changes."""
+    def reboot(self, name: str) -> None:
+        """Shut the node down. Unless it is in `never_boots`, it boots with its staged changes."""
         address = self.addresses[name]
         del self.alive[address]
-        if name not in self.lost:
+        if name not in self.never_boots:
             self.clock.after(self.boot_seconds, lambda: self.boot(name))
             return
         unknown = {"type": "Ready", "status": "Unknown", "since": self.clock.now}
 
-        def notice() -> None:
+        def mark_not_ready() -> None:
             if address not in self.alive:
                 self.nodes[name]["status"]["conditions"] = [unknown]
 
-        self.clock.after(50, notice)
+        self.clock.after(50, mark_not_ready)
 
     def boot(self, name: str) -> None:
         """Bring a node up with what was installed and staged."""
@@ -267,9 +269,12 @@ class FakeCluster(KubernetesApi):
         self.versions[name] = installed
         self.etcd.follow()
         self.configs[name] = self.staged.pop(name, self.configs[name])
-        report = self.nodes[name]["status"]["nodeInfo"]
-        shown = {"bootID": f"boot-{self.boots[name]}", "osImage": f"Talos ({self.versions[name]})"}
-        self.clock.after(10, lambda: report.update(shown))
+        node_info = self.nodes[name]["status"]["nodeInfo"]
+        new_info = {
+            "bootID": f"boot-{self.boots[name]}",
+            "osImage": f"Talos ({self.versions[name]})",
+        }
+        self.clock.after(10, lambda: node_info.update(new_info))
 
     def _apply(self, name: str, flags: Mapping[str, str]) -> str:
         config = self._files[flags["file"]]
@@ -304,22 +309,25 @@ class FakeCluster(KubernetesApi):
     def node(self, name: str) -> KubeNode | None:
         if self.api_down:
             raise ApiUnavailableError("https://192.0.2.1:6443: timed out")
-        return KubeNode(self._shown(name)) if name in self.nodes else None
+        return KubeNode(self._node_object(name)) if name in self.nodes else None
 
-    def _shown(self, name: str) -> dict[str, Any]:
-        shown: dict[str, Any] = json.loads(json.dumps(self.nodes[name]))
-        shown["status"]["nodeInfo"].setdefault("osImage", f"Talos ({self.versions[name]})")
-        for condition in shown["status"].get("conditions", ()):
+    def _node_object(self, name: str) -> dict[str, Any]:
+        node: dict[str, Any] = json.loads(json.dumps(self.nodes[name]))
+        node["status"]["nodeInfo"].setdefault("osImage", f"Talos ({self.versions[name]})")
+        for condition in node["status"].get("conditions", ()):
             condition["lastHeartbeatTime"] = f"start {self.kubelet_starts[name]}"
             if (since := condition.pop("since", None)) is not None:
-                passed = timedelta(seconds=self.clock.now - since)
-                condition["lastTransitionTime"] = (datetime.now(UTC) - passed).isoformat()
-        return shown
+                elapsed = timedelta(seconds=self.clock.now - since)
+                condition["lastTransitionTime"] = (datetime.now(UTC) - elapsed).isoformat()
+        return node
 
     def pod(self, namespace: str, name: str) -> dict[str, Any] | None:
         assert namespace == "kube-system"
         return {
-            "metadata": {"name": name, "annotations": {_MARK: self.outdated.get(name, "7")}},
+            "metadata": {
+                "name": name,
+                "annotations": {_CONFIG_VERSION: self.outdated_pods.get(name, "7")},
+            },
             "status": {"conditions": [{"type": "Ready", "status": "True"}]},
         }
 
@@ -331,8 +339,8 @@ class FakeCluster(KubernetesApi):
         return "HTTP 500 etcd" if address in self.api_unready else None
 
     def last_report(self, name: str) -> str | None:
-        lives = name in self.alive.values() and name not in self.dead_kubelets
-        self._reports += lives or name in self.reporting
+        is_alive = name in self.alive.values() and name not in self.dead_kubelets
+        self._reports += is_alive or name in self.reporting
         return (datetime(2026, 1, 1, tzinfo=UTC) + self._reports * self.report_interval).isoformat()
 
     def patch_node(self, name: str, patch: Mapping[str, Any]) -> bool:
@@ -342,12 +350,12 @@ class FakeCluster(KubernetesApi):
         if (node := self.nodes.get(name)) is None:
             return False
         if labels := patch["metadata"].get("labels"):
-            left = {**node["metadata"]["labels"], **labels}
-            node["metadata"]["labels"] = {k: v for k, v in left.items() if v is not None}
+            merged = {**node["metadata"]["labels"], **labels}
+            node["metadata"]["labels"] = {k: v for k, v in merged.items() if v is not None}
             return True
         if annotations := patch["metadata"].get("annotations"):
-            left = {**node["metadata"]["annotations"], **annotations}
-            node["metadata"]["annotations"] = {k: v for k, v in left.items() if v is not None}
+            merged = {**node["metadata"]["annotations"], **annotations}
+            node["metadata"]["annotations"] = {k: v for k, v in merged.items() if v is not None}
         if "spec" not in patch:
             return True
         version = node["metadata"]["resourceVersion"]
@@ -362,11 +370,11 @@ class FakeCluster(KubernetesApi):
             raise ApiUnavailableError("https://192.0.2.1:6443: timed out")
         name = path.rpartition("%3D")[2]
         if path.startswith("/api/v1/nodes"):
-            self.lists += 1
-            return [self._shown(name) for name in self.nodes]
+            self.node_list_count += 1
+            return [self._node_object(name) for name in self.nodes]
         if path.endswith("/persistentvolumes"):
             local = map(_local_volume, sorted(self.local_volumes))
-            return [*map(self._volume, sorted(self.databases)), *local]
+            return [*map(self._volume, sorted(self.volume_nodes)), *local]
         owners = [{"kind": "ReplicaSet", "uid": "1", "controller": True}]
         pod = {
             "metadata": {
@@ -376,16 +384,16 @@ class FakeCluster(KubernetesApi):
             },
             "spec": {"volumes": [{"persistentVolumeClaim": {"claimName": f"data-{name}"}}]},
         }
-        return [pod] if name in self.blocked | self.databases else []
+        return [pod] if name in self.pdb_blocked | self.volume_nodes else []
 
     def _volume(self, node: str) -> dict[str, Any]:
         location = self.nodes[node]["metadata"]["labels"][_LOCATION]
-        demand = {"key": _LOCATION, "operator": "In", "values": [location]}
+        requirement = {"key": _LOCATION, "operator": "In", "values": [location]}
         return {
             "spec": {
                 "claimRef": {"namespace": "default", "name": f"data-{node}"},
                 "nodeAffinity": {
-                    "required": {"nodeSelectorTerms": [{"matchExpressions": [demand]}]}
+                    "required": {"nodeSelectorTerms": [{"matchExpressions": [requirement]}]}
                 },
             },
             "status": {"phase": "Bound"},
@@ -398,7 +406,7 @@ class FakeCluster(KubernetesApi):
         return "The disruption budget web needs 3 healthy pods and has 3 currently"
 
     def set_unschedulable(self, name: str, unschedulable: bool) -> bool:
-        if self.cordons_fail and not unschedulable:
+        if self.uncordon_fails and not unschedulable:
             raise ApiUnavailableError(f"PATCH node {name}: timed out")
         node = self.nodes[name]
         node["spec"]["unschedulable"] = unschedulable
@@ -418,8 +426,8 @@ class FakeCluster(KubernetesApi):
 
     def power(self, cluster_name: str, name: str, *, on: bool) -> bool:
         assert cluster_name == "demo"
-        runs = name in self.alive.values()
-        if name not in self.addresses or runs == on:
+        is_running = name in self.alive.values()
+        if name not in self.addresses or is_running == on:
             return False
         self.done.append(f"power {'on' if on else 'off'} {name}")
         address = self.addresses[name]
@@ -438,12 +446,12 @@ class FakeCluster(KubernetesApi):
         return sorted(n for n, node in self.nodes.items() if node["spec"].get("unschedulable"))
 
 
-def service_text(given_up: str | None = None, waits: str | None = None) -> str:
+def service_text(failure: str | None = None, waits: str | None = None) -> str:
     """The output of `talosctl service NAME` for a running, failed or restarting service."""
     state = "Running"
     event = "Health check successful"
-    if given_up or waits:
-        state, event = ("Failed", given_up) if given_up else ("Waiting", waits)
+    if failure or waits:
+        state, event = ("Failed", failure) if failure else ("Waiting", waits)
     return (
         f"NODE     10.0.0.11\nID       name\nSTATE    {state}\nHEALTH   ?\n"
         f"EVENTS   [{state}]: {event} (5s ago)\n         [Preparing]: Running pre state (9s ago)\n"
@@ -459,12 +467,14 @@ def _table(rows: list[list[str]]) -> str:
 
 
 def _local_volume(node: str) -> dict[str, Any]:
-    demand = {"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}
+    requirement = {"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}
     return {
         "spec": {
             "local": {"path": "/var/mnt/data"},
             "claimRef": {"namespace": "default", "name": f"local-{node}"},
-            "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [demand]}]}},
+            "nodeAffinity": {
+                "required": {"nodeSelectorTerms": [{"matchExpressions": [requirement]}]}
+            },
         },
         "status": {"phase": "Bound"},
     }
@@ -473,7 +483,7 @@ def _local_volume(node: str) -> dict[str, Any]:
 def _static_pod(component: str) -> dict[str, Any]:
     return {
         "metadata": {"id": component},
-        "spec": {"metadata": {"annotations": {_MARK: "7", "example.com/other": "1"}}},
+        "spec": {"metadata": {"annotations": {_CONFIG_VERSION: "7", "example.com/other": "1"}}},
     }
 
 

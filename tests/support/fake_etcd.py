@@ -24,20 +24,20 @@ class FakeEtcd:
         self._clock = clock
         self._versions = versions
         self._members = members
-        self.cluster = Minor(3, 6)
+        self.cluster_version = Minor(3, 6)
         """The cluster's minor version. An older member does not start."""
         self.target: Minor | None = None
         """The target minor version of an enabled downgrade."""
 
     def member(self, name: str) -> Minor:
         """The minor version of a control plane's etcd."""
-        found = etcd_of(self._versions[name])
-        assert found is not None
-        return found
+        version = etcd_of(self._versions[name])
+        assert version is not None
+        return version
 
     def is_running(self, name: str) -> bool:
         """Whether a control plane's own etcd has started."""
-        return self.member(name) >= self.cluster
+        return self.member(name) >= self.cluster_version
 
     def follow(self) -> None:
         """Update the cluster version, as the leader does every few seconds."""
@@ -45,11 +45,11 @@ class FakeEtcd:
         if not members:
             return
         if self.target is not None:
-            self.cluster = self.target
+            self.cluster_version = self.target
             if max(members) <= self.target:
                 self.target = None
-        elif self.cluster < min(members):
-            self.cluster = min(members)
+        elif self.cluster_version < min(members):
+            self.cluster_version = min(members)
 
     def downgrade(self, action: str, *minor: str) -> str:
         """Answer `talosctl etcd downgrade`."""
@@ -61,7 +61,7 @@ class FakeEtcd:
             return ""
         major, _, number = minor[0].partition(".")
         wanted = Minor(int(major), int(number))
-        if wanted.successor != self.cluster:
+        if wanted.successor != self.cluster_version:
             raise _refused("invalid downgrade target version")
         if self.target is not None:
             raise _refused("cluster has a downgrade job in progress")
@@ -74,7 +74,7 @@ class FakeEtcd:
         """Answer `talosctl logs etcd`."""
         if self.is_running(name):
             return ""
-        return f'{{"level":"error","msg":"Failed to validate schema","error":"version \\"{self.cluster}.0\\" is not supported"}}\n'
+        return f'{{"level":"error","msg":"Failed to validate schema","error":"version \\"{self.cluster_version}.0\\" is not supported"}}\n'
 
 
 def _refused(reason: str) -> TalosError:

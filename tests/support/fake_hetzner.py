@@ -19,7 +19,7 @@ class ServerTypes:
         self.architecture = "x86"
 
     def get_by_name(self, name: str) -> SimpleNamespace:
-        place = SimpleNamespace(
+        offer = SimpleNamespace(
             location=SimpleNamespace(name="fsn1"),
             available=self.available,
             deprecation=None,
@@ -28,7 +28,7 @@ class ServerTypes:
             name=name,
             disk=self.disk,
             architecture=self.architecture,
-            locations=[place],
+            locations=[offer],
             cores=3,
             memory=4,
             prices=[],
@@ -36,7 +36,7 @@ class ServerTypes:
 
 
 class FakeServer:
-    """One server. Changes are logged in the cluster's `done`."""
+    """One server. Changes are logged in the cluster's `actions`."""
 
     STATUS_OFF = "off"
     id = 11
@@ -55,7 +55,7 @@ class FakeServer:
         self.location = SimpleNamespace(name="fsn1")
         self.status = "running"
         self.shuts_down = True
-        self.look_ups = 0
+        self.lookup_count = 0
         self.refusal: Exception | None = None
         self._failing: Exception | None = None
         self.starts_after_change = False
@@ -77,7 +77,7 @@ class FakeServer:
 
     def get_by_id(self, server_id: int) -> "FakeServer":
         assert int(server_id) in (10, 11, 12)
-        self.look_ups += 1
+        self.lookup_count += 1
         return self
 
     def update(self, *, labels: dict[str, str]) -> "FakeServer":

@@ -31,8 +31,10 @@ class Storage:
             }
 
     def items(self, _path: str) -> list[dict[str, Any]]:
-        found = self.secrets.values()
-        return copy.deepcopy([one for one in found if one["metadata"]["labels"].get("owner")])
+        secrets = self.secrets.values()
+        return copy.deepcopy(
+            [secret for secret in secrets if secret["metadata"]["labels"].get("owner")]
+        )
 
     def request(
         self, method: str, path: str, body: Mapping[str, Any] | None = None, _type: str = ""
@@ -57,12 +59,12 @@ class Storage:
 
     def statuses(self) -> list[str]:
         """Status of each revision; label and content must agree."""
-        found = []
+        statuses = []
         for secret in self.secrets.values():
             status = secret["metadata"]["labels"]["status"]
             assert stored_release(secret)["info"]["status"] == status
-            found.append(status)
-        return found
+            statuses.append(status)
+        return statuses
 
     def manifest(self, number: int) -> str:
         return str(stored_release(self.secrets[f"sh.helm.release.v1.cilium.v{number}"])["manifest"])

@@ -5,7 +5,7 @@ from typing import Any
 from oxide_components.provider.identity.cluster_identity import ClusterIdentityLifeCycle
 from tests.support.dict_life_cycle import DictLifeCycle
 
-BORN: dict[str, Any] = {
+NEW_CLUSTER: dict[str, Any] = {
     "cluster_name": "demo",
     "network_cidr": "10.0.0.0/21",
     "control_subnet_cidr": "10.0.0.0/24",

@@ -16,7 +16,7 @@ from .running_cluster import Living, config_of
 _COMPONENTS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
 
 
-class UnlikeNodes(FakeCluster):
+class MixedCluster(FakeCluster):
     """The fake cluster with nodes that all differ from each other."""
 
     def __init__(self, control_planes: int, workers: int, clock: Clock) -> None:
@@ -60,15 +60,15 @@ class UnlikeNodes(FakeCluster):
                 finally:
                     self.leader = leader
             case ["etcd", "snapshot", file]:
-                self.done.append(f"snapshot of etcd {self.etcd.cluster}")
+                self.done.append(f"snapshot of etcd {self.etcd.cluster_version}")
                 Path(file).write_bytes(SNAPSHOT)
                 return ""
             case ["upgrade-k8s"]:
                 (version,) = (arg[5:] for arg in args if arg.startswith("--to="))
-                for one in self.kubernetes:
-                    if one in self.stuck:
-                        raise TalosError(f"talosctl upgrade-k8s on {node}: {one} is stuck")
-                    self.kubernetes[one] = f"v{version}"
+                for node_name in self.kubernetes:
+                    if node_name in self.stuck:
+                        raise TalosError(f"talosctl upgrade-k8s on {node}: {node_name} is stuck")
+                    self.kubernetes[node_name] = f"v{version}"
                 for line in self.upgrade_output if progress else ():
                     progress(line)
                 self.has_pruned = "--manifests-no-prune" not in args
@@ -89,10 +89,10 @@ class UnlikeNodes(FakeCluster):
         return self._images.get(name, self.schematics[name])
 
     def pod(self, namespace: str, name: str) -> dict[str, Any] | None:
-        found = super().pod(namespace, name)
-        if found is not None and name in self.unready_pods:
-            found["status"]["conditions"] = [{"type": "Ready", "status": "False"}]
-        return found
+        pod = super().pod(namespace, name)
+        if pod is not None and name in self.unready_pods:
+            pod["status"]["conditions"] = [{"type": "Ready", "status": "False"}]
+        return pod
 
     def items(self, path: str) -> list[dict[str, Any]]:
         if "/namespaces/kube-system/pods" not in path:
@@ -106,16 +106,16 @@ class UnlikeNodes(FakeCluster):
             for component in _COMPONENTS
         ]
 
-    def _shown(self, name: str) -> dict[str, Any]:
-        shown = super()._shown(name)
-        shown["status"]["nodeInfo"]["kubeletVersion"] = self.kubernetes[name]
-        return shown
+    def _node_object(self, name: str) -> dict[str, Any]:
+        node = super()._node_object(name)
+        node["status"]["nodeInfo"]["kubeletVersion"] = self.kubernetes[name]
+        return node
 
 
-def unlike(living: Living) -> UnlikeNodes:
+def use_mixed_nodes(living: Living) -> MixedCluster:
     """Replace the fixture's uniform nodes with nodes that differ."""
-    cluster = UnlikeNodes(control_planes=3, workers=3, clock=living.cluster.clock)
-    cluster.keeps_cordons = True
-    cluster.configs = {name: config_of(name) for name in cluster.nodes}
-    living.cluster = cluster
-    return cluster
+    fake = MixedCluster(control_planes=3, workers=3, clock=living.cluster.clock)
+    fake.keeps_cordons = True
+    fake.configs = {name: config_of(name) for name in fake.nodes}
+    living.cluster = fake
+    return fake

@@ -29,7 +29,7 @@ def kube_node(ready="True", *, cordoned=False, by_oxide=True):
 
 
 def tried(actions):
-    return {"tried": tuple(Do[one] for one in actions.split())}
+    return {"tried": tuple(Do[action] for action in actions.split())}
 
 
 def journal(action, **fields):
@@ -40,13 +40,13 @@ def journal(action, **fields):
 CORDON = kube_node(cordoned=True)
 NOT_READY = kube_node("Unknown")
 DOWN = NOT_READY | tried("AWAIT")
-SILENT = {"config": None, "talos_version": None, "talos_error": "timeout"}
+NO_TALOS_API = {"config": None, "talos_version": None, "talos_error": "timeout"}
 NO_API = {"is_registered": None, "node": None}
 NO_VOTE = {"member": MemberStatus(not_voting_reason="timeout")}
 ALARM = {"member": MemberStatus(leader="1", alarms=[Alarm("NOSPACE", 1)])}
-DEAD = SILENT | DOWN | NO_VOTE | {"serves_api": False}
+DEAD = NO_TALOS_API | DOWN | NO_VOTE | {"serves_api": False}
 LOCKED_OUT = DEAD | NO_API
-OFF = SILENT | NOT_READY | {"power": Power.OFF, "member": None}
+OFF = NO_TALOS_API | NOT_READY | {"power": Power.OFF, "member": None}
 
 
 def node(name, wants=None, **observed):
@@ -84,7 +84,7 @@ def node(name, wants=None, **observed):
 def cluster(*nodes, control_planes=3, etcd=None, **fields):
     """These nodes, and healthy ones for the rest of cp1 to cp3 and w1 to w3."""
     voters = [f"cp{i + 1}" for i in range(control_planes)]
-    given = {one.name for one in nodes}
-    rest = [node(name) for name in (*voters, "w1", "w2", "w3") if name not in given]
-    members = [Member(id=one, name=one, address="") for one in etcd or voters]
+    given_names = {view.name for view in nodes}
+    rest = [node(name) for name in (*voters, "w1", "w2", "w3") if name not in given_names]
+    members = [Member(id=name, name=name, address="") for name in etcd or voters]
     return replace(ClusterView(nodes=[*nodes, *rest], members=members), **fields)

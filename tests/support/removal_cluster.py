@@ -19,8 +19,7 @@ from oxide_components.provider.nodes import connection, loop
 from oxide_components.provider.nodes.actions import etcd_membership, executor, removed_node
 from oxide_components.provider.nodes.actions.managed_node import ManagedNode
 from oxide_components.provider.nodes.journal import Do
-from oxide_components.provider.nodes.preview import removals as foresight
-from oxide_components.provider.nodes.preview import restarts
+from oxide_components.provider.nodes.preview import removals, restarts
 from oxide_components.provider.nodes.resources import roster, roster_repairs
 from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
 from oxide_components.provider.run_data.handovers import Handovers
@@ -29,18 +28,18 @@ from tests.support.dict_life_cycle import DictLifeCycle, new_run
 from .fake_cluster import FakeCluster, address_of
 
 
-class LeavingCluster(FakeCluster):
+class RemovalCluster(FakeCluster):
     """The fake cluster, extended with Hetzner's view of its servers."""
 
     protected: frozenset[str] = frozenset()
     """Names of the servers with deletion protection."""
     renamed: Mapping[str, str] = MappingProxyType({})
     """The new names of renamed servers, by node name."""
-    hetzner_is_silent = False
+    hetzner_is_down = False
     """Whether listing the servers fails."""
-    others: Mapping[str, list[Any]] = MappingProxyType({})
+    hetzner_objects: Mapping[str, list[Any]] = MappingProxyType({})
     """The cluster's other Hetzner objects, keyed by client attribute, such as `primary_ips`."""
-    strangers: Mapping[int, str] = MappingProxyType({})
+    foreign_servers: Mapping[int, str] = MappingProxyType({})
     """Names of servers outside the cluster, by ID."""
 
     @cached_property
@@ -48,11 +47,11 @@ class LeavingCluster(FakeCluster):
         """The labels of the servers that have been updated."""
         return {}
 
-    def hetzner(self, _account: Any, **_patience: Any) -> Any:
+    def hetzner(self, _account: Any, **_options: Any) -> Any:
         """Hetzner's client."""
         kinds = ("networks", "primary_ips", "placement_groups", "load_balancers", "firewalls")
         lists = {
-            kind: SimpleNamespace(get_all=lambda kind=kind, **_: self.others.get(kind, []))
+            kind: SimpleNamespace(get_all=lambda kind=kind, **_: self.hetzner_objects.get(kind, []))
             for kind in kinds
         }
         servers = SimpleNamespace(
@@ -61,10 +60,10 @@ class LeavingCluster(FakeCluster):
         return SimpleNamespace(servers=servers, **lists)
 
     def _servers(self, **_selector: Any) -> list[Any]:
-        if self.hetzner_is_silent:
+        if self.hetzner_is_down:
             raise ConnectTimeout("timed out")
         own = [self._server(id_, name) for id_, name in enumerate(self.addresses, start=1)]
-        others = self.strangers.items()
+        others = self.foreign_servers.items()
         return own + [
             SimpleNamespace(id=id_, name=name, labels={}, private_net=[]) for id_, name in others
         ]
@@ -108,9 +107,9 @@ def labels_of(node: str) -> dict[str, str]:
 
 def leaving_cluster(
     monkeypatch: pytest.MonkeyPatch, directory: Path, *, control_planes: int, workers: int
-) -> LeavingCluster:
+) -> RemovalCluster:
     """Connect the roster to a fake cluster, with all waits disabled."""
-    cluster = LeavingCluster(control_planes=control_planes, workers=workers)
+    cluster = RemovalCluster(control_planes=control_planes, workers=workers)
     # Use a private lock directory, so that concurrent test runs do not block each other.
     monkeypatch.setattr("tempfile.tempdir", str(directory))
     monkeypatch.setattr(removed_node, "DEAD_AFTER", 0.0)
@@ -124,10 +123,10 @@ def leaving_cluster(
         return UnfinishedError(reason, recorded)
 
     monkeypatch.setattr(roster, "UnfinishedError", unfinished)
-    for module in (foresight, roster_repairs):
+    for module in (removals, roster_repairs):
         monkeypatch.setattr(module, "Talosctl", lambda _talosconfig: cluster)
     monkeypatch.setattr(connection, "external_kubeconfig", lambda *_: "kubeconfig")
-    for module in (connection, foresight, loop, restarts, roster_repairs):
+    for module in (connection, removals, loop, restarts, roster_repairs):
         monkeypatch.setattr(module, "KubernetesApi", lambda *_: cluster)
     return cluster
 

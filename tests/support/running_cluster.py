@@ -13,7 +13,7 @@ from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.properties import Properties, dump, load
 from oxide_components.provider import cluster_access
 from oxide_components.provider.nodes import config_change, loop
-from oxide_components.provider.nodes.preview import restarts as foresight
+from oxide_components.provider.nodes.preview import restarts
 from oxide_components.provider.nodes.resources import node, node_update
 from oxide_components.provider.nodes.resources.node_config import NodeConfigLifeCycle
 from oxide_components.provider.run_data.activity import Activity
@@ -76,13 +76,13 @@ class Living:
         monkeypatch.setattr("time.monotonic", lambda: self.cluster.clock.now)
         for module in (cluster_access, config_change, node):
             monkeypatch.setattr(module, "Talosctl", self._talosctl)
-        for module in (loop, config_change, foresight, node):
+        for module in (loop, config_change, restarts, node):
             monkeypatch.setattr(module, "KubernetesApi", self._kubernetes_api)
         monkeypatch.setattr(progress, "_log", self._log)
         monkeypatch.setattr(node_update, "UnfinishedError", self._unfinished)
         self.server = FakeServer(self.cluster, "demo-worker-1")
         """The fake server for all nodes, unless a test sets its own."""
-        monkeypatch.setattr(hetzner_api, "client", lambda *_patience: self.server)
+        monkeypatch.setattr(hetzner_api, "client", lambda *_options: self.server)
 
     def _sleep(self, seconds: float) -> None:
         """Oversleep by up to 2% of the elapsed time, so that a long wait takes fewer polls."""
@@ -107,7 +107,7 @@ class Living:
     @property
     def endpoints(self) -> list[Endpoint]:
         """The endpoints of the control planes."""
-        return [load(Endpoint, one) for one in self.props("demo-cp-1")["control_planes"]]
+        return [load(Endpoint, endpoint) for endpoint in self.props("demo-cp-1")["control_planes"]]
 
     def props(self, name: str, **changes: Any) -> dict[str, Any]:
         """Inputs of the resources of one node."""
@@ -148,7 +148,7 @@ class Living:
         }
 
     def preview(self, provider: LifeCycle, olds: dict[str, Any], news: dict[str, Any]) -> bool:
-        """Whether the preview shows a change. Its messages are in `said`."""
+        """Whether the preview shows a change. Its log is in `messages`."""
         return bool(provider.diff("id", olds, news).changes)
 
     def texts(self) -> Iterator[str]:

@@ -53,11 +53,11 @@ class Api(KubernetesApi):
             f"/api/v1/pods?fieldSelector=spec.nodeName%3D{OLD}": pods,
         }
         self.groups: list[str] = []
-        self.silent = 0
+        self.timeouts_left = 0
 
     def items(self, path: str) -> list[Any]:
-        if self.silent:
-            self.silent -= 1
+        if self.timeouts_left:
+            self.timeouts_left -= 1
             raise ApiUnavailableError("timed out")
         if "deployments" in path:
             container = {"command": ["/cluster-autoscaler", *self.groups]}

@@ -35,14 +35,14 @@ class Cluster:
 
     def __init__(self, lists: Mapping[str, list[dict[str, Any]]]) -> None:
         self.lists = lists
-        self.asked: list[str] = []
+        self.requested_paths: list[str] = []
 
     def __call__(self, _kubeconfig: str, timeout: float) -> "Cluster":
         assert timeout < 10, "a preview waits for it"
         return self
 
     def items(self, path: str) -> list[dict[str, Any]]:
-        self.asked.append(path)
+        self.requested_paths.append(path)
         if path not in self.lists:
             raise ApiUnavailableError("https://192.0.2.1:6443: timed out")
         return self.lists[path]
@@ -50,12 +50,12 @@ class Cluster:
 
 @pytest.fixture
 def cluster(monkeypatch: pytest.MonkeyPatch) -> Cluster:
-    made = Cluster({})
-    monkeypatch.setattr(addon_guard, "KubernetesApi", made)
-    return made
+    cluster = Cluster({})
+    monkeypatch.setattr(addon_guard, "KubernetesApi", cluster)
+    return cluster
 
 
-def test_csi_stays_while_volumes_of_its_driver_exist(cluster: Cluster) -> None:
+def test_csi_cannot_be_disabled_while_its_volumes_exist(cluster: Cluster) -> None:
     cluster.lists = {"/api/v1/persistentvolumes": [VOLUME, FOREIGN_VOLUME, LOCAL_VOLUME]}
 
     (refusal,) = switch_off_refusals(["csi"], [], "kubeconfig")
@@ -66,7 +66,7 @@ def test_csi_stays_while_volumes_of_its_driver_exist(cluster: Cluster) -> None:
     assert "kubectl get pvc -A" in refusal
 
 
-def test_the_passphrase_stays_while_volumes_need_it(cluster: Cluster) -> None:
+def test_the_encrypted_class_cannot_be_disabled_while_volumes_use_it(cluster: Cluster) -> None:
     cluster.lists = {"/api/v1/persistentvolumes": [VOLUME, ENCRYPTED_VOLUME]}
     before = ["csi", "csi.encryptedStorageClass"]
 
@@ -79,7 +79,9 @@ def test_the_passphrase_stays_while_volumes_need_it(cluster: Cluster) -> None:
     assert len(switch_off_refusals(before, [], "kubeconfig")) == 1
 
 
-def test_the_controller_stays_while_it_keeps_load_balancers(cluster: Cluster) -> None:
+def test_the_cloud_controller_cannot_be_disabled_while_it_has_load_balancers(
+    cluster: Cluster,
+) -> None:
     cluster.lists = {
         "/api/v1/services": [
             service("web", "LoadBalancer"),
@@ -94,7 +96,7 @@ def test_the_controller_stays_while_it_keeps_load_balancers(cluster: Cluster) ->
     assert "(shop/web)" in refusal
 
 
-def test_what_nothing_needs_can_go(cluster: Cluster) -> None:
+def test_unused_add_ons_can_be_disabled(cluster: Cluster) -> None:
     cluster.lists = {
         "/api/v1/services": [service("inner", "ClusterIP")],
         "/api/v1/persistentvolumes": [FOREIGN_VOLUME],
@@ -103,13 +105,13 @@ def test_what_nothing_needs_can_go(cluster: Cluster) -> None:
     assert switch_off_refusals(["cloudController", "csi"], [], "kubeconfig") == []
 
 
-def test_a_silent_cluster_rejects_and_says_so(cluster: Cluster) -> None:
+def test_an_add_on_cannot_be_disabled_while_the_api_is_unreachable(cluster: Cluster) -> None:
     (refusal,) = switch_off_refusals(["csi"], [], "kubeconfig")
 
     assert "does not answer: https://192.0.2.1:6443: timed out" in refusal
 
 
-def test_many_users_are_counted_and_some_named(cluster: Cluster) -> None:
+def test_the_error_counts_all_services_and_names_the_first_five(cluster: Cluster) -> None:
     cluster.lists = {
         "/api/v1/services": [service(f"web-{number}", "LoadBalancer") for number in range(8)]
     }
@@ -123,10 +125,12 @@ def test_many_users_are_counted_and_some_named(cluster: Cluster) -> None:
 @pytest.mark.parametrize("after", [["csi"], ["csi", "cloudController"]])
 def test_nothing_is_queried_while_nothing_is_disabled(cluster: Cluster, after: list[str]) -> None:
     assert switch_off_refusals(["csi"], after, "kubeconfig") == []
-    assert cluster.asked == []
+    assert cluster.requested_paths == []
 
 
-def test_the_gate_rejects_in_the_preview_and_records_what_is_on(cluster: Cluster) -> None:
+def test_the_api_gate_rejects_disabling_a_used_add_on_and_diffs_the_add_ons(
+    cluster: Cluster,
+) -> None:
     gate = DictLifeCycle(ApiGateLifeCycle())
     cluster.lists = {"/api/v1/persistentvolumes": [VOLUME]}
     olds = {"kubeconfig": "old", "addons": ["csi"]}

@@ -26,8 +26,8 @@ def cluster(monkeypatch):
     call = KubernetesApi.call
 
     def call_or_none(*arguments):
-        found = call(*arguments)
-        return None if found == {"items": []} else found
+        response = call(*arguments)
+        return None if response == {"items": []} else response
 
     monkeypatch.setattr(KubernetesApi, "call", call_or_none)
     return stored
@@ -47,7 +47,10 @@ def inputs(**settings):
 
 
 def errors(olds, news):
-    return [one.reason for one in DictLifeCycle(ReleaseDriftLifeCycle()).check(olds, news).failures]
+    return [
+        failure.reason
+        for failure in DictLifeCycle(ReleaseDriftLifeCycle()).check(olds, news).failures
+    ]
 
 
 @pytest.mark.slow
@@ -73,7 +76,7 @@ def test_an_add_on_that_a_user_has_installed_is_rejected(cluster, addon, setting
     assert errors(news, news) == errors({**news, "objects": None}, news) == []
 
 
-def test_a_different_helm_release_is_named(cluster):
+def test_the_error_names_the_helm_release_that_owns_a_conflicting_object(cluster):
     annotations = {"meta.helm.sh/release-name": "ms", "meta.helm.sh/release-namespace": "tools"}
     metadata = {"name": "v1beta1.metrics.k8s.io", "annotations": annotations}
     cluster.add("/apis/apiregistration.k8s.io/v1/apiservices", {"metadata": metadata})

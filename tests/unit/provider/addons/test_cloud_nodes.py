@@ -13,7 +13,7 @@ from oxide_components.provider.addons import cloud_nodes
 from oxide_components.provider.addons.cloud_nodes import UNINITIALISED, CloudNodesLifeCycle
 from tests.support.dict_life_cycle import DictLifeCycle
 
-MARK = {"key": UNINITIALISED, "value": "true", "effect": "NoSchedule"}
+UNINITIALISED_TAINT = {"key": UNINITIALISED, "value": "true", "effect": "NoSchedule"}
 DEDICATED = {"key": "dedicated", "value": "db", "effect": "NoSchedule"}
 
 
@@ -39,8 +39,8 @@ class Cluster:
 
     def node(self, name: str) -> KubeNode | None:
         node = self.nodes.get(name)
-        if node and MARK in node["spec"]["taints"] and self.controller_runs:
-            node["spec"]["taints"].remove(MARK)
+        if node and UNINITIALISED_TAINT in node["spec"]["taints"] and self.controller_runs:
+            node["spec"]["taints"].remove(UNINITIALISED_TAINT)
             node["spec"]["providerID"] = "hcloud://1"
         return KubeNode(node) if node else None
 
@@ -58,7 +58,9 @@ class Cluster:
 
     def machine(self, _talosctl: object, name: str, *_: object) -> SimpleNamespace:
         """A node whose kubelet registers at a restart."""
-        return SimpleNamespace(run_once=lambda *_: name in self.nodes or self.add(name, "", MARK))
+        return SimpleNamespace(
+            run_once=lambda *_: name in self.nodes or self.add(name, "", UNINITIALISED_TAINT)
+        )
 
     def patch_node(self, name: str, patch: dict[str, Any]) -> bool:
         assert patch["metadata"]["resourceVersion"] == "5"
@@ -69,12 +71,12 @@ class Cluster:
 
 @pytest.fixture
 def cluster(monkeypatch: pytest.MonkeyPatch) -> Cluster:
-    made = Cluster()
-    monkeypatch.setattr(cloud_nodes, "KubernetesApi", lambda _: made)
+    cluster = Cluster()
+    monkeypatch.setattr(cloud_nodes, "KubernetesApi", lambda _: cluster)
     monkeypatch.setattr(cloud_nodes, "Talosctl", nullcontext)
-    monkeypatch.setattr(cloud_nodes, "TalosNode", made.machine)
+    monkeypatch.setattr(cloud_nodes, "TalosNode", cluster.machine)
     monkeypatch.setattr(cloud_nodes, "TIMEOUT", 0.0)
-    return made
+    return cluster
 
 
 def ensure(*names: str) -> None:
@@ -83,7 +85,7 @@ def ensure(*names: str) -> None:
     )
 
 
-def test_a_node_from_before_the_controller_is_marked_as_new_and_keeps_its_taints(
+def test_a_node_without_a_provider_id_is_initialized_and_keeps_its_taints(
     cluster: Cluster,
 ) -> None:
     cluster.add("old", "", DEDICATED)
@@ -95,10 +97,10 @@ def test_a_node_from_before_the_controller_is_marked_as_new_and_keeps_its_taints
     assert cluster.nodes["old"]["spec"] == {"providerID": "hcloud://1", "taints": [DEDICATED]}
 
 
-def test_a_controller_that_does_nothing_is_reported_with_the_place_to_look(
+def test_the_error_for_an_uninitialized_node_points_to_the_controllers_log(
     cluster: Cluster,
 ) -> None:
-    cluster.add("new", "", MARK)
+    cluster.add("new", "", UNINITIALISED_TAINT)
     cluster.controller_runs = False
 
     with pytest.raises(OxideError, match=r"has the taint.*`talosctl -n NODE logs -k ID`"):
@@ -107,7 +109,7 @@ def test_a_controller_that_does_nothing_is_reported_with_the_place_to_look(
     assert cluster.patched == []
 
 
-def test_other_nodes_are_looked_at_and_the_same_ones_are_not() -> None:
+def test_a_new_node_is_a_diff_but_a_new_node_order_is_not() -> None:
     provider = DictLifeCycle(CloudNodesLifeCycle())
 
     assert provider.diff("x", {"nodes": ["a"]}, {"nodes": ["a", "b"]}).changes
@@ -147,7 +149,7 @@ def test_a_node_of_an_earlier_release_keeps_its_pods_and_gets_a_warning(
 
 
 def test_the_error_names_a_controller_pod_that_cannot_be_pulled(cluster: Cluster) -> None:
-    cluster.add("a", "", MARK)
+    cluster.add("a", "", UNINITIALISED_TAINT)
     cluster.controller_runs = False
     container = {
         "ready": False,

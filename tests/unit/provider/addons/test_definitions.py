@@ -15,7 +15,7 @@ from oxide_components.provider.addons import definitions
 from tests.support.recording import record
 
 POLICIES = "ciliumclusterwidenetworkpolicies.cilium.io"
-SERVED = {"status": {"conditions": [{"type": "Established", "status": "True"}]}}
+ESTABLISHED = {"status": {"conditions": [{"type": "Established", "status": "True"}]}}
 
 
 @pytest.fixture
@@ -26,8 +26,8 @@ def create(monkeypatch: pytest.MonkeyPatch) -> Callable[..., list[str]]:
 
     def create(*answers: Any) -> list[str]:
         hooks = {}
-        asked = []
-        left = itertools.chain(answers, itertools.repeat(answers[-1]))
+        requested_paths = []
+        responses = itertools.chain(answers, itertools.repeat(answers[-1]))
 
         class Hook(pulumi.ResourceHook):
             def __init__(self, name: str, run: Any) -> None:
@@ -36,8 +36,8 @@ def create(monkeypatch: pytest.MonkeyPatch) -> Callable[..., list[str]]:
 
         class Api:
             def call(self, _method: str, path: str) -> Any:
-                asked.append(path)
-                if isinstance(answer := next(left), Exception):
+                requested_paths.append(path)
+                if isinstance(answer := next(responses), Exception):
                     raise answer
                 return answer
 
@@ -47,21 +47,21 @@ def create(monkeypatch: pytest.MonkeyPatch) -> Callable[..., list[str]]:
         args: CiliumReleaseArgs = {"version": "1", "values": {}, "kubeconfig": "k", "timeout": 1}
         record(lambda: CiliumRelease("x", args))
         asyncio.run(hooks["x-metadata-policy-once-defined"](None))
-        return asked
+        return requested_paths
 
     return create
 
 
-def test_policies_wait_until_the_operator_has_defined_their_kind(
+def test_policies_wait_until_their_crd_is_established(
     create: Callable[..., list[str]],
 ) -> None:
-    named = {"status": {"conditions": [{"type": "Established", "status": "False"}]}}
+    not_established = {"status": {"conditions": [{"type": "Established", "status": "False"}]}}
 
-    asked = create(None, ApiUnavailableError("silent"), {}, named, SERVED)
+    requested_paths = create(None, ApiUnavailableError("silent"), {}, not_established, ESTABLISHED)
 
-    assert asked == [f"{definitions.DEFINITIONS}/{POLICIES}"] * 5
+    assert requested_paths == [f"{definitions.DEFINITIONS}/{POLICIES}"] * 5
 
 
-def test_an_undefined_kind_ends_the_wait(create: Callable[..., list[str]]) -> None:
+def test_the_wait_for_a_missing_crd_times_out(create: Callable[..., list[str]]) -> None:
     with pytest.raises(OxideError, match=f"Cilium's operator has not .* 1 s: {POLICIES} is not"):
         create(None)

@@ -26,7 +26,7 @@ CHANNEL = "gateway.networking.k8s.io/channel"
 
 
 @pytest.fixture(autouse=True)
-def _kept_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def _cache_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "kept").mkdir()
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path / "kept"))
 
@@ -37,7 +37,7 @@ def url(tmp_path: Path) -> Iterator[str]:
         yield f"{root}/crds.yaml"
 
 
-def test_every_cilium_has_a_version_whose_files_are_pinned() -> None:
+def test_every_cilium_version_has_pinned_gateway_api_crds() -> None:
     assert CILIUM_GATEWAY_API.keys() == CILIUM_KUBERNETES.keys()
     for version in CILIUM_GATEWAY_API.values():
         kinds = {path.split("/")[1] for path in gateway_api._CHECKSUMS[version]}
@@ -52,11 +52,11 @@ def test_every_cilium_has_a_version_whose_files_are_pinned() -> None:
         }
 
 
-def test_a_file_of_ones_own_is_taken_as_it_is(tmp_path: Path) -> None:
+def test_crds_are_read_from_a_local_manifest_without_a_checksum(tmp_path: Path) -> None:
     file = tmp_path / "crds.yaml"
     file.write_text(f"{DEFINITION}---\nkind: ConfigMap\nmetadata: {{name: other}}\n")
-    (one,) = definitions("v1.4.1", str(file), None)
-    assert one["metadata"]["name"] == "gateways.example.com"
+    (crd,) = definitions("v1.4.1", str(file), None)
+    assert crd["metadata"]["name"] == "gateways.example.com"
 
 
 @pytest.mark.parametrize("text", ["- just\n- a list\n", "kind: ConfigMap\n", "a: [", ""])
@@ -67,7 +67,7 @@ def test_a_file_without_definitions_is_rejected(tmp_path: Path, text: str) -> No
         definitions("v1.4.1", str(file), None)
 
 
-def test_another_file_than_the_pinned_one_is_rejected(tmp_path: Path, url: str) -> None:
+def test_a_download_with_the_wrong_checksum_is_rejected(tmp_path: Path, url: str) -> None:
     file = tmp_path / "crds.yaml"
     file.write_text(DEFINITION)
     checksum = hashlib.sha256(DEFINITION.encode()).hexdigest()
@@ -94,10 +94,13 @@ def test_a_manifest_is_limited_to_four_mib(tmp_path: Path, url: str) -> None:
 
 
 def _refusals(olds: dict[str, Any], news: dict[str, Any]) -> list[str]:
-    return [one.reason for one in DictLifeCycle(GatewayApiLifeCycle()).check(olds, news).failures]
+    return [
+        failure.reason
+        for failure in DictLifeCycle(GatewayApiLifeCycle()).check(olds, news).failures
+    ]
 
 
-def test_the_preview_has_the_files_that_the_run_applies(tmp_path: Path, url: str) -> None:
+def test_the_preview_downloads_and_caches_the_crds_for_the_update(tmp_path: Path, url: str) -> None:
     """Regression: their download failed after four workers had been wiped."""
     file = tmp_path / "crds.yaml"
     file.write_text(DEFINITION)
@@ -117,17 +120,15 @@ def test_the_preview_has_the_files_that_the_run_applies(tmp_path: Path, url: str
 
 
 @pytest.mark.parametrize("text", ["", "something else"])
-def test_a_kept_file_that_a_user_has_changed_is_fetched_again(
-    tmp_path: Path, url: str, text: str
-) -> None:
+def test_a_modified_cache_file_is_downloaded_again(tmp_path: Path, url: str, text: str) -> None:
     file = tmp_path / "crds.yaml"
     file.write_text(DEFINITION)
     checksum = hashlib.sha256(DEFINITION.encode()).hexdigest()
     for _ in range(2):
         assert definitions("v1.4.1", f"{url}#sha256={checksum}", None)
-        (kept,) = (tmp_path / "kept").iterdir()
-        assert kept.read_text() == DEFINITION
-        kept.write_text(text)
+        (cache_file,) = (tmp_path / "kept").iterdir()
+        assert cache_file.read_text() == DEFINITION
+        cache_file.write_text(text)
 
 
 def test_the_cache_is_not_written_through_a_symlink(tmp_path: Path, url: str) -> None:
@@ -137,16 +138,16 @@ def test_the_cache_is_not_written_through_a_symlink(tmp_path: Path, url: str) ->
     other.write_text("mine")
     address = f"{url}#sha256={hashlib.sha256(DEFINITION.encode()).hexdigest()}"
     definitions("v1.4.1", address, None)
-    (kept,) = (tmp_path / "kept").iterdir()
-    kept.unlink()
-    kept.symlink_to(other)
+    (cache_file,) = (tmp_path / "kept").iterdir()
+    cache_file.unlink()
+    cache_file.symlink_to(other)
 
     assert definitions("v1.4.1", address, None)
     assert other.read_text() == "mine"
 
 
 @pytest.mark.parametrize(
-    ("present", "wanted", "kept"),
+    ("present", "wanted", "expected_reason"),
     [
         ({}, {VERSION: "v1.4.1"}, ""),
         ({VERSION: "v1.3.0"}, {VERSION: "v1.4.1"}, ""),
@@ -155,12 +156,12 @@ def test_the_cache_is_not_written_through_a_symlink(tmp_path: Path, url: str) ->
         ({CHANNEL: "standard"}, {CHANNEL: "experimental"}, ""),
     ],
 )
-def test_what_is_newer_or_knows_more_stays(
-    present: dict[str, str], wanted: dict[str, str], kept: str
+def test_newer_or_experimental_crds_are_not_overwritten(
+    present: dict[str, str], wanted: dict[str, str], expected_reason: str
 ) -> None:
     reason = gateway_api._kept_reason(present, wanted)
-    assert bool(reason) == bool(kept)
-    assert kept in reason
+    assert bool(reason) == bool(expected_reason)
+    assert expected_reason in reason
 
 
 def _with_standard_bundle(
@@ -206,7 +207,7 @@ def test_a_protected_crd_of_an_older_version_fails_the_preview(
     assert "`kubectl delete validatingadmissionpolicybinding bound`" in reason
 
 
-def test_a_renewed_kubeconfig_applies_nothing_again() -> None:
+def test_a_renewed_kubeconfig_does_not_reapply_the_crds() -> None:
     olds = {"version": "v1.4.1", "manifest": None, "digest": None, "kubeconfig": "a"}
     provider = DictLifeCycle(GatewayApiLifeCycle())
     assert not provider.diff("gateway-api", olds, {**olds, "kubeconfig": "b"}).changes
@@ -214,7 +215,7 @@ def test_a_renewed_kubeconfig_applies_nothing_again() -> None:
     assert provider.diff("gateway-api", olds, {**olds, "digest": "c"}).changes
 
 
-def test_an_ipsec_key_is_new_for_every_number_and_of_the_length_of_its_algorithm() -> None:
+def test_an_ipsec_key_is_20_random_bytes_and_changes_with_its_id() -> None:
     number, algorithm, key, bits = key_text(3).split(" ")
     assert (number, algorithm, bits) == ("3+", "rfc4106(gcm(aes))", "128")
     assert len(bytes.fromhex(key)) == 20

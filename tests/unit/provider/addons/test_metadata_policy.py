@@ -18,7 +18,7 @@ def test_without_exceptions_the_policy_covers_every_pod() -> None:
     assert rule["enableDefaultDeny"] == {"egress": False, "ingress": False}
 
 
-def test_namespaces_alone_make_one_rule() -> None:
+def test_namespace_exceptions_share_one_rule() -> None:
     (rule,) = metadata_rules([{"namespace": "a"}, {"namespace": "b"}])
     assert rule["endpointSelector"] == {
         "matchExpressions": [
@@ -28,7 +28,7 @@ def test_namespaces_alone_make_one_rule() -> None:
     }
 
 
-def test_a_label_makes_one_rule_for_each_way_to_differ() -> None:
+def test_a_label_exception_gets_a_rule_for_the_label_and_one_for_the_namespace() -> None:
     rules = metadata_rules([{"namespace": "a", "labels": {"app": "csi"}}])
     assert [rule["endpointSelector"]["matchExpressions"] for rule in rules] == [
         [IS_POD, {"key": "k8s:app", "operator": "NotIn", "values": ["csi"]}],

@@ -36,7 +36,7 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> type[_Api]:
     return _Api
 
 
-def test_a_new_stack_takes_over_what_a_snapshot_has_brought(cluster: type[_Api]) -> None:
+def test_a_new_stack_adopts_the_passphrase_of_a_restored_cluster(cluster: type[_Api]) -> None:
     old = base64.b64encode(b"planted-passphrase").decode()
     cluster.secrets = [{"data": {"encryption-passphrase": old}}]
 
@@ -47,17 +47,19 @@ def test_a_new_stack_takes_over_what_a_snapshot_has_brought(cluster: type[_Api])
 
 
 @pytest.mark.parametrize("secrets", [[], [{}], [{"data": {"other": "eA=="}}]])
-def test_a_cluster_without_one_gets_a_new_one(
+def test_a_cluster_without_a_passphrase_gets_a_random_one(
     cluster: type[_Api], secrets: list[dict[str, Any]]
 ) -> None:
     cluster.secrets = secrets
-    drawn = [DictLifeCycle(PassphraseLifeCycle()).create(PROPS).outs["value"] for _ in range(2)]
+    passphrases = [
+        DictLifeCycle(PassphraseLifeCycle()).create(PROPS).outs["value"] for _ in range(2)
+    ]
 
-    assert [len(one) for one in drawn] == [43, 43]
-    assert drawn[0] != drawn[1]
+    assert [len(passphrase) for passphrase in passphrases] == [43, 43]
+    assert passphrases[0] != passphrases[1]
 
 
-def test_no_passphrase_is_generated_while_the_cluster_is_silent(cluster: type[_Api]) -> None:
+def test_no_passphrase_is_generated_while_the_cluster_is_unreachable(cluster: type[_Api]) -> None:
     cluster.secrets = None
 
     with pytest.raises(
@@ -66,7 +68,7 @@ def test_no_passphrase_is_generated_while_the_cluster_is_silent(cluster: type[_A
         DictLifeCycle(PassphraseLifeCycle()).create(PROPS)
 
 
-def test_a_recorded_passphrase_stays_whatever_the_kubeconfig_is() -> None:
+def test_a_renewed_kubeconfig_does_not_change_the_passphrase() -> None:
     news = {**PROPS, "kubeconfig": "renewed"}
 
     assert (

@@ -34,19 +34,21 @@ WANTED = {"cluster_name": "demo", "releases": ["cilium", "absent"], "kubeconfig"
 
 @pytest.fixture
 def cluster(monkeypatch: pytest.MonkeyPatch) -> StoredObjects:
-    made = StoredObjects(monkeypatch)
-    made.install("cilium", MANIFEST)
-    return made
+    cluster = StoredObjects(monkeypatch)
+    cluster.install("cilium", MANIFEST)
+    return cluster
 
 
 @pytest.fixture
 def engine() -> Engine:
-    made = Engine(ReleaseDrift)
-    made.up(WANTED)
-    return made
+    engine = Engine(ReleaseDrift)
+    engine.up(WANTED)
+    return engine
 
 
-def test_deleted_objects_come_back_after_a_refresh(cluster: StoredObjects, engine: Engine) -> None:
+def test_an_update_after_a_refresh_recreates_deleted_objects(
+    cluster: StoredObjects, engine: Engine
+) -> None:
     for path in (AGENTS, CONFIG, ROLE):
         del cluster.objects[path]
     assert not engine.up(WANTED)
@@ -69,7 +71,7 @@ def test_a_finished_job_is_no_drift(cluster: StoredObjects, engine: Engine) -> N
     assert not engine.previewed(WANTED)
 
 
-def test_a_rejected_object_fails_the_run_and_stays_open(
+def test_a_rejected_object_fails_the_update_and_is_retried_by_the_next(
     cluster: StoredObjects, engine: Engine
 ) -> None:
     del cluster.objects[AGENTS]
@@ -83,7 +85,7 @@ def test_a_rejected_object_fails_the_run_and_stays_open(
     assert AGENTS in cluster.objects
 
 
-def test_a_refresh_that_gets_no_answer_warns_and_forgets_nothing(
+def test_a_refresh_with_an_unreachable_api_warns_and_keeps_the_known_drift(
     cluster: StoredObjects, engine: Engine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     warnings: list[str] = []

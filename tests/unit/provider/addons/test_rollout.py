@@ -61,8 +61,10 @@ def error_of(engine=None, **inputs):
 
 @pytest.mark.parametrize("kind", ["DaemonSet", "Deployment", "StatefulSet"])
 def test_a_crashing_pod_is_named_at_once_and_without_its_log(cluster, clock, monkeypatch, kind):
-    shown = {}
-    monkeypatch.setattr(progress, "log_progress", lambda _, text: shown.setdefault(clock.now, text))
+    progress_messages = {}
+    monkeypatch.setattr(
+        progress, "log_progress", lambda _, text: progress_messages.setdefault(clock.now, text)
+    )
     cluster.workload(kind, "addon", 2)
     cluster.pod("a", template="old")
     cluster.pod("b", CRASH)
@@ -73,7 +75,7 @@ def test_a_crashing_pod_is_named_at_once_and_without_its_log(cluster, clock, mon
         "kube-system logs addon-b -c main`. Fix the cause, or revert your change to the settings. "
         "Then run `pulumi up`"
     )
-    assert shown[0] == f"{pod.partition(': ')[2]}; waiting for pods: {pod}"
+    assert progress_messages[0] == f"{pod.partition(': ')[2]}; waiting for pods: {pod}"
 
 
 def test_a_retry_and_a_revert_wait_again_and_an_unchanged_stack_sends_no_request(cluster):
@@ -100,7 +102,7 @@ def test_a_broken_workload_that_this_run_has_not_changed_is_ignored(cluster, gen
     assert engine.up(wanted(**change))
 
 
-def test_workloads_from_a_restore_or_an_earlier_oxide_count_only_once_they_change(cluster):
+def test_workloads_in_the_baseline_are_checked_only_after_they_change(cluster):
     cluster.pod("b", CRASH)
     baseline = Engine(RolloutBaseline)
     baseline.up(ACCESS)
@@ -144,7 +146,7 @@ def test_an_api_that_stops_responding_fails_the_wait(cluster, clock):
     assert "for 300 s: the Kubernetes API does not respond" in error_of()
 
 
-def test_a_pod_without_a_probe_is_not_trusted_in_the_moment_before_its_crash(cluster, clock):
+def test_a_pod_without_a_probe_that_crashes_right_after_its_start_fails(cluster, clock):
     cluster.pod("b", age=0, containers=[{}])
     clock.after(1, lambda: cluster.pod("b", CRASH))
 
@@ -174,7 +176,7 @@ def test_a_node_that_is_out_of_service_only_causes_a_warning(
 
 
 @pytest.mark.parametrize("node", ["booting", "cordoned"])
-def test_a_node_out_of_service_is_no_excuse_if_the_new_pods_work_nowhere(cluster, node):
+def test_the_rollout_fails_if_its_only_new_pod_crashes_on_an_unavailable_node(cluster, node):
     cluster.node("b", node)
     cluster.pod("a", template="old")
     cluster.pod("b", CRASH)
@@ -215,7 +217,7 @@ def test_only_cilium_needs_a_pod_on_each_node(cluster):
 
 
 @pytest.mark.parametrize("spec", [{}, {"nodeSelector": {"misspelled": ""}}])
-def test_a_dead_node_does_not_excuse_a_pod_that_fits_no_node(cluster, spec):
+def test_an_unschedulable_pod_fails_the_rollout_even_if_a_node_is_down(cluster, spec):
     cluster.node("b", "dead")
     cluster.workload("Deployment", "addon", 1)
     cluster.pod("a", template="old")
@@ -244,7 +246,7 @@ def test_more_replicas_than_nodes_only_cause_a_warning(cluster, warnings):
     assert "fewer nodes than replicas" in warnings[0]
 
 
-def test_taints_fail_the_update_only_after_the_nodes_could_lose_them(cluster, warnings):
+def test_an_untolerated_taint_fails_the_rollout_only_after_the_node_updates(cluster, warnings):
     for name in "ab":
         cluster.node(name, taint="node-role.kubernetes.io/control-plane")
     cluster.workload("Deployment", "addon", 1)
@@ -310,7 +312,7 @@ def test_a_node_that_went_down_during_the_change_fails_it_until_it_is_skipped(cl
     assert engine.up(wanted(skipped_nodes=["b"]))
 
 
-def test_the_revert_passes_and_says_how_to_get_the_nodes_back(cluster, warnings):
+def test_a_revert_succeeds_and_warns_with_commands_that_recover_the_nodes(cluster, warnings):
     cluster.node("b", "dead", since=40, heartbeat=90)
     cluster.workload("DaemonSet", "cilium", 2, generation=3, age=5)
     cluster.pod("a", template="old")
@@ -338,7 +340,7 @@ def test_an_unrelated_outage_is_not_blamed_on_the_change(cluster, node, change_a
 
 
 @pytest.mark.parametrize("node", [{"state": "booting", "since": 90}, {"state": "cordoned"}])
-def test_an_agent_that_fails_only_on_a_node_that_worked_fails_the_change(cluster, node):
+def test_an_agent_crash_on_a_previously_healthy_node_fails_the_rollout(cluster, node):
     cluster.node("b", **node)
     cluster.pod("b", CRASH)
 
@@ -346,7 +348,7 @@ def test_an_agent_that_fails_only_on_a_node_that_worked_fails_the_change(cluster
     assert Engine(Rollout).up(wanted(skipped_nodes=["b"]))
 
 
-def test_a_changed_agent_counts_only_once_its_node_has_reported_again(cluster, clock):
+def test_an_agent_rollout_waits_for_a_new_heartbeat_from_each_node(cluster, clock):
     cluster.workload("DaemonSet", "cilium", 2, generation=2)
     cluster.node("b", heartbeat=95)
     clock.after(50, lambda: cluster.node("b", "dead", since=0, heartbeat=95))
@@ -369,7 +371,7 @@ def test_a_recreated_deployment_is_waited_for_while_its_old_pod_ends(cluster, cl
     assert "Deployment addon has 0 of 1 pods" in error_of(engine, addon="2")
 
 
-def test_cordons_do_not_excuse_a_deployment_that_has_stopped_its_only_pod(cluster):
+def test_a_recreated_deployment_fails_if_all_nodes_are_cordoned(cluster):
     for name in "ab":
         cluster.node(name, "cordoned")
     cluster.workload("Deployment", "addon", 1, strategy="Recreate")
@@ -403,15 +405,15 @@ def test_a_reboot_or_an_earlier_crash_causes_no_wait(cluster, clock, warnings, s
 
 
 def test_the_progress_begins_with_the_cause_from_an_event(cluster, monkeypatch):
-    shown = []
-    monkeypatch.setattr(progress, "log_progress", lambda _, text: shown.append(text))
+    progress_messages = []
+    monkeypatch.setattr(progress, "log_progress", lambda _, text: progress_messages.append(text))
     cluster.workload("DaemonSet", "addon", 2)
     message = 'Error creating: pods "addon-" is forbidden: no PriorityClass with name x was found'
     event = {"reason": "FailedCreate", "message": message, "lastTimestamp": "2026"}
     cluster.add(f"{SYSTEM}/events", {"metadata": {"name": "event"}, **event})
     error_of()
 
-    assert shown[0].startswith("no PriorityClass with name x")
+    assert progress_messages[0].startswith("no PriorityClass with name x")
 
 
 def test_an_outage_long_after_a_rollout_is_not_blamed_on_it(cluster):
@@ -431,7 +433,7 @@ def test_a_recreated_deployment_fails_if_a_dead_nodes_pod_keeps_it_from_starting
     assert "Deployment addon has 0 of 1 pods" in error_of()
 
 
-def test_a_pod_must_settle_by_the_clusters_clock(cluster, monkeypatch):
+def test_the_age_of_a_pod_is_measured_with_the_clusters_clock(cluster, monkeypatch):
     cluster.workload("Deployment", "addon", 1)
     cluster.pod("a", age=25, containers=[{}])
     cluster_time = datetime.now(UTC) - timedelta(seconds=25)

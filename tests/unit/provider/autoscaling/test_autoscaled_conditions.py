@@ -32,7 +32,7 @@ def test_the_next_outdated_node_is_not_cordoned_while_a_condition_fails(pool: Po
     with pytest.raises(OxideError, match=r"demo-worker-2 is not drained: .* 60 s: degraded"):
         DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", _props(pool), _props(pool))
 
-    assert [one for one in pool.cluster.done if "worker-2" in one] == []
+    assert [action for action in pool.cluster.done if "worker-2" in action] == []
 
 
 def test_a_node_that_is_briefly_not_ready_waits_for_the_conditions(pool: Pool) -> None:
@@ -48,8 +48,8 @@ def test_a_node_that_is_briefly_not_ready_waits_for_the_conditions(pool: Pool) -
     assert [action for action in pool.cluster.done if "worker-2" in action] == []
 
 
-def test_the_removal_of_a_pool_stops_and_returns_its_other_nodes_to_service(pool: Pool) -> None:
-    pool.serves = [GROUP]
+def test_an_unmet_condition_stops_a_pools_removal_and_uncordons_its_nodes(pool: Pool) -> None:
+    pool.node_groups = [GROUP]
     with pytest.raises(OxideError, match=r"demo-worker-2 is not drained: .* add the pool back"):
         DictLifeCycle(AutoscaledPoolLifeCycle()).delete("demo", _props(pool))
 

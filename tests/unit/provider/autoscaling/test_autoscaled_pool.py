@@ -41,10 +41,12 @@ def test_nodes_with_an_old_config_are_announced_and_replaced_one_after_another(p
     assert not DictLifeCycle(AutoscaledPoolLifeCycle()).diff("demo", props, props).changes
 
 
-def test_nodes_on_servers_that_people_have_renamed_are_drained(pool: Pool) -> None:
-    for one, name in zip(pool.servers, ("demo-worker-2", "db", "demo-worker-3"), strict=True):
-        pool.cluster.nodes[one.name]["spec"]["providerID"] = f"hcloud://{one.id}"
-        one.name = name
+def test_nodes_on_renamed_servers_are_drained(pool: Pool) -> None:
+    for pool_server, name in zip(
+        pool.servers, ("demo-worker-2", "db", "demo-worker-3"), strict=True
+    ):
+        pool.cluster.nodes[pool_server.name]["spec"]["providerID"] = f"hcloud://{pool_server.id}"
+        pool_server.name = name
     props = pool.props()
 
     DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", props, props)
@@ -54,7 +56,7 @@ def test_nodes_on_servers_that_people_have_renamed_are_drained(pool: Pool) -> No
     ]
 
 
-def test_a_node_that_a_cut_off_run_has_cordoned_comes_back_where_it_is_wanted_again(
+def test_an_up_to_date_node_cordoned_by_an_interrupted_run_is_uncordoned(
     pool: Pool,
 ) -> None:
     pool.cluster.set_unschedulable("demo-worker-3", True)
@@ -65,15 +67,15 @@ def test_a_node_that_a_cut_off_run_has_cordoned_comes_back_where_it_is_wanted_ag
 
 
 def _label_as_autoscaled(pool: Pool) -> None:
-    for one in pool.servers:
-        node = pool.cluster.nodes[one.name]
+    for pool_server in pool.servers:
+        node = pool.cluster.nodes[pool_server.name]
         labels = {NODE_GROUP_LABEL: GROUP, naming.POOL_NODE_LABEL: "worker"}
         node["metadata"].setdefault("labels", {}).update(labels)
-        node["spec"]["providerID"] = f"hcloud://{one.id}"
+        node["spec"]["providerID"] = f"hcloud://{pool_server.id}"
 
 
 def _removed(pool: Pool) -> list[str]:
-    return [one.split()[1] for one in pool.cluster.done if one.startswith("remove ")]
+    return [action.split()[1] for action in pool.cluster.done if action.startswith("remove ")]
 
 
 @pytest.mark.parametrize(
@@ -96,7 +98,7 @@ def test_outdated_nodes_that_are_out_of_service_are_replaced_first(
     assert _removed(pool) == [f"demo-worker-{index}" for index in order]
 
 
-def test_the_advice_for_a_new_node_that_is_not_ready_suits_an_autoscaled_node(pool: Pool) -> None:
+def test_the_error_for_a_not_ready_new_node_advises_deleting_its_server(pool: Pool) -> None:
     _label_as_autoscaled(pool)
     set_not_ready(pool.living, "demo-worker-3")
     props = pool.props()
@@ -142,7 +144,7 @@ def test_a_pause_keeps_old_nodes(pool: Pool) -> None:
 
 
 def test_a_node_that_cannot_be_drained_stays_in_service_and_stops_the_roll_out(pool: Pool) -> None:
-    pool.cluster.blocked = {"demo-worker-1"}
+    pool.cluster.pdb_blocked = {"demo-worker-1"}
     props = pool.props()
 
     with pytest.raises(
@@ -169,8 +171,8 @@ def test_a_protected_node_is_rejected_before_it_is_drained(pool: Pool) -> None:
     assert not life_cycle.diff("demo", props, pool.props(held="rollout.pause")).changes
 
 
-def test_a_silent_hetzner_fails_no_preview_but_the_update(pool: Pool) -> None:
-    pool.is_silent = True
+def test_an_unreachable_hetzner_api_fails_the_update_but_not_the_preview(pool: Pool) -> None:
+    pool.hetzner_is_down = True
     props = pool.props()
 
     assert DictLifeCycle(AutoscaledPoolLifeCycle()).diff("demo", props, props).changes
@@ -179,20 +181,24 @@ def test_a_silent_hetzner_fails_no_preview_but_the_update(pool: Pool) -> None:
         DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", props, props)
 
 
-def test_a_server_with_the_same_labels_in_another_network_is_another_owners(pool: Pool) -> None:
+def test_a_server_with_the_pools_labels_in_another_network_is_not_deleted(pool: Pool) -> None:
     pool.servers.append(server("demo-worker-4", "10.0.1.4", "old", network=8))
     DictLifeCycle(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
 
-    assert [left.name for left in pool.servers] == ["demo-worker-4"]
+    assert [remaining.name for remaining in pool.servers] == ["demo-worker-4"]
 
 
-def _leave_pods_without_a_place(monkeypatch: pytest.MonkeyPatch, seconds: float = 10**6) -> None:
+def _make_pods_unschedulable(monkeypatch: pytest.MonkeyPatch, seconds: float = 10**6) -> None:
     """Leave the pods unschedulable for a while after the first drain."""
-    looks: list[float] = []
+    poll_times: list[float] = []
 
     def waiting(*_: Any) -> set[str]:
-        looks.append(time.monotonic())
-        return {"default/web"} if len(looks) > 1 and looks[-1] < looks[0] + seconds else set()
+        poll_times.append(time.monotonic())
+        return (
+            {"default/web"}
+            if len(poll_times) > 1 and poll_times[-1] < poll_times[0] + seconds
+            else set()
+        )
 
     pod = {"metadata": {"ownerReferences": [{"uid": "web"}]}}
     monkeypatch.setattr(autoscaled_pool, "pods_to_move", lambda *_: [pod])
@@ -200,14 +206,14 @@ def _leave_pods_without_a_place(monkeypatch: pytest.MonkeyPatch, seconds: float 
         monkeypatch.setattr(module, "waiting_pods", waiting)
 
 
-def test_a_node_stays_in_service_until_another_has_its_pods(
+def test_an_outdated_node_is_kept_if_its_evicted_pods_stay_pending(
     pool: Pool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """New nodes may fail with the new config. The old nodes must then keep running."""
     props = pool.props()
 
     for _ in range(2):
-        _leave_pods_without_a_place(monkeypatch)
+        _make_pods_unschedulable(monkeypatch)
         with pytest.raises(OxideError, match="no node runs default/web"):
             DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", props, props)
         assert len(pool.servers) == 3
@@ -217,19 +223,19 @@ def test_a_node_stays_in_service_until_another_has_its_pods(
 
 
 def _keep_booting(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
-    _leave_pods_without_a_place(monkeypatch, seconds=0)
+    _make_pods_unschedulable(monkeypatch, seconds=0)
     service = Service(state="Waiting", event="", is_given_up=False, awaits_config=True)
     stages = {name: "booting"}
     monkeypatch.setattr(TalosNode, "stage", lambda node: stages.get(node.name, "running"))
     monkeypatch.setattr(TalosNode, "pending_services", lambda _: {"ext-tailscale": service})
 
 
-@pytest.mark.parametrize(("most", "removed"), [(5, []), (3, ["demo-worker-1"])])
+@pytest.mark.parametrize(("max_nodes", "removed"), [(5, []), (3, ["demo-worker-1"])])
 def test_a_new_node_that_keeps_booting_stops_the_replacement_until_the_config_changes(
-    pool: Pool, monkeypatch: pytest.MonkeyPatch, most: int, removed: list[str]
+    pool: Pool, monkeypatch: pytest.MonkeyPatch, max_nodes: int, removed: list[str]
 ) -> None:
     _keep_booting(monkeypatch, "demo-worker-3")
-    pool.most = most
+    pool.max_nodes = max_nodes
     life_cycle = DictLifeCycle(AutoscaledPoolLifeCycle())
     recorded = pool.props()
 
@@ -254,10 +260,10 @@ def test_a_node_that_the_autoscaler_has_just_added_does_not_hold_up_the_replacem
     assert _removed(pool) == ["demo-worker-1"]
 
 
-def test_a_new_node_with_a_silent_talos_api_gets_a_warning(
+def test_a_new_node_with_an_unreachable_talos_api_gets_a_warning(
     pool: Pool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    _leave_pods_without_a_place(monkeypatch, seconds=0)
+    _make_pods_unschedulable(monkeypatch, seconds=0)
     del pool.cluster.alive["10.0.1.3"]
     DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", pool.props(), pool.props())
 
@@ -265,7 +271,7 @@ def test_a_new_node_with_a_silent_talos_api_gets_a_warning(
     assert "cannot check that demo-worker-3 has finished booting" in str(pool.living.said)
 
 
-def test_pods_that_had_no_node_before_do_not_hold_up_the_replacement(
+def test_pods_that_were_already_pending_do_not_block_the_replacement(
     pool: Pool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """More pods may be pending than the pool can ever hold."""
@@ -279,11 +285,11 @@ def test_pods_that_had_no_node_before_do_not_hold_up_the_replacement(
     assert [server.name for server in pool.servers] == ["demo-worker-3"]
 
 
-def test_a_pool_that_may_not_grow_lets_a_node_go_first_and_the_next_run_waits_for_its_pods(
+def test_a_full_pool_deletes_a_node_first_and_a_retry_waits_for_its_pods(
     pool: Pool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    _leave_pods_without_a_place(monkeypatch, seconds=100)
-    pool.most = 3
+    _make_pods_unschedulable(monkeypatch, seconds=100)
+    pool.max_nodes = 3
     pool.servers[1].labels["config"] = "new"
     props = pool.props()
     life_cycle = DictLifeCycle(AutoscaledPoolLifeCycle())
@@ -291,15 +297,15 @@ def test_a_pool_that_may_not_grow_lets_a_node_go_first_and_the_next_run_waits_fo
     with pytest.raises(UnfinishedError, match="no node runs default/web") as failed:
         life_cycle.update("demo", props, props)
     assert [server.name for server in pool.servers] == ["demo-worker-2", "demo-worker-3"]
-    left = dump(failed.value.recorded)
+    recorded = dump(failed.value.recorded)
     # Hetzner has no old node any more.
-    assert life_cycle.diff("demo", left, props).changes
-    outs = life_cycle.update("demo", left, props).outs
+    assert life_cycle.diff("demo", recorded, props).changes
+    outs = life_cycle.update("demo", recorded, props).outs
     assert not life_cycle.diff("demo", outs, props).changes
 
 
 @pytest.mark.parametrize(
-    ("change", "need"),
+    ("change", "reason"),
     [
         ({"labels": {"hcloud/node-group": GROUP, "kind": "new"}}, "it needs kind=old"),
         (
@@ -309,10 +315,10 @@ def test_a_pool_that_may_not_grow_lets_a_node_go_first_and_the_next_run_waits_fo
     ],
     ids=["label", "taint"],
 )
-def test_a_node_whose_pods_no_new_one_would_take_is_not_touched(
-    pool: Pool, change: dict[str, Any], need: str
+def test_a_node_is_not_drained_if_its_pods_would_fit_no_new_node(
+    pool: Pool, change: dict[str, Any], reason: str
 ) -> None:
-    pool.serves = [GROUP]
+    pool.node_groups = [GROUP]
     owner = {"uid": "web", "controller": True}
     pool.pods["demo-worker-1"] = {
         "metadata": {"name": "web", "namespace": "default", "ownerReferences": [owner]},
@@ -325,7 +331,7 @@ def test_a_node_whose_pods_no_new_one_would_take_is_not_touched(
     life_cycle = DictLifeCycle(AutoscaledPoolLifeCycle())
 
     assert life_cycle.diff("demo", props, props).changes
-    assert need in pool.living.said[-1]
+    assert reason in pool.living.said[-1]
     for _ in range(2):
         with pytest.raises(OxideError, match=r"default/web .* new nodes of pool worker have diff"):
             life_cycle.update("demo", props, props)
@@ -343,18 +349,18 @@ def test_a_node_whose_pods_no_new_one_would_take_is_not_touched(
     assert pool.living.said[-1] == "demo-worker-2 is drained and deleted"
 
 
-def test_the_last_pool_stops_the_autoscaler_before_its_nodes_go(pool: Pool) -> None:
-    pool.serves = [GROUP]
+def test_deleting_the_last_pool_stops_the_autoscaler_first(pool: Pool) -> None:
+    pool.node_groups = [GROUP]
     DictLifeCycle(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
 
     assert pool.cluster.done[0] == "the autoscaler serves nothing"
     assert pool.servers == []
 
 
-def test_a_pool_takes_its_own_nodes_alone(pool: Pool) -> None:
+def test_deleting_a_pool_keeps_the_nodes_of_other_pools(pool: Pool) -> None:
     """As with `pulumi destroy --target`, the autoscaler still creates nodes for all pools."""
     other = node_group("demo", "other")
-    pool.serves = [other, GROUP]
+    pool.node_groups = [other, GROUP]
     pool.servers[2].labels["pool"] = "other"
     life_cycle = DictLifeCycle(AutoscaledPoolLifeCycle())
     life_cycle.delete("demo", pool.props())
@@ -364,35 +370,35 @@ def test_a_pool_takes_its_own_nodes_alone(pool: Pool) -> None:
 
     # The next run has the pool again, but its state does not show that the Deployment was changed.
     life_cycle.create(pool.props())
-    assert pool.serves == [other, GROUP]
+    assert pool.node_groups == [other, GROUP]
 
 
-def test_an_autoscaler_with_other_pools_continues(pool: Pool) -> None:
-    pool.serves = [node_group("demo", "other")]
+def test_deleting_a_pool_does_not_stop_an_autoscaler_with_other_pools(pool: Pool) -> None:
+    pool.node_groups = [node_group("demo", "other")]
     DictLifeCycle(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
 
-    assert not any("autoscaler" in entry for entry in pool.cluster.done)
+    assert not any("autoscaler" in action for action in pool.cluster.done)
     assert pool.servers == []
 
 
-def test_a_pool_that_cannot_go_is_in_service_again(pool: Pool) -> None:
+def test_a_failed_pool_deletion_uncordons_nodes_and_restarts_the_autoscaler(pool: Pool) -> None:
     """The operator may revert the removal, and Pulumi would then see no diff."""
-    pool.serves = [GROUP]
-    pool.cluster.blocked = {"demo-worker-2"}
-    kept = {"cluster-autoscaler.kubernetes.io/scale-down-disabled": "true"}
+    pool.node_groups = [GROUP]
+    pool.cluster.pdb_blocked = {"demo-worker-2"}
+    annotations = {"cluster-autoscaler.kubernetes.io/scale-down-disabled": "true"}
     metadata = pool.cluster.nodes["demo-worker-3"]["metadata"]
-    metadata["annotations"] = dict(kept)
+    metadata["annotations"] = dict(annotations)
 
     with pytest.raises(OxideError, match="demo-worker-2: timed out waiting for the drain"):
         DictLifeCycle(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
     assert pool.cluster.cordoned() == []
-    assert metadata["annotations"] == kept, "it is the user's"
+    assert metadata["annotations"] == annotations, "it is the user's"
     assert f"the autoscaler serves {GROUP}" in pool.cluster.done
 
 
-def test_an_autoscaler_that_does_not_end_in_time_continues(pool: Pool) -> None:
-    pool.serves = [GROUP]
-    pool.autoscalers = [autoscaler(3, [GROUP])]
+def test_an_autoscaler_that_does_not_stop_in_time_is_scaled_up_again(pool: Pool) -> None:
+    pool.node_groups = [GROUP]
+    pool.autoscaler_pods = [autoscaler(3, [GROUP])]
 
     with pytest.raises(OxideError, match="the cluster autoscaler to stop after"):
         DictLifeCycle(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
@@ -400,31 +406,33 @@ def test_an_autoscaler_that_does_not_end_in_time_continues(pool: Pool) -> None:
 
 
 @pytest.mark.parametrize("phase", ["Failed", "Succeeded"])
-def test_a_finished_pod_of_the_autoscaler_does_not_keep_its_pool(pool: Pool, phase: str) -> None:
-    pool.serves = [GROUP]
-    pool.autoscalers = [{**autoscaler(3, [GROUP]), "status": {"phase": phase}}]
+def test_a_finished_autoscaler_pod_does_not_block_the_pools_deletion(
+    pool: Pool, phase: str
+) -> None:
+    pool.node_groups = [GROUP]
+    pool.autoscaler_pods = [{**autoscaler(3, [GROUP]), "status": {"phase": phase}}]
     DictLifeCycle(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
 
     assert pool.servers == []
 
 
-def test_an_empty_pool_makes_the_autoscaler_forget_what_its_nodes_were_like(
+def test_the_autoscaler_is_restarted_when_an_update_empties_the_pool(
     pool: Pool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Otherwise a new label of the pool would start no node."""
     pool.servers.pop()
-    pool.autoscalers = [autoscaler(3, [GROUP])]
+    pool.autoscaler_pods = [autoscaler(3, [GROUP])]
     props = pool.props()
     DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", props, props)
 
     assert "delete pod autoscaler-1" in pool.cluster.done
 
 
-def test_a_refresh_after_a_run_that_was_cut_off_makes_the_next_one_put_the_pool_back(
+def test_a_refresh_and_an_update_restore_a_pool_after_an_interrupted_run(
     pool: Pool,
 ) -> None:
     props = pool.props(held="rollout.pause")
-    pool.serves = [GROUP]
+    pool.node_groups = [GROUP]
     pool.replicas = 0
     assert DictLifeCycle(AutoscaledPoolLifeCycle()).read("demo", props).outs == props
     pool.cluster.set_unschedulable("demo-worker-3", True)
@@ -436,7 +444,7 @@ def test_a_refresh_after_a_run_that_was_cut_off_makes_the_next_one_put_the_pool_
     assert f"the autoscaler serves {GROUP}" in pool.cluster.done
 
 
-def test_pods_of_others_without_a_place_do_not_stop_the_roll_out(
+def test_pending_pods_of_other_controllers_are_not_waited_for(
     pool: Pool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """
@@ -455,7 +463,7 @@ def test_pods_of_others_without_a_place_do_not_stop_the_roll_out(
     assert pending_pods.waiting_pods(api, {"web"}) == {"default/web"}
 
 
-def test_no_server_goes_while_the_cluster_does_not_answer(pool: Pool) -> None:
+def test_no_server_is_deleted_while_the_kubernetes_api_is_down(pool: Pool) -> None:
     """The API may only be restarting, and the server's pods would be killed without a drain."""
     pool.cluster.api_down = True
 
@@ -479,22 +487,22 @@ def test_no_node_is_deleted_with_a_local_volume(pool: Pool) -> None:
 
 
 def test_a_pool_is_not_removed_while_the_fixed_workers_are_down(pool: Pool) -> None:
-    cluster = pool.cluster
+    fake = pool.cluster
     del pool.servers[2]
     for name in ("demo-cp-1", "demo-cp-2", "demo-cp-3"):
-        cluster.nodes[name]["spec"]["taints"] = [{"key": "cp", "effect": "NoSchedule"}]
-    cluster.kill("demo-worker-3")
-    cluster.blocked = {"demo-worker-1"}
+        fake.nodes[name]["spec"]["taints"] = [{"key": "cp", "effect": "NoSchedule"}]
+    fake.kill("demo-worker-3")
+    fake.pdb_blocked = {"demo-worker-1"}
 
     with pytest.raises(OxideError, match="demo-worker-3 is not Ready"):
         DictLifeCycle(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
-    assert cluster.done == []
+    assert fake.done == []
 
 
 FALLBACK = f"{GROUP}-cpx32"
 
 
-def test_a_node_on_a_fallback_type_stays_while_that_is_listed(pool: Pool) -> None:
+def test_a_node_is_replaced_once_its_fallback_type_is_no_longer_listed(pool: Pool) -> None:
     del pool.servers[:2]
     pool.servers[0].labels[NODE_GROUP_LABEL] = FALLBACK
     listed = pool.props(fallback_options=[f"0:5:cpx32:nbg1:{FALLBACK}"])
@@ -505,21 +513,21 @@ def test_a_node_on_a_fallback_type_stays_while_that_is_listed(pool: Pool) -> Non
     assert "remove demo-worker-3" in pool.cluster.done
 
 
-def test_the_groups_of_fallback_types_go_with_their_pool(pool: Pool) -> None:
-    pool.serves = [GROUP, FALLBACK, "other"]
+def test_fallback_node_groups_are_removed_and_added_with_their_pool(pool: Pool) -> None:
+    pool.node_groups = [GROUP, FALLBACK, "other"]
     props = pool.props(fallback_options=[f"0:5:cpx32:nbg1:{FALLBACK}"])
 
     DictLifeCycle(AutoscaledPoolLifeCycle()).delete("demo", props)
-    assert pool.serves == ["other"]
+    assert pool.node_groups == ["other"]
     DictLifeCycle(AutoscaledPoolLifeCycle()).create(props)
-    assert pool.serves == ["other", GROUP, FALLBACK]
+    assert pool.node_groups == ["other", GROUP, FALLBACK]
 
 
 @pytest.mark.parametrize("fallbacks", [[], [f"0:5:cpx32:nbg1:{GROUP}-cpx32"]])
-def test_an_autoscaler_with_fallback_types_forgets_a_deleted_server_before_the_next_drain(
+def test_an_autoscaler_with_fallback_types_is_restarted_between_drains(
     pool: Pool, fallbacks: list[str]
 ) -> None:
-    pool.autoscalers = [autoscaler(5, [GROUP])]
+    pool.autoscaler_pods = [autoscaler(5, [GROUP])]
     props = pool.props(fallback_options=fallbacks)
     DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", props, props)
 

@@ -25,11 +25,11 @@ class FakeTalosctl:
 
     def __init__(self) -> None:
         self.content: dict[str, bytes | None] = {}
-        self.asked: list[str] = []
+        self.queried_nodes: list[str] = []
 
     def run(self, *args: str, node: str, endpoint: str, timeout: float = 30) -> str:
         assert args[:2] == ("etcd", "snapshot")
-        self.asked.append(node)
+        self.queried_nodes.append(node)
         content = self.content.get(node, SNAPSHOT)
         if content is None:
             raise TalosError(f"talosctl etcd on {node}: Unavailable")
@@ -38,7 +38,7 @@ class FakeTalosctl:
 
 
 @pytest.fixture(autouse=True)
-def _place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+def _project_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """A project with its own temporary directory."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "tmp"))
@@ -48,7 +48,7 @@ def _place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 
 @pytest.fixture
-def said(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+def messages(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     lines: list[str] = []
     monkeypatch.setattr(etcd_snapshot, "log_info", lambda _urn, text: lines.append(text))
     return lines
@@ -63,9 +63,9 @@ def _take_once(talosctl: FakeTalosctl, **props: Any) -> None:
         }
         for i in (1, 2, 3)
     ]
-    known: Any = talosctl
-    given = {"cluster_name": "demo", "control_planes": control_planes, **props}
-    etcd_snapshot.take_once(known, load(ChangeInputs, {**given, "run": this_run()}))
+    untyped_talosctl: Any = talosctl
+    inputs = {"cluster_name": "demo", "control_planes": control_planes, **props}
+    etcd_snapshot.take_once(untyped_talosctl, load(ChangeInputs, {**inputs, "run": this_run()}))
 
 
 def _bucket(endpoint: str, **changes: str) -> dict[str, str]:
@@ -73,14 +73,14 @@ def _bucket(endpoint: str, **changes: str) -> dict[str, str]:
     return {**bucket, "access_key": ACCESS_KEY, "secret_key": SECRET_KEY, **changes}
 
 
-def test_a_snapshot_is_a_file_that_only_its_owner_can_read(said: list[str]) -> None:
+def test_a_snapshot_is_a_file_that_only_its_owner_can_read(messages: list[str]) -> None:
     _take_once(FakeTalosctl(), etcd_snapshot_directory="kept/here")
 
     (file,) = Path("kept/here").iterdir()
     assert file.read_bytes() == SNAPSHOT
     assert file.stat().st_mode & 0o777 == 0o600
     assert Path("kept/here").stat().st_mode & 0o777 == 0o700
-    assert said == [f"etcd snapshot: {file}"]
+    assert messages == [f"etcd snapshot: {file}"]
 
 
 def test_without_a_control_plane_there_is_no_snapshot() -> None:
@@ -88,23 +88,23 @@ def test_without_a_control_plane_there_is_no_snapshot() -> None:
         _take_once(FakeTalosctl(), etcd_snapshot_directory="kept", control_planes=[])
 
 
-def test_a_run_takes_only_one_snapshot(said: list[str]) -> None:
+def test_a_run_takes_only_one_snapshot(messages: list[str]) -> None:
     talosctl = FakeTalosctl()
     for _ in range(3):
         _take_once(talosctl, etcd_snapshot_directory="kept")
 
-    assert talosctl.asked == ["10.0.0.11"]
-    assert len(said) == 1
+    assert talosctl.queried_nodes == ["10.0.0.11"]
+    assert len(messages) == 1
 
 
-def test_nothing_is_queried_where_none_is_wanted() -> None:
+def test_no_snapshot_is_taken_without_a_directory_or_a_bucket() -> None:
     talosctl = FakeTalosctl()
     _take_once(talosctl)
 
-    assert talosctl.asked == []
+    assert talosctl.queried_nodes == []
 
 
-def test_a_bucket_gets_the_snapshot_beside_the_file(said: list[str]) -> None:
+def test_a_snapshot_is_stored_in_both_the_directory_and_the_bucket(messages: list[str]) -> None:
     with object_storage("backups") as storage:
         _take_once(
             FakeTalosctl(),
@@ -114,10 +114,12 @@ def test_a_bucket_gets_the_snapshot_beside_the_file(said: list[str]) -> None:
 
     (file,) = Path("kept").iterdir()
     assert storage.buckets == {"backups": {f"etcd/{file.name}": SNAPSHOT}}
-    assert said == [f"etcd snapshot: {file}, s3://backups/etcd/{file.name}"]
+    assert messages == [f"etcd snapshot: {file}, s3://backups/etcd/{file.name}"]
 
 
-def test_a_bucket_with_a_key_gets_nothing_in_plain_text(said: list[str], tmp_path: Path) -> None:
+def test_the_uploaded_snapshot_is_encrypted_with_the_age_key(
+    messages: list[str], tmp_path: Path
+) -> None:
     key = pyrage.x25519.Identity.generate()
     with object_storage("backups") as storage:
         bucket = _bucket(storage.endpoint, age_public_key=str(key.to_public()))
@@ -130,18 +132,20 @@ def test_a_bucket_with_a_key_gets_nothing_in_plain_text(said: list[str], tmp_pat
     assert pyrage.decrypt(content, [key]) == SNAPSHOT
 
 
-def test_a_bucket_alone_leaves_no_file(said: list[str], tmp_path: Path) -> None:
+def test_a_snapshot_for_a_bucket_only_leaves_no_local_file(
+    messages: list[str], tmp_path: Path
+) -> None:
     with object_storage("backups") as storage:
         _take_once(FakeTalosctl(), etcd_snapshot_bucket=_bucket(storage.endpoint))
 
     ((key, content),) = storage.buckets["backups"].items()
     assert content == SNAPSHOT
-    assert said == [f"etcd snapshot: s3://backups/{key}"]
+    assert messages == [f"etcd snapshot: s3://backups/{key}"]
     assert [path.name for path in tmp_path.iterdir()] == ["tmp"]
 
 
-def test_a_snapshot_that_the_bucket_does_not_take_stops_the_upgrade_and_the_next_run_tries_again(
-    said: list[str],
+def test_a_failed_upload_stops_the_upgrade_and_can_be_retried(
+    messages: list[str],
 ) -> None:
     with object_storage("backups") as storage:
         wrong = _bucket(storage.endpoint, secret_key="wrong-secret-key")
@@ -152,14 +156,14 @@ def test_a_snapshot_that_the_bucket_does_not_take_stops_the_upgrade_and_the_next
         assert "the change cannot start, because uploading" in str(raised.value)
         assert "remove the setting" in str(raised.value)
         assert "secret-key" not in str(raised.value)
-        assert said == []
+        assert messages == []
 
         _take_once(FakeTalosctl(), etcd_snapshot_bucket=_bucket(storage.endpoint))
         assert len(storage.buckets["backups"]) == 1
 
 
-def test_the_next_control_plane_is_asked_where_one_gives_none_or_half_of_one(
-    said: list[str],
+def test_a_failed_or_truncated_snapshot_is_retried_on_the_next_control_plane(
+    messages: list[str],
 ) -> None:
     talosctl = FakeTalosctl()
     talosctl.content = {"10.0.0.11": None, "10.0.0.12": SNAPSHOT[:-100]}
@@ -167,10 +171,10 @@ def test_the_next_control_plane_is_asked_where_one_gives_none_or_half_of_one(
 
     (file,) = Path("kept").iterdir()
     assert file.read_bytes() == SNAPSHOT
-    assert talosctl.asked == ["10.0.0.11", "10.0.0.12", "10.0.0.13"]
+    assert talosctl.queried_nodes == ["10.0.0.11", "10.0.0.12", "10.0.0.13"]
 
 
-def test_without_a_whole_snapshot_there_is_no_upgrade() -> None:
+def test_the_upgrade_stops_if_no_control_plane_returns_a_complete_snapshot() -> None:
     talosctl = FakeTalosctl()
     talosctl.content = {"10.0.0.11": None, "10.0.0.12": SNAPSHOT[:-100], "10.0.0.13": None}
     with pytest.raises(OxideError) as raised:
@@ -181,7 +185,7 @@ def test_without_a_whole_snapshot_there_is_no_upgrade() -> None:
     assert list(Path("kept").iterdir()) == []
 
 
-def test_a_directory_that_cannot_be_made_is_named() -> None:
+def test_the_error_names_a_backup_directory_that_cannot_be_created() -> None:
     Path("file").touch()
     with pytest.raises(OxideError, match=r"backup\.directory file/kept: Not a directory"):
         _take_once(FakeTalosctl(), etcd_snapshot_directory="file/kept")

@@ -59,7 +59,7 @@ def _bucket(storage: ObjectStorage, **changes: str) -> Bucket:
         ("etcd/prod eu", "etcd/prod eu/prod-20261129T120000Z.db"),
     ],
 )
-def test_a_file_is_kept_under_its_name(
+def test_a_file_is_uploaded_under_the_prefix_and_its_name(
     storage: ObjectStorage, file: Path, prefix: str, key: str
 ) -> None:
     assert keep(file, _bucket(storage, prefix=prefix)) == f"s3://backups/{key}"
@@ -78,12 +78,10 @@ def test_credentials_come_from_the_environment_where_the_bucket_has_none(
     assert storage.buckets["backups"]
 
 
-def test_an_upload_that_has_not_arrived_whole_is_an_error(
-    storage: ObjectStorage, file: Path
-) -> None:
+def test_a_truncated_upload_is_an_error(storage: ObjectStorage, file: Path) -> None:
     storage.loses = 1
 
-    assert "1199999 of 1200000 bytes were stored" in _failed(file, _bucket(storage))
+    assert "1199999 of 1200000 bytes were stored" in _upload_error(file, _bucket(storage))
 
 
 @pytest.mark.parametrize(
@@ -97,10 +95,10 @@ def test_an_upload_that_has_not_arrived_whole_is_an_error(
         ({"endpoint": "http://127.0.0.1:1"}, "Could not connect to the endpoint"),
     ],
 )
-def test_a_storage_that_takes_nothing_is_named_with_its_reason(
+def test_an_upload_error_names_the_object_and_the_cause_but_no_secret(
     storage: ObjectStorage, file: Path, changes: dict[str, str], reason: str
 ) -> None:
-    text = _failed(file, _bucket(storage, **changes))
+    text = _upload_error(file, _bucket(storage, **changes))
 
     assert text.startswith(f"s3://{changes.get('name', 'backups')}/prod-20261129T120000Z.db: ")
     assert reason in text
@@ -108,12 +106,12 @@ def test_a_storage_that_takes_nothing_is_named_with_its_reason(
     assert storage.buckets == {"backups": {}}
 
 
-def test_a_file_that_is_gone_is_an_error(storage: ObjectStorage, tmp_path: Path) -> None:
-    assert "No such file" in _failed(tmp_path / "gone.db", _bucket(storage))
+def test_uploading_a_missing_file_is_an_error(storage: ObjectStorage, tmp_path: Path) -> None:
+    assert "No such file" in _upload_error(tmp_path / "gone.db", _bucket(storage))
 
 
 @pytest.mark.parametrize(("sent", "status"), [(b"snapshot", 200), (b"Snapshot", 403)])
-def test_the_storage_takes_what_talos_backup_sends(
+def test_the_fake_storage_verifies_a_chunked_upload_from_talos_backup(
     storage: ObjectStorage, sent: bytes, status: int
 ) -> None:
     """
@@ -134,15 +132,15 @@ def test_the_storage_takes_what_talos_backup_sends(
     )
     connection = http.client.HTTPConnection("127.0.0.1", storage.server_port)
     connection.request("PUT", "/backups/prod/one.age", body % sent, headers)
-    answer = connection.getresponse()
-    answer.read()
+    response = connection.getresponse()
+    response.read()
     connection.close()
 
-    assert answer.status == status
+    assert response.status == status
     assert storage.buckets["backups"] == ({"prod/one.age": sent} if status == 200 else {})
 
 
-def _failed(file: Path, bucket: Bucket) -> str:
+def _upload_error(file: Path, bucket: Bucket) -> str:
     with pytest.raises(OxideError) as raised:
         keep(file, bucket)
     return str(raised.value)

@@ -62,19 +62,19 @@ def _fetched(
 def test_a_snapshot_becomes_a_file_that_only_its_owner_can_read(
     storage: ObjectStorage, source: str, file: str
 ) -> None:
-    found = Path(_fetched(storage, source) or "")
-    assert str(found).startswith(f"{file}-")
-    assert found.read_bytes() == SNAPSHOT
-    assert found.stat().st_mode & 0o777 == 0o600
-    assert [*Path("etcd-snapshots").iterdir()] == [found]
+    path = Path(_fetched(storage, source) or "")
+    assert str(path).startswith(f"{file}-")
+    assert path.read_bytes() == SNAPSHOT
+    assert path.stat().st_mode & 0o777 == 0o600
+    assert [*Path("etcd-snapshots").iterdir()] == [path]
 
 
 def test_a_fetched_snapshot_stays_out_of_git_even_without_a_backup_directory(
     storage: ObjectStorage,
 ) -> None:
-    found = _fetched(storage, "s3://backups/prod/latest", directory="")
-    assert found is not None
-    assert found.startswith("etcd-snapshots/new.snap-")
+    path = _fetched(storage, "s3://backups/prod/latest", directory="")
+    assert path is not None
+    assert path.startswith("etcd-snapshots/new.snap-")
 
 
 def test_a_snapshot_is_fetched_once(storage: ObjectStorage) -> None:
@@ -89,27 +89,27 @@ def test_different_snapshots_of_the_same_name_are_each_fetched(storage: ObjectSt
     """It may be that of another cluster, or a newer one."""
     storage.put("backups", "other/old.snap.age", ENCRYPTED)
     addresses = ["s3://backups/prod/old.snap.age", "s3://backups/other/old.snap.age"]
-    found = {_fetched(storage, one) for one in addresses}
+    paths = {_fetched(storage, address) for address in addresses}
     storage.put("backups", "prod/old.snap.age", ENCRYPTED)
-    found.add(_fetched(storage, addresses[0]))
+    paths.add(_fetched(storage, addresses[0]))
 
-    assert len(found) == 3
+    assert len(paths) == 3
 
 
-def test_a_path_stays_what_it_is(storage: ObjectStorage) -> None:
+def test_a_local_path_is_used_without_a_download(storage: ObjectStorage) -> None:
     assert _fetched(storage, "./etcd.db") == "./etcd.db"
     assert storage.requests == []
 
 
-def test_the_latest_is_the_one_whose_name_says_so(storage: ObjectStorage) -> None:
+def test_the_latest_snapshot_is_chosen_by_the_timestamp_in_its_name(storage: ObjectStorage) -> None:
     """Backups copied to another bucket have the copy's timestamps, in arbitrary order."""
     storage.put("backups", "copied/prod-2026-12-18T03:00:00Z.snap.age", ENCRYPTED)
     storage.put("backups", "copied/prod-20261201T030000Z.db.age", ENCRYPTED)
     storage.put("backups", "copied/prod-secrets.age", ENCRYPTED)
-    found = _fetched(storage, "s3://backups/copied/latest")
+    path = _fetched(storage, "s3://backups/copied/latest")
 
-    assert found is not None
-    assert found.startswith("etcd-snapshots/prod-2026-12-18T03:00:00Z.snap-")
+    assert path is not None
+    assert path.startswith("etcd-snapshots/prod-2026-12-18T03:00:00Z.snap-")
 
 
 @pytest.mark.parametrize(
@@ -130,7 +130,7 @@ def test_the_latest_is_the_one_whose_name_says_so(storage: ObjectStorage) -> Non
         ),
     ],
 )
-def test_what_cannot_be_restored_is_rejected(
+def test_a_missing_ambiguous_or_unreadable_snapshot_is_rejected(
     storage: ObjectStorage, source: str, key_file: str | None, reason: str
 ) -> None:
     Path("other.txt").write_text(str(pyrage.x25519.Identity.generate()))

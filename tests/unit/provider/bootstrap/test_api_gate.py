@@ -16,7 +16,7 @@ SECOND = "https://192.0.2.2:6443"
 
 
 class _Api(KubernetesApi):
-    asked: list[str]
+    queried_servers: list[str]
     nodes: list[str]
     deleted: list[str]
     down: set[str] | None = None
@@ -25,15 +25,18 @@ class _Api(KubernetesApi):
         self.servers = [FIRST, SECOND]
 
     def not_ready_reason(self, server: str) -> str | None:
-        self.asked.append(server)
+        self.queried_servers.append(server)
         if self.down is not None:
             return "timed out" if server in self.down else None
-        return "etcd" if len(self.asked) == 1 else None
+        return "etcd" if len(self.queried_servers) == 1 else None
 
     def items(self, path: str) -> list[dict[str, Any]]:
         if path.endswith("/volumeattachments"):
-            of = {"csi-1": "demo-cp-1", "csi-2": "demo-old-cp-1"}
-            return [{"metadata": {"name": k}, "spec": {"nodeName": v}} for k, v in of.items()]
+            node_by_attachment = {"csi-1": "demo-cp-1", "csi-2": "demo-old-cp-1"}
+            return [
+                {"metadata": {"name": k}, "spec": {"nodeName": v}}
+                for k, v in node_by_attachment.items()
+            ]
         return [{"metadata": {"name": name}} for name in self.nodes]
 
     def delete_node(self, name: str) -> None:
@@ -45,35 +48,35 @@ class _Api(KubernetesApi):
 
 
 @pytest.fixture
-def asked(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+def queried_servers(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """The servers that were queried. The first response is "not ready"."""
-    _Api.asked = []
+    _Api.queried_servers = []
     for module in (api_gate, api_gate_props, fail_over):
         monkeypatch.setattr(module, "KubernetesApi", _Api)
     clock = Clock()
     monkeypatch.setattr("time.sleep", clock.sleep)
     monkeypatch.setattr("time.monotonic", lambda: clock.now)
     this_run().has_program = True
-    return _Api.asked
+    return _Api.queried_servers
 
 
 def _props(**more: Any) -> dict[str, Any]:
     return {"kubeconfig": "planted", "restore_from": None, "urn": "", **more}
 
 
-def test_the_gate_opens_when_the_first_server_is_ready(asked: list[str]) -> None:
+def test_the_gate_opens_when_the_first_server_is_ready(queried_servers: list[str]) -> None:
     DictLifeCycle(ApiGateLifeCycle()).create(_props())
 
-    assert asked == ["https://192.0.2.1:6443"] * 2
+    assert queried_servers == ["https://192.0.2.1:6443"] * 2
 
 
-def test_after_a_restore_the_api_is_waited_for_again(asked: list[str]) -> None:
+def test_after_a_restore_the_api_is_waited_for_again(queried_servers: list[str]) -> None:
     provider = DictLifeCycle(ApiGateLifeCycle())
     restoring = _props(restore_from="./etcd.db")
 
     assert provider.diff("id", _props(), restoring).changes is True
     provider.update("id", _props(), restoring)
-    assert len(asked) == 2
+    assert len(queried_servers) == 2
 
 
 def test_a_new_kubeconfig_is_no_reason_to_wait() -> None:
@@ -82,23 +85,23 @@ def test_a_new_kubeconfig_is_no_reason_to_wait() -> None:
     assert DictLifeCycle(ApiGateLifeCycle()).diff("id", _props(), news).changes is False
 
 
-def test_a_snapshots_nodes_go_unless_the_new_cluster_has_nodes_of_that_name(
-    asked: list[str],
+def test_a_restore_deletes_node_objects_that_the_new_cluster_does_not_declare(
+    queried_servers: list[str],
 ) -> None:
     _Api.deleted = []
     _Api.nodes = ["demo-cp-1", "demo-old-cp-1", "demo-worker-1", "demo-worker-2", "other-cp-1"]
-    meant = ["demo-cp-1", "demo-worker-1"]
+    declared_nodes = ["demo-cp-1", "demo-worker-1"]
 
     DictLifeCycle(ApiGateLifeCycle()).create(
-        _props(cluster_name="demo", restore_from="./etcd.db", nodes=meant)
+        _props(cluster_name="demo", restore_from="./etcd.db", nodes=declared_nodes)
     )
 
-    assert _Api.nodes == meant
+    assert _Api.nodes == declared_nodes
     assert _Api.deleted == ["csi-2", INVENTORY, "kube-proxy", "kube-flannel"]
 
 
-def test_a_cloud_controller_of_another_tool_goes_where_oxide_brings_its_own(
-    asked: list[str],
+def test_a_restore_deletes_the_old_cloud_controller_if_the_add_on_is_enabled(
+    queried_servers: list[str],
 ) -> None:
     _Api.deleted = []
     _Api.nodes = []
@@ -128,16 +131,16 @@ class _Runs:
 
 
 @pytest.fixture
-def runs(asked: list[str], monkeypatch: pytest.MonkeyPatch) -> _Runs:
+def runs(queried_servers: list[str], monkeypatch: pytest.MonkeyPatch) -> _Runs:
     runs = _Runs()
     monkeypatch.setattr(_Api, "down", runs.down)
     return runs
 
 
-def test_the_provider_keeps_its_control_plane_until_that_is_down(
-    runs: _Runs, asked: list[str]
+def test_the_provider_fails_over_only_when_its_control_plane_is_down(
+    runs: _Runs, queried_servers: list[str]
 ) -> None:
-    assert (runs.up(), asked) == (FIRST, [FIRST])
+    assert (runs.up(), queried_servers) == (FIRST, [FIRST])
     runs.down.add(FIRST)
     assert runs.gate.previewed(runs.outputs, runs.inputs)["serving"] == SECOND
     assert runs.up() == SECOND
@@ -174,12 +177,14 @@ def test_a_new_add_on_does_not_wait_for_the_first_control_plane(runs: _Runs) -> 
     assert runs.up() == SECOND
 
 
-def test_a_single_control_plane_is_not_asked_in_a_run_without_changes(asked: list[str]) -> None:
+def test_a_single_control_plane_is_not_queried_in_a_run_without_changes(
+    queried_servers: list[str],
+) -> None:
     assert not DictLifeCycle(ApiGateLifeCycle()).diff("id", _props(), _props()).changes
-    assert asked == []
+    assert queried_servers == []
 
 
-def test_a_refresh_that_is_going_to_fail_names_the_command_that_works(
+def test_a_refresh_that_cannot_fail_over_advises_oxide_recover(
     runs: _Runs, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     warnings: list[str] = []

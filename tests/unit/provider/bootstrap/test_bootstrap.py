@@ -103,13 +103,13 @@ def _server(id_: str, address: str) -> Any:
     return SimpleNamespace(id=int(id_), status="running", public_net=SimpleNamespace(ipv4=ipv4))
 
 
-def _sees(monkeypatch: pytest.MonkeyPatch, ids: dict[int, str] | None) -> None:
+def _set_hetzner_servers(monkeypatch: pytest.MonkeyPatch, ids: dict[int, str] | None) -> None:
     """Make Hetzner list control planes with these server IDs. None makes it unreachable."""
-    seen = ids and {f"demo-cp-{i}": _server(id_, f"192.0.2.{i}") for i, id_ in ids.items()}
-    monkeypatch.setattr(BootstrapProps, "list_servers", lambda *_: seen)
+    servers = ids and {f"demo-cp-{i}": _server(id_, f"192.0.2.{i}") for i, id_ in ids.items()}
+    monkeypatch.setattr(BootstrapProps, "list_servers", lambda *_: servers)
 
 
-ALL = {1: "1001", 2: "1002", 3: "1003"}
+SERVER_IDS = {1: "1001", 2: "1002", 3: "1003"}
 """IDs of the servers in the state."""
 
 
@@ -144,7 +144,7 @@ def _props() -> dict[str, Any]:
     }
 
 
-def _answers(has_data: dict[int, bool | None], bootstrap_says: str = "done") -> dict[str, str]:
+def _answers(has_data: dict[int, bool | None], bootstrap_response: str = "done") -> dict[str, str]:
     """Responses of control planes with data (True), without data (False), or unreachable (None)."""
     answers = {}
     for index, data in has_data.items():
@@ -154,7 +154,7 @@ def _answers(has_data: dict[int, bool | None], bootstrap_says: str = "done") -> 
         answers |= {
             f"{node} list /var/lib/etcd": "NODE   NAME\n.\nmember" if data else "NODE   NAME\n.",
             f"{node} get machinestatus": "spec:\n    stage: booting",
-            f"{node} bootstrap": bootstrap_says,
+            f"{node} bootstrap": bootstrap_response,
             f"{node} etcd members": "member" if data else "error: no etcd",
             f"{node} etcd status": f"NODE        LEADER    LEARNER   ERRORS\n{node}   12ab      false     ",
         }
@@ -215,7 +215,9 @@ def test_a_node_that_has_not_mounted_its_disk_is_not_taken_for_an_empty_one(
     assert talos.calls("bootstrap") == []
 
 
-def test_a_firewall_that_shuts_this_machine_out_looks_like_silence(talos: FakeTalos) -> None:
+def test_the_error_suggests_admin_cidrs_if_all_control_planes_are_unreachable(
+    talos: FakeTalos,
+) -> None:
     talos.answer({})
     with pytest.raises(
         OxideError, match=r"timed out waiting for .* after 0 s: demo-cp-1: .*adminCidrs"
@@ -224,7 +226,7 @@ def test_a_firewall_that_shuts_this_machine_out_looks_like_silence(talos: FakeTa
 
 
 @pytest.mark.parametrize("private", [False, True])
-def test_a_firewall_is_not_suspected_where_there_is_none_or_it_has_let_a_user_in(
+def test_the_error_omits_admin_cidrs_for_a_private_or_partly_reachable_cluster(
     talos: FakeTalos, private: bool
 ) -> None:
     talos.answer({} if private else _answers({**EMPTY, 3: None}))
@@ -240,7 +242,9 @@ def test_a_firewall_is_not_suspected_where_there_is_none_or_it_has_let_a_user_in
 
 
 @pytest.mark.parametrize("member", [1, 2, 3])
-def test_data_anywhere_means_success_without_a_call(talos: FakeTalos, member: int) -> None:
+def test_the_bootstrap_is_skipped_if_any_control_plane_has_etcd_data(
+    talos: FakeTalos, member: int
+) -> None:
     talos.answer(_answers({**EMPTY, member: True}))
 
     DictLifeCycle(BootstrapLifeCycle()).create(_props())
@@ -248,19 +252,19 @@ def test_data_anywhere_means_success_without_a_call(talos: FakeTalos, member: in
     assert talos.calls("bootstrap") == []
 
 
-@pytest.mark.parametrize("silent", [1, 2, 3])
-def test_a_control_plane_that_does_not_answer_is_a_rejection_that_names_it(
-    talos: FakeTalos, silent: int
+@pytest.mark.parametrize("unreachable", [1, 2, 3])
+def test_an_unreachable_control_plane_blocks_the_bootstrap(
+    talos: FakeTalos, unreachable: int
 ) -> None:
-    talos.answer(_answers({**EMPTY, silent: None}))
+    talos.answer(_answers({**EMPTY, unreachable: None}))
 
-    with pytest.raises(OxideError, match=f"demo-cp-{silent}"):
+    with pytest.raises(OxideError, match=f"demo-cp-{unreachable}"):
         DictLifeCycle(BootstrapLifeCycle()).create(_props())
 
     assert talos.calls("bootstrap") == []
 
 
-def test_a_restarting_etcd_is_never_bootstrapped_around(talos: FakeTalos) -> None:
+def test_no_node_is_bootstrapped_while_an_existing_etcd_member_restarts(talos: FakeTalos) -> None:
     answers = _answers({**EMPTY, 2: True})
     answers["10.0.0.12 etcd members"] = "error: etcd is starting"
     talos.answer(answers)
@@ -271,7 +275,7 @@ def test_a_restarting_etcd_is_never_bootstrapped_around(talos: FakeTalos) -> Non
     assert talos.calls("bootstrap") == []
 
 
-def test_an_answer_lost_earlier_counts_as_bootstrapped(talos: FakeTalos) -> None:
+def test_an_already_exists_error_counts_as_a_successful_bootstrap(talos: FakeTalos) -> None:
     refusal = "error: rpc error: code = AlreadyExists desc = etcd data directory is not empty"
     answers = _answers(EMPTY, refusal)
     answers["10.0.0.11 etcd members"] = "member"
@@ -306,7 +310,7 @@ NO_IMAGE = 'Failed to run pre stage: failed to pull image "registry.k8s.io/etcd:
 
 
 @pytest.fixture
-def patient(monkeypatch: pytest.MonkeyPatch) -> None:
+def long_timeouts(monkeypatch: pytest.MonkeyPatch) -> None:
     """Use longer timeouts, and check for failed Talos services on every poll."""
     monkeypatch.setattr(bootstrap, "ETCD_TIMEOUT", 30.0)
     monkeypatch.setattr(bootstrap, "BOOT_TIMEOUT", 30.0)
@@ -316,20 +320,20 @@ def patient(monkeypatch: pytest.MonkeyPatch) -> None:
     )
 
 
-def test_etcd_that_talos_has_given_up_is_bootstrapped_again_on_the_same_node(
-    talos: FakeTalos, patient: None, said: list[str]
+def test_the_bootstrap_is_retried_on_the_same_node_after_a_failed_image_pull(
+    talos: FakeTalos, long_timeouts: None, messages: list[str]
 ) -> None:
-    given_up = {"10.0.0.11 service etcd": service_text(NO_IMAGE)}
-    talos.answer({**_answers(EMPTY), **given_up}, pulls_that_fail=1)
+    failed_etcd = {"10.0.0.11 service etcd": service_text(NO_IMAGE)}
+    talos.answer({**_answers(EMPTY), **failed_etcd}, pulls_that_fail=1)
 
     DictLifeCycle(BootstrapLifeCycle()).create(_props())
 
     assert talos.calls("bootstrap") == ["10.0.0.11 bootstrap"] * 2
-    assert said == [f"demo-cp-1: bootstrapping etcd again: {NO_IMAGE}"]
+    assert messages == [f"demo-cp-1: bootstrapping etcd again: {NO_IMAGE}"]
 
 
 @pytest.mark.parametrize(
-    ("holders", "event"),
+    ("nodes_with_data", "event"),
     [
         # Another process has bootstrapped the cluster in the meantime.
         ([3], NO_IMAGE),
@@ -339,8 +343,12 @@ def test_etcd_that_talos_has_given_up_is_bootstrapped_again_on_the_same_node(
         ),
     ],
 )
-def test_no_second_etcd_is_founded_and_no_broken_snapshot_tried_again(
-    talos: FakeTalos, patient: None, monkeypatch: pytest.MonkeyPatch, holders: list[int], event: str
+def test_the_bootstrap_is_not_retried_with_existing_data_or_a_corrupt_snapshot(
+    talos: FakeTalos,
+    long_timeouts: None,
+    monkeypatch: pytest.MonkeyPatch,
+    nodes_with_data: list[int],
+    event: str,
 ) -> None:
     monkeypatch.setattr(bootstrap, "ETCD_TIMEOUT", 1.0)
     answers = {**_answers(EMPTY), "10.0.0.11 service etcd": service_text(event)}
@@ -349,8 +357,10 @@ def test_no_second_etcd_is_founded_and_no_broken_snapshot_tried_again(
 
     def bootstrapped(*args: Any) -> None:
         original(*args)
-        found = {f"10.0.0.1{i} list /var/lib/etcd": "NODE   NAME\n.\nmember" for i in holders}
-        talos.answer({**answers, **found}, pulls_that_fail=9)
+        data_listings = {
+            f"10.0.0.1{i} list /var/lib/etcd": "NODE   NAME\n.\nmember" for i in nodes_with_data
+        }
+        talos.answer({**answers, **data_listings}, pulls_that_fail=9)
 
     monkeypatch.setattr(bootstrap, "_talosctl_bootstrap", bootstrapped)
     with pytest.raises(OxideError, match="etcd after 1 s"):
@@ -359,8 +369,8 @@ def test_no_second_etcd_is_founded_and_no_broken_snapshot_tried_again(
     assert talos.calls("bootstrap") == ["10.0.0.11 bootstrap"]
 
 
-def test_a_kubelet_that_talos_has_given_up_is_started_for_the_first_api_server(
-    talos: FakeTalos, patient: None, said: list[str]
+def test_the_bootstrap_restarts_a_failed_kubelet_on_the_first_control_plane(
+    talos: FakeTalos, long_timeouts: None, messages: list[str]
 ) -> None:
     answers = {
         **_answers(EMPTY),
@@ -373,7 +383,7 @@ def test_a_kubelet_that_talos_has_given_up_is_started_for_the_first_api_server(
     DictLifeCycle(BootstrapLifeCycle()).create(_props())
 
     assert talos.calls("start") == ["10.0.0.11 service kubelet start"]
-    assert said == [f"demo-cp-1: restarting its kubelet: {NO_IMAGE}"]
+    assert messages == [f"demo-cp-1: restarting its kubelet: {NO_IMAGE}"]
 
 
 def test_a_control_plane_that_a_killed_run_has_left_off_is_started_once(
@@ -400,7 +410,7 @@ def test_a_control_plane_that_a_killed_run_has_left_off_is_started_once(
     assert talos.calls("bootstrap") == ["10.0.0.11 bootstrap"]
 
 
-def test_a_final_rejection_of_the_node_is_shown_in_one_line(talos: FakeTalos) -> None:
+def test_a_permanent_bootstrap_error_is_one_line_without_secrets(talos: FakeTalos) -> None:
     refusal = "error: rpc error: code = PermissionDenied desc = not authorized"
     talos.answer(_answers(EMPTY, refusal))
 
@@ -411,7 +421,7 @@ def test_a_final_rejection_of_the_node_is_shown_in_one_line(talos: FakeTalos) ->
     assert "planted" not in str(caught.value)
 
 
-def test_without_talosctl_the_error_says_where_to_get_it(
+def test_the_bootstrap_fails_if_talosctl_is_not_on_the_path(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
@@ -421,7 +431,7 @@ def test_without_talosctl_the_error_says_where_to_get_it(
 
 
 @pytest.fixture
-def said(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+def messages(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """The provider's persistent messages in the engine's display."""
     texts: list[str] = []
 
@@ -439,7 +449,7 @@ def _restoring() -> dict[str, Any]:
 
 def _on_servers(*ids: object, **more: Any) -> dict[str, Any]:
     planned = _props()["control_planes"]
-    nodes = [{**planned[place], "server_id": id_} for place, id_ in enumerate(ids)]
+    nodes = [{**planned[index], "server_id": id_} for index, id_ in enumerate(ids)]
     return {**_props(), **more, "control_planes": nodes}
 
 
@@ -454,7 +464,7 @@ def _refusals(olds: dict[str, Any], news: dict[str, Any]) -> list[str]:
     ("size", "flags"), [(4128, ""), (4096, " --recover-skip-hash-check")], ids=["sent", "copied"]
 )
 def test_a_cluster_without_data_starts_from_the_snapshot(
-    talos: FakeTalos, said: list[str], size: int, flags: str
+    talos: FakeTalos, messages: list[str], size: int, flags: str
 ) -> None:
     Path("etcd.db").write_bytes(bytes(size))
     talos.answer(_answers(EMPTY))
@@ -462,7 +472,7 @@ def test_a_cluster_without_data_starts_from_the_snapshot(
     DictLifeCycle(BootstrapLifeCycle()).update("demo", _props(), _restoring())
 
     assert talos.calls("bootstrap") == [f"10.0.0.11 bootstrap --recover-from=./etcd.db{flags}"]
-    assert said == [
+    assert messages == [
         "etcd was restored from ./etcd.db; backup.restoreFrom is no longer needed: `pulumi config rm --path backup.restoreFrom`"
     ]
 
@@ -478,32 +488,32 @@ def test_a_restore_waits_for_a_control_plane_that_is_being_wiped(talos: FakeTalo
 
 
 @pytest.mark.parametrize("member", [1, 2, 3])
-def test_nothing_is_restored_beside_data_whoever_else_is_silent(
-    talos: FakeTalos, said: list[str], member: int
+def test_the_restore_is_skipped_if_the_only_reachable_node_has_etcd_data(
+    talos: FakeTalos, messages: list[str], member: int
 ) -> None:
-    silent: dict[int, bool | None] = {1: None, 2: None, 3: None}
-    talos.answer(_answers({**silent, member: True}))
+    unreachable: dict[int, bool | None] = {1: None, 2: None, 3: None}
+    talos.answer(_answers({**unreachable, member: True}))
 
     DictLifeCycle(BootstrapLifeCycle()).update("demo", _props(), _restoring())
 
     assert talos.calls("bootstrap") == []
-    assert "nothing was restored" in said[0]
-    assert f"demo-cp-{member} already has etcd data" in said[0]
+    assert "nothing was restored" in messages[0]
+    assert f"demo-cp-{member} already has etcd data" in messages[0]
 
 
-@pytest.mark.parametrize("silent", [1, 2, 3])
-def test_nothing_is_restored_while_a_silent_control_plane_may_hold_data(
-    talos: FakeTalos, silent: int
+@pytest.mark.parametrize("unreachable", [1, 2, 3])
+def test_nothing_is_restored_while_an_unreachable_control_plane_may_hold_data(
+    talos: FakeTalos, unreachable: int
 ) -> None:
-    talos.answer(_answers({**EMPTY, silent: None}))
+    talos.answer(_answers({**EMPTY, unreachable: None}))
 
-    with pytest.raises(OxideError, match=f"demo-cp-{silent}"):
+    with pytest.raises(OxideError, match=f"demo-cp-{unreachable}"):
         DictLifeCycle(BootstrapLifeCycle()).update("demo", _props(), _restoring())
 
     assert talos.calls("bootstrap") == []
 
 
-def test_data_that_keeps_a_snapshot_out_and_does_not_start_is_named(talos: FakeTalos) -> None:
+def test_a_restore_names_the_node_whose_existing_etcd_data_does_not_start(talos: FakeTalos) -> None:
     answers = _answers({**EMPTY, 2: True})
     answers["10.0.0.12 etcd members"] = "error: etcdserver: no leader"
     talos.answer(answers)
@@ -512,7 +522,7 @@ def test_data_that_keeps_a_snapshot_out_and_does_not_start_is_named(talos: FakeT
         DictLifeCycle(BootstrapLifeCycle()).update("demo", _props(), _restoring())
 
 
-def test_a_restore_ends_when_every_control_plane_votes(talos: FakeTalos) -> None:
+def test_a_restore_fails_if_a_control_plane_remains_a_learner(talos: FakeTalos) -> None:
     answers = _answers(EMPTY)
     answers["10.0.0.13 etcd status"] = answers["10.0.0.13 etcd status"].replace("false", "true")
     talos.answer(answers)
@@ -522,11 +532,11 @@ def test_a_restore_ends_when_every_control_plane_votes(talos: FakeTalos) -> None
 
 
 @pytest.mark.parametrize("ids", [("1", "2", "3"), (Unknown(), Unknown(), Unknown()), ("9",)])
-def test_new_servers_everywhere_are_rejected_without_a_snapshot(
+def test_recreating_all_control_planes_is_rejected_without_a_snapshot(
     talos: FakeTalos, monkeypatch: pytest.MonkeyPatch, ids: tuple[object, ...]
 ) -> None:
     talos.answer({})
-    _sees(monkeypatch, {})
+    _set_hetzner_servers(monkeypatch, {})
     monkeypatch.setattr(BootstrapProps, "has_leftovers", lambda _: True)
     (refusal,) = _refusals(_props(), _on_servers(*ids))
 
@@ -535,11 +545,11 @@ def test_new_servers_everywhere_are_rejected_without_a_snapshot(
 
 
 @pytest.mark.parametrize("restoring", [{}, {"restore_from": "./etcd.db"}])
-def test_servers_that_took_the_quorum_with_them_are_not_recreated(
+def test_deleted_control_planes_are_not_recreated_if_quorum_is_lost(
     talos: FakeTalos, monkeypatch: pytest.MonkeyPatch, restoring: dict[str, str]
 ) -> None:
-    talos.answer(_living([1, 2, 3], 2, 3))
-    _sees(monkeypatch, {1: "1001"})
+    talos.answer(_running_cluster([1, 2, 3], 2, 3))
+    _set_hetzner_servers(monkeypatch, {1: "1001"})
     (refusal,) = _refusals(_props(), _on_servers("1001", Unknown(), Unknown(), **restoring))
 
     assert "the servers of demo-cp-2, demo-cp-3 are gone" in refusal
@@ -547,28 +557,28 @@ def test_servers_that_took_the_quorum_with_them_are_not_recreated(
     assert _refusals(_props(), _on_servers("1001", "1002", Unknown(), **restoring)) == []
 
 
-def test_successors_that_a_run_without_preview_has_made_already_do_not_hide_the_loss(
+def test_quorum_loss_is_detected_even_if_replacement_servers_already_exist(
     talos: FakeTalos, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    talos.answer(_living([1, 2, 3], 2, 3))
-    _sees(monkeypatch, {1: "1001", 2: "7", 3: "7"})
+    talos.answer(_running_cluster([1, 2, 3], 2, 3))
+    _set_hetzner_servers(monkeypatch, {1: "1001", 2: "7", 3: "7"})
     (refusal,) = _refusals(_props(), _on_servers("1001", "7", "7"))
 
     assert "the servers of demo-cp-2, demo-cp-3 are gone" in refusal
 
 
-def test_control_planes_that_never_joined_etcd_are_no_loss(
+def test_deleted_control_planes_that_never_joined_etcd_can_be_recreated(
     talos: FakeTalos, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    talos.answer(_living([1], 2, 3))
-    _sees(monkeypatch, {1: "1001"})
+    talos.answer(_running_cluster([1], 2, 3))
+    _set_hetzner_servers(monkeypatch, {1: "1001"})
     assert _refusals(_props(), _on_servers("1001", Unknown(), Unknown())) == []
 
 
-def test_a_server_that_is_to_be_replaced_is_not_taken_for_one_that_the_state_has_lost(
+def test_a_server_being_replaced_is_not_reported_as_missing_from_the_state(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    _sees(monkeypatch, ALL)
+    _set_hetzner_servers(monkeypatch, SERVER_IDS)
     this_run().shared(Activity, "demo").replaced_control_planes = {"demo-cp-3"}
     assert _refusals(_props(), _on_servers("1001", "1002", Unknown())) == []
     (refusal,) = _refusals(_props(), _on_servers("1001", Unknown(), Unknown()))
@@ -579,22 +589,22 @@ def test_servers_that_are_about_to_be_replaced_are_not_taken_for_lost_ones(
     talos: FakeTalos, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The engine requests a diff for each server before it deletes any."""
-    talos.answer(_living([1, 2, 3]))
-    _sees(monkeypatch, ALL)
+    talos.answer(_running_cluster([1, 2, 3]))
+    _set_hetzner_servers(monkeypatch, SERVER_IDS)
     this_run().shared(Activity, "demo").replaced_control_planes = {"demo-cp-2", "demo-cp-3"}
     assert _refusals(_props(), _on_servers("1001", Unknown(), Unknown())) == []
 
 
-def test_where_no_server_is_on_record_none_is_lost(
+def test_a_state_without_server_ids_reports_no_lost_servers(
     talos: FakeTalos, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    talos.answer(_living([1, 2, 3]))
-    _sees(monkeypatch, ALL)
+    talos.answer(_running_cluster([1, 2, 3]))
+    _set_hetzner_servers(monkeypatch, SERVER_IDS)
     monkeypatch.setattr(BootstrapProps, "has_leftovers", lambda *_: True)
     assert _refusals(_on_servers("", "", ""), _on_servers("1001", "1002", "1003")) == []
 
 
-def test_a_newer_server_without_a_public_address_is_of_the_same_project(
+def test_a_refresh_accepts_a_newer_server_without_a_public_ip(
     talos: FakeTalos, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     talos.answer({"10.0.0.12 version": "v1.13.9"})
@@ -603,10 +613,10 @@ def test_a_newer_server_without_a_public_address_is_of_the_same_project(
 
 
 @pytest.mark.parametrize("restoring", [{}, {"restore_from": "./etcd.db"}])
-def test_a_state_that_has_lost_running_servers_is_no_loss_of_etcd(
+def test_the_error_for_servers_missing_from_the_state_advises_oxide_recover(
     monkeypatch: pytest.MonkeyPatch, restoring: dict[str, str]
 ) -> None:
-    _sees(monkeypatch, ALL)
+    _set_hetzner_servers(monkeypatch, SERVER_IDS)
     (refusal,) = _refusals(_props(), _on_servers(Unknown(), Unknown(), Unknown(), **restoring))
 
     assert "missing from the stack's state: demo-cp-1, demo-cp-2, demo-cp-3. " in refusal
@@ -615,7 +625,7 @@ def test_a_state_that_has_lost_running_servers_is_no_loss_of_etcd(
 
 
 @pytest.mark.parametrize(
-    ("wanted", "shown", "refusal", "warning"),
+    ("wanted", "actual_address", "refusal", "warning"),
     [
         (Unknown(), "198.51.100.9", "has 198.51.100.9 at Hetzner instead of 192.0.2.2", ""),
         (Unknown(), "", "has no public address at Hetzner instead of 192.0.2.2", ""),
@@ -627,37 +637,37 @@ def test_a_state_that_has_lost_running_servers_is_no_loss_of_etcd(
         (Unknown(), "192.0.2.2", "", ""),
     ],
 )
-def test_no_address_is_made_for_a_control_plane_that_has_got_a_different_one(
-    monkeypatch: pytest.MonkeyPatch, wanted: object, shown: str, refusal: str, warning: str
+def test_no_primary_ip_is_created_for_a_control_plane_whose_ip_has_changed(
+    monkeypatch: pytest.MonkeyPatch, wanted: object, actual_address: str, refusal: str, warning: str
 ) -> None:
-    said: list[str] = []
-    monkeypatch.setattr(bootstrap_refusals, "log_warning", lambda _urn, text: said.append(text))
-    seen = {f"demo-cp-{i}": _server(id_, f"192.0.2.{i}") for i, id_ in ALL.items()}
-    seen["demo-cp-2"] = _server("1002", shown)
-    monkeypatch.setattr(BootstrapProps, "list_servers", lambda *_: seen)
-    olds = news = _on_servers(*ALL.values())
+    warnings: list[str] = []
+    monkeypatch.setattr(bootstrap_refusals, "log_warning", lambda _urn, text: warnings.append(text))
+    servers = {f"demo-cp-{i}": _server(id_, f"192.0.2.{i}") for i, id_ in SERVER_IDS.items()}
+    servers["demo-cp-2"] = _server("1002", actual_address)
+    monkeypatch.setattr(BootstrapProps, "list_servers", lambda *_: servers)
+    olds = news = _on_servers(*SERVER_IDS.values())
     first, second, third = news["control_planes"]
     news = {**news, "control_planes": [first, {**second, "public_address": wanted}, third]}
 
     refusals = _refusals(olds, news)
-    assert [refusal in one for one in refusals] == [True] * bool(refusal)
-    assert [warning in one for one in said] == [True] * bool(warning)
+    assert [refusal in text for text in refusals] == [True] * bool(refusal)
+    assert [warning in text for text in warnings] == [True] * bool(warning)
 
 
 FOREIGN = [{}, {1: "8", 2: "9", 3: "10"}]
 """The contents of a different project: nothing, or another cluster with the same name."""
 
 
-@pytest.mark.parametrize("shown", FOREIGN)
+@pytest.mark.parametrize("server_ids", FOREIGN)
 @pytest.mark.parametrize("ids", [("1001", "1002", "1003"), (Unknown(), Unknown(), Unknown())])
-def test_a_cluster_that_answers_while_hetzner_does_not_know_it_has_another_token(
+def test_a_reachable_cluster_missing_at_hetzner_is_reported_as_a_wrong_token(
     talos: FakeTalos,
     monkeypatch: pytest.MonkeyPatch,
     ids: tuple[object, ...],
-    shown: dict[int, str],
+    server_ids: dict[int, str],
 ) -> None:
     talos.answer({"10.0.0.12 version": "v1.13.9"})
-    others = {f"demo-cp-{i}": _server(id_, f"198.51.100.{i}") for i, id_ in shown.items()}
+    others = {f"demo-cp-{i}": _server(id_, f"198.51.100.{i}") for i, id_ in server_ids.items()}
     monkeypatch.setattr(BootstrapProps, "list_servers", lambda *_: others)
     (refusal,) = _refusals(_props(), _on_servers(*ids))
 
@@ -669,79 +679,79 @@ def test_a_cluster_that_answers_while_hetzner_does_not_know_it_has_another_token
 
 
 @pytest.mark.parametrize("ids", [("1001", "1002", "1003"), (Unknown(), Unknown(), Unknown())])
-def test_a_project_without_anything_of_the_cluster_is_suspected_to_be_another(
+def test_the_error_for_an_empty_project_suggests_a_wrong_token(
     talos: FakeTalos, monkeypatch: pytest.MonkeyPatch, ids: tuple[object, ...]
 ) -> None:
     talos.answer({})
-    _sees(monkeypatch, {})
-    asked: list[object] = []
+    _set_hetzner_servers(monkeypatch, {})
+    lookups: list[object] = []
     monkeypatch.setattr(
         BootstrapProps,
         "has_leftovers",
-        lambda one: asked.append(
-            (one.cluster_name, {node.public_address for node in one.control_planes})
+        lambda props: lookups.append(
+            (props.cluster_name, {node.public_address for node in props.control_planes})
         ),
     )
     (refusal,) = _refusals(_props(), _on_servers(*ids))
 
-    assert asked == [("demo", {"192.0.2.1", "192.0.2.2", "192.0.2.3"})]
+    assert lookups == [("demo", {"192.0.2.1", "192.0.2.2", "192.0.2.3"})]
     assert "wrong project, use the token of the cluster's" in refusal
     assert "destroy" not in refusal
     # A restore after a total loss is allowed in any project.
     assert _refusals(_props(), _on_servers(*ids, restore_from="./etcd.db")) == []
 
 
-def test_a_silent_hetzner_proves_no_loss(
-    talos: FakeTalos, monkeypatch: pytest.MonkeyPatch, said: list[str]
+def test_servers_are_not_reported_as_lost_while_hetzner_is_unreachable(
+    talos: FakeTalos, monkeypatch: pytest.MonkeyPatch, messages: list[str]
 ) -> None:
-    _sees(monkeypatch, None)
+    _set_hetzner_servers(monkeypatch, None)
     assert _refusals(_props(), _on_servers("1001", "1002", "1003")) == []
     (refusal,) = _refusals(_props(), _on_servers(Unknown(), Unknown(), Unknown()))
     assert "Hetzner cannot be reached to check whether they still exist" in refusal
     assert DictLifeCycle(BootstrapLifeCycle()).read("demo", _props()).outs == _props()
-    assert said == []
+    assert messages == []
 
 
-def test_a_refresh_tells_of_a_lost_quorum(
-    talos: FakeTalos, monkeypatch: pytest.MonkeyPatch, said: list[str]
+def test_a_refresh_reports_a_lost_quorum(
+    talos: FakeTalos, monkeypatch: pytest.MonkeyPatch, messages: list[str]
 ) -> None:
-    talos.answer(_living([1, 2, 3], 2, 3))
-    _sees(monkeypatch, {1: "7"})
+    talos.answer(_running_cluster([1, 2, 3], 2, 3))
+    _set_hetzner_servers(monkeypatch, {1: "7"})
     DictLifeCycle(BootstrapLifeCycle()).read("demo", _props())
-    assert "the servers of demo-cp-2, demo-cp-3 are gone" in said[0]
+    assert "the servers of demo-cp-2, demo-cp-3 are gone" in messages[0]
 
-    _sees(monkeypatch, {1: "7", 2: "7"})
+    _set_hetzner_servers(monkeypatch, {1: "7", 2: "7"})
     DictLifeCycle(BootstrapLifeCycle()).read("demo", _props())
-    assert len(said) == 1
+    assert len(messages) == 1
 
 
-def test_a_cluster_that_was_never_founded_needs_no_snapshot() -> None:
+def test_a_new_cluster_needs_no_snapshot() -> None:
     assert _refusals({}, _props()) == []
 
 
-def test_only_a_snapshot_lets_a_run_look_for_data_again(said: list[str]) -> None:
+def test_restore_from_causes_a_bootstrap_diff_but_new_servers_do_not(messages: list[str]) -> None:
     provider = DictLifeCycle(BootstrapLifeCycle())
     assert provider.diff("demo", _props(), _on_servers("1", "2", "3")).changes is False
-    assert said == []
+    assert messages == []
     assert provider.diff("demo", _restoring(), _restoring()).changes is True
-    assert "restored from ./etcd.db, unless a control plane already has etcd data" in said[0]
+    assert "restored from ./etcd.db, unless a control plane already has etcd data" in messages[0]
 
 
-def _asked_before_a_replacement(*replaced: int) -> dict[str, Any]:
+def _replacement_probe(*replaced: int) -> dict[str, Any]:
     """The inputs with which the engine probes the effect of deleting these servers."""
     names = [node["name"] for node in _props()["control_planes"]]
     servers = {
         f"server_of_{name}": UNKNOWN if index in replaced else str(index)
         for index, name in enumerate(names, start=1)
     }
-    ways = {
+    addresses = {
         f"way_to_{node['name']}": {
             "private_address": node["private_address"],
             "public_address": node["public_address"],
         }
         for node in _props()["control_planes"]
     }
-    return {**_props(), **servers, **ways, "control_planes": UNKNOWN}
+    return {**_props(), **servers, **addresses, "control_planes": UNKNOWN}
 
 
 _MEMBERS = "NODE        ID    HOSTNAME    PEER URLS                CLIENT URLS              LEARNER"
@@ -756,115 +766,107 @@ def _members(*indices: int, learner: int = 0) -> str:
     return "\n".join([_MEMBERS, *rows])
 
 
-def _living(members: list[int], *silent: int) -> dict[str, str]:
+def _running_cluster(members: list[int], *unreachable: int) -> dict[str, str]:
     """Responses of a running cluster with these etcd members, some of which are unreachable."""
-    answers = _answers({i: None if i in silent else i in members for i in EMPTY})
+    answers = _answers({i: None if i in unreachable else i in members for i in EMPTY})
     listed = {key: _members(*members) for key in answers if key.endswith("etcd members")}
     no_etcd = {
-        f"10.0.0.1{i} etcd {what}": "error: rpc error: code = Unknown desc = no etcd"
+        f"10.0.0.1{i} etcd {subcommand}": "error: rpc error: code = Unknown desc = no etcd"
         for i in EMPTY
         if i not in members
-        for what in ("members", "status")
+        for subcommand in ("members", "status")
     }
     return {**answers, **listed, **no_etcd}
 
 
 @pytest.fixture
-def begun(monkeypatch: pytest.MonkeyPatch, talos: FakeTalos) -> None:
+def healthy_cluster(monkeypatch: pytest.MonkeyPatch, talos: FakeTalos) -> None:
     """A healthy cluster, and a run that has replaced nothing yet."""
     monkeypatch.setattr(bootstrap_refusals, "QUORUM_TIMEOUT", 0)
-    _sees(monkeypatch, ALL)
-    talos.answer(_living([1, 2, 3]))
+    _set_hetzner_servers(monkeypatch, SERVER_IDS)
+    talos.answer(_running_cluster([1, 2, 3]))
 
 
-@pytest.mark.usefixtures("begun")
+@pytest.mark.usefixtures("healthy_cluster")
 @pytest.mark.parametrize(
-    ("members", "silent"),
+    ("members", "unreachable"),
     [([1, 2, 3], [2]), ([1, 2, 3], []), ([1], [2, 3]), ([1, 3], [2]), ([1], [])],
     ids=["broken", "well", "never-joined", "removed", "new"],
 )
-def test_a_control_plane_that_etcd_can_spare_may_be_replaced(
-    talos: FakeTalos, members: list[int], silent: list[int]
+def test_a_control_plane_can_be_replaced_if_etcd_keeps_quorum(
+    talos: FakeTalos, members: list[int], unreachable: list[int]
 ) -> None:
-    talos.answer(_living(members, *silent))
+    talos.answer(_running_cluster(members, *unreachable))
 
-    assert (
-        not DictLifeCycle(BootstrapLifeCycle())
-        .diff("demo", {}, _asked_before_a_replacement(2))
-        .changes
-    )
+    assert not DictLifeCycle(BootstrapLifeCycle()).diff("demo", {}, _replacement_probe(2)).changes
 
 
-@pytest.mark.usefixtures("begun")
+@pytest.mark.usefixtures("healthy_cluster")
 @pytest.mark.parametrize(
-    ("members", "silent"),
+    ("members", "unreachable"),
     [([1, 2, 3], [3]), ([1, 2, 3], [1, 2]), ([1, 2], []), ([2], [])],
     ids=["another-is-down", "the-quorum-is-lost", "it-is-half-of-etcd", "it-is-all-of-etcd"],
 )
-def test_a_control_plane_that_etcd_cannot_spare_is_not_replaced(
-    talos: FakeTalos, members: list[int], silent: list[int]
+def test_a_control_plane_is_not_replaced_if_etcd_would_lose_quorum(
+    talos: FakeTalos, members: list[int], unreachable: list[int]
 ) -> None:
-    talos.answer(_living(members, *silent))
+    talos.answer(_running_cluster(members, *unreachable))
 
     with pytest.raises(OxideError, match=r"demo-cp-2 cannot be replaced.*was not touched"):
-        DictLifeCycle(BootstrapLifeCycle()).diff("demo", {}, _asked_before_a_replacement(2))
+        DictLifeCycle(BootstrapLifeCycle()).diff("demo", {}, _replacement_probe(2))
 
 
-@pytest.mark.usefixtures("begun")
+@pytest.mark.usefixtures("healthy_cluster")
 def test_a_learner_that_never_got_a_vote_may_be_replaced(talos: FakeTalos) -> None:
-    talos.answer({**_living([1, 2], 2), "10.0.0.11 etcd members": _members(1, 2, learner=2)})
-
-    assert (
-        not DictLifeCycle(BootstrapLifeCycle())
-        .diff("demo", {}, _asked_before_a_replacement(2))
-        .changes
+    talos.answer(
+        {**_running_cluster([1, 2], 2), "10.0.0.11 etcd members": _members(1, 2, learner=2)}
     )
 
+    assert not DictLifeCycle(BootstrapLifeCycle()).diff("demo", {}, _replacement_probe(2)).changes
 
-@pytest.mark.usefixtures("begun")
-def test_a_server_that_is_gone_already_is_no_replacement(
+
+@pytest.mark.usefixtures("healthy_cluster")
+def test_an_already_deleted_server_skips_the_quorum_check(
     talos: FakeTalos, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """
     The engine probes it again until its successor exists, regardless of the other servers' state.
     """
-    talos.answer(_living([1, 2, 3], 1, 2, 3))
-    _sees(monkeypatch, {1: "1001", 3: "1003"})
-    assert (
-        not DictLifeCycle(BootstrapLifeCycle())
-        .diff("demo", {}, _asked_before_a_replacement(2))
-        .changes
-    )
+    talos.answer(_running_cluster([1, 2, 3], 1, 2, 3))
+    _set_hetzner_servers(monkeypatch, {1: "1001", 3: "1003"})
+    assert not DictLifeCycle(BootstrapLifeCycle()).diff("demo", {}, _replacement_probe(2)).changes
 
-    _sees(monkeypatch, None)
+    _set_hetzner_servers(monkeypatch, None)
     with pytest.raises(OxideError, match="cannot be replaced"):
-        DictLifeCycle(BootstrapLifeCycle()).diff("demo", {}, _asked_before_a_replacement(2))
+        DictLifeCycle(BootstrapLifeCycle()).diff("demo", {}, _replacement_probe(2))
 
 
-@pytest.mark.usefixtures("begun")
-def test_a_new_control_plane_has_no_vote_in_a_replacement(talos: FakeTalos) -> None:
-    talos.answer(_living([1, 2]))
-    news = _asked_before_a_replacement(1)
+@pytest.mark.usefixtures("healthy_cluster")
+def test_a_new_control_plane_does_not_count_toward_quorum_in_a_replacement(
+    talos: FakeTalos,
+) -> None:
+    talos.answer(_running_cluster([1, 2]))
+    news = _replacement_probe(1)
     news["way_to_demo-cp-3"] = {"private_address": "10.0.0.13", "public_address": UNKNOWN}
 
     with pytest.raises(OxideError, match=r"it needs 2 of its 2 members .* would have only 1"):
         DictLifeCycle(BootstrapLifeCycle()).diff("demo", {}, news)
 
 
-@pytest.mark.usefixtures("begun")
+@pytest.mark.usefixtures("healthy_cluster")
 def test_a_second_control_plane_is_not_replaced_in_the_same_run() -> None:
     """The outputs date from the creation, when the cluster may have had one control plane."""
     olds = {**_props(), "control_planes": _props()["control_planes"][:1]}
     provider = DictLifeCycle(BootstrapLifeCycle())
-    assert not provider.diff("demo", olds, _asked_before_a_replacement(1)).changes
+    assert not provider.diff("demo", olds, _replacement_probe(1)).changes
     # The engine probes once for each resource that is replaced with the same server.
-    assert not provider.diff("demo", olds, _asked_before_a_replacement(1)).changes
+    assert not provider.diff("demo", olds, _replacement_probe(1)).changes
 
     with pytest.raises(OxideError, match=r"-cp-1, \S+-cp-3 would be replaced in one run"):
-        provider.diff("demo", olds, _asked_before_a_replacement(3))
+        provider.diff("demo", olds, _replacement_probe(3))
 
 
-@pytest.mark.usefixtures("begun")
+@pytest.mark.usefixtures("healthy_cluster")
 def test_the_only_control_plane_is_not_replaced_at_all() -> None:
     name = _props()["control_planes"][0]["name"]
     news = {**_props(), f"server_of_{name}": UNKNOWN, "control_planes": UNKNOWN}
@@ -873,20 +875,18 @@ def test_the_only_control_plane_is_not_replaced_at_all() -> None:
         DictLifeCycle(BootstrapLifeCycle()).diff("demo", _props(), news)
 
 
-@pytest.mark.usefixtures("begun")
+@pytest.mark.usefixtures("healthy_cluster")
 def test_servers_that_are_recreated_because_they_were_lost_are_no_replacement() -> None:
     """In the preview their ids are unknown, too, but the engine deletes nothing."""
-    news = {**_props(), **_asked_before_a_replacement(2, 3)}
+    news = {**_props(), **_replacement_probe(2, 3)}
     news["control_planes"] = [{**node, "server_id": UNKNOWN} for node in _props()["control_planes"]]
     assert not DictLifeCycle(BootstrapLifeCycle()).diff("demo", _props(), news).changes
 
 
-@pytest.mark.usefixtures("begun")
-def test_another_address_is_no_replacement() -> None:
+@pytest.mark.usefixtures("healthy_cluster")
+def test_a_changed_address_is_not_treated_as_a_server_replacement() -> None:
     assert (
-        not DictLifeCycle(BootstrapLifeCycle())
-        .diff("demo", _props(), _asked_before_a_replacement())
-        .changes
+        not DictLifeCycle(BootstrapLifeCycle()).diff("demo", _props(), _replacement_probe()).changes
     )
 
 
@@ -895,14 +895,14 @@ def test_the_kubeconfig_is_renewed_through_a_control_plane_whose_server_runs(
 ) -> None:
     nodes = [
         {"name": f"demo-cp-{i}", "private_address": "", "public_address": "", "server_id": id_}
-        for i, id_ in ALL.items()
+        for i, id_ in SERVER_IDS.items()
     ]
     wanted = load(BootstrapProps, {"cluster_name": "demo", "control_planes": nodes})
     life_cycle = BootstrapLifeCycle()
     recorded = wanted
     contacts = []
-    for there in (ALL, None, {2: "1002", 3: "1003"}, ALL):
-        _sees(monkeypatch, there)
+    for server_ids in (SERVER_IDS, None, {2: "1002", 3: "1003"}, SERVER_IDS):
+        _set_hetzner_servers(monkeypatch, server_ids)
         checked = life_cycle.with_defaults(recorded, wanted)
         contacts.append((checked.contact, life_cycle.diff(recorded, checked)))
         recorded = checked

@@ -23,7 +23,7 @@ def test_the_notice_names_each_date(kubernetes: int, talos: int, notice: str | N
     configs = {"kubeconfig": kubeconfig(kubernetes), "talosconfig": talosconfig(talos)}
 
     assert expiry_notice(**configs) == notice
-    assert {f"{authority_expiry(one):%Y-%m-%d}" for one in configs.values()} == {day(3000)}
+    assert {f"{authority_expiry(config):%Y-%m-%d}" for config in configs.values()} == {day(3000)}
 
 
 def test_a_string_without_a_certificate_has_no_date() -> None:
@@ -38,12 +38,12 @@ def _gate(days: int) -> dict[str, str]:
 @pytest.fixture
 def warnings(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     StoredObjects(monkeypatch)
-    found: list[str] = []
-    monkeypatch.setattr(api_gate, "log_warning", lambda _, text: found.append(text))
-    return found
+    logged: list[str] = []
+    monkeypatch.setattr(api_gate, "log_warning", lambda _, text: logged.append(text))
+    return logged
 
 
-def test_the_preview_of_a_renewal_says_so(warnings: list[str]) -> None:
+def test_the_preview_warns_that_the_update_renews_expiring_credentials(warnings: list[str]) -> None:
     engine = Engine(ApiGate)
     old = _gate(3)
     engine.recorded(old, old)

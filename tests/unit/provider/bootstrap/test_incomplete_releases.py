@@ -13,20 +13,20 @@ SECOND = "revision 2 of 2026-01-02T12:00:00Z"
 
 @pytest.fixture
 def cluster(monkeypatch: pytest.MonkeyPatch) -> StoredObjects:
-    made = StoredObjects(monkeypatch)
-    made.add_revision("hcloud-csi", 1, "deployed")
-    return made
+    cluster = StoredObjects(monkeypatch)
+    cluster.add_revision("hcloud-csi", 1, "deployed")
+    return cluster
 
 
 @pytest.fixture
 def engine(cluster: StoredObjects) -> Engine:
-    made = Engine(ApiGate)
-    made.up(WANTED)
-    return made
+    engine = Engine(ApiGate)
+    engine.up(WANTED)
+    return engine
 
 
 @pytest.mark.parametrize("status", ["pending-upgrade", "pending-rollback", "failed", "uninstalled"])
-def test_the_record_outlasts_the_repair_and_later_updates(
+def test_an_incomplete_revision_stays_in_the_state_after_its_repair(
     cluster: StoredObjects, engine: Engine, status: str
 ) -> None:
     cluster.add_revision("hcloud-csi", 2, status)

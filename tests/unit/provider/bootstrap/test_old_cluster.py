@@ -63,39 +63,42 @@ def _hetzner(monkeypatch: pytest.MonkeyPatch, servers: list[Any] | None) -> None
 
 
 def _server(cluster: str, status: str, address: str = OLD) -> Server:
-    address_of = SimpleNamespace(ipv4=SimpleNamespace(ip=address))
+    public_net = SimpleNamespace(ipv4=SimpleNamespace(ip=address))
     return Server(
-        1, name="old-cp-1", status=status, labels={"cluster": cluster}, public_net=address_of
+        1, name="old-cp-1", status=status, labels={"cluster": cluster}, public_net=public_net
     )
 
 
 def _refusals(olds: dict[str, Any] | None = None, **more: Any) -> list[str]:
     node = {"name": "new-cp-1", "private_address": "10.0.0.11", "public_address": "127.0.0.9"}
     props = {"cluster_name": "new", "control_planes": [node], "restore_from": "./etcd.db", **more}
-    return [one.reason for one in DictLifeCycle(BootstrapLifeCycle()).check(olds, props).failures]
+    return [
+        failure.reason
+        for failure in DictLifeCycle(BootstrapLifeCycle()).check(olds, props).failures
+    ]
 
 
-def test_an_old_control_plane_that_answers_is_named(talos: HTTPServer) -> None:
+def test_a_restore_is_rejected_while_an_old_control_plane_responds(talos: HTTPServer) -> None:
     (refusal,) = _refusals(moved_from=["10.0.0.11", OLD])
     assert f"taken from a cluster that is still running: {OLD}. " in refusal
     assert "hcloud server poweroff" in refusal
 
 
 @pytest.mark.usefixtures("talos")
-def test_a_new_control_plane_may_have_got_the_address_of_an_old_one() -> None:
+def test_a_new_control_plane_may_reuse_the_ip_address_of_an_old_one() -> None:
     node = {"name": "new-cp-1", "private_address": "10.0.0.11", "public_address": OLD}
     assert _refusals(moved_from=[OLD], control_planes=[node]) == []
 
 
 @pytest.mark.usefixtures("talos")
-def test_nothing_is_asked_where_nothing_moves_in_any_more() -> None:
+def test_the_old_cluster_is_checked_only_for_a_restore_into_a_new_cluster() -> None:
     assert _refusals() == []
     assert _refusals(moved_from=[OLD], restore_from=None) == []
     # The new cluster exists, and the old IP addresses may have been reassigned.
     assert _refusals({"cluster_name": "new"}, moved_from=[OLD]) == []
 
 
-def test_a_load_balancer_without_targets_does_not_answer(
+def test_an_address_without_a_tls_handshake_does_not_block_the_restore(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     server = HTTPServer((OLD, 0), BaseHTTPRequestHandler)
@@ -110,15 +113,17 @@ STATUSES = [value for name, value in vars(Server).items() if name.startswith("ST
 
 
 @pytest.mark.parametrize(
-    ("cluster", "status", "runs"),
+    ("cluster", "status", "is_running"),
     [
         *(("old", status, status not in ("off", "deleting")) for status in STATUSES),
         ("new", "running", False),
     ],
 )
-def test_hetzner_tells_what_a_firewall_hides(
-    monkeypatch: pytest.MonkeyPatch, cluster: str, status: str, *, runs: bool
+def test_an_old_server_that_hetzner_lists_as_running_blocks_the_restore(
+    monkeypatch: pytest.MonkeyPatch, cluster: str, status: str, *, is_running: bool
 ) -> None:
     _hetzner(monkeypatch, [_server(cluster, status, "192.0.2.1")])
     refusals = _refusals(moved_from=["192.0.2.1"])
-    assert ["still running: old-cp-1 (192.0.2.1). " in one for one in refusals] == [True] * runs
+    assert ["still running: old-cp-1 (192.0.2.1). " in refusal for refusal in refusals] == [
+        True
+    ] * is_running

@@ -38,81 +38,89 @@ def cloud() -> Iterator[Client]:
         yield client(root)
 
 
-def test_a_server_gets_back_what_it_lacks_and_keeps_what_others_have_given_it(
+def test_a_repair_restores_network_firewall_and_labels_and_keeps_additions(
     cloud: Client,
 ) -> None:
     network = new_network(cloud, "10.0.0.0/24", "10.0.1.0/24")
     own, others = (cloud.firewalls.create(name).firewall for name in ("own", "others"))
     server = new_server(cloud, "demo-worker-1", labels={"team": "web"}, firewalls=[others])
-    said: list[str] = []
+    messages: list[str] = []
     subnet = f"{network.id}-10.0.0.0/24"
     # The engine passes numbers as floats.
-    given = {"subnet_id": subnet, "labels": LABELS, "firewall_ids": [float(own.id)]}
-    lacks = load(attachment.ServerDrift, given)
+    drift_fields = {"subnet_id": subnet, "labels": LABELS, "firewall_ids": [float(own.id)]}
+    drift = load(attachment.ServerDrift, drift_fields)
 
     address = attachment.restore_missing(
-        Project("demo", cloud), str(server.id), lacks, "", said.append
+        Project("demo", cloud), str(server.id), drift, "", messages.append
     )
 
     server.reload()
     assert [(link.network.id, link.ip) for link in server.private_net] == [(network.id, address)]
     # By default, Hetzner would use the last subnet.
     assert address.startswith("10.0.0.")
-    assert {one.firewall.id for one in server.public_net.firewalls} == {own.id, others.id}
+    assert {link.firewall.id for link in server.public_net.firewalls} == {own.id, others.id}
     assert server.labels == {"team": "web", **LABELS}
-    assert "demo-worker-1 is not in the cluster's network" in said[0]
+    assert "demo-worker-1 is not in the cluster's network" in messages[0]
 
-    said.clear()
+    messages.clear()
     assert (
-        attachment.restore_missing(Project("demo", cloud), str(server.id), lacks, "", said.append)
+        attachment.restore_missing(
+            Project("demo", cloud), str(server.id), drift, "", messages.append
+        )
         == address
     )
-    assert said == []
+    assert messages == []
 
 
-def test_swapped_names_are_set_back_and_those_of_strangers_stay(cloud: Client) -> None:
+def test_swapped_server_names_are_restored_without_renaming_foreign_servers(cloud: Client) -> None:
     servers = {
         index: new_server(cloud, name, labels=naming.labels("demo", pool="worker", index=index))
         for index, name in ((1, "demo-worker-2"), (2, "demo-worker-1"), (3, "db"))
     }
-    stranger = new_server(cloud, "demo-worker-3", labels={})
-    said: list[str] = []
+    foreign_server = new_server(cloud, "demo-worker-3", labels={})
+    messages: list[str] = []
 
     for index, server in servers.items():
-        lacks = attachment.ServerDrift(name=f"demo-worker-{index}")
-        attachment.restore_missing(Project("demo", cloud), str(server.id), lacks, "", said.append)
+        drift = attachment.ServerDrift(name=f"demo-worker-{index}")
+        attachment.restore_missing(
+            Project("demo", cloud), str(server.id), drift, "", messages.append
+        )
 
-    names = {one.id: one.name for one in cloud.servers.get_all()}
-    assert [names[one.id] for one in servers.values()] == ["demo-worker-1", "demo-worker-2", "db"]
-    assert names[stranger.id] == "demo-worker-3"
-    (reason,) = said
+    names = {server.id: server.name for server in cloud.servers.get_all()}
+    assert [names[server.id] for server in servers.values()] == [
+        "demo-worker-1",
+        "demo-worker-2",
+        "db",
+    ]
+    assert names[foreign_server.id] == "demo-worker-3"
+    (reason,) = messages
     assert reason.startswith("the server could not be renamed and is still named db at Hetzner: ")
 
 
-def test_a_new_server_leaves_the_name_of_its_node_to_the_one_before_it(cloud: Client) -> None:
+def test_a_replacement_server_is_not_renamed_while_the_old_one_has_the_name(cloud: Client) -> None:
     labels = naming.labels("demo", pool="worker", index=1)
     before, after = (new_server(cloud, name, labels=labels) for name in ("demo-worker-1", "new"))
 
-    lacks = attachment.ServerDrift(name="demo-worker-1")
-    attachment.restore_missing(Project("demo", cloud), str(after.id), lacks, "", lambda _: None)
+    drift = attachment.ServerDrift(name="demo-worker-1")
+    attachment.restore_missing(Project("demo", cloud), str(after.id), drift, "", lambda _: None)
 
     assert cloud.servers.get_by_id(before.id).name == "demo-worker-1"
     assert cloud.servers.get_by_id(after.id).name == "new"
 
 
-def test_an_address_that_another_server_has_is_named(cloud: Client) -> None:
+def test_attaching_a_server_fails_if_its_private_ip_is_taken(cloud: Client) -> None:
     network = new_network(cloud, "10.0.0.0/24")
-    stranger = new_server(cloud, "stranger")
+    foreign_server = new_server(cloud, "stranger")
     server = new_server(cloud, "demo-cp-1")
-    finish(stranger.attach_to_network(network, ip="10.0.0.11"))
-    lacks = attachment.ServerDrift(subnet_id=f"{network.id}-10.0.0.0/24")
+    finish(foreign_server.attach_to_network(network, ip="10.0.0.11"))
+    drift = attachment.ServerDrift(subnet_id=f"{network.id}-10.0.0.0/24")
 
     with pytest.raises(
         OxideError,
         match=r"demo-cp-1 cannot be attached.*another server in the network has 10\.0\.0\.11",
     ):
         attachment.restore_missing(
-            Project("demo", cloud), str(server.id), lacks, "10.0.0.11", print
+            Project("demo", cloud), str(server.id), drift, "10.0.0.11", print
         )
 
 
@@ -133,7 +141,7 @@ def test_a_server_without_public_addresses_starts_once_it_is_in_its_network(clou
     assert server.status == "running"
 
 
-def test_a_new_control_plane_outside_of_its_network_is_attached_before_the_load_balancer_takes_it(
+def test_the_bootstrap_attaches_a_new_control_plane_that_is_not_in_the_network(
     cloud: Client,
 ) -> None:
     network = new_network(cloud, "10.0.0.0/24")
@@ -163,28 +171,28 @@ def _recorded(public: str) -> BootstrapProps:
     return BootstrapProps(cluster_name="demo", control_planes=[node], run=this_run())
 
 
-def test_only_what_carries_the_label_is_seen_and_addresses_outlive_servers(cloud: Client) -> None:
+def test_servers_are_found_by_cluster_label_and_leftovers_by_public_ip(cloud: Client) -> None:
     server = new_server(cloud, "demo-cp-1", labels=LABELS)
     new_server(cloud, "other-cp-1", labels={"cluster": "other"})
     address = server.public_net.ipv4.ip
 
-    seen = _recorded(address).list_servers()
-    assert {name: (one.id, public_address(one)) for name, one in seen.items()} == {
-        "demo-cp-1": (server.id, address)
-    }
+    servers_by_node = _recorded(address).list_servers()
+    assert {
+        name: (server.id, public_address(server)) for name, server in servers_by_node.items()
+    } == {"demo-cp-1": (server.id, address)}
     assert _recorded(address).has_leftovers()
     assert not _recorded("192.0.2.1").has_leftovers()
     assert not _recorded("10.0.0.11").has_leftovers()
 
 
-def test_renamed_servers_and_load_balancers_are_known_by_record_and_labels(cloud: Client) -> None:
+def test_renamed_servers_and_load_balancers_are_found_by_id_or_labels(cloud: Client) -> None:
     """Two have swapped names. One has lost its labels, and is recognized only by a recorded ID."""
     labels = [naming.labels("demo", pool="cp", index=index) for index in (1, 2)]
     first, second = (
-        new_server(cloud, name, labels=one)
-        for name, one in zip(("demo-cp-2", "demo-cp-1"), labels, strict=True)
+        new_server(cloud, name, labels=server_labels)
+        for name, server_labels in zip(("demo-cp-2", "demo-cp-1"), labels, strict=True)
     )
-    bare = new_server(cloud, "db", labels={})
+    unlabelled = new_server(cloud, "db", labels={})
     balancer = cloud.load_balancers.create(
         "ingress",
         LoadBalancerType(name="lb11"),
@@ -192,11 +200,11 @@ def test_renamed_servers_and_load_balancers_are_known_by_record_and_labels(cloud
         labels=naming.labels("demo", role=naming.ROLE_CONTROL_PLANE),
     ).load_balancer
 
-    seen = Project("demo", cloud).by_node({"demo-cp-3": str(bare.id)})
-    assert {node: str(one.id) for node, one in seen.items()} == {
+    servers_by_node = Project("demo", cloud).by_node({"demo-cp-3": str(unlabelled.id)})
+    assert {node: str(server.id) for node, server in servers_by_node.items()} == {
         "demo-cp-1": str(first.id),
         "demo-cp-2": str(second.id),
-        "demo-cp-3": str(bare.id),
+        "demo-cp-3": str(unlabelled.id),
     }
     # A server in the state belongs to its node, regardless of its current labels.
     moved = ownership.by_node([first, second], {"demo": None}, {"demo-cp-3": str(first.id)})
@@ -214,7 +222,9 @@ def test_renamed_servers_and_load_balancers_are_known_by_record_and_labels(cloud
     assert Project("demo", cloud).set_target("demo-api", second.id, on=True)
 
 
-def test_nothing_is_known_while_hetzner_is_silent(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_unreachable_hetzner_api_is_not_mistaken_for_an_empty_project(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     this_run().account = Account(token=TOKEN, endpoint="http://127.0.0.1:9/v1")
     monkeypatch.setattr(bootstrap_props, "ANSWER_TIMEOUT", 0)
 
@@ -232,7 +242,7 @@ def test_nothing_is_known_while_hetzner_is_silent(monkeypatch: pytest.MonkeyPatc
         ("arm", "new cx23 servers instead, increase the pool's generation by one"),
     ],
 )
-def test_the_way_to_a_smaller_disk_is_one_that_the_node_has(
+def test_the_advice_for_a_type_with_a_smaller_disk_depends_on_the_pool(
     cloud: Client, pool: str, fix: str
 ) -> None:
     name = f"demo-{pool}-1"
@@ -256,7 +266,7 @@ def test_the_way_to_a_smaller_disk_is_one_that_the_node_has(
         ("cpx1", "no server type cpx1"),
     ],
 )
-def test_a_type_that_the_server_can_never_have_is_rejected_in_the_preview(
+def test_an_incompatible_server_type_is_rejected_in_the_preview(
     cloud: Client, wanted: str, reason: str
 ) -> None:
     server = new_server(cloud, "demo-worker-1")
@@ -273,18 +283,18 @@ def test_a_type_that_the_server_can_never_have_is_rejected_in_the_preview(
     server_type_checks.preview(cloud, node, "cx43")
 
 
-def test_a_server_that_has_lost_a_label_is_known_by_the_clusters_uid(cloud: Client) -> None:
+def test_a_server_without_the_cluster_label_is_found_by_the_clusters_uid(cloud: Client) -> None:
     own = {naming.LABEL_UID: "ours", naming.LABEL_POOL: "worker", naming.LABEL_INDEX: "1"}
     server = new_server(cloud, "demo-worker-1", labels=own)
     new_server(cloud, "demo-worker-2", labels={**own, **LABELS, naming.LABEL_UID: "theirs"})
 
-    bare = new_server(cloud, "demo-worker-3", labels={"team": "web"})
+    unlabelled = new_server(cloud, "demo-worker-3", labels={"team": "web"})
 
     project = Project("demo", cloud, "ours")
-    assert [one.id for one in project.servers()] == [server.id]
+    assert [server.id for server in project.servers()] == [server.id]
     # A user has protected it and removed its labels, so only its name links it to the node.
     names = ["demo-worker-2", "demo-worker-3"]
-    assert [one.id for one in project.servers(names)] == [server.id, bare.id]
+    assert [server.id for server in project.servers(names)] == [server.id, unlabelled.id]
     assert project.with_server(names) == {"demo-worker-3"}
     assert project.by_node()["demo-worker-1"].id == server.id
     # Its owner is now unknown, so it is not powered off.
@@ -293,12 +303,12 @@ def test_a_server_that_has_lost_a_label_is_known_by_the_clusters_uid(cloud: Clie
 
 def test_a_server_outside_of_its_placement_group_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     """Only a stopped server can be added to the group again."""
-    said: list[str] = []
-    monkeypatch.setattr("pulumi.log.info", lambda text, _resource: said.append(text))
+    messages: list[str] = []
+    monkeypatch.setattr("pulumi.log.info", lambda text, _resource: messages.append(text))
     resource: Any = None
-    for there in (7, None):
-        _report_group(resource, "demo-worker-1", "11", there, 7)
+    for group_id in (7, None):
+        _report_group(resource, "demo-worker-1", "11", group_id, 7)
 
-    (text,) = said
+    (text,) = messages
     assert text.startswith("demo-worker-1 is no longer in its placement group")
     assert "`hcloud server add-to-placement-group --placement-group 7 11`" in text

@@ -16,7 +16,7 @@ from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.hetzner.api import PLACEMENT_GROUP, SERVER
 from oxide_components.common.facts import naming
 from oxide_components.errors import OxideError
-from oxide_components.provider.hetzner import deletion_resource as deletion
+from oxide_components.provider.hetzner import deletion_resource
 from oxide_components.provider.hetzner.deletion_resource import DeletionLifeCycle
 from oxide_components.provider.nodes.resources import node
 from oxide_components.provider.run_data import deletion_blocks
@@ -47,31 +47,31 @@ def cloud() -> Iterator[Client]:
 
 @pytest.fixture
 def warnings(monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    found: list[str] = []
-    monkeypatch.setattr(deletion, "log_warning", lambda _urn, text: found.append(text))
-    monkeypatch.setattr(node, "log_warning", lambda _urn, text: found.append(text))
-    return found
+    logged: list[str] = []
+    monkeypatch.setattr(deletion_resource, "log_warning", lambda _urn, text: logged.append(text))
+    monkeypatch.setattr(node, "log_warning", lambda _urn, text: logged.append(text))
+    return logged
 
 
-def _left(cloud: Client, **changes: Any) -> list[str]:
+def _delete_and_list(cloud: Client, **changes: Any) -> list[str]:
     """Delete the resource, and return the names of the remaining servers."""
     LIFE_CYCLE.delete(NAME, {**PROPS, **changes})
-    return [one.name for one in cloud.servers.get_all() if one.status != "deleting"]
+    return [server.name for server in cloud.servers.get_all() if server.status != "deleting"]
 
 
-def _record(server_id: int, *, has_deletion: bool = True) -> None:
+def _delete_node(server_id: int, *, has_deletion: bool = True) -> None:
     """Delete the `Node`, which the engine does before it deletes the server."""
     recorded = {"cluster_name": "demo", "node_name": NAME, "server_id": str(server_id)}
     DictLifeCycle(node.NodeLifeCycle()).delete(NAME, {**recorded, "has_deletion": has_deletion})
 
 
-def test_the_recorded_id_counts_and_a_server_that_is_gone_is_no_error(cloud: Client) -> None:
+def test_a_server_is_deleted_by_its_recorded_id_and_a_repeat_is_no_error(cloud: Client) -> None:
     cloud.firewalls.create("demo-worker", labels=LABELS)
-    _record(new_server(cloud, "renamed", labels={}).id)
+    _delete_node(new_server(cloud, "renamed", labels={}).id)
     new_server(cloud, NAME, labels={"cluster": "other"})
 
-    assert _left(cloud) == [NAME]
-    assert _left(cloud) == [NAME]
+    assert _delete_and_list(cloud) == [NAME]
+    assert _delete_and_list(cloud) == [NAME]
 
 
 def test_a_server_whose_node_was_never_recorded_is_found_by_its_labels(cloud: Client) -> None:
@@ -79,17 +79,17 @@ def test_a_server_whose_node_was_never_recorded_is_found_by_its_labels(cloud: Cl
     new_server(cloud, NAME, labels=LABELS)
     new_server(cloud, "demo-worker-2", labels={**LABELS, "index": "2"})
 
-    assert _left(cloud) == ["copy", "demo-worker-2"]
+    assert _delete_and_list(cloud) == ["copy", "demo-worker-2"]
 
 
 @pytest.mark.parametrize("labels", [{}, OLD_LABELS, {**LABELS, naming.LABEL_STACK: "oxide.other"}])
-def test_a_server_that_only_has_the_name_is_kept(
+def test_a_server_with_the_same_name_but_other_labels_is_kept(
     cloud: Client, warnings: list[str], labels: dict[str, str]
 ) -> None:
     cloud.firewalls.create("demo-worker", labels=LABELS)
     server = new_server(cloud, NAME, labels=labels)
 
-    assert _left(cloud) == [NAME]
+    assert _delete_and_list(cloud) == [NAME]
     assert f"`hcloud server delete {server.id}`" in warnings[0]
 
 
@@ -97,21 +97,21 @@ def test_a_server_of_an_older_release_is_recognized_by_its_network(cloud: Client
     network = new_network(cloud, "10.0.1.0/24")
     new_server(cloud, NAME, labels=OLD_LABELS, networks=[network])
 
-    assert _left(cloud, uses_subnet=f"{network.id}-10.0.1.0/24") == []
+    assert _delete_and_list(cloud, uses_subnet=f"{network.id}-10.0.1.0/24") == []
 
 
 def test_a_server_that_the_program_still_declares_is_kept(cloud: Client) -> None:
-    _record(new_server(cloud, NAME, labels=LABELS).id)
+    _delete_node(new_server(cloud, NAME, labels=LABELS).id)
     LIFE_CYCLE.check({}, {**PROPS, "urn": "a new name"})
 
-    assert _left(cloud) == [NAME]
+    assert _delete_and_list(cloud) == [NAME]
 
 
 def test_a_deletion_that_hetzner_rejects_fails(cloud: Client) -> None:
     finish(new_server(cloud, NAME, labels=LABELS).change_protection(delete=True, rebuild=True))
 
     with pytest.raises(OxideError, match=f"server {NAME} cannot be deleted.*protected"):
-        _left(cloud)
+        _delete_and_list(cloud)
 
 
 @pytest.mark.parametrize("kind", [SERVER, PLACEMENT_GROUP])
@@ -129,47 +129,51 @@ def test_a_transformation_that_retains_an_object_reaches_its_deletion(
         opts = pulumi.ResourceOptions(transformations=[] if is_of_stack else [retain])
         Cluster("demo", {"control_planes": 1, "workers": 1}, opts)
 
-    made = record(program)
+    recorder = record(program)
     pulumi.runtime.settings.set_root_resource(None)
-    retained = {one.name for one in made.registrations if one.inputs.get("is_retained")}
+    retained = {
+        registration.name
+        for registration in recorder.registrations
+        if registration.inputs.get("is_retained")
+    }
 
     assert len(retained) == 2
-    assert retained == {one.deleted_with for one in made.of_type(kind)}
+    assert retained == {registration.deleted_with for registration in recorder.of_type(kind)}
 
 
 def test_a_retained_server_is_kept_and_so_is_its_placement_group(
     cloud: Client, warnings: list[str]
 ) -> None:
     group = cloud.placement_groups.create(NAME, "spread", LABELS).placement_group
-    _record(new_server(cloud, NAME, labels=LABELS, placement_group=group).id)
+    _delete_node(new_server(cloud, NAME, labels=LABELS, placement_group=group).id)
 
-    assert _left(cloud, is_retained=True) == [NAME]
-    _left(cloud, kind="placement group")
+    assert _delete_and_list(cloud, is_retained=True) == [NAME]
+    _delete_and_list(cloud, kind="placement group")
     assert len(cloud.placement_groups.get_all()) == 1
     assert warnings == [f"placement group {NAME} is kept, because it still contains {NAME}"]
 
 
 @pytest.mark.parametrize("is_recorded", [False, True])
-def test_a_project_without_the_cluster_proves_a_deletion_only_after_a_refresh(
+def test_a_deletion_in_a_project_without_the_cluster_requires_a_refresh(
     cloud: Client, is_recorded: bool
 ) -> None:
     new_server(cloud, NAME, labels={**LABELS, naming.LABEL_UID: "namesake"})
     if is_recorded:
-        _record(404)
+        _delete_node(404)
     with pytest.raises(OxideError, match=r"may belong to a different project.*`pulumi refresh"):
-        _left(cloud)
+        _delete_and_list(cloud)
 
-    assert _left(cloud, **LIFE_CYCLE.read(NAME, PROPS).outs) == [NAME]
+    assert _delete_and_list(cloud, **LIFE_CYCLE.read(NAME, PROPS).outs) == [NAME]
 
 
-def test_a_refresh_that_sees_the_cluster_again_restores_the_check(cloud: Client) -> None:
+def test_a_refresh_that_finds_the_cluster_again_clears_is_gone(cloud: Client) -> None:
     gone = LIFE_CYCLE.read(NAME, PROPS).outs
     network = new_network(cloud, "10.0.1.0/24")
     account = this_run().account
     new_run().account = account
-    found = LIFE_CYCLE.read(NAME, {**gone, "uses_subnet": f"{network.id}-10.0.1.0/24"}).outs
+    refreshed = LIFE_CYCLE.read(NAME, {**gone, "uses_subnet": f"{network.id}-10.0.1.0/24"}).outs
 
-    assert (gone["is_gone"], found["is_gone"]) == (True, None)
+    assert (gone["is_gone"], refreshed["is_gone"]) == (True, None)
 
 
 def test_a_server_without_a_node_resource_stays_until_its_node_has_left(cloud: Client) -> None:
@@ -177,10 +181,10 @@ def test_a_server_without_a_node_resource_stays_until_its_node_has_left(cloud: C
     this_run().has_program = True
     deletion_blocks.block_deletion(this_run(), [NAME])
     with pytest.raises(OxideError, match="has not been removed from the cluster"):
-        _left(cloud)
+        _delete_and_list(cloud)
 
     deletion_blocks.allow_deletion(this_run(), [NAME])
-    assert _left(cloud) == []
+    assert _delete_and_list(cloud) == []
 
 
 def test_only_a_control_plane_needs_a_roster_in_the_run(cloud: Client) -> None:
@@ -189,10 +193,10 @@ def test_only_a_control_plane_needs_a_roster_in_the_run(cloud: Client) -> None:
     server = new_server(cloud, NAME, labels=labels)
     this_run().has_program = True
     with pytest.raises(OxideError, match="without --target"):
-        _left(cloud, labels=labels)
+        _delete_and_list(cloud, labels=labels)
 
     server.update(labels=LABELS)
-    assert _left(cloud) == []
+    assert _delete_and_list(cloud) == []
 
 
 @pytest.mark.parametrize("is_renamed", [False, True])
@@ -202,11 +206,11 @@ def test_a_placement_group_is_deleted_once(cloud: Client, is_renamed: bool) -> N
     group = cloud.placement_groups.create(name, "spread", labels).placement_group
     cloud.placement_groups.create("demo-worker-2", "spread", labels)
     if is_renamed:
-        _left(cloud, uses_group={NAME: str(group.id)})
+        _delete_and_list(cloud, uses_group={NAME: str(group.id)})
     for _ in range(2):
-        _left(cloud, kind="placement group", labels=labels)
+        _delete_and_list(cloud, kind="placement group", labels=labels)
 
-    assert [one.name for one in cloud.placement_groups.get_all()] == ["demo-worker-2"]
+    assert [group.name for group in cloud.placement_groups.get_all()] == ["demo-worker-2"]
 
 
 @pytest.mark.parametrize(
@@ -223,7 +227,7 @@ def test_a_placement_group_is_deleted_once(cloud: Client, is_renamed: bool) -> N
     ],
 )
 @pytest.mark.usefixtures("cloud")
-def test_the_replacement_of_a_server_that_is_gone_names_the_refresh(
+def test_replacing_a_deleted_server_warns_that_a_refresh_is_needed(
     warnings: list[str], monkeypatch: pytest.MonkeyPatch, options: list[str], is_warned: bool
 ) -> None:
     set_engine_command(monkeypatch, ["pulumi", "up", *options])
@@ -232,18 +236,20 @@ def test_the_replacement_of_a_server_that_is_gone_names_the_refresh(
     assert ["`pulumi up --refresh`" in text for text in warnings] == [True] * is_warned
 
 
-def test_a_state_without_deletions_is_told_the_refresh_that_it_needs(
+def test_a_missing_server_without_a_deletion_resource_gets_a_refresh_warning(
     cloud: Client, warnings: list[str]
 ) -> None:
-    _record(new_server(cloud, NAME).id, has_deletion=False)
-    _record(404)
+    _delete_node(new_server(cloud, NAME).id, has_deletion=False)
+    _delete_node(404)
     assert warnings == []
 
-    _record(404, has_deletion=False)
+    _delete_node(404, has_deletion=False)
     assert "`pulumi refresh --target '**hcloud:index/**'`" in warnings[0]
 
 
-def test_new_servers_are_warned_once_of_deleted_objects(cloud: Client, warnings: list[str]) -> None:
+def test_new_servers_that_depend_on_deleted_objects_cause_one_warning(
+    cloud: Client, warnings: list[str]
+) -> None:
     network = new_network(cloud, "10.0.1.0/24")
     firewall = cloud.firewalls.create("demo-worker").firewall
     group = cloud.placement_groups.create(NAME, "spread").placement_group

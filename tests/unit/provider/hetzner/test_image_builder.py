@@ -16,7 +16,7 @@ from tests.support.engine import Engine, FailedError
 from tests.support.hetzner_project import Hetzner
 
 BASE_IMAGE = "rescue_boots_base_image"
-SILENT = "rescue_never_answers"
+NO_RESPONSE = "rescue_never_answers"
 EMPTY_SCHEMATIC = "376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba"
 IMAGE = {
     "cluster_name": "demo",
@@ -45,8 +45,10 @@ def _snapshots(hetzner: Hetzner) -> int:
     return len(hetzner.client.images.get_all(label_selector="cluster=demo"))
 
 
-@pytest.mark.parametrize("fault", [BASE_IMAGE, SILENT])
-def test_a_second_builder_writes_the_image(hetzner: Hetzner, fault: str) -> None:
+@pytest.mark.parametrize("fault", [BASE_IMAGE, NO_RESPONSE])
+def test_a_second_builder_writes_the_image_if_the_first_misses_rescue_mode(
+    hetzner: Hetzner, fault: str
+) -> None:
     hetzner.plan({"kind": fault})
 
     Engine(TalosImage).up(IMAGE)
@@ -58,11 +60,13 @@ def test_a_second_builder_writes_the_image(hetzner: Hetzner, fault: str) -> None
     ("faults", "message"),
     [
         ([BASE_IMAGE, BASE_IMAGE], "booted its base image.*again later"),
-        ([SILENT, BASE_IMAGE], "again later"),
-        ([SILENT, SILENT], "may connect to port"),
+        ([NO_RESPONSE, BASE_IMAGE], "again later"),
+        ([NO_RESPONSE, NO_RESPONSE], "may connect to port"),
     ],
 )
-def test_there_is_no_third_builder(hetzner: Hetzner, faults: list[str], message: str) -> None:
+def test_the_build_fails_after_two_builders_miss_rescue_mode(
+    hetzner: Hetzner, faults: list[str], message: str
+) -> None:
     for fault in faults:
         hetzner.plan({"kind": fault})
 
@@ -94,6 +98,6 @@ def test_bash_runs_the_script_only_in_the_rescue_system(
     script = f"hostname() {{ echo {hostname}; }}\n{rescue_system._HOST_CHECK}echo written"
     command = ["bash", "-euo", "pipefail", "-s"]
 
-    done = subprocess.run(command, input=script, capture_output=True, text=True, check=False)
+    process = subprocess.run(command, input=script, capture_output=True, text=True, check=False)
 
-    assert (done.returncode, done.stdout) == (status, output)
+    assert (process.returncode, process.stdout) == (status, output)

@@ -50,10 +50,10 @@ def snapshot() -> Iterator[int]:
     with running(Settings(token=TOKEN, action_seconds=0, requests_per_hour=0)) as url:
         this_run().account = Account(token=TOKEN, endpoint=f"{url}/v1")
         client = Client(token=TOKEN, api_endpoint=f"{url}/v1")
-        made = client.servers.create("any", ServerType(name="cx23"), Image(name="debian-13"))
-        made.action.wait_until_finished()
+        created = client.servers.create("any", ServerType(name="cx23"), Image(name="debian-13"))
+        created.action.wait_until_finished()
         labels = TalosSource(**SOURCE).labels
-        copied = made.server.create_image("Talos", "snapshot", labels)
+        copied = created.server.create_image("Talos", "snapshot", labels)
         copied.action.wait_until_finished()
         refusal = {"kind": "error", "method": "POST", "path": "^/ssh_keys$", "count": 0}
         ask("POST", f"{url}/_lab/faults", {**refusal, "status": 403, "code": "forbidden"})
@@ -73,10 +73,10 @@ def test_a_snapshot_that_hetzner_is_still_copying_is_not_used(
     get_all = ImagesClient.get_all
 
     def copying(*args: Any, **options: Any) -> Any:
-        found = get_all(*args, **options)
-        for image in found:
+        images = get_all(*args, **options)
+        for image in images:
             image.data_model.status = "creating"
-        return found
+        return images
 
     monkeypatch.setattr(ImagesClient, "get_all", copying)
     engine = Engine(TalosImage)
@@ -86,7 +86,7 @@ def test_a_snapshot_that_hetzner_is_still_copying_is_not_used(
     assert engine.inputs is None
 
 
-def test_an_image_that_cannot_be_made_leaves_the_one_of_before_on_record(snapshot: int) -> None:
+def test_a_failed_build_keeps_the_previous_image_in_the_state(snapshot: int) -> None:
     """Servers that are created meanwhile boot from it, and each run tries again."""
     engine = Engine(TalosImage)
     engine.up(WANTED)
@@ -97,9 +97,9 @@ def test_an_image_that_cannot_be_made_leaves_the_one_of_before_on_record(snapsho
         assert engine.outputs["talos_version"] == "v1.14.8"
 
 
-def test_ctrl_c_ends_the_wait_for_the_small_server(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_ctrl_c_ends_the_wait_for_the_builder_server(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(progress, "_interrupted", threading.Event())
-    runs: Any = SimpleNamespace(
+    action: Any = SimpleNamespace(
         reload=lambda: None,
         status="running",
         progress=40,
@@ -109,7 +109,7 @@ def test_ctrl_c_ends_the_wait_for_the_small_server(monkeypatch: pytest.MonkeyPat
     progress.interrupt()
 
     with pytest.raises(OxideError, match="interrupted while waiting for the server to start: 40 %"):
-        temporary_servers.wait_for_action(runs, "the server to start", None)
+        temporary_servers.wait_for_action(action, "the server to start", None)
 
 
 def test_a_server_that_hetzner_has_locked_is_left_to_the_next_run_after_ctrl_c(
@@ -123,9 +123,9 @@ def test_a_server_that_hetzner_has_locked_is_left_to_the_next_run_after_ctrl_c(
     def delete() -> None:
         raise APIException("locked", "server is locked", details=None)
 
-    helper: Any = SimpleNamespace(delete=delete)
+    builder: Any = SimpleNamespace(delete=delete)
     with pytest.raises(APIException, match="server is locked"):
-        temporary_servers.delete_all([helper], float("inf"))
+        temporary_servers.delete_all([builder], float("inf"))
 
 
 def _build(
@@ -133,7 +133,9 @@ def _build(
 ) -> tuple[str, list[str]]:
     """Build an image under a fault. Return the type that built it, and the servers left."""
     types: list[str] = []
-    monkeypatch.setattr(image_builder, "_write", lambda one, *_: types.append(one.server_type.name))
+    monkeypatch.setattr(
+        image_builder, "_write", lambda server, *_: types.append(server.server_type.name)
+    )
     with running(Settings(token=TOKEN, action_seconds=0, requests_per_hour=0)) as url:
         this_run().account = Account(token=TOKEN, endpoint=f"{url}/v1")
         ask("POST", f"{url}/_lab/faults", fault)
@@ -174,17 +176,19 @@ def test_a_creation_that_keeps_failing_is_not_reported_as_sold_out(
         ({"kind": "sold_out", "location": EUROPE}, "ash,hil,sin"),
     ],
 )
-def test_the_builder_leaves_the_network_zone_last(
+def test_the_builder_tries_other_network_zones_last(
     monkeypatch: pytest.MonkeyPatch, fault: dict[str, Any], locations: str
 ) -> None:
-    used: list[str] = []
-    monkeypatch.setattr(image_builder, "_write", lambda one, *_: used.append(one.location.name))
+    used_locations: list[str] = []
+    monkeypatch.setattr(
+        image_builder, "_write", lambda server, *_: used_locations.append(server.location.name)
+    )
     with running(Settings(token=TOKEN, action_seconds=0, requests_per_hour=0)) as url:
         this_run().account = Account(token=TOKEN, endpoint=f"{url}/v1")
         ask("POST", f"{url}/_lab/faults", fault)
         Engine(TalosImage).up(WANTED)
 
-    assert used[0] in locations.split(",")
+    assert used_locations[0] in locations.split(",")
 
 
 def _action_of(seconds: float, clock: list[float]) -> dict[str, Any]:
@@ -231,7 +235,9 @@ def test_ctrl_c_ends_the_wait_for_any_action_within_two_minutes(
     assert clock[0] <= 120
 
 
-def test_a_full_project_is_named_with_its_fix(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_error_at_the_server_limit_advises_requesting_a_higher_one(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     with pytest.raises(FailedError, match=r"one more server .* request a higher limit"):
         _build(monkeypatch, {"kind": "limit", "servers": 0})
 
@@ -255,7 +261,7 @@ def test_a_download_starts_again_unless_the_image_is_missing(tmp_path: Path, fau
     image = b"Talos" * 100
     packed = lzma.compress(image)
     requests = []
-    done = threading.Event()
+    download_ended = threading.Event()
 
     class Factory(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
@@ -265,7 +271,7 @@ def test_a_download_starts_again_unless_the_image_is_missing(tmp_path: Path, fau
             self.end_headers()
             self.wfile.write(packed if len(requests) > 1 else packed[:20])
             if fault == "stall":
-                done.wait(30)
+                download_ended.wait(30)
 
     source = TalosSource(**SOURCE)
     disk = tmp_path / "disk"
@@ -284,7 +290,7 @@ def test_a_download_starts_again_unless_the_image_is_missing(tmp_path: Path, fau
                 timeout=20,
             )
         finally:
-            done.set()
+            download_ended.set()
             factory.shutdown()
 
     if fault == "404":

@@ -13,14 +13,14 @@ from tests.support.hetzner_steps import client
 def test_a_slow_deletion_is_polled_with_growing_pauses() -> None:
     with running(Settings(token=TOKEN, action_seconds=1.5, requests_per_hour=0)) as url:
         hetzner = client(url)
-        made = hetzner.servers.create(
+        created = hetzner.servers.create(
             "one", ServerType("cx33"), Image(name="debian-13"), location=Location("nbg1")
         )
-        for action in (made.action, *made.next_actions):
+        for action in (created.action, *created.next_actions):
             action.wait_until_finished()
         ask("DELETE", f"{url}/_lab/requests")
 
-        remove_server(made.server)
+        remove_server(created.server)
 
         assert ask("GET", f"{url}/_lab/requests")[1]["requests"]["GET /actions/{id}"] <= 2
         assert hetzner.servers.get_all() == []

@@ -39,7 +39,7 @@ def server(cloud):
 
 
 @pytest.fixture
-def losses(monkeypatch):
+def loss_warnings(monkeypatch):
     messages = []
 
     def log(_urn, message, **_options):
@@ -95,17 +95,21 @@ def _delete(_server):
         _delete,
     ],
 )
-def test_a_floating_ip_is_named_with_the_command_that_assigns_it(cloud, server, losses, change):
+def test_a_floating_ip_is_named_with_the_command_that_assigns_it(
+    cloud, server, loss_warnings, change
+):
     floating_ip = cloud.floating_ips.create("ipv4", server=server).floating_ip
 
     change(server)
 
-    (loss,) = losses
-    assert floating_ip.ip in loss
-    assert f"`hcloud floating-ip assign {floating_ip.id} SERVER`" in loss
+    (warning,) = loss_warnings
+    assert floating_ip.ip in warning
+    assert f"`hcloud floating-ip assign {floating_ip.id} SERVER`" in warning
 
 
-def test_other_additions_are_named_once_in_a_run(cloud, server, losses):
+def test_alias_ips_networks_backups_and_volumes_are_reported_once_per_run(
+    cloud, server, loss_warnings
+):
     subnet = NetworkSubnet("192.168.0.0/24", "cloud", "eu-central")
     network = cloud.networks.create("office", "192.168.0.0/24", subnets=[subnet])
     finish(server.attach_to_network(network, alias_ips=["192.168.0.9"]))
@@ -115,15 +119,17 @@ def test_other_additions_are_named_once_in_a_run(cloud, server, losses):
     _replace(server)
     _delete(server)
 
-    assert len(losses) == 4
-    assert re.search("alias IP 192.168.0.9.*networks.*backups.*volume data", " ".join(losses))
+    assert len(loss_warnings) == 4
+    assert re.search(
+        "alias IP 192.168.0.9.*networks.*backups.*volume data", " ".join(loss_warnings)
+    )
 
 
-def test_a_pvc_and_the_floating_ip_of_a_remaining_server_are_no_loss(cloud, server, losses):
+def test_a_pvc_and_the_floating_ip_of_a_remaining_server_are_no_loss(cloud, server, loss_warnings):
     finish(*cloud.volumes.create(10, "pvc-0a1b", server=server).next_actions)
     other = new_server(cloud, "demo-worker-2", labels=LABELS | {naming.LABEL_INDEX: "2"})
     cloud.floating_ips.create("ipv4", server=other)
 
     _scale_down(server)
 
-    assert losses == []
+    assert loss_warnings == []

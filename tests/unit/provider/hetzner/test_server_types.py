@@ -117,17 +117,17 @@ def test_ctrl_c_leaves_no_trial_server(hetzner: Hetzner, monkeypatch: pytest.Mon
     assert (hetzner.orders(), hetzner.names()) == (1, [])
 
 
-@pytest.mark.parametrize("then", ["up", "removal of the pool", "destroy"])
+@pytest.mark.parametrize("next_command", ["up", "removal of the pool", "destroy"])
 def test_trial_servers_of_a_killed_run_are_deleted_and_no_others(
-    hetzner: Hetzner, then: str
+    hetzner: Hetzner, next_command: str
 ) -> None:
     labels = server_types.ServerTypesProps(**WANTED).trial_labels
     hetzner.add("trial-demo-worker-1", "cx33", labels)
     hetzner.add("foreign", "cx33", {**labels, naming.LABEL_UID: "4567"})
 
-    if then == "up":
+    if next_command == "up":
         _chosen({**WANTED, "nodes": WANTED["nodes"][:1]})
-    elif then == "destroy":
+    elif next_command == "destroy":
         remove_snapshots(this_run().account, "demo", uid="0123", urn=None)
     else:
         LIFE_CYCLE.delete("", WANTED)
@@ -154,7 +154,7 @@ def _replacing(monkeypatch: pytest.MonkeyPatch, *options: str, **props: str) -> 
         (["--target", f"{PREFIX}1"], {}),
     ],
 )
-def test_a_replaced_server_returns_to_the_preferred_type_whatever_the_list_says(
+def test_a_replacement_gets_the_preferred_type_even_if_listed_as_unavailable(
     hetzner: Hetzner, monkeypatch: pytest.MonkeyPatch, options: list[str], chosen: dict[str, str]
 ) -> None:
     hetzner.add_node(1, "cpx32")

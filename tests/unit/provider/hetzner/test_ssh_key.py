@@ -17,10 +17,10 @@ from oxide_components.provider.identity.cluster_identity import ClusterIdentityL
 from tests.support import recording
 from tests.support.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.hetzner_steps import client
-from tests.support.identities import BORN
+from tests.support.identities import NEW_CLUSTER
 
 KEY = {"cluster_name": "demo", "uid": "own", "urn": ""}
-LIFE = DictLifeCycle(SshKeyLifeCycle())
+LIFE_CYCLE = DictLifeCycle(SshKeyLifeCycle())
 
 
 @pytest.fixture
@@ -39,45 +39,45 @@ def test_each_cluster_has_its_own_valid_key() -> None:
     keys = {public_key("demo", str(uid)) for uid in range(20)}
 
     assert len(keys) == 20
-    assert all(isinstance(load_ssh_public_key(one.encode()), Ed25519PublicKey) for one in keys)
+    assert all(isinstance(load_ssh_public_key(key.encode()), Ed25519PublicKey) for key in keys)
     assert all(
         _is_on_curve(Ed25519PrivateKey.generate().public_key().public_bytes_raw()) for _ in keys
     )
     assert not _is_on_curve((2).to_bytes(32, "little"))
 
 
-def test_all_servers_are_ordered_with_it_and_existing_ones_ignore_it() -> None:
-    made = recording.record(lambda: Cluster("x", {"admin_cidrs": ["203.0.113.7/32"]}))
+def test_all_servers_get_the_ssh_key_and_ignore_changes_to_it() -> None:
+    recorder = recording.record(lambda: Cluster("x", {"admin_cidrs": ["203.0.113.7/32"]}))
 
-    servers = made.of_type(SERVER)
-    assert [one.inputs["sshKeys"] for one in servers] == [["77"]] * 5
-    assert all("sshKeys" in one.ignore_changes for one in servers)
+    servers = recorder.of_type(SERVER)
+    assert [server.inputs["sshKeys"] for server in servers] == [["77"]] * 5
+    assert all("sshKeys" in server.ignore_changes for server in servers)
 
 
 def test_the_key_of_a_killed_run_is_used_or_deleted_with_the_cluster(cloud: Client) -> None:
-    other = LIFE.create({**KEY, "uid": "namesake"}).outs
-    assert LIFE.create(KEY).outs == LIFE.create(KEY).outs
+    other = LIFE_CYCLE.create({**KEY, "uid": "namesake"}).outs
+    assert LIFE_CYCLE.create(KEY).outs == LIFE_CYCLE.create(KEY).outs
     assert len(cloud.ssh_keys.get_all()) == 2
 
-    DictLifeCycle(ClusterIdentityLifeCycle()).delete("demo", {**BORN, **KEY})
+    DictLifeCycle(ClusterIdentityLifeCycle()).delete("demo", {**NEW_CLUSTER, **KEY})
 
-    assert [str(one.id) for one in cloud.ssh_keys.get_all()] == [other["key_id"]]
+    assert [str(key.id) for key in cloud.ssh_keys.get_all()] == [other["key_id"]]
 
 
 def test_a_deleted_key_is_created_again_in_the_clusters_project_only(cloud: Client) -> None:
-    recorded = LIFE.create(KEY).outs
-    assert not LIFE.diff("demo", recorded, KEY).changes
+    recorded = LIFE_CYCLE.create(KEY).outs
+    assert not LIFE_CYCLE.diff("demo", recorded, KEY).changes
     (key,) = cloud.ssh_keys.get_all()
     key.delete()
-    assert not LIFE.diff("demo", recorded, KEY).changes
+    assert not LIFE_CYCLE.diff("demo", recorded, KEY).changes
 
     cloud.networks.create("demo", "10.0.0.0/21", labels=key.labels)
 
-    assert LIFE.diff("demo", recorded, KEY).changes
-    again = LIFE.update("demo", recorded, KEY).outs
-    assert [str(one.id) for one in cloud.ssh_keys.get_all()] == [again["key_id"]]
+    assert LIFE_CYCLE.diff("demo", recorded, KEY).changes
+    recreated = LIFE_CYCLE.update("demo", recorded, KEY).outs
+    assert [str(key.id) for key in cloud.ssh_keys.get_all()] == [recreated["key_id"]]
     for _ in range(2):
-        LIFE.delete("demo", again)
+        LIFE_CYCLE.delete("demo", recreated)
     assert cloud.ssh_keys.get_all() == []
 
 
@@ -85,8 +85,8 @@ def test_a_rejected_key_does_not_stop_the_run_and_is_tried_again(root: str) -> N
     fault = {"kind": "error", "method": "POST", "path": "^/ssh_keys$"}
     ask("POST", f"{root}/_lab/faults", {**fault, "status": 403, "code": "resource_limit_exceeded"})
 
-    recorded = LIFE.create(KEY).outs
+    recorded = LIFE_CYCLE.create(KEY).outs
 
     assert recorded["key_id"] == ""
-    assert LIFE.diff("demo", recorded, KEY).changes
-    assert LIFE.update("demo", recorded, KEY).outs["key_id"]
+    assert LIFE_CYCLE.diff("demo", recorded, KEY).changes
+    assert LIFE_CYCLE.update("demo", recorded, KEY).outs["key_id"]

@@ -10,11 +10,11 @@ from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner.user_data import user_data
 
 
-def test_a_short_config_goes_as_it_is() -> None:
+def test_a_short_config_is_not_compressed() -> None:
     assert user_data("machine: {}") == "machine: {}"
 
 
-def test_a_long_config_is_packed_and_unpacks_to_itself() -> None:
+def test_a_long_config_is_compressed_losslessly_and_reproducibly() -> None:
     config = "key: value\n" * 10_000
 
     packed = user_data(config)

@@ -24,23 +24,23 @@ def _answers(ipv4: str | None, ipv6: str | None):  # type: ignore[no-untyped-def
     return fetch
 
 
-def test_ipv4_is_one_address_and_ipv6_its_site() -> None:
+def test_the_detected_cidrs_are_an_ipv4_32_and_an_ipv6_64() -> None:
     assert detect_admin_cidrs(_answers("93.184.216.34\n", "2606:2800:220:1::5\n")) == [
         "93.184.216.34/32",
         "2606:2800:220:1::/64",
     ]
 
 
-def test_ipv4_is_enough() -> None:
+def test_detection_succeeds_without_ipv6() -> None:
     assert detect_admin_cidrs(_answers("93.184.216.34", None)) == ["93.184.216.34/32"]
 
 
-def test_ipv6_alone_would_lock_the_operator_out() -> None:
+def test_detection_fails_without_ipv4() -> None:
     with pytest.raises(OxideError, match="IPv4"):
         detect_admin_cidrs(_answers(None, "2606:2800:220:1::5"))
 
 
-def test_a_proxy_that_speaks_nonsense_is_an_error_like_any_other() -> None:
+def test_a_malformed_http_response_is_an_error_that_names_admin_cidrs() -> None:
     def fetch(_url: str) -> str:
         raise http.client.BadStatusLine("<html>")
 
@@ -49,15 +49,17 @@ def test_a_proxy_that_speaks_nonsense_is_an_error_like_any_other() -> None:
 
 
 @pytest.mark.parametrize(
-    ("cidrs", "stranger"),
+    ("cidrs", "outside_address"),
     [
         (["93.184.216.34/32"], None),
         (["2606:2800:220:1::/64", "93.184.0.0/16"], None),
         (["192.0.2.1/32"], "93.184.216.34"),
     ],
 )
-def test_an_address_that_is_not_allowed_is_told(cidrs: list[str], stranger: str | None) -> None:
-    assert stranger_address(cidrs, _answers("93.184.216.34", None)) == stranger
+def test_an_ip_address_outside_admin_cidrs_is_reported(
+    cidrs: list[str], outside_address: str | None
+) -> None:
+    assert stranger_address(cidrs, _answers("93.184.216.34", None)) == outside_address
 
 
 def test_an_unknown_address_is_no_warning() -> None:
@@ -70,10 +72,10 @@ def test_no_usable_answer_is_an_error_that_names_the_setting(answer: str | None)
         detect_admin_cidrs(_answers(answer, None))
 
 
-def test_a_preview_without_a_recorded_address_says_nothing(
+def test_a_preview_without_a_recorded_address_raises_no_python_warning(
     recwarn: pytest.WarningsRecorder,
 ) -> None:
     """This happens when `adminCidrs` is removed from a stack."""
     record(lambda: warn_of_new_address(pulumi.Output.from_input([])))
 
-    assert [str(one.message) for one in recwarn] == []
+    assert [str(warning.message) for warning in recwarn] == []

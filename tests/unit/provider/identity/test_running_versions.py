@@ -43,18 +43,18 @@ class Runs:
 
 @pytest.fixture
 def runs(monkeypatch: pytest.MonkeyPatch) -> Runs:
-    made = Runs(StoredObjects(monkeypatch))
-    made.node("a", "v1.13.0")
+    runs = Runs(StoredObjects(monkeypatch))
+    runs.node("a", "v1.13.0")
     # The outputs of a new cluster wait for no node, whatever its image has.
-    assert made.start(OLD) == OLD
-    made.cluster.install("cilium", "")
+    assert runs.start(OLD) == OLD
+    runs.cluster.install("cilium", "")
     for name in "ab":
-        made.node(name, OLD["talos"])
-    made.node("autoscaled", "v1.13.0")
-    return made
+        runs.node(name, OLD["talos"])
+    runs.node("autoscaled", "v1.13.0")
+    return runs
 
 
-def test_an_upgrade_counts_when_the_last_node_has_it(runs: Runs) -> None:
+def test_the_new_version_is_reported_once_the_last_node_runs_it(runs: Runs) -> None:
     assert runs.start(NEW) == OLD
     runs.node("a", NEW["talos"])
     assert runs.end() == OLD
@@ -69,14 +69,14 @@ def test_an_upgrade_counts_when_the_last_node_has_it(runs: Runs) -> None:
     assert runs.start(NEW) == NEW
 
 
-def test_a_revert_counts_when_the_upgraded_node_is_back(runs: Runs) -> None:
+def test_a_reverted_version_is_not_reported_while_a_node_runs_the_newer_one(runs: Runs) -> None:
     runs.start(NEW)
     runs.node("a", NEW["talos"])
 
     assert runs.start(OLD) != OLD
 
 
-def test_a_silent_cluster_has_not_reached_anything(runs: Runs) -> None:
+def test_an_unreachable_cluster_keeps_its_previous_versions(runs: Runs) -> None:
     runs.start(NEW)
     runs.cluster.silent.add("https://127.0.0.1:6443")
 

@@ -46,8 +46,8 @@ def test_a_changed_registry_is_applied_with_the_running_version() -> None:
     live = _config({"kubelet": "ghcr.io/siderolabs/kubelet:v1.35.4"})
     wanted = _config({"kubelet": "mirror.example.com:443/kubelet:v1.36.0"})
 
-    found = _image(with_versions_of(live, wanted), "kubelet")
-    assert found == "mirror.example.com:443/kubelet:v1.35.4"
+    image = _image(with_versions_of(live, wanted), "kubelet")
+    assert image == "mirror.example.com:443/kubelet:v1.35.4"
 
 
 @pytest.mark.parametrize("component", SECTIONS)
@@ -74,7 +74,7 @@ def test_an_image_without_a_tag_and_a_port_are_not_taken_for_a_version() -> None
     assert with_versions_of(tagged, untagged) == untagged
 
 
-def test_a_config_whose_versions_run_is_the_very_same_string() -> None:
+def test_a_config_with_the_running_versions_is_returned_unchanged() -> None:
     # The text is unchanged, including comments. Reformatting would cause a needless config change.
     config = "# kept\n" + _config({"kubelet": "ghcr.io/siderolabs/kubelet:v1.35.4"})
 
@@ -89,23 +89,23 @@ def test_a_component_that_is_new_in_the_config_gets_the_wanted_version() -> None
             "scheduler": "registry.k8s.io/kube-scheduler:v1.36.0",
         }
     )
-    found = with_versions_of(live, wanted)
+    merged = with_versions_of(live, wanted)
 
-    assert _image(found, "kubelet").endswith(":v1.35.4")
-    assert _image(found, "scheduler").endswith(":v1.36.0")
+    assert _image(merged, "kubelet").endswith(":v1.35.4")
+    assert _image(merged, "scheduler").endswith(":v1.36.0")
 
 
-def test_values_that_parsers_read_differently_stay_what_talos_reads() -> None:
+def test_ambiguous_yaml_scalars_keep_their_values() -> None:
     live = _config({"kubelet": "ghcr.io/siderolabs/kubelet:v1.35.4"})
     wanted = live.replace("v1.35.4", "v1.36.0").replace(
         "type: worker",
         "type: worker\n  nodeLabels: {a: =, b: 2024-13-45, c: 'off', d: '1e3', e: '0o17', f: \"12:30\"}",
     )
-    found = with_versions_of(live, wanted)
+    merged = with_versions_of(live, wanted)
 
-    assert "v1.35.4" in found
-    assert changed_keys(live, found) == [f"machine.nodeLabels.{key}" for key in "abcdef"]
-    assert changed_keys(found, wanted) == ["machine.kubelet.image"]
+    assert "v1.35.4" in merged
+    assert changed_keys(live, merged) == [f"machine.nodeLabels.{key}" for key in "abcdef"]
+    assert changed_keys(merged, wanted) == ["machine.kubelet.image"]
 
 
 @pytest.mark.slow
@@ -116,12 +116,12 @@ def test_only_versions_come_from_the_running_config(
     labels: dict[str, str],
 ) -> None:
     text = _config(_tagged(wanted), nodeLabels=labels)
-    found = with_versions_of(_config(_tagged(live)), text)
+    merged = with_versions_of(_config(_tagged(live)), text)
 
     for component, (name, tag) in wanted.items():
         running = live[component][1] if component in live else tag
-        assert _image(found, component) == f"{name}:{running}"
+        assert _image(merged, component) == f"{name}:{running}"
     # Nothing else has changed, and a second call changes nothing.
     allowed = {f"{SECTIONS[component]}.{component}.image" for component in wanted}
-    assert set(changed_keys(text, found)) <= allowed
-    assert with_versions_of(_config(_tagged(live)), found) == found
+    assert set(changed_keys(text, merged)) <= allowed
+    assert with_versions_of(_config(_tagged(live)), merged) == merged

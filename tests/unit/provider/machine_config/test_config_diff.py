@@ -67,14 +67,14 @@ def main(**sections: Any) -> str:
 
 @pytest.mark.slow
 @given(configs)
-def test_a_config_is_the_same_as_itself_however_it_is_written(config: list[Any]) -> None:
+def test_formatting_and_document_order_cause_no_diff(config: list[Any]) -> None:
     for other in (text(config), go_yaml.dump_all(reversed(config))):
         assert changed_keys(text(config), other) == []
 
 
 @pytest.mark.slow
 @given(configs, configs)
-def test_both_directions_name_the_same_paths(old: list[Any], new: list[Any]) -> None:
+def test_changed_paths_are_sorted_unique_and_symmetric(old: list[Any], new: list[Any]) -> None:
     paths = changed_keys(text(old), text(new))
 
     assert paths == sorted(set(paths))
@@ -83,29 +83,33 @@ def test_both_directions_name_the_same_paths(old: list[Any], new: list[Any]) -> 
 
 @given(configs, configs)
 def test_no_value_is_ever_part_of_a_path(old: list[Any], new: list[Any]) -> None:
-    said = summary(changed_keys(text(old), text(new)), most=100)
+    description = summary(changed_keys(text(old), text(new)), most=100)
 
-    assert "HUSH" not in said
-    assert said.isprintable()
+    assert "HUSH" not in description
+    assert description.isprintable()
 
 
 @pytest.mark.slow
 @given(configs, st.data())
-def test_a_changed_value_is_found_and_nothing_else(config: list[Any], data: st.DataObject) -> None:
-    places = [(index, path) for index, part in enumerate(config) for path in leaves(part)]
-    assume(places)
-    index, path = data.draw(st.sampled_from(places))
+def test_changing_one_value_reports_exactly_its_path(
+    config: list[Any], data: st.DataObject
+) -> None:
+    leaf_paths = [(index, path) for index, part in enumerate(config) for path in leaves(part)]
+    assume(leaf_paths)
+    index, path = data.draw(st.sampled_from(leaf_paths))
     changed = copy.deepcopy(config)
     parent = changed[index]
     for key in path[:-1]:
         parent = parent[key]
     parent[path[-1]] = "CHANGED"
 
-    (found,) = changed_keys(text(config), text(changed))
+    (changed_path,) = changed_keys(text(config), text(changed))
 
     document = config[index]
     name = f"{document['kind']}/{document['name']}" if "kind" in document else ""
-    assert segments(found.removeprefix(json.dumps(name) if " " in name else name)) == list(path)
+    assert segments(changed_path.removeprefix(json.dumps(name) if " " in name else name)) == list(
+        path
+    )
 
 
 def leaves(value: dict[str, Any]) -> list[tuple[str, ...]]:
@@ -121,8 +125,8 @@ def leaves(value: dict[str, Any]) -> list[tuple[str, ...]]:
 
 
 def segments(path: str) -> list[str]:
-    found = re.findall(r'\["(?:[^"\\]|\\.)*"\]|[^.\[]+', path)
-    return [json.loads(part)[0] if part.startswith("[") else part for part in found]
+    parts = re.findall(r'\["(?:[^"\\]|\\.)*"\]|[^.\[]+', path)
+    return [json.loads(part)[0] if part.startswith("[") else part for part in parts]
 
 
 @pytest.mark.parametrize(
@@ -168,7 +172,7 @@ def segments(path: str) -> list[str]:
         (main(machine="text"), main(machine={"a": 1}), ["machine"]),
     ],
 )
-def test_paths_of_changes(old: str, new: str, paths: list[str]) -> None:
+def test_each_change_is_reported_by_its_key_path(old: str, new: str, paths: list[str]) -> None:
     assert changed_keys(old, new) == paths
 
 
@@ -179,7 +183,7 @@ def test_an_empty_value_equals_a_missing_key(empty: Any) -> None:
 
 
 @pytest.mark.parametrize("value", [False, 0, "", [None], [{}]])
-def test_other_values_are_no_missing_keys(value: Any) -> None:
+def test_false_zero_and_similar_values_differ_from_a_missing_key(value: Any) -> None:
     assert changed_keys(main(machine={"a": value}), main(machine={})) == ["machine.a"]
 
 
@@ -193,7 +197,7 @@ def test_values_of_different_types_differ(old: str, new: str) -> None:
 
 
 @pytest.mark.parametrize("value", ["off", "2024-01-02", "12:30:45"])
-def test_plain_texts_of_talos_need_no_quotes(value: str) -> None:
+def test_quoting_a_scalar_that_talos_reads_as_a_string_causes_no_diff(value: str) -> None:
     assert changed_keys(f"auto: {value}", f'auto: "{value}"') == []
 
 
@@ -219,7 +223,7 @@ def test_a_string_that_is_no_config_is_rejected_without_quoting_it(bad: str) -> 
         "StaticHostConfig/10.0.0.12",
     ],
 )
-def test_changes_that_apply_at_once(path: str) -> None:
+def test_keys_that_talos_applies_immediately_need_no_reboot(path: str) -> None:
     assert reboot_keys([path]) == []
 
 
@@ -238,18 +242,18 @@ def test_changes_that_apply_at_once(path: str) -> None:
         "machine.kubeletX",
     ],
 )
-def test_changes_that_need_a_reboot(path: str) -> None:
+def test_keys_that_talos_reads_at_boot_need_a_reboot(path: str) -> None:
     assert reboot_keys(["machine.kubelet.image", path]) == [path]
 
 
-def test_the_rule_is_that_of_the_emulated_node() -> None:
+def test_the_no_reboot_keys_match_those_of_the_emulated_node() -> None:
     source = (ROOT / "lab" / "node" / "internal" / "machineconfig" / "load.go").read_text()
     fields = {name.lower() for name in re.findall(r'"Machine(\w+)"', source)}
 
     assert fields == {key.lower() for key in IMMEDIATE_MACHINE_KEYS if "." not in key}
 
 
-def test_taints_of_a_worker() -> None:
+def test_taints_are_read_from_the_kubelets_extra_config() -> None:
     taints = [
         {"key": "dedicated", "value": "db", "effect": "NoSchedule"},
         {"key": "example.com/a", "effect": "NoExecute"},
@@ -277,7 +281,7 @@ def test_a_config_without_taints_has_none(config: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("count", "said"),
+    ("count", "expected"),
     [
         (0, ""),
         (1, "k1"),
@@ -287,14 +291,14 @@ def test_a_config_without_taints_has_none(config: str) -> None:
         (9, "k1, k2, k3 and 6 more"),
     ],
 )
-def test_a_summary_names_the_first_keys_and_counts_the_others(count: int, said: str) -> None:
-    assert summary([f"k{number}" for number in range(1, count + 1)], most=3) == said
+def test_a_summary_names_the_first_keys_and_counts_the_others(count: int, expected: str) -> None:
+    assert summary([f"k{number}" for number in range(1, count + 1)], most=3) == expected
 
 
 @pytest.mark.parametrize(
     "argument", ["dedicated=db:NoSchedule,a:NoExecute", ["dedicated=db:NoSchedule", "a:NoExecute"]]
 )
-def test_taints_of_a_worker_that_its_kubelet_gets_as_an_argument(argument: Any) -> None:
+def test_taints_are_read_from_the_kubelets_extra_args(argument: Any) -> None:
     kubelet = {"extraArgs": {"register-with-taints": argument}}
 
     assert taints_of(main(machine={"kubelet": kubelet})) == [

@@ -150,7 +150,9 @@ def test_a_diff_shows_which_secret_changes() -> None:
 def test_a_diff_masks_a_secret_that_the_stack_no_longer_has(
     before: object, after: object, secrets: list[str]
 ) -> None:
-    live, desired = (_nested("machine.nodeAnnotations", one) for one in (before, after))
+    live, desired = (
+        _nested("machine.nodeAnnotations", annotations) for annotations in (before, after)
+    )
     lines = _changed(live, desired, *secrets)
 
     assert lines

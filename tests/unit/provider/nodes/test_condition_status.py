@@ -43,8 +43,8 @@ def test_json_paths_select_what_kubectl_selects(path: str, values: list[str]) ->
 
 
 def _config(entry: dict[str, Any], **rollout: Any) -> ClusterConfig:
-    whole = {"resource": "statefulsets", "jsonPath": READY, "value": True, **entry}
-    return ClusterConfig.parse(raw({"rollout": {"waitFor": [whole], **rollout}}))
+    condition = {"resource": "statefulsets", "jsonPath": READY, "value": True, **entry}
+    return ClusterConfig.parse(raw({"rollout": {"waitFor": [condition], **rollout}}))
 
 
 @pytest.mark.parametrize(
@@ -67,8 +67,8 @@ def test_bad_entries_are_rejected(entry: dict[str, Any], message: str) -> None:
 
 
 def test_several_workers_at_a_time_get_a_warning() -> None:
-    assert not any("waitFor" in one for one in _config({}).warnings)
-    assert any("waitFor" in one for one in _config({}, maxUnavailable=2).warnings)
+    assert not any("waitFor" in warning for warning in _config({}).warnings)
+    assert any("waitFor" in warning for warning in _config({}, maxUnavailable=2).warnings)
 
 
 def _group(name: str) -> dict[str, Any]:
@@ -80,7 +80,7 @@ class Api(KubernetesApi):
     """A cluster with one StatefulSet and one Secret, whose metrics API is down."""
 
     def __init__(self, status: dict[str, Any] | None = None) -> None:
-        self.one = {**OBJECT, "status": {**OBJECT["status"], **(status or {})}}  # type: ignore[dict-item]
+        self.stateful_set = {**OBJECT, "status": {**OBJECT["status"], **(status or {})}}  # type: ignore[dict-item]
 
     def request(self, _method: str, path: str, *_: Any, **__: Any) -> tuple[int, bytes]:  # type: ignore[override]
         sets = {"name": "statefulsets", "kind": "StatefulSet", "namespaced": True}
@@ -95,8 +95,10 @@ class Api(KubernetesApi):
                     {**sets, "shortNames": ["sts"]},
                 ]
             },
-            "/apis/apps/v1/statefulsets?": {"items": [self.one]},
-            f"/apis/apps/v1/namespaces/shop/statefulsets?{selected}": {"items": [self.one]},
+            "/apis/apps/v1/statefulsets?": {"items": [self.stateful_set]},
+            f"/apis/apps/v1/namespaces/shop/statefulsets?{selected}": {
+                "items": [self.stateful_set]
+            },
         }
         if "metrics" in path:
             return 503, b"{}"

@@ -18,10 +18,10 @@ from tests.support.node_views import (
     LABEL,
     LOCKED_OUT,
     NO_API,
+    NO_TALOS_API,
     NO_VOTE,
     NOT_READY,
     OFF,
-    SILENT,
     TALOS,
     THIS_BOOT,
     TYPE,
@@ -34,14 +34,14 @@ from tests.support.node_views import (
 )
 
 update, repair, unblock, remove, rebuild, delete, readdress = (
-    partial(node, goal=one) for one in Goal
+    partial(node, goal=goal) for goal in Goal
 )
 
-OUT = "PREPARE CORDON DRAIN"
+DRAIN_STEPS = "PREPARE CORDON DRAIN"
 INSTALLED = journal(Do.INSTALL, installed_in=THIS_BOOT)
-REBOOTED = tried(f"{OUT} INSTALL REBOOT") | INSTALLED | CORDON | {"boot_id": "boot-2"}
+REBOOTED = tried(f"{DRAIN_STEPS} INSTALL REBOOT") | INSTALLED | CORDON | {"boot_id": "boot-2"}
 DOWN_AND_CORDONED = kube_node("Unknown", cordoned=True)
-BEGUN = journal(Do.REMOVE)
+REMOVAL_BEGUN = journal(Do.REMOVE)
 INSTALLER = {"config": f"{CONFIG}  install: {{image: new}}\n"}
 
 # Each row has the action and its node, then "waits" if the gate holds it, or the reason to stop.
@@ -51,20 +51,23 @@ TABLE = {
     "upgrade 1": (cluster(update("w1", TALOS)), "PREPARE w1"),
     "upgrade 2": (cluster(update("w1", TALOS, **tried("PREPARE"))), "CORDON w1"),
     "upgrade 3": (cluster(update("w1", TALOS, **tried("PREPARE CORDON"), **CORDON)), "DRAIN w1"),
-    "upgrade 4": (cluster(update("w1", TALOS, **tried(OUT), **CORDON)), "INSTALL w1"),
+    "upgrade 4": (cluster(update("w1", TALOS, **tried(DRAIN_STEPS), **CORDON)), "INSTALL w1"),
     "upgrade 5": (
-        cluster(update("w1", TALOS, **tried(f"{OUT} INSTALL"), **CORDON, **INSTALLED)),
+        cluster(update("w1", TALOS, **tried(f"{DRAIN_STEPS} INSTALL"), **CORDON, **INSTALLED)),
         "REBOOT w1",
     ),
     "upgrade 6": (cluster(update("w1", TALOS, **REBOOTED, **TALOS)), "FINISH w1"),
     "upgrade 7": (
-        cluster(update("w1", TALOS, **tried(f"{OUT} INSTALL REBOOT FINISH"), **TALOS)),
+        cluster(update("w1", TALOS, **tried(f"{DRAIN_STEPS} INSTALL REBOOT FINISH"), **TALOS)),
         "",
     ),
-    "uncordoned by hand after the drain": (cluster(update("w1", TALOS, **tried(OUT))), "CORDON w1"),
+    "uncordoned by hand after the drain": (
+        cluster(update("w1", TALOS, **tried(DRAIN_STEPS))),
+        "CORDON w1",
+    ),
     "rolled back": (cluster(update("w1", TALOS, **REBOOTED)), "FINISH w1"),
     "rolled back, in service": (
-        cluster(update("w1", TALOS, **tried(f"{OUT} INSTALL REBOOT FINISH"))),
+        cluster(update("w1", TALOS, **tried(f"{DRAIN_STEPS} INSTALL REBOOT FINISH"))),
         "STOP w1 w1 did not boot Talos v1.14.1",
     ),
     "an upgrade beside a worker that is down": (
@@ -105,9 +108,9 @@ TABLE = {
         "STOP w1 the server 7 of w1 does not exist",
     ),
     # Silence is no evidence
-    "silent": (cluster(update("w1", TYPE, **SILENT)), "AWAIT w1"),
+    "silent": (cluster(update("w1", TYPE, **NO_TALOS_API)), "AWAIT w1"),
     "silent but Ready": (
-        cluster(update("w1", TYPE, **SILENT, **tried("AWAIT"))),
+        cluster(update("w1", TYPE, **NO_TALOS_API, **tried("AWAIT"))),
         "STOP w1 w1 does not answer",
     ),
     "silent but serving": (
@@ -115,11 +118,11 @@ TABLE = {
         "STOP cp1 cp1 does not answer",
     ),
     "silent and NotReady, with a new type": (
-        cluster(update("w1", TYPE, **SILENT, **DOWN)),
+        cluster(update("w1", TYPE, **NO_TALOS_API, **DOWN)),
         "PREPARE w1",
     ),
     "hung after an upgrade": (
-        cluster(update("w1", **SILENT, **DOWN, **INSTALLED)),
+        cluster(update("w1", **NO_TALOS_API, **DOWN, **INSTALLED)),
         "STOP w1 w1 does not answer",
     ),
     "locked out": (
@@ -141,11 +144,11 @@ TABLE = {
     # Repairs
     "a healthy node needs no repair": (cluster(repair("w1", TALOS)), ""),
     "a node that is down gets its config first": (cluster(repair("w1", LABEL, **DOWN)), "APPLY w1"),
-    "a hung node is not repaired": (cluster(repair("w1", UDEV, **SILENT, **DOWN)), ""),
+    "a hung node is not repaired": (cluster(repair("w1", UDEV, **NO_TALOS_API, **DOWN)), ""),
     "a type that another node has not booted": (
         cluster(
             repair("w1", TYPE, **DOWN),
-            node("w2", **SILENT, **NOT_READY, **tried("CHANGE_TYPE")),
+            node("w2", **NO_TALOS_API, **NOT_READY, **tried("CHANGE_TYPE")),
         ),
         "",
     ),
@@ -212,23 +215,29 @@ TABLE = {
     ),
     "removed": (cluster(remove("w3", **tried("CORDON DRAIN REMOVE"))), ""),
     # A node whose removal has begun is wanted again
-    "begun, but running": (cluster(update("w1", **BEGUN)), "KEEP w1"),
-    "begun, and silent": (cluster(update("w1", **BEGUN, **SILENT, **DOWN)), "KEEP w1"),
-    "begun, and off": (cluster(update("w1", **BEGUN, **OFF)), "REBUILD w1"),
+    "begun, but running": (cluster(update("w1", **REMOVAL_BEGUN)), "KEEP w1"),
+    "begun, and silent": (
+        cluster(update("w1", **REMOVAL_BEGUN, **NO_TALOS_API, **DOWN)),
+        "KEEP w1",
+    ),
+    "begun, and off": (cluster(update("w1", **REMOVAL_BEGUN, **OFF)), "REBUILD w1"),
     "begun, and off, with a local volume": (
-        cluster(update("w1", **BEGUN, **OFF, local_volumes={"a/b"})),
+        cluster(update("w1", **REMOVAL_BEGUN, **OFF, local_volumes={"a/b"})),
         "KEEP w1",
     ),
     "begun, and off, with unknown volumes": (
-        cluster(update("w1", **BEGUN, **OFF, local_volumes=None)),
+        cluster(update("w1", **REMOVAL_BEGUN, **OFF, local_volumes=None)),
         "REBUILD w1 waits",
     ),
-    "begun, and still in etcd": (cluster(update("cp3", **BEGUN)), "KEEP cp3"),
+    "begun, and still in etcd": (cluster(update("cp3", **REMOVAL_BEGUN)), "KEEP cp3"),
     "begun, and no longer in etcd": (
-        cluster(update("cp3", **BEGUN), etcd=["cp1", "cp2"]),
+        cluster(update("cp3", **REMOVAL_BEGUN), etcd=["cp1", "cp2"]),
         "REBUILD cp3",
     ),
-    "begun, and etcd is silent": (cluster(update("cp3", **BEGUN), members=None), "KEEP cp3"),
+    "begun, and etcd is silent": (
+        cluster(update("cp3", **REMOVAL_BEGUN), members=None),
+        "KEEP cp3",
+    ),
     "no longer in etcd, without a record": (
         cluster(update("cp3", **NO_VOTE), etcd=["cp1", "cp2"]),
         "RESUME cp3",
@@ -239,17 +248,20 @@ TABLE = {
     ),
     # `oxide replace`
     "replace": (cluster(rebuild("w1")), "PREPARE w1"),
-    "replace, drained": (cluster(rebuild("w1", **tried(OUT), **CORDON)), "REBUILD w1"),
-    "replace with a new server": (cluster(delete("w1", **tried(OUT), **CORDON)), "DELETE w1"),
+    "replace, drained": (cluster(rebuild("w1", **tried(DRAIN_STEPS), **CORDON)), "REBUILD w1"),
+    "replace with a new server": (
+        cluster(delete("w1", **tried(DRAIN_STEPS), **CORDON)),
+        "DELETE w1",
+    ),
     "replace without an API": (
         cluster(rebuild("cp1", **DEAD | NO_API | tried("AWAIT PREPARE"))),
         "REBUILD cp1",
     ),
-    "replaced": (cluster(rebuild("w1", **tried(f"{OUT} REBUILD"))), ""),
+    "replaced": (cluster(rebuild("w1", **tried(f"{DRAIN_STEPS} REBUILD"))), ""),
     # `oxide replace --new-address`
-    "new address": (cluster(readdress("w1", **tried(OUT), **CORDON)), "CHANGE_ADDRESS w1"),
+    "new address": (cluster(readdress("w1", **tried(DRAIN_STEPS), **CORDON)), "CHANGE_ADDRESS w1"),
     "new address beside a dead control plane": (
-        cluster(readdress("cp1", **tried(OUT), **CORDON), node("cp3", **DEAD)),
+        cluster(readdress("cp1", **tried(DRAIN_STEPS), **CORDON), node("cp3", **DEAD)),
         "CHANGE_ADDRESS cp1 waits",
     ),
     "new address for a server that is off": (cluster(readdress("w1", **OFF)), "CHANGE_ADDRESS w1"),
@@ -265,9 +277,9 @@ TABLE = {
 
 
 @pytest.mark.parametrize(("view", "expected"), TABLE.values(), ids=TABLE)
-def test_next_action(view, expected):
+def test_each_cluster_state_leads_to_the_expected_next_action(view, expected):
     action = next_action(view)
 
     detail = action and ("waits" if action.refusal else action.why)
-    found = f"{action.do.name} {action.node} {detail}".strip() if action else ""
-    assert found.startswith(expected) if expected.startswith("STOP") else found == expected
+    actual = f"{action.do.name} {action.node} {detail}".strip() if action else ""
+    assert actual.startswith(expected) if expected.startswith("STOP") else actual == expected

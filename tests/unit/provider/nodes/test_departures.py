@@ -12,7 +12,7 @@ from oxide_components.provider.nodes.resources.replaced_workers import ReplacedW
 from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
 from tests.support.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.removal_cluster import (
-    LeavingCluster,
+    RemovalCluster,
     leaving_cluster,
     roster_props,
     update_roster,
@@ -20,31 +20,33 @@ from tests.support.removal_cluster import (
 
 BEFORE = roster_props(3, 3)
 AFTER = roster_props(3, 2)
-GONE = "demo-worker-3"
+REMOVED_NODE = "demo-worker-3"
 
 
 @pytest.fixture
-def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> LeavingCluster:
+def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> RemovalCluster:
     """A cluster in a run that has a program."""
     this_run().has_program = True
     return leaving_cluster(monkeypatch, tmp_path, control_planes=3, workers=3)
 
 
 def _delete() -> None:
-    DictLifeCycle(NodeLifeCycle()).delete(GONE, {"node_name": GONE})
+    DictLifeCycle(NodeLifeCycle()).delete(REMOVED_NODE, {"node_name": REMOVED_NODE})
 
 
-def _refused() -> None:
-    with pytest.raises(OxideError, match=f"{GONE} has not been removed from the cluster"):
+def _assert_deletion_refused() -> None:
+    with pytest.raises(OxideError, match=f"{REMOVED_NODE} has not been removed from the cluster"):
         _delete()
 
 
 def _replaced(nodes: list[Any]) -> dict[str, Any]:
-    common = {key: one for key, one in AFTER.items() if key in ("cluster_name", "control_planes")}
+    common = {
+        key: value for key, value in AFTER.items() if key in ("cluster_name", "control_planes")
+    }
     return {**common, "nodes": nodes, "drain_timeout": 0.01, "talosconfig": "planted", "urn": ""}
 
 
-def test_a_destroy_asks_no_node_to_leave(cluster: LeavingCluster) -> None:
+def test_a_destroy_neither_drains_nor_resets_nodes(cluster: RemovalCluster) -> None:
     this_run().has_program = False
     # `pulumi destroy --refresh` diffs the state, even after a failed run.
     DictLifeCycle(RosterLifeCycle()).diff("demo", BEFORE, AFTER)
@@ -52,35 +54,39 @@ def test_a_destroy_asks_no_node_to_leave(cluster: LeavingCluster) -> None:
     assert cluster.done == []
 
 
-def test_a_run_that_leaves_out_the_roster_deletes_no_node(cluster: LeavingCluster) -> None:
+def test_a_run_that_leaves_out_the_roster_deletes_no_node(cluster: RemovalCluster) -> None:
     """As `pulumi up --target '**Server**' --target-dependents` does."""
-    _refused()
+    _assert_deletion_refused()
 
 
-def test_a_node_stays_until_it_has_left(cluster: LeavingCluster) -> None:
+def test_a_node_resource_cannot_be_deleted_until_its_removal_succeeds(
+    cluster: RemovalCluster,
+) -> None:
     # The engine may skip the update because an earlier step failed.
     DictLifeCycle(RosterLifeCycle()).diff("demo", BEFORE, AFTER)
-    _refused()
-    cluster.blocked = {GONE}
+    _assert_deletion_refused()
+    cluster.pdb_blocked = {REMOVED_NODE}
     with pytest.raises(OxideError, match="could not be removed"):
         update_roster(BEFORE, AFTER)
-    _refused()
+    _assert_deletion_refused()
 
-    cluster.blocked = set()
+    cluster.pdb_blocked = set()
     update_roster(BEFORE, AFTER)
     _delete()
 
 
-def test_a_replaced_worker_stays_until_the_new_ones_are_there(cluster: LeavingCluster) -> None:
+def test_a_replaced_worker_cannot_be_deleted_until_its_deferred_removal(
+    cluster: RemovalCluster,
+) -> None:
     superseded = BEFORE["nodes"][-1:]
     DictLifeCycle(RosterLifeCycle()).diff("demo", {**AFTER, "superseded": superseded}, AFTER)
-    _refused()
+    _assert_deletion_refused()
 
     DictLifeCycle(ReplacedWorkersLifeCycle()).update("demo", _replaced([]), _replaced(superseded))
     _delete()
 
 
-def test_a_worker_leaves_although_its_name_was_removed_before(cluster: LeavingCluster) -> None:
+def test_a_worker_leaves_although_its_name_was_removed_before(cluster: RemovalCluster) -> None:
     """After switching to another generation and back, the same names must be removed again."""
     superseded = BEFORE["nodes"][-1:]
     DictLifeCycle(RosterLifeCycle()).diff("demo", BEFORE, AFTER)
@@ -89,13 +95,13 @@ def test_a_worker_leaves_although_its_name_was_removed_before(cluster: LeavingCl
 
     assert provider.diff("demo", recorded, recorded).changes
     provider.update("demo", recorded, recorded)
-    assert f"delete {GONE}" in cluster.done
+    assert f"delete {REMOVED_NODE}" in cluster.done
     _delete()
 
 
 @pytest.mark.parametrize("pool", [BEFORE["nodes"][-1:], BEFORE["nodes"][-2:-1]])
-def test_a_pool_goes_whose_control_planes_do_not_answer(
-    cluster: LeavingCluster, monkeypatch: pytest.MonkeyPatch, pool: list[Any]
+def test_a_pool_can_be_deleted_while_its_control_planes_are_down(
+    cluster: RemovalCluster, monkeypatch: pytest.MonkeyPatch, pool: list[Any]
 ) -> None:
     """All its workers are deleted, including those that a failed run could not record."""
     monkeypatch.setattr(replaced_workers, "KubernetesApi", lambda *_: cluster)
@@ -106,12 +112,12 @@ def test_a_pool_goes_whose_control_planes_do_not_answer(
     _delete()
 
 
-def test_nothing_is_queried_for_workers_that_go_with_their_cluster(
-    cluster: LeavingCluster, monkeypatch: pytest.MonkeyPatch
+def test_destroying_the_clusters_own_workers_makes_no_kubernetes_call(
+    cluster: RemovalCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Otherwise a destroy would wait for a dead cluster."""
-    asked: list[object] = []
-    monkeypatch.setattr(replaced_workers, "KubernetesApi", lambda *way: asked.append(way))
+    connections: list[object] = []
+    monkeypatch.setattr(replaced_workers, "KubernetesApi", lambda *args: connections.append(args))
 
     DictLifeCycle(ReplacedWorkersLifeCycle()).delete("demo", _replaced([]))
-    assert asked == []
+    assert connections == []

@@ -250,13 +250,13 @@ REFUSED = {
 
 
 @pytest.mark.parametrize(("view", "actions"), ALLOWED.values(), ids=ALLOWED)
-def test_the_gate_allows(view, actions):
-    assert [refusal(view, view.nodes[0], do) for do in actions] == [None] * len(actions)
+def test_the_gate_allows_safe_actions(view, actions):
+    assert [refusal(view, view.nodes[0], action) for action in actions] == [None] * len(actions)
 
 
 @pytest.mark.parametrize(("view", "actions", "reason"), REFUSED.values(), ids=REFUSED)
-def test_the_gate_rejects(view, actions, reason):
-    for do in actions:
-        found = refusal(view, view.nodes[0], do)
-        assert found, do
-        assert reason in found.reason
+def test_the_gate_rejects_unsafe_actions_with_a_reason(view, actions, reason):
+    for action in actions:
+        rejection = refusal(view, view.nodes[0], action)
+        assert rejection, action
+        assert reason in rejection.reason

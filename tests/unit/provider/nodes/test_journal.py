@@ -30,13 +30,13 @@ def test_an_entry_is_a_valid_label_and_keeps_the_other_labels(action, talos):
 
 
 @pytest.mark.parametrize("value", ["", "true", "of-a-later-release_1_2_3_4_5"])
-def test_an_unknown_value_is_an_unfinished_change_but_no_evidence(value):
+def test_an_unknown_label_value_is_read_as_await(value):
     assert journal.entry_of(_server({LABEL: value})).action == Do.AWAIT
 
 
 def test_the_digest_ignores_only_the_kubernetes_version():
-    wants = ({}, {"config": CONFIG.replace("1.35.4", "1.36.1")}, NODE_LABEL, TALOS)
-    first, kubernetes, *others = (journal.digest(node("w1", one).wanted) for one in wants)
+    changes = ({}, {"config": CONFIG.replace("1.35.4", "1.36.1")}, NODE_LABEL, TALOS)
+    first, kubernetes, *others = (journal.digest(node("w1", change).wanted) for change in changes)
 
     assert first == kubernetes
     assert len({first, *others}) == 3

@@ -12,7 +12,7 @@ from oxide_components.provider.nodes.resources.node import NodeLifeCycle
 from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
 from tests.support.dict_life_cycle import DictLifeCycle
 from tests.support.fake_hetzner import FakeServer
-from tests.support.mixed_cluster import UnlikeNodes, unlike
+from tests.support.mixed_cluster import MixedCluster, use_mixed_nodes
 from tests.support.removal_cluster import leaving_cluster, roster_props
 from tests.support.running_cluster import LABELS, NEEDS_REBOOT, Living, config, update
 
@@ -20,13 +20,13 @@ NEW = "v1.13.8"
 
 
 @pytest.fixture
-def nodes(living: Living, monkeypatch: pytest.MonkeyPatch) -> UnlikeNodes:
+def nodes(living: Living, monkeypatch: pytest.MonkeyPatch) -> MixedCluster:
     """A running cluster whose nodes differ."""
-    cluster = unlike(living)
+    mixed_nodes = use_mixed_nodes(living)
     monkeypatch.setattr(
-        hetzner_api, "client", lambda *_, **__: FakeServer(cluster, "demo-worker-1")
+        hetzner_api, "client", lambda *_, **__: FakeServer(mixed_nodes, "demo-worker-1")
     )
-    return cluster
+    return mixed_nodes
 
 
 def _upgrade(living: Living, name: str, **changes: Any) -> None:
@@ -35,14 +35,14 @@ def _upgrade(living: Living, name: str, **changes: Any) -> None:
 
 
 @pytest.mark.parametrize("name", ["demo-cp-2", "demo-worker-1"])
-def test_a_node_that_falls_silent_before_its_reboot_takes_pods_again(
-    living: Living, nodes: UnlikeNodes, name: str
+def test_a_node_that_becomes_unreachable_before_its_reboot_is_uncordoned(
+    living: Living, nodes: MixedCluster, name: str
 ) -> None:
-    def silent() -> None:
+    def fail_if_cordoned() -> None:
         if nodes.cordoned():
             raise TalosError(f"talosctl read on {name}: Unavailable")
 
-    nodes.during["read"] = silent
+    nodes.before_call["read"] = fail_if_cordoned
 
     with pytest.raises(OxideError, match="Unavailable"):
         update(living, name, **config(name, **NEEDS_REBOOT))
@@ -53,11 +53,11 @@ def test_a_node_that_falls_silent_before_its_reboot_takes_pods_again(
 
 
 def test_an_installation_that_is_reverted_brings_the_nodes_own_extensions_back(
-    living: Living, nodes: UnlikeNodes
+    living: Living, nodes: MixedCluster
 ) -> None:
     """The setting may already list other extensions, which only the upgrade installs."""
     name = "demo-cp-2"
-    nodes.during["upgrade"] = lambda: nodes.alive.pop("10.0.0.13", None)
+    nodes.before_call["upgrade"] = lambda: nodes.alive.pop("10.0.0.13", None)
     before = living.props(name, schematic_id="made-for-demo-cp-2")
 
     with pytest.raises(OxideError, match="demo-cp-3"):
@@ -69,35 +69,35 @@ def test_an_installation_that_is_reverted_brings_the_nodes_own_extensions_back(
     assert nodes.boots_next(name) == "made-for-demo-cp-2"
 
 
-def test_no_control_plane_goes_down_while_the_others_follow_two_leaders(
-    living: Living, nodes: UnlikeNodes
+def test_no_control_plane_is_cordoned_while_etcd_members_disagree_on_the_leader(
+    living: Living, nodes: MixedCluster
 ) -> None:
     nodes.leaders["demo-cp-3"] = "id-demo-cp-3"
 
     with pytest.raises(OxideError, match="leader"):
         _upgrade(living, "demo-cp-2")
 
-    assert not [entry for entry in nodes.done if entry.startswith("cordon")]
+    assert not [action for action in nodes.done if action.startswith("cordon")]
 
 
 def test_an_etcd_snapshot_waits_until_the_other_members_are_healthy(
-    living: Living, nodes: UnlikeNodes, tmp_path: Path
+    living: Living, nodes: MixedCluster, tmp_path: Path
 ) -> None:
-    nodes.sick = {"demo-cp-3"}
+    nodes.unhealthy_members = {"demo-cp-3"}
 
     def heals() -> None:
-        nodes.sick = set()
+        nodes.unhealthy_members = set()
         nodes.done.append("demo-cp-3 is healthy")
 
     nodes.clock.after(100, heals)
     _upgrade(living, "demo-cp-2", etcd_snapshot_directory=str(tmp_path / "kept"))
 
-    done = [entry for entry in nodes.done if entry != "look up"]
-    assert done[:3] == ["demo-cp-3 is healthy", "snapshot of etcd 3.6", "cordon demo-cp-2"]
+    actions = [action for action in nodes.done if action != "look up"]
+    assert actions[:3] == ["demo-cp-3 is healthy", "snapshot of etcd 3.6", "cordon demo-cp-2"]
 
 
-def test_the_snapshot_before_a_way_back_is_one_that_the_older_etcd_can_restore(
-    living: Living, nodes: UnlikeNodes, tmp_path: Path
+def test_a_rollback_takes_a_snapshot_that_the_older_etcd_can_restore(
+    living: Living, nodes: MixedCluster, tmp_path: Path
 ) -> None:
     nodes.versions.update(dict.fromkeys(nodes.versions, "v1.14.8"))
     nodes.etcd.follow()
@@ -105,11 +105,11 @@ def test_the_snapshot_before_a_way_back_is_one_that_the_older_etcd_can_restore(
     after = {**before, "talos_version": "v1.13.9", "etcd_snapshot_directory": str(tmp_path)}
     DictLifeCycle(NodeLifeCycle()).update("demo-cp-1", before, after)
 
-    assert [entry for entry in nodes.done if "snapshot" in entry] == ["snapshot of etcd 3.6"]
+    assert [action for action in nodes.done if "snapshot" in action] == ["snapshot of etcd 3.6"]
 
 
 def test_a_rolling_update_stops_at_a_control_plane_whose_scheduler_is_not_ready(
-    living: Living, nodes: UnlikeNodes
+    living: Living, nodes: MixedCluster
 ) -> None:
     name = "demo-cp-1"
     nodes.unready_pods = {f"kube-scheduler-{name}"}
@@ -118,7 +118,7 @@ def test_a_rolling_update_stops_at_a_control_plane_whose_scheduler_is_not_ready(
         update(living, name, node_timeout=20.0, **config(name, **LABELS))
 
 
-def test_a_control_plane_that_joins_etcd_again_while_it_leaves_is_no_member_afterwards(
+def test_a_member_that_rejoins_etcd_during_its_removal_is_removed_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """
@@ -130,7 +130,7 @@ def test_a_control_plane_that_joins_etcd_again_while_it_leaves_is_no_member_afte
     def joins() -> None:
         cluster.members["demo-cp-3"] = "10.0.0.13"
 
-    cluster.during["reset"] = joins
+    cluster.before_call["reset"] = joins
     DictLifeCycle(RosterLifeCycle()).update("demo", roster_props(3, 0), roster_props(2, 0))
 
     assert "reset demo-cp-3 hard" in cluster.done

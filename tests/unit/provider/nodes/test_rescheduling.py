@@ -8,7 +8,7 @@ from oxide_components.clients.kubernetes.scheduling import Place
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL
 from oxide_components.common.facts.nodes import PlannedNode
 from oxide_components.errors import UntouchedError
-from oxide_components.provider.nodes import rescheduling as places
+from oxide_components.provider.nodes import rescheduling
 from oxide_components.provider.nodes.rescheduling import (
     Answer,
     Change,
@@ -28,7 +28,7 @@ from tests.support.scheduling import (
 )
 
 
-def _left(api: Api, *coming: Place) -> Placement:
+def _after_removal(api: Api, *coming: Place) -> Placement:
     return placement(api, [OLD], Change(coming=coming))
 
 
@@ -50,9 +50,9 @@ def _answer(api: Api, change: Change | None = None, *, comes_back: bool = False)
     ids=["same-location", "elsewhere", "tainted", "workers-0", "workers-0-elsewhere"],
 )
 def test_a_volume_binds_its_pod_to_a_location(others: list[Any], needs: str | None) -> None:
-    found = _left(Api([pod_object(claim="data")], others))
+    forecast = _after_removal(Api([pod_object(claim="data")], others))
 
-    reason = found.never_reason()
+    reason = forecast.never_reason()
 
     assert bool(reason) is bool(needs)
     if reason:
@@ -81,15 +81,15 @@ def _other(*taints: str, ready: str = "True", **spec: Any) -> dict[str, Any]:
         (_other("gpu", ready="Unknown"), Answer.NEVER, ""),
     ],
 )
-def test_broken_nodes_are_not_the_same_as_no_nodes(
+def test_an_unhealthy_node_blocks_a_pod_for_now_and_a_users_taint_for_good(
     other: dict[str, Any], answer: Answer, problem: str, comes_back: bool
 ) -> None:
     api = Api([pod_object()], [node_object("demo-cp-1", "nbg1", "cp"), other])
-    found = placement(api, [OLD], comes_back=comes_back)
+    forecast = placement(api, [OLD], comes_back=comes_back)
 
-    assert [one.answer for one in found.verdicts] == [answer]
-    assert problem in (found.not_now_reason() or "")
-    assert found.staying == ["shop/db-0"] * (answer is Answer.NEVER)
+    assert [verdict.answer for verdict in forecast.verdicts] == [answer]
+    assert problem in (forecast.not_now_reason() or "")
+    assert forecast.staying == ["shop/db-0"] * (answer is Answer.NEVER)
 
 
 def test_a_pod_moves_to_a_node_whose_taint_it_tolerates() -> None:
@@ -104,19 +104,19 @@ def test_a_node_that_is_removed_too_accepts_no_pods() -> None:
     )
 
 
-def test_a_worker_without_a_node_object_is_broken_and_not_absent() -> None:
+def test_a_worker_without_a_node_object_counts_as_temporarily_unavailable() -> None:
     missing = PlannedNode(name="demo-worker-1", role="worker", pool="worker", index=1)
-    found = placement(Api([pod_object()], []), [OLD], Change(staying=[missing]))
+    forecast = placement(Api([pod_object()], []), [OLD], Change(staying=[missing]))
 
-    assert "demo-worker-1 is not in the cluster" in str(found.not_now_reason())
+    assert "demo-worker-1 is not in the cluster" in str(forecast.not_now_reason())
 
 
 def test_the_last_workers_can_be_removed_unless_only_tainted_workers_remain() -> None:
     """Control planes become schedulable only in a cluster without fixed workers."""
     control_plane = node_object("demo-cp-1", "nbg1", "cp", **{"oxide/pool": "cp"})
 
-    assert _left(Api([pod_object()], [control_plane])).never_reason() is None
-    reason = _left(Api([pod_object()], [control_plane, _other("gpu")])).never_reason()
+    assert _after_removal(Api([pod_object()], [control_plane])).never_reason() is None
+    reason = _after_removal(Api([pod_object()], [control_plane, _other("gpu")])).never_reason()
     assert "pod shop/db-0 (every other node has a taint" in str(reason)
 
 
@@ -160,28 +160,28 @@ def test_selectors_bind_pods_as_the_scheduler_reads_them(
 ) -> None:
     other = node_object("demo-worker-1", pool="web")
 
-    assert bool(_left(Api([pod_object(**spec)], [other])).pods(Answer.NEVER)) is is_bound
+    assert bool(_after_removal(Api([pod_object(**spec)], [other])).pods(Answer.NEVER)) is is_bound
 
 
-def test_one_node_has_to_have_all_that_binds_a_pod() -> None:
+def test_a_single_node_must_satisfy_all_constraints_of_a_pod() -> None:
     pod = pod_object(claim="data", nodeSelector={"pool": "web"})
     near = node_object("demo-worker-1", "nbg1")
     far = node_object("demo-web-1", pool="web")
-    assert _left(Api([pod], [near, far])).pods(Answer.NEVER)
+    assert _after_removal(Api([pod], [near, far])).pods(Answer.NEVER)
 
     near["metadata"]["labels"]["pool"] = "web"
-    assert not _left(Api([pod], [near, far])).pods(Answer.NEVER)
+    assert not _after_removal(Api([pod], [near, far])).pods(Answer.NEVER)
 
 
-def test_a_node_on_which_the_storage_driver_has_yet_to_start_is_a_place() -> None:
+def test_a_node_without_the_csi_location_label_can_accept_a_volume() -> None:
     """The cloud controller has set its location by then."""
     new = node_object("demo-worker-1", "nbg1")
     del new["metadata"]["labels"][LOCATION]
 
-    assert not _left(Api([pod_object(claim="data")], [new])).pods(Answer.NEVER)
+    assert not _after_removal(Api([pod_object(claim="data")], [new])).pods(Answer.NEVER)
 
 
-def test_a_node_whose_autoscaled_pool_leaves_as_well_is_no_place() -> None:
+def test_a_node_of_a_removed_autoscaled_pool_accepts_no_pods() -> None:
     group = "demo-burst-1a2b"
     api: Any = Api(
         [pod_object(claim="data")], [node_object(f"{group}-7", "nbg1", **{NODE_GROUP_LABEL: group})]
@@ -192,22 +192,27 @@ def test_a_node_whose_autoscaled_pool_leaves_as_well_is_no_place() -> None:
     assert placement(api, [OLD], Change(ended_groups=[group])).pods(Answer.NEVER)
 
 
-@pytest.mark.parametrize(("location", "has_place"), [("nbg1", True), ("fsn1", False), ("", True)])
-def test_nodes_to_come_count_by_their_location(location: str, has_place: bool) -> None:
+@pytest.mark.parametrize(
+    ("location", "is_schedulable"), [("nbg1", True), ("fsn1", False), ("", True)]
+)
+def test_planned_nodes_are_matched_by_their_location(location: str, is_schedulable: bool) -> None:
     zone = _affinity(selector_terms("nbg1-dc3", key=ZONE))
     api = Api(
         [pod_object(claim="data", nodeSelector={"disk": "fast"}, **zone)],
         [node_object("demo-worker-1")],
     )
 
-    assert bool(_left(api, Place.planned(location, "db")).pods(Answer.NEVER)) is not has_place
+    assert (
+        bool(_after_removal(api, Place.planned(location, "db")).pods(Answer.NEVER))
+        is not is_schedulable
+    )
 
 
-def test_an_empty_autoscaled_pool_is_a_place() -> None:
+def test_an_empty_autoscaled_pool_can_accept_pods() -> None:
     api = Api([pod_object(claim="data")], [node_object("demo-worker-1")])
     api.groups = ["--nodes=0:3:cx33:nbg1:demo-burst-1a2b"]
 
-    assert _left(api).pods(Answer.NEVER) == []
+    assert _after_removal(api).pods(Answer.NEVER) == []
     assert placement(api, [OLD], Change(ended_groups=["demo-burst-1a2b"])).pods(Answer.NEVER)
 
 
@@ -230,32 +235,32 @@ def test_the_fallback_groups_of_a_pool_share_its_change(change: Change) -> None:
     assert placement(api, [OLD], change).pods(Answer.NEVER)
 
 
-def test_the_advised_drain_works_beside_a_pod_without_a_controller() -> None:
-    lone = pod_object("lone")
-    del lone["metadata"]["ownerReferences"]
+def test_the_advised_drain_has_force_if_a_pod_has_no_controller() -> None:
+    bare_pod = pod_object("lone")
+    del bare_pod["metadata"]["ownerReferences"]
 
     assert (
-        _left(Api([pod_object(claim="data"), lone], [node_object("demo-worker-1")]))
+        _after_removal(Api([pod_object(claim="data"), bare_pod], [node_object("demo-worker-1")]))
         .never_reason()
         .endswith(" --force`")
     )
 
 
-def test_claims_that_nothing_uses_and_pods_without_a_controller_are_told_and_reject_nothing() -> (
-    None
-):
-    lone = pod_object("debug")
-    gone = pod_object("gone", claim="data")
-    del lone["metadata"]["ownerReferences"]
-    gone["metadata"]["deletionTimestamp"] = "now"
+def test_unused_pvcs_and_bare_pods_are_reported_but_block_nothing() -> None:
+    bare_pod = pod_object("debug")
+    terminating_pod = pod_object("gone", claim="data")
+    del bare_pod["metadata"]["ownerReferences"]
+    terminating_pod["metadata"]["deletionTimestamp"] = "now"
     volumes = [
         volume_object("data"),
         volume_object("other", "fsn1"),
         volume_object("old", phase="Released"),
     ]
-    found = _left(Api([lone, gone], [node_object("demo-worker-1")], volumes))
+    forecast = _after_removal(
+        Api([bare_pod, terminating_pod], [node_object("demo-worker-1")], volumes)
+    )
 
-    assert (found.verdicts, found.claims, found.lone_pods) == (
+    assert (forecast.verdicts, forecast.claims, forecast.lone_pods) == (
         [],
         ["shop/data"],
         ["pod shop/debug"],
@@ -270,43 +275,47 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     return now
 
 
-def test_a_new_node_gets_time_to_tell_its_location(clock: list[float]) -> None:
+def test_the_check_waits_for_the_location_labels_of_a_new_node(clock: list[float]) -> None:
     new = node_object("demo-db-g2-1", "nbg1")
-    told = dict(new["metadata"]["labels"])
+    labels = dict(new["metadata"]["labels"])
     new["metadata"]["labels"].clear()
     api: Any = Api([pod_object(claim="data")], [new])
-    api.silent = 1
-    look = api.items
+    api.timeouts_left = 1
+    original_items = api.items
 
     def items(path: str) -> list[Any]:
         if clock[0] > 20:
-            new["metadata"]["labels"].update(told)
-        return list(look(path))
+            new["metadata"]["labels"].update(labels)
+        return list(original_items(path))
 
     api.items = items
-    places.refuse_left_behind(api, [OLD], Change(), None)
+    rescheduling.refuse_left_behind(api, [OLD], Change(), None)
     assert 20 < clock[0] < 30
 
 
-def test_a_dead_node_is_no_place_and_gets_time_to_come_back(clock: list[float]) -> None:
+def test_the_check_waits_for_a_not_ready_node_before_rejecting_the_removal(
+    clock: list[float],
+) -> None:
     dead = node_object("demo-db-2", "nbg1")
     dead["status"]["conditions"][0]["status"] = "Unknown"
     api: Any = Api([pod_object(claim="data")], [node_object("demo-worker-1"), dead])
     assert _answer(api) is Answer.NOT_NOW
     with pytest.raises(LeftBehindError):
-        places.refuse_left_behind(api, [OLD], Change(), None)
-    assert clock[0] == places.PLACE_TIMEOUT
+        rescheduling.refuse_left_behind(api, [OLD], Change(), None)
+    assert clock[0] == rescheduling.PLACE_TIMEOUT
 
 
-def test_where_all_locations_are_known_the_rejection_comes_at_once(clock: list[float]) -> None:
+def test_a_removal_is_rejected_without_waiting_if_all_locations_are_known(
+    clock: list[float],
+) -> None:
     api: Any = Api([pod_object(claim="data")], [node_object("demo-worker-1")])
     with pytest.raises(LeftBehindError, match=r"No node could run pod shop/db-0 .*Nothing was"):
-        places.refuse_left_behind(api, [OLD], Change(), None)
+        rescheduling.refuse_left_behind(api, [OLD], Change(), None)
     assert clock == [0]
 
-    api.silent = 10**6
+    api.timeouts_left = 10**6
     with pytest.raises(UntouchedError, match="Cannot check with the Kubernetes API whether"):
-        places.refuse_left_behind(api, [OLD], Change(), None)
+        rescheduling.refuse_left_behind(api, [OLD], Change(), None)
 
 
 def _local(claim: str, key: str = "kubernetes.io/hostname", *values: str, **spec: Any) -> Any:
@@ -332,26 +341,29 @@ def test_a_local_volume_blocks_the_removal_until_its_pvc_is_deleted(
 ) -> None:
     api = Api(pods, [_other()], [volume])
     api.groups = ["--nodes=0:3:cx33:nbg1:demo-burst-1a2b"]
-    reason = str(_left(api, Place.planned("nbg1", "db")).never_reason())
+    reason = str(_after_removal(api, Place.planned("nbg1", "db")).never_reason())
 
     assert f"PVC shop/data would be erased: it is on the local disk of {OLD}" in reason
     assert "`kubectl -n shop delete pvc data`" in reason
     assert not placement(api, [OLD], comes_back=True).erased
-    assert _left(Api([], [_other()], [{**volume, "status": {"phase": "Released"}}])).erased == {}
+    assert (
+        _after_removal(Api([], [_other()], [{**volume, "status": {"phase": "Released"}}])).erased
+        == {}
+    )
 
 
 def test_a_local_volume_blocks_the_removal_of_a_server_whose_node_object_is_deleted() -> None:
     api = Api([], [_other()], [_local("data", local={})])
     del api.answers["/api/v1/nodes"][0]
 
-    assert _left(api).erased == {("shop", "data"): OLD}
+    assert _after_removal(api).erased == {("shop", "data"): OLD}
 
 
 def test_a_host_path_volume_without_affinity_is_where_its_pod_runs() -> None:
     volume = _local("data", hostPath={}, nodeAffinity=None)
 
-    assert _left(Api([pod_object(claim="data")], [_other()], [volume])).erased
-    assert not _left(Api([], [_other()], [volume])).erased
+    assert _after_removal(Api([pod_object(claim="data")], [_other()], [volume])).erased
+    assert not _after_removal(Api([], [_other()], [volume])).erased
 
 
 def test_volumes_that_are_elsewhere_replicated_or_ephemeral_block_nothing() -> None:
@@ -366,4 +378,4 @@ def test_volumes_that_are_elsewhere_replicated_or_ephemeral_block_nothing() -> N
     pod = pod_object()
     pod["spec"]["volumes"] = [{"name": "scratch", "ephemeral": {}}]
 
-    assert _left(Api([pod], [other], volumes)).never_reason() is None
+    assert _after_removal(Api([pod], [other], volumes)).never_reason() is None

@@ -19,10 +19,14 @@ NEW = "1.36.1"
 
 @pytest.fixture
 def _runs_old(monkeypatch: pytest.MonkeyPatch, offline: None) -> None:
-    real = recording._ProviderMocks.call
+    original_call = recording._ProviderMocks.call
 
     def call(mocks: Any, args: Any) -> Any:
-        return {"version": OLD} if args.token == RunningKubernetes.type_token else real(mocks, args)
+        return (
+            {"version": OLD}
+            if args.token == RunningKubernetes.type_token
+            else original_call(mocks, args)
+        )
 
     monkeypatch.setattr(recording._ProviderMocks, "call", call)
     monkeypatch.setitem(recording.IDENTITY, "kubernetes_version", NEW)
@@ -71,7 +75,7 @@ def test_autoscaled_and_separate_pools_get_no_version_before_the_api_servers(
         ({}, {}, NEW),
     ],
 )
-def test_if_no_control_plane_has_a_server_the_last_run_decides(
+def test_without_control_plane_servers_the_version_comes_from_the_last_run(
     monkeypatch: pytest.MonkeyPatch,
     last_run: dict[str, str],
     this_run: dict[str, str],
@@ -80,9 +84,9 @@ def test_if_no_control_plane_has_a_server_the_last_run_decides(
     monkeypatch.setattr(running_kubernetes, "_oldest_api_server", lambda *_, **__: None)
     monkeypatch.setattr(running_kubernetes, "_servers", lambda _: [])
     life_cycle = DictLifeCycle(RunningKubernetesLifeCycle())
-    given = {"cluster_name": "demo", "version": NEW}
+    inputs = {"cluster_name": "demo", "version": NEW}
 
-    checked = life_cycle.check({**given, "running": OLD, **last_run}, given | this_run)
+    checked = life_cycle.check({**inputs, "running": OLD, **last_run}, inputs | this_run)
 
-    assert life_cycle.call(given) == {"version": version}
+    assert life_cycle.call(inputs) == {"version": version}
     assert checked.inputs["running"] == OLD

@@ -22,21 +22,21 @@ class _Api:
     def __init__(self, *present: dict[str, str]) -> None:
         self.taints: list[dict[str, str]] = list(present)
         self.version = 1
-        self.interferences: list[dict[str, str]] = []
+        self.concurrent_taints: list[dict[str, str]] = []
         self.exists = True
         self.patches = 0
 
     def node(self, name: str) -> KubeNode | None:
         if not self.exists:
             return None
-        found = {
+        node = {
             "metadata": {"name": name, "resourceVersion": str(self.version)},
             "spec": {"taints": list(self.taints)} if self.taints else {},
         }
-        if self.interferences:
-            self.taints.append(self.interferences.pop())
+        if self.concurrent_taints:
+            self.taints.append(self.concurrent_taints.pop())
             self.version += 1
-        return KubeNode(found)
+        return KubeNode(node)
 
     def patch_node(self, name: str, patch: dict[str, Any]) -> bool:
         self.patches += 1
@@ -68,7 +68,7 @@ def _replace(api: _Api, before: list[str], after: str) -> None:
     taints.replace(node_api, "demo-worker-1", None, before=before, after=after)
 
 
-def test_ours_are_replaced_and_foreign_ones_stay() -> None:
+def test_oxides_taints_are_replaced_and_foreign_taints_are_kept() -> None:
     api = _Api(FOREIGN, _taint("old"), _taint("kept", "1"))
     _replace(
         api,
@@ -79,14 +79,14 @@ def test_ours_are_replaced_and_foreign_ones_stay() -> None:
     assert api.taints == [FOREIGN, _taint("kept", "2"), _taint("new")]
 
 
-def test_the_last_taint_goes() -> None:
+def test_the_last_taint_can_be_removed() -> None:
     api = _Api(_taint("old"))
     _replace(api, [_config(_taint("old"))], _config())
 
     assert api.taints == []
 
 
-def test_a_taint_that_is_there_already_is_not_doubled() -> None:
+def test_an_existing_taint_is_overwritten_and_not_duplicated() -> None:
     api = _Api(_taint("new", "of somebody"))
     _replace(api, [_config()], _config(_taint("new", "ours")))
 
@@ -117,25 +117,25 @@ def test_taints_of_an_earlier_server_are_set_again_although_the_config_has_not_c
     assert _taint("ours") in api.taints
 
 
-def test_what_any_earlier_config_may_have_left_goes() -> None:
+def test_taints_of_all_earlier_configs_are_removed() -> None:
     api = _Api(_taint("failed"))
     _replace(api, [_config(_taint("live")), _config(_taint("failed"))], _config(_taint("live")))
 
     assert api.taints == [_taint("live")]
 
 
-def test_a_change_of_another_user_in_between_is_kept() -> None:
+def test_concurrently_added_taints_are_kept() -> None:
     api = _Api(_taint("old"))
-    api.interferences = [FOREIGN, _taint("other")]
+    api.concurrent_taints = [FOREIGN, _taint("other")]
     _replace(api, [_config(_taint("old"))], _config(_taint("new")))
 
     assert api.taints == [_taint("other"), FOREIGN, _taint("new")]
     assert api.patches == 3
 
 
-def test_a_node_that_keeps_changing_fails_in_the_end() -> None:
+def test_endless_patch_conflicts_end_in_a_timeout() -> None:
     api = _Api()
-    api.interferences = [_taint(f"other-{i}") for i in range(500)]
+    api.concurrent_taints = [_taint(f"other-{i}") for i in range(500)]
 
     with pytest.raises(OxideError, match=r"taints of demo-worker-1 after 60 s: .*modified"):
         _replace(api, [_config()], _config(_taint("new")))
@@ -145,7 +145,7 @@ def test_a_node_that_keeps_changing_fails_in_the_end() -> None:
 
 def test_ctrl_c_ends_the_attempts(monkeypatch: pytest.MonkeyPatch) -> None:
     api = _Api()
-    api.interferences = [_taint(f"other-{i}") for i in range(50)]
+    api.concurrent_taints = [_taint(f"other-{i}") for i in range(50)]
     monkeypatch.setattr(progress, "is_interrupted", lambda: api.patches > 0)
 
     with pytest.raises(
@@ -156,7 +156,7 @@ def test_ctrl_c_ends_the_attempts(monkeypatch: pytest.MonkeyPatch) -> None:
     assert api.patches == 1
 
 
-def test_a_node_that_is_gone_has_no_taints() -> None:
+def test_a_deleted_node_is_not_patched() -> None:
     api = _Api()
     api.exists = False
     _replace(api, [_config(_taint("old"))], _config())

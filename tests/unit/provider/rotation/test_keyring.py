@@ -44,23 +44,26 @@ def _certificates(*texts: str) -> list[x509.Certificate]:
     return x509.load_pem_x509_certificates(b"".join(map(base64.b64decode, texts)))
 
 
-def _works(client: dict[str, str], section: dict[str, Any]) -> bool:
+def _trust_each_other(client: dict[str, str], section: dict[str, Any]) -> bool:
     """Whether a client and a node accept each other."""
     (issuing,) = _certificates(section["ca"]["crt"])
     accepted = _certificates(
-        *(one["crt"] for one in (section["ca"], *section.get("acceptedCAs", ())))
+        *(ca["crt"] for ca in (section["ca"], *section.get("acceptedCAs", ())))
     )
-    (shown,) = _certificates(client["client_certificate"])
-    issuers = [one for one in accepted if one.subject == shown.issuer]
-    for one in issuers:
-        shown.verify_directly_issued_by(one)
+    (client_certificate,) = _certificates(client["client_certificate"])
+    issuers = [ca for ca in accepted if ca.subject == client_certificate.issuer]
+    for ca in issuers:
+        client_certificate.verify_directly_issued_by(ca)
     return bool(issuers) and issuing in _certificates(client["ca_certificate"])
 
 
 def _reaches(keys: Keyring, node: Keyring | None) -> list[bool]:
     client = keys.client_configuration()
     document = go_yaml.load(config(node))
-    return [_works(client, document["machine"]), _works(client["rotation"], document["cluster"])]
+    return [
+        _trust_each_other(client, document["machine"]),
+        _trust_each_other(client["rotation"], document["cluster"]),
+    ]
 
 
 def test_credentials_work_from_the_start_of_their_pass_to_the_end_of_the_next() -> None:
@@ -84,7 +87,7 @@ def test_kubelets_of_workers_leave_the_old_ca_before_the_api_servers_do() -> Non
 
 @pytest.mark.parametrize("role", ["control-plane", "worker"])
 def test_a_node_can_get_the_next_pass_and_never_an_earlier_one(role: str) -> None:
-    for before, after in pairwise(config(one, role) for one in (None, *STAGES)):
+    for before, after in pairwise(config(keyring, role) for keyring in (None, *STAGES)):
         assert drift(before, after) is None
         assert outdated_reason(before, after) is None
         assert "has newer CAs" in (outdated_reason(after, before) or "")
@@ -100,11 +103,11 @@ def test_a_node_that_has_missed_a_pass_or_has_other_secrets_is_not_changed() -> 
 
 
 def test_saved_secrets_have_the_new_cas_from_the_first_pass_on() -> None:
-    saved = [one.lasting_secrets(ORIGINAL) for one in SECOND]
+    saved = [keyring.lasting_secrets(ORIGINAL) for keyring in SECOND]
 
     assert saved[0] == saved[1] == saved[2]
     assert saved[0].keys() == ORIGINAL.keys()
-    changed = {name for name, one in saved[0]["certs"].items() if one != ORIGINAL["certs"][name]}
+    changed = {name for name, ca in saved[0]["certs"].items() if ca != ORIGINAL["certs"][name]}
     assert changed == {"os", "k8s", "k8s_aggregator"}
 
 

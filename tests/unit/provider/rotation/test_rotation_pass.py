@@ -44,8 +44,8 @@ class Stack:
         self.settings = {"cluster_name": "demo", "generation": 2, "first_generation": 1}
         self.stages: dict[str, str | None] = {"own": None, "other": None}
         self.down: set[str] = set()
-        self.note: Any = None
-        self.is_silent = False
+        self.config_map: Any = None
+        self.is_unreachable = False
         self.members = [etcd.Member(id="a1", name="own", address="10.0.0.11")]
         monkeypatch.setattr(etcd, "members", lambda *_: self.members)
         monkeypatch.setattr(progress, "Talosctl", nullcontext)
@@ -69,14 +69,14 @@ class Stack:
         return stage
 
     def _answer(self, _: str, method: str, path: str, body: Any, *__: object) -> tuple[int, bytes]:
-        if self.is_silent:
+        if self.is_unreachable:
             raise TimeoutError("timed out")
-        found: Any = {"items": []}
+        response: Any = {"items": []}
         if path == "/api/v1/nodes":
-            found = {"items": list(map(self._node, self.stages))}
+            response = {"items": list(map(self._node, self.stages))}
         elif "configmaps" in path and method != "DELETE":
-            found = self.note = body or self.note
-        return (200, json.dumps(found).encode()) if found else (404, b"{}")
+            response = self.config_map = body or self.config_map
+        return (200, json.dumps(response).encode()) if response else (404, b"{}")
 
     def _node(self, name: str) -> dict[str, Any]:
         ready = {"type": "Ready", "status": str(name not in self.down)}
@@ -105,12 +105,12 @@ def test_each_run_does_one_pass_with_the_same_keys(stack: Stack) -> None:
     assert stack.last.outputs["is_complete"]
 
 
-def test_a_run_that_has_not_reached_its_end_is_repeated(stack: Stack) -> None:
+def test_an_interrupted_pass_is_repeated(stack: Stack) -> None:
     for stage in ("2-accept", "2-issue", "2"):
         assert [stack.start("own"), stack.start("own", "other"), stack.up()] == [stage] * 3
 
 
-def test_a_node_of_another_program_holds_every_pass(stack: Stack) -> None:
+def test_an_outdated_node_of_another_program_blocks_every_pass(stack: Stack) -> None:
     for stage in ("2-accept", "2-issue", "2"):
         assert stack.up("own") == stage
         with pytest.raises(FailedError, match="has not reached other"):
@@ -124,7 +124,7 @@ def test_a_node_of_another_program_holds_every_pass(stack: Stack) -> None:
 
 @pytest.mark.parametrize("passes", [0, 1, 2])
 @pytest.mark.parametrize("name", ["own", "other"])
-def test_a_node_without_a_node_object_holds_every_pass(
+def test_a_node_without_a_node_object_blocks_every_pass(
     stack: Stack, cloud: Client, name: str, passes: int
 ) -> None:
     """The stack declares `own`. Only its server shows that another program manages `other`."""
@@ -142,7 +142,7 @@ def test_a_node_without_a_node_object_holds_every_pass(
     assert stack.last.outputs["is_complete"]
 
 
-def test_an_etcd_member_that_is_no_node_holds_the_pass(stack: Stack) -> None:
+def test_an_etcd_member_without_a_node_blocks_the_pass(stack: Stack) -> None:
     stack.members.append(etcd.Member(id="b2", name="stray", address="10.0.0.12"))
     stack.up()
     with pytest.raises(FailedError, match=r"`talosctl -n 10\.0\.0\.11 etcd remove-member b2`"):
@@ -152,7 +152,7 @@ def test_an_etcd_member_that_is_no_node_holds_the_pass(stack: Stack) -> None:
     assert [stack.up(), stack.up()] == ["2-accept", "2-issue"]
 
 
-def test_servers_that_are_no_nodes_hold_no_pass(stack: Stack, cloud: Client) -> None:
+def test_servers_that_are_not_nodes_block_no_pass(stack: Stack, cloud: Client) -> None:
     """Pulumi deletes the server of a removed node only after the pass."""
     new_server(cloud, "removed", labels={**naming.labels("demo"), naming.LABEL_STACK: "oxide.dev"})
     new_server(cloud, "builder", labels={**naming.labels("demo"), naming.LABEL_IMAGE: "x86"})
@@ -163,10 +163,10 @@ def test_servers_that_are_no_nodes_hold_no_pass(stack: Stack, cloud: Client) -> 
 
 def test_no_pass_starts_in_a_cluster_that_needs_repair(stack: Stack) -> None:
     stack.up()
-    stack.is_silent = True
+    stack.is_unreachable = True
     assert stack.start() == "2-accept"
 
-    stack.is_silent = False
+    stack.is_unreachable = False
     stack.down = {"own"}
     with pytest.raises(FailedError, match="not all nodes are Ready: own"):
         stack.up()

@@ -25,7 +25,7 @@ PROPS: dict[str, Any] = {
 }
 
 
-def _in(network: int, address: str) -> Any:
+def _attachment(network: int, address: str) -> Any:
     return SimpleNamespace(network=SimpleNamespace(id=network), ip=address)
 
 
@@ -40,9 +40,9 @@ class Cloud:
         """Load balancers that were detached from a network."""
         self.stuck: set[str] = set()
         """Load balancers whose deletion fails after it has begun."""
-        self.alive: list[Any] = []
-        """Servers."""
-        self.volume_objects = [self.thing("pvc-1", size=12, server=None, id=21, labels={})]
+        self.server_objects: list[Any] = []
+        """Servers that have not been deleted."""
+        self.volume_objects = [self.resource("pvc-1", size=12, server=None, id=21, labels={})]
         self.balancer_objects = [
             self.balancer("ours", 7, "10.0.1.9"),
             self.balancer("other-subnet", 7, "10.0.3.9"),
@@ -60,37 +60,39 @@ class Cloud:
         self.routes = ["10.0.16.128/25", "192.168.0.0/24"]
         """Destinations of the network's routes."""
 
-    def thing(self, name: str, **fields: Any) -> Any:
-        found = SimpleNamespace(name=name, protection={"delete": False}, **fields)
+    def resource(self, name: str, **fields: Any) -> Any:
+        resource = SimpleNamespace(name=name, protection={"delete": False}, **fields)
 
         def delete() -> Any:
-            if found.protection["delete"]:
+            if resource.protection["delete"]:
                 raise APIException("protected", "the resource is protected", {})
             self.deleted.append(name)
-            self.alive = [server for server in self.alive if server.name != name]
+            self.server_objects = [server for server in self.server_objects if server.name != name]
             return SimpleNamespace(status="success", wait_until_finished=lambda: None)
 
-        found.delete = delete
-        return found
+        resource.delete = delete
+        return resource
 
     def server(self, name: str, address: str, network: int = 7, **labels: str) -> Any:
-        made = self.thing(
+        server = self.resource(
             name,
-            id=len(self.alive),
+            id=len(self.server_objects),
             labels=labels,
-            private_net=[_in(network, address)],
+            private_net=[_attachment(network, address)],
             status="running",
             STATUS_RUNNING="running",
         )
-        self.alive.append(made)
-        return made
+        self.server_objects.append(server)
+        return server
 
     def balancer(self, name: str, network: int, address: str) -> Any:
         public = SimpleNamespace(ipv4=SimpleNamespace(ip="192.0.2.31"))
-        found = self.thing(name, id=31, private_net=[_in(network, address)], public_net=public)
-        found.labels = {"hcloud-ccm/service-uid": name}
-        found.targets = []
-        begin = found.delete
+        balancer = self.resource(
+            name, id=31, private_net=[_attachment(network, address)], public_net=public
+        )
+        balancer.labels = {"hcloud-ccm/service-uid": name}
+        balancer.targets = []
+        start_deletion = balancer.delete
 
         def finish() -> None:
             if name in self.stuck:
@@ -98,19 +100,19 @@ class Cloud:
             self.finished.append(name)
 
         def delete() -> Any:
-            begin()
+            start_deletion()
             return SimpleNamespace(action=SimpleNamespace(wait_until_finished=finish))
 
         def detach(network: Any) -> Any:
             self.detached.append((name, network.id))
             return SimpleNamespace(wait_until_finished=lambda: None)
 
-        found.delete = delete
-        found.detach_from_network = detach
-        return found
+        balancer.delete = delete
+        balancer.detach_from_network = detach
+        return balancer
 
     def _servers(self, *, label_selector: None) -> list[Any]:
-        return self.alive
+        return self.server_objects
 
     def _listed(self, objects: list[Any]) -> Any:
         def get_all(*, label_selector: str) -> list[Any]:
@@ -128,21 +130,21 @@ class Cloud:
             self.deleted.append(route.destination)
             return SimpleNamespace(wait_until_finished=lambda: None)
 
-        routes = [SimpleNamespace(destination=one, gateway="10.0.1.2") for one in self.routes]
+        routes = [SimpleNamespace(destination=cidr, gateway="10.0.1.2") for cidr in self.routes]
         return SimpleNamespace(routes=routes, delete_route=delete_route)
 
 
 @pytest.fixture
 def cloud(monkeypatch: pytest.MonkeyPatch) -> Cloud:
-    made = Cloud()
-    monkeypatch.setattr(hetzner_api, "client", lambda *_: made)
-    monkeypatch.setattr(hetzner_api, "lookup_client", lambda *_: made)
+    cloud = Cloud()
+    monkeypatch.setattr(hetzner_api, "client", lambda *_: cloud)
+    monkeypatch.setattr(hetzner_api, "lookup_client", lambda *_: cloud)
     monkeypatch.setattr(cloud_cleanup, "GONE_TIMEOUT", 0.0)
-    return made
+    return cloud
 
 
 @pytest.fixture
-def said(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+def messages(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     lines: list[str] = []
     for name in ("log_info", "log_warning", "log_progress"):
         monkeypatch.setattr(cloud_cleanup, name, lambda _urn, text: lines.append(text))
@@ -153,17 +155,19 @@ def destroy(**changes: Any) -> None:
     DictLifeCycle(CloudCleanupLifeCycle()).delete("demo", {**PROPS, **changes})
 
 
-def test_only_what_lies_in_the_clusters_own_subnets_goes(cloud: Cloud, said: list[str]) -> None:
+def test_a_destroy_deletes_only_the_clusters_load_balancers_and_routes(
+    cloud: Cloud, messages: list[str]
+) -> None:
     destroy()
 
     assert cloud.deleted == ["ours", "10.0.16.128/25"]
     assert cloud.selectors == ["hcloud-ccm/service-uid", "cluster=demo,network=7"]
-    (kept,) = (line for line in said if "volume" in line)
+    (kept,) = (line for line in messages if "volume" in line)
     assert "pvc-1 (12 GB)" in kept
     assert "hcloud volume delete 21" in kept
 
 
-def test_the_default_route_of_a_shared_network_stays(cloud: Cloud, said: list[str]) -> None:
+def test_the_default_route_of_a_shared_network_stays(cloud: Cloud, messages: list[str]) -> None:
     """It also covers the pod CIDR, and other servers reach the internet through it."""
     cloud.routes.append("0.0.0.0/0")
 
@@ -172,8 +176,8 @@ def test_the_default_route_of_a_shared_network_stays(cloud: Cloud, said: list[st
     assert cloud.deleted == ["ours", "10.0.16.128/25"]
 
 
-def test_the_subnets_may_go_only_once_hetzner_is_done_with_the_load_balancers(
-    cloud: Cloud, said: list[str]
+def test_a_destroy_waits_for_the_deletion_of_load_balancers(
+    cloud: Cloud, messages: list[str]
 ) -> None:
     destroy()
     assert cloud.finished == ["ours"]
@@ -183,16 +187,16 @@ def test_the_subnets_may_go_only_once_hetzner_is_done_with_the_load_balancers(
         destroy()
 
 
-def test_volumes_go_where_that_is_wanted(cloud: Cloud, said: list[str]) -> None:
+def test_volumes_are_deleted_if_delete_volumes_is_set(cloud: Cloud, messages: list[str]) -> None:
     destroy(delete_volumes=True)
 
     assert "pvc-1" in cloud.deleted
 
 
-def test_the_objects_of_verify_always_go(cloud: Cloud, said: list[str]) -> None:
+def test_leftovers_of_oxide_verify_are_always_deleted(cloud: Cloud, messages: list[str]) -> None:
     for name, claim in {"pvc-2": "oxide-verify", "pvc-3": "data"}.items():
         labels = {"pvc-namespace": "oxide-verify", "pvc-name": claim}
-        cloud.volume_objects.append(cloud.thing(name, size=10, id=22, labels=labels))
+        cloud.volume_objects.append(cloud.resource(name, size=10, id=22, labels=labels))
     for name in ("oxide-verify-demo-7", "oxide-verify-demo-8"):
         cloud.balancer_objects.append(unattached := cloud.balancer(name, 7, "10.0.1.10"))
         unattached.private_net = []
@@ -203,7 +207,7 @@ def test_the_objects_of_verify_always_go(cloud: Cloud, said: list[str]) -> None:
 
 
 def test_unknown_servers_are_named_and_the_next_destroy_clears_the_rest(
-    cloud: Cloud, said: list[str]
+    cloud: Cloud, messages: list[str]
 ) -> None:
     cloud.server("demo-batch-1", "10.0.1.7", cluster="demo")
     cloud.server("bastion", "10.0.1.8")
@@ -217,40 +221,41 @@ def test_unknown_servers_are_named_and_the_next_destroy_clears_the_rest(
     assert "neighbour" not in str(caught.value)
     assert cloud.deleted == []
 
-    del cloud.alive[:2]
+    del cloud.server_objects[:2]
     destroy(delete_volumes=True)
     assert cloud.deleted
 
 
-def test_a_server_that_is_still_listed_for_a_moment_holds_nothing_up(
-    cloud: Cloud, said: list[str], monkeypatch: pytest.MonkeyPatch
+def test_a_briefly_listed_deleted_server_does_not_fail_the_destroy(
+    cloud: Cloud, messages: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cloud.server("demo-worker-3", "10.0.1.7", cluster="demo")
     monkeypatch.setattr(cloud_cleanup, "GONE_TIMEOUT", 60.0)
-    monkeypatch.setattr("time.sleep", lambda _seconds: cloud.alive.clear())
+    monkeypatch.setattr("time.sleep", lambda _seconds: cloud.server_objects.clear())
 
     destroy()
 
     assert "ours" in cloud.deleted
 
 
-def test_the_passphrase_of_kept_volumes_is_to_be_saved_before_it_goes(
-    cloud: Cloud, said: list[str]
+def test_refresh_and_destroy_warn_about_the_passphrase_of_kept_volumes(
+    cloud: Cloud, messages: list[str]
 ) -> None:
     encrypted = {**PROPS, "encrypted_volumes": True}
     DictLifeCycle(CloudCleanupLifeCycle()).read("demo", encrypted)
     assert (
-        "get secret hcloud-csi-encryption -o jsonpath='{.data.encryption-passphrase}'" in said[-1]
+        "get secret hcloud-csi-encryption -o jsonpath='{.data.encryption-passphrase}'"
+        in messages[-1]
     )
 
-    said.clear()
+    messages.clear()
     destroy(encrypted_volumes=True)
-    assert "recover it from a backup of the state" in said[-1]
+    assert "recover it from a backup of the state" in messages[-1]
 
-    said.clear()
+    messages.clear()
     DictLifeCycle(CloudCleanupLifeCycle()).read("demo", {**encrypted, "delete_volumes": True})
     destroy(encrypted_volumes=True, delete_volumes=True)
-    assert not [line for line in said if "passphrase" in line]
+    assert not [line for line in messages if "passphrase" in line]
 
 
 @pytest.mark.parametrize(
@@ -267,20 +272,22 @@ def test_the_passphrase_of_kept_volumes_is_to_be_saved_before_it_goes(
     ],
 )
 def test_the_update_that_exposes_the_passphrase_to_a_destroy_warns(
-    cloud: Cloud, said: list[str], before: dict[str, Any], after: dict[str, Any], warns: bool
+    cloud: Cloud, messages: list[str], before: dict[str, Any], after: dict[str, Any], warns: bool
 ) -> None:
     exposed = {**PROPS, "encrypted_volumes": True, "is_protected": False}
     DictLifeCycle(CloudCleanupLifeCycle()).check(exposed | before, exposed | after)
 
-    assert [cloud_cleanup.SAVE_PASSPHRASE in line for line in said] == [True] * warns
+    assert [cloud_cleanup.SAVE_PASSPHRASE in line for line in messages] == [True] * warns
 
 
-def test_a_protected_volume_causes_the_passphrase_warning(cloud: Cloud, said: list[str]) -> None:
+def test_a_protected_volume_causes_the_passphrase_warning(
+    cloud: Cloud, messages: list[str]
+) -> None:
     cloud.volume_objects[0].protection = {"delete": True}
     before = {**PROPS, "encrypted_volumes": True, "delete_volumes": True, "is_protected": True}
     DictLifeCycle(CloudCleanupLifeCycle()).check(before, {**before, "is_protected": False})
 
-    assert cloud_cleanup.SAVE_PASSPHRASE in said[0]
+    assert cloud_cleanup.SAVE_PASSPHRASE in messages[0]
 
 
 def test_a_released_state_needs_no_update_for_the_protection() -> None:
@@ -290,21 +297,23 @@ def test_a_released_state_needs_no_update_for_the_protection() -> None:
 
 
 @pytest.mark.parametrize("command", ["preview", "up"])
-def test_the_refresh_of_a_plan_or_an_update_says_nothing_about_a_destroy(
-    cloud: Cloud, said: list[str], monkeypatch: pytest.MonkeyPatch, command: str
+def test_the_refresh_of_a_preview_or_an_update_logs_no_destroy_forecast(
+    cloud: Cloud, messages: list[str], monkeypatch: pytest.MonkeyPatch, command: str
 ) -> None:
     set_engine_command(monkeypatch, ["pulumi", command, "--refresh"])
     DictLifeCycle(CloudCleanupLifeCycle()).read("demo", {**PROPS, "encrypted_volumes": True})
 
-    assert said == []
+    assert messages == []
 
 
-def test_what_a_user_has_protected_is_kept_and_named(cloud: Cloud, said: list[str]) -> None:
+def test_protected_load_balancers_and_volumes_are_kept_and_reported(
+    cloud: Cloud, messages: list[str]
+) -> None:
     """Users are advised to protect a load balancer whose IP address must be kept."""
     for kept in (cloud.balancer_objects[0], cloud.volume_objects[0]):
         kept.protection = {"delete": True}
     DictLifeCycle(CloudCleanupLifeCycle()).read("demo", {**PROPS, "delete_volumes": True})
-    assert said == [
+    assert messages == [
         "load balancer ours is protected: it will be kept, and detached from the cluster's network",
         "volume pvc-1 (12 GB) will be kept (protected)",
     ]
@@ -312,15 +321,15 @@ def test_what_a_user_has_protected_is_kept_and_named(cloud: Cloud, said: list[st
 
     assert cloud.deleted == ["10.0.16.128/25"]
     assert cloud.detached == [("ours", 7)]
-    assert [line for line in said if "ours" in line and "192.0.2.31" in line]
-    assert "hcloud volume delete 21" in said[-1]
+    assert [line for line in messages if "ours" in line and "192.0.2.31" in line]
+    assert "hcloud volume delete 21" in messages[-1]
 
 
-def test_servers_of_the_autoscaler_go_before_everything_else(cloud: Cloud, said: list[str]) -> None:
-    made = {"cluster": "demo", "hcloud/node-group": "demo-batch-1a2b"}
-    cloud.server("demo-batch-1a2b-77", "10.0.1.7", **made)
+def test_autoscaled_servers_are_deleted_first(cloud: Cloud, messages: list[str]) -> None:
+    labels = {"cluster": "demo", "hcloud/node-group": "demo-batch-1a2b"}
+    cloud.server("demo-batch-1a2b-77", "10.0.1.7", **labels)
     # Labels prove nothing: this one is in the network of another cluster.
-    cloud.server("demo-batch-1a2b-78", "10.0.1.7", network=8, **made)
+    cloud.server("demo-batch-1a2b-78", "10.0.1.7", network=8, **labels)
     destroy()
 
     assert cloud.deleted[0] == "demo-batch-1a2b-77"
@@ -328,17 +337,17 @@ def test_servers_of_the_autoscaler_go_before_everything_else(cloud: Cloud, said:
 
 
 def test_a_deleted_server_that_hetzner_keeps_listing_is_deleted_once(
-    cloud: Cloud, said: list[str], monkeypatch: pytest.MonkeyPatch
+    cloud: Cloud, messages: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     labels = {"cluster": "demo", "hcloud/node-group": "demo-batch-1a2b"}
-    made = cloud.server("demo-batch-1a2b-77", "10.0.1.7", **labels)
+    server = cloud.server("demo-batch-1a2b-77", "10.0.1.7", **labels)
     listings: list[str] = []
 
     def listed(*, label_selector: str = "") -> list[Any]:
         listings.append(label_selector)
         # Fail instead of polling forever.
         assert len(listings) < 9
-        return [made] if len(listings) < 5 else []
+        return [server] if len(listings) < 5 else []
 
     cloud.servers.get_all = listed
     monkeypatch.setattr(cloud_cleanup, "GONE_TIMEOUT", 60.0)
@@ -350,7 +359,7 @@ def test_a_deleted_server_that_hetzner_keeps_listing_is_deleted_once(
 
 
 def test_ctrl_c_ends_the_removal_of_the_autoscalers_servers(
-    cloud: Cloud, said: list[str], monkeypatch: pytest.MonkeyPatch
+    cloud: Cloud, messages: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     labels = {"cluster": "demo", "hcloud/node-group": "demo-batch-1a2b"}
     for number in (1, 2):
@@ -362,24 +371,26 @@ def test_ctrl_c_ends_the_removal_of_the_autoscalers_servers(
     assert cloud.deleted == ["demo-batch-1a2b-1"]
 
 
-@pytest.mark.parametrize(("status", "goes"), [("starting", True), ("running", False)])
-def test_of_servers_outside_of_any_network_only_new_ones_are_taken_for_the_autoscalers(
-    cloud: Cloud, said: list[str], status: str, goes: bool
+@pytest.mark.parametrize(("status", "is_deleted"), [("starting", True), ("running", False)])
+def test_an_autoscaled_server_without_a_network_is_deleted_only_if_starting(
+    cloud: Cloud, messages: list[str], status: str, is_deleted: bool
 ) -> None:
     """
     A new server is attached to its network last. A running server without a network may belong to
     another cluster with this name.
     """
-    made = {"cluster": "demo", "hcloud/node-group": "demo-batch-1a2b"}
-    server = cloud.server("demo-batch-1a2b-79", "", **made)
+    labels = {"cluster": "demo", "hcloud/node-group": "demo-batch-1a2b"}
+    server = cloud.server("demo-batch-1a2b-79", "", **labels)
     server.private_net = []
     server.status = status
     destroy()
 
-    assert ("demo-batch-1a2b-79" in cloud.deleted) is goes
+    assert ("demo-batch-1a2b-79" in cloud.deleted) is is_deleted
 
 
-def test_a_network_that_is_gone_is_no_obstacle(cloud: Cloud, said: list[str]) -> None:
+def test_the_cleanup_continues_if_the_network_is_already_deleted(
+    cloud: Cloud, messages: list[str]
+) -> None:
     cloud.network_exists = False
 
     destroy(delete_volumes=True)
@@ -387,13 +398,13 @@ def test_a_network_that_is_gone_is_no_obstacle(cloud: Cloud, said: list[str]) ->
     assert "pvc-1" in cloud.deleted
 
 
-def test_a_refresh_says_what_a_destroy_would_do_and_never_fails(
-    cloud: Cloud, said: list[str], monkeypatch: pytest.MonkeyPatch
+def test_a_refresh_reports_what_a_destroy_would_delete_and_never_fails(
+    cloud: Cloud, messages: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     provider = DictLifeCycle(CloudCleanupLifeCycle())
 
     assert provider.read("demo", PROPS).outs == PROPS
-    assert said == [
+    assert messages == [
         "load balancer ours will be deleted with the cluster",
         "volume pvc-1 (12 GB) will be kept (deleteVolumes)",
     ]

@@ -30,22 +30,30 @@ NODE = {"cluster": "demo", "stack": "oxide.dev"}
 _ids = itertools.count(1)
 
 
-def thing(name: str, *, protected: bool = False, **fields: Any) -> Any:
+def hetzner_object(name: str, *, protected: bool = False, **fields: Any) -> Any:
     """An object of the cluster. Hetzner has no protection for firewalls and placement groups."""
-    made = {"id": next(_ids), "name": name, "labels": {"cluster": "demo"}, "targets": [], **fields}
+    attributes = {
+        "id": next(_ids),
+        "name": name,
+        "labels": {"cluster": "demo"},
+        "targets": [],
+        **fields,
+    }
     if not fields.keys() & {"applied_to", "servers"}:
-        made["protection"] = {"delete": protected}
-    return SimpleNamespace(**{"status": "starting", **made})
+        attributes["protection"] = {"delete": protected}
+    return SimpleNamespace(**{"status": "starting", **attributes})
 
 
-def inside(address: str, network: int = 7) -> list[Any]:
+def attached_at(address: str, network: int = 7) -> list[Any]:
     """A network attachment."""
     return [SimpleNamespace(network=SimpleNamespace(id=network), ip=address)]
 
 
 def server(name: str, *, protected: bool = False, address: str = "10.0.1.7", **labels: str) -> Any:
     """A server in the cluster's network."""
-    return thing(name, protected=protected, labels=labels, private_net=inside(address))
+    return hetzner_object(
+        name, protected=protected, labels=labels, private_net=attached_at(address)
+    )
 
 
 def refusal(
@@ -57,9 +65,13 @@ def refusal(
 ) -> str:
     """The guard's error for these Hetzner objects, or "" if it allows the destroy."""
 
-    def listed(found: list[Any]) -> Any:
+    def listed(objects: list[Any]) -> Any:
         def get_all(*, label_selector: str = "") -> list[Any]:
-            return [one for one in found if not label_selector or "cluster" in one.labels]
+            return [
+                candidate
+                for candidate in objects
+                if not label_selector or "cluster" in candidate.labels
+            ]
 
         return SimpleNamespace(get_all=get_all)
 
@@ -80,8 +92,10 @@ def refusal(
     return ""
 
 
-def test_everything_in_the_way_is_named_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    said = refusal(
+def test_one_error_lists_every_server_that_blocks_the_destroy(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    error = refusal(
         monkeypatch,
         server("demo-cp-1", **NODE),
         server("demo-worker-1", protected=True, **NODE),
@@ -93,24 +107,26 @@ def test_everything_in_the_way_is_named_at_once(monkeypatch: pytest.MonkeyPatch)
         server("neighbour", address="10.0.3.7"),
     )
 
-    assert said.startswith(
+    assert error.startswith(
         "the cluster has nodes that this stack does not manage: demo-batch-1 demo-old-1."
     )
-    assert "Nothing was deleted" in said
-    assert "`hcloud server delete demo-batch-1 demo-old-1`" in said
-    assert "`hcloud server detach-from-network bastion --network 7`" in said
-    assert "`hcloud server disable-protection demo-worker-1 delete rebuild`" in said
-    assert "demo-cp-1" not in said
-    assert "demo-worker-2" not in said
-    assert "neighbour" not in said
+    assert "Nothing was deleted" in error
+    assert "`hcloud server delete demo-batch-1 demo-old-1`" in error
+    assert "`hcloud server detach-from-network bastion --network 7`" in error
+    assert "`hcloud server disable-protection demo-worker-1 delete rebuild`" in error
+    assert "demo-cp-1" not in error
+    assert "demo-worker-2" not in error
+    assert "neighbour" not in error
 
 
-def test_a_cluster_of_its_own_goes_whole_or_in_parts(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_whole_or_partly_deleted_cluster_can_be_destroyed(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     autoscaled = {"cluster": "demo", "hcloud/node-group": "demo-burst-1a2b"}
     assert not refusal(monkeypatch, server("demo-cp-1", **NODE), server("burst", **autoscaled))
     # Once all the stack's own servers are deleted, the owner of the others cannot be determined.
     assert not refusal(monkeypatch, server("demo-worker-1", cluster="demo"))
-    assert not refusal(monkeypatch, network=thing("demo"))
+    assert not refusal(monkeypatch, network=hetzner_object("demo"))
 
 
 def test_a_token_that_sees_nothing_does_not_empty_the_state(
@@ -123,90 +139,100 @@ def test_a_token_that_sees_nothing_does_not_empty_the_state(
     assert not refusal(monkeypatch, props=refreshed)
 
 
-def test_all_that_is_protected_and_goes_is_asked_before_the_first_server_is_gone(
+def test_protected_networks_load_balancers_and_ips_block_the_destroy(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    said = refusal(
+    error = refusal(
         monkeypatch,
         server("demo-cp-1", **NODE),
-        network=thing("demo", protected=True),
-        load_balancers=[thing("demo-api", protected=True, private_net=inside("10.0.0.9"))],
-        primary_ips=[thing("demo-cp-1-ipv4", protected=True, assignee_id=None)],
+        network=hetzner_object("demo", protected=True),
+        load_balancers=[
+            hetzner_object("demo-api", protected=True, private_net=attached_at("10.0.0.9"))
+        ],
+        primary_ips=[hetzner_object("demo-cp-1-ipv4", protected=True, assignee_id=None)],
     )
-    assert "network demo, load balancer demo-api, primary IP demo-cp-1-ipv4: protected" in said
+    assert "network demo, load balancer demo-api, primary IP demo-cp-1-ipv4: protected" in error
     for command in (
         "hcloud network disable-protection demo delete",
         "hcloud load-balancer disable-protection demo-api delete",
         "hcloud primary-ip disable-protection demo-cp-1-ipv4 delete",
     ):
-        assert command in said
+        assert command in error
 
 
-def test_a_network_of_others_stays_with_all_that_is_outside_the_clusters_subnets(
+def test_objects_in_other_subnets_block_a_destroy_only_in_an_owned_network(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    shared = thing("shared", protected=True, labels={})
-    far = {"labels": {}, "private_net": inside("10.0.3.9")}
+    shared = hetzner_object("shared", protected=True, labels={})
+    far = {"labels": {}, "private_net": attached_at("10.0.3.9")}
     nodes = server("demo-cp-1", **NODE)
     outside = server("neighbour", address="10.0.3.7")
-    balancers = [thing("far", **far)]
+    balancers = [hetzner_object("far", **far)]
     assert not refusal(monkeypatch, nodes, outside, network=shared, load_balancers=balancers)
     # Deleting the network would also delete its other subnets.
     own = {**PROPS, "own_network": True}
-    said = refusal(monkeypatch, nodes, outside, props=own, network=shared, load_balancers=balancers)
-    assert "`hcloud server detach-from-network neighbour --network 7`" in said
-    assert "`hcloud load-balancer detach-from-network far --network 7`" in said
+    error = refusal(
+        monkeypatch, nodes, outside, props=own, network=shared, load_balancers=balancers
+    )
+    assert "`hcloud server detach-from-network neighbour --network 7`" in error
+    assert "`hcloud load-balancer detach-from-network far --network 7`" in error
 
 
-def test_what_another_stack_has_for_its_pool_is_its_own(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_protected_ip_of_another_stacks_pool_does_not_block_the_destroy(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     batch = {"cluster": "demo", "pool": "batch"}
-    theirs = [thing("demo-batch-1-ipv4", protected=True, labels=batch, assignee_id=None)]
+    pool_ips = [hetzner_object("demo-batch-1-ipv4", protected=True, labels=batch, assignee_id=None)]
 
-    assert not refusal(monkeypatch, server("demo-cp-1", **NODE), primary_ips=theirs)
+    assert not refusal(monkeypatch, server("demo-cp-1", **NODE), primary_ips=pool_ips)
 
 
-def test_a_services_load_balancer_outside_of_the_clusters_subnets_goes_with_nothing(
+def test_a_services_load_balancer_in_another_subnet_blocks_the_destroy(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     labels = {"hcloud-ccm/service-uid": "1"}
-    place = inside("10.0.3.9")
-    said = refusal(
+    private_net = attached_at("10.0.3.9")
+    error = refusal(
         monkeypatch,
         server("demo-cp-1", **NODE),
-        network=thing("demo"),
-        load_balancers=[thing("far", labels=labels, private_net=place)],
+        network=hetzner_object("demo"),
+        load_balancers=[hetzner_object("far", labels=labels, private_net=private_net)],
     )
 
-    assert "`hcloud load-balancer detach-from-network far --network 7`" in said
+    assert "`hcloud load-balancer detach-from-network far --network 7`" in error
 
 
-def test_load_balancers_in_the_clusters_subnets_are_told_apart(
+def test_only_foreign_load_balancers_in_the_clusters_subnets_block_the_destroy(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """
     For 20 minutes, Hetzner rejects the deletion of a network that still has a user's load balancer.
     """
-    place = inside("10.0.1.9")
-    said = refusal(
+    private_net = attached_at("10.0.1.9")
+    error = refusal(
         monkeypatch,
         server("demo-cp-1", **NODE),
         load_balancers=[
-            thing("front", labels={}, private_net=place),
-            thing("of-a-service", labels={"hcloud-ccm/service-uid": "1"}, private_net=place),
-            thing("demo-api", private_net=place),
+            hetzner_object("front", labels={}, private_net=private_net),
+            hetzner_object(
+                "of-a-service", labels={"hcloud-ccm/service-uid": "1"}, private_net=private_net
+            ),
+            hetzner_object("demo-api", private_net=private_net),
         ],
     )
-    assert "`hcloud load-balancer detach-from-network front --network 7`" in said
-    assert "of-a-service" not in said
-    assert "demo-api" not in said
+    assert "`hcloud load-balancer detach-from-network front --network 7`" in error
+    assert "of-a-service" not in error
+    assert "demo-api" not in error
 
 
-def test_what_servers_of_others_use_is_not_taken_from_them(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_objects_in_use_by_foreign_servers_block_the_destroy(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     node = server("demo-cp-1", **NODE)
-    shop = thing("shop", labels={}, private_net=[])
+    shop = hetzner_object("shop", labels={}, private_net=[])
 
-    def applied(one: Any) -> Any:
-        return SimpleNamespace(server=one, applied_to_resources=None)
+    def applied(hetzner_server: Any) -> Any:
+        return SimpleNamespace(server=hetzner_server, applied_to_resources=None)
 
     by_label = SimpleNamespace(
         server=None,
@@ -214,44 +240,46 @@ def test_what_servers_of_others_use_is_not_taken_from_them(monkeypatch: pytest.M
         applied_to_resources=[SimpleNamespace(server=shop)],
     )
     volumes = [
-        thing("pvc-1", server=shop),
-        thing("pvc-2", server=node),
+        hetzner_object("pvc-1", server=shop),
+        hetzner_object("pvc-2", server=node),
         # It is kept.
-        thing("pvc-3", server=shop, protected=True),
+        hetzner_object("pvc-3", server=shop, protected=True),
     ]
     used: dict[str, Any] = {
-        "primary_ips": [thing("demo-cp-1-ipv4", assignee_id=shop.id)],
-        "firewalls": [thing("demo-worker", applied_to=[applied(node), by_label])],
-        "placement_groups": [thing("demo-cp-1", servers=[node.id, shop.id])],
+        "primary_ips": [hetzner_object("demo-cp-1-ipv4", assignee_id=shop.id)],
+        "firewalls": [hetzner_object("demo-worker", applied_to=[applied(node), by_label])],
+        "placement_groups": [hetzner_object("demo-cp-1", servers=[node.id, shop.id])],
         "volumes": volumes,
     }
-    said = refusal(monkeypatch, node, shop, **used)
+    error = refusal(monkeypatch, node, shop, **used)
     for kind in ("primary IP demo-cp-1-ipv4", "firewall demo-worker", "placement group demo-cp-1"):
-        assert f"{kind}: still in use by shop" in said
+        assert f"{kind}: still in use by shop" in error
     # Volumes are kept.
-    assert "pvc" not in said
+    assert "pvc" not in error
 
-    said = refusal(monkeypatch, node, shop, props={**PROPS, "delete_volumes": True}, **used)
-    assert "volume pvc-1: still in use by shop" in said
-    assert "pvc-2" not in said
-    assert "pvc-3" not in said
-
-
-def test_a_protected_server_in_no_network_is_seen(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Its creation has failed half-way."""
-    lost = thing("demo-worker-1", protected=True, labels=NODE, private_net=[])
-    assert "demo-worker-1: protected" in refusal(monkeypatch, server("demo-cp-1", **NODE), lost)
+    error = refusal(monkeypatch, node, shop, props={**PROPS, "delete_volumes": True}, **used)
+    assert "volume pvc-1: still in use by shop" in error
+    assert "pvc-2" not in error
+    assert "pvc-3" not in error
 
 
-def test_a_refresh_tells_what_a_destroy_would_be_rejected_for(
+def test_a_protected_server_without_a_network_blocks_the_destroy(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    said: list[str] = []
-    monkeypatch.setattr(destroy_guard, "log_info", lambda _urn, text: said.append(text))
+    """Its creation has failed half-way."""
+    detached = hetzner_object("demo-worker-1", protected=True, labels=NODE, private_net=[])
+    assert "demo-worker-1: protected" in refusal(monkeypatch, server("demo-cp-1", **NODE), detached)
+
+
+def test_a_refresh_reports_why_a_destroy_would_be_rejected(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    messages: list[str] = []
+    monkeypatch.setattr(destroy_guard, "log_info", lambda _urn, text: messages.append(text))
     monkeypatch.setattr(hetzner_api, "lookup_client", lambda account: hetzner_api.client(account))
     assert refusal(monkeypatch, server("bastion"), server("demo-cp-1", **NODE))
     assert DictLifeCycle(DestroyGuardLifeCycle()).read("demo", PROPS).outs == PROPS
-    (line,) = said
+    (line,) = messages
     assert line.startswith("a destroy would be refused: server bastion")
 
     def fail(*_: object) -> Any:
@@ -261,11 +289,13 @@ def test_a_refresh_tells_what_a_destroy_would_be_rejected_for(
     assert DictLifeCycle(DestroyGuardLifeCycle()).read("demo", PROPS).outs == PROPS
 
 
-def test_a_silent_hetzner_is_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
-    def silent() -> Any:
+def test_a_destroy_deletes_nothing_while_hetzner_is_unreachable(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def time_out() -> Any:
         raise ConnectTimeout("timed out")
 
-    hetzner = SimpleNamespace(networks=SimpleNamespace(get_by_id=lambda _id: silent()))
+    hetzner = SimpleNamespace(networks=SimpleNamespace(get_by_id=lambda _id: time_out()))
     monkeypatch.setattr(hetzner_api, "client", lambda *_: hetzner)
     with pytest.raises(OxideError, match=r"Nothing was deleted, because.*timed out"):
         DictLifeCycle(DestroyGuardLifeCycle()).delete("demo", PROPS)
@@ -281,14 +311,14 @@ def test_a_rejected_token_is_named_as_the_cause(monkeypatch: pytest.MonkeyPatch)
         DictLifeCycle(DestroyGuardLifeCycle()).delete("demo", PROPS)
 
 
-def test_a_server_that_the_autoscaler_is_just_making_goes_with_its_firewall(
+def test_a_starting_autoscaled_server_does_not_block_its_firewalls_deletion(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """A new server is attached to its network last."""
     labels = {"cluster": "demo", "pool": "burst", "hcloud/node-group": "demo-burst-1a2b"}
-    new = thing("demo-burst-1a2b-6f0c", labels=labels, private_net=[])
+    new = hetzner_object("demo-burst-1a2b-6f0c", labels=labels, private_net=[])
     target = SimpleNamespace(server=new, applied_to_resources=None)
-    firewall = thing("demo-worker", applied_to=[target])
+    firewall = hetzner_object("demo-worker", applied_to=[target])
 
     assert refusal(monkeypatch, new, firewalls=[firewall]) == ""
 
@@ -311,24 +341,24 @@ def state(monkeypatch, tmp_path):
     return write
 
 
-def declared(one, **options):
-    return {"type": "hcloud:index/server:Server", "id": str(one.id), **options}
+def declared(hetzner_server, **options):
+    return {"type": "hcloud:index/server:Server", "id": str(hetzner_server.id), **options}
 
 
 @pytest.mark.parametrize("command", ["up", "destroy --target urn --target-dependents"])
-def test_a_server_that_a_partial_run_keeps_is_an_obstacle(monkeypatch, state, command):
+def test_a_server_that_a_partial_run_keeps_blocks_the_destroy(monkeypatch, state, command):
     bastion = server("bastion")
     verb, *options = command.split()
     state(declared(bastion), verb=verb, options=("-sorg/prod", *options))
 
-    said = refusal(monkeypatch, server("demo-cp-1", **NODE), bastion)
+    error = refusal(monkeypatch, server("demo-cp-1", **NODE), bastion)
 
-    assert "server bastion does not" in said
+    assert "server bastion does not" in error
     # That command would delete the whole stack.
-    assert "`pulumi destroy`" not in said
+    assert "`pulumi destroy`" not in error
 
 
-def test_a_server_that_depends_on_the_target_is_no_obstacle(monkeypatch, state):
+def test_a_server_that_depends_on_the_target_does_not_block_the_destroy(monkeypatch, state):
     bastion = server("bastion")
     state(declared(bastion, dependencies=["urn"]), options=("-sorg/prod", "--target=urn"))
 
@@ -336,8 +366,8 @@ def test_a_server_that_depends_on_the_target_is_no_obstacle(monkeypatch, state):
 
 
 def test_a_refresh_forecasts_a_destroy_of_the_whole_stack(monkeypatch, state):
-    said: list[str] = []
-    monkeypatch.setattr(destroy_guard, "log_info", lambda _urn, text: said.append(text))
+    messages: list[str] = []
+    monkeypatch.setattr(destroy_guard, "log_info", lambda _urn, text: messages.append(text))
     bastion = server("bastion")
     state(declared(bastion), verb="refresh")
     refusal(monkeypatch, server("demo-cp-1", **NODE), bastion, server("stranger"))
@@ -345,12 +375,12 @@ def test_a_refresh_forecasts_a_destroy_of_the_whole_stack(monkeypatch, state):
 
     DictLifeCycle(DestroyGuardLifeCycle()).read("demo", PROPS)
 
-    (line,) = said
+    (line,) = messages
     assert "server stranger" in line
 
 
 @pytest.mark.parametrize("option", ["--exclude=**bastion", "-x**bastion", "--exclude-protected"])
-def test_a_server_that_the_destroy_may_exclude_is_an_obstacle(monkeypatch, state, option):
+def test_a_server_that_the_destroy_may_exclude_blocks_it(monkeypatch, state, option):
     bastion = server("bastion")
     state(declared(bastion), options=("--stack", "org/prod", option))
 
@@ -360,12 +390,12 @@ def test_a_server_that_the_destroy_may_exclude_is_an_obstacle(monkeypatch, state
 @pytest.mark.parametrize(
     "options", [("--stack", "org/prod"), ("-s", "org/prod"), ("--stack=org/prod",), ("-sorg/prod",)]
 )
-def test_what_the_same_destroy_removes_is_no_obstacle(monkeypatch, state, options):
+def test_objects_that_the_same_destroy_deletes_do_not_block_it(monkeypatch, state, options):
     node = server("demo-cp-1", **NODE)
     bastion = server("bastion")
     database = server("database")
-    outside = thing("outside", labels={}, private_net=[])
-    front = thing("front", labels={}, private_net=inside("10.0.1.9"))
+    outside = hetzner_object("outside", labels={}, private_net=[])
+    front = hetzner_object("front", labels={}, private_net=attached_at("10.0.1.9"))
     applied = [SimpleNamespace(server=outside, applied_to_resources=None)]
     state(
         declared(bastion),
@@ -375,17 +405,20 @@ def test_what_the_same_destroy_removes_is_no_obstacle(monkeypatch, state, option
         options=options,
     )
     servers = (node, bastion, database, outside)
-    others = {"load_balancers": [front], "firewalls": [thing("demo-worker", applied_to=applied)]}
+    others = {
+        "load_balancers": [front],
+        "firewalls": [hetzner_object("demo-worker", applied_to=applied)],
+    }
 
     assert refusal(monkeypatch, *servers, **others) == ""
 
-    said = refusal(monkeypatch, *servers, server("stranger"), **others)
-    assert "server stranger does not belong" in said
-    assert "bastion" not in said
+    error = refusal(monkeypatch, *servers, server("stranger"), **others)
+    assert "server stranger does not belong" in error
+    assert "bastion" not in error
 
 
 @pytest.mark.parametrize("reason", ["external", "retainOnDelete", "protected", "stack", "error"])
-def test_a_declared_server_that_may_stay_is_an_obstacle(monkeypatch, state, reason):
+def test_a_declared_server_that_may_stay_blocks_the_destroy(monkeypatch, state, reason):
     bastion = server("bastion", protected=reason == "protected")
     state(
         declared(bastion, **{reason: True}),

@@ -71,16 +71,16 @@ def test_only_the_routes_to_nodes_are_deleted(
     )
 
     network.reload()
-    assert {one.destination for one in network.routes} == ROUTES.keys() - deleted
+    assert {route.destination for route in network.routes} == ROUTES.keys() - deleted
     command = f"hcloud network remove-route --destination {TO_A_NODE} --gateway 10.0.1.2"
-    assert [command in one for one in warnings] == [True] * is_warned
+    assert [command in warning for warning in warnings] == [True] * is_warned
 
 
 def test_the_load_balancer_of_a_different_cluster_in_the_workers_subnet_is_kept(
     cloud: Client, network: BoundNetwork
 ) -> None:
-    theirs = new_server(cloud, "k3s-worker", labels={})
-    finish(theirs.attach_to_network(network, ip="10.0.2.5"))
+    foreign_server = new_server(cloud, "k3s-worker", labels={})
+    finish(foreign_server.attach_to_network(network, ip="10.0.2.5"))
     for name, address in (("ours", "10.0.1.5"), ("theirs", "10.0.1.6")):
         created = cloud.load_balancers.create(
             name, LoadBalancerType(name="lb11"), location=Location(name="nbg1")
@@ -88,7 +88,7 @@ def test_the_load_balancer_of_a_different_cluster_in_the_workers_subnet_is_kept(
         finish(created.action)
         balancer = created.load_balancer.update(labels={SERVICE_LABEL: name})
         finish(balancer.attach_to_network(network, ip=address))
-    finish(balancer.add_target(LoadBalancerTarget("server", theirs, use_private_ip=True)))
+    finish(balancer.add_target(LoadBalancerTarget("server", foreign_server, use_private_ip=True)))
 
     with pytest.raises(
         OxideError, match="load balancer theirs does not belong to the cluster"
@@ -97,4 +97,4 @@ def test_the_load_balancer_of_a_different_cluster_in_the_workers_subnet_is_kept(
     DictLifeCycle(CloudCleanupLifeCycle()).delete("demo", _props(network))
 
     assert "load balancer ours" not in str(refused.value)
-    assert [one.name for one in cloud.load_balancers.get_all()] == ["theirs"]
+    assert [balancer.name for balancer in cloud.load_balancers.get_all()] == ["theirs"]

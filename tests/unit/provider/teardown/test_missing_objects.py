@@ -65,13 +65,15 @@ def stack(monkeypatch: pytest.MonkeyPatch) -> Iterator[Stack]:
 
 
 @pytest.mark.parametrize("type_token", [api.FIREWALL, api.SERVER, api.PLACEMENT_GROUP])
-def test_a_missing_object_is_named_with_the_refresh(stack: Stack, type_token: str) -> None:
+def test_the_error_names_a_missing_object_and_the_refresh_command(
+    stack: Stack, type_token: str
+) -> None:
     stack.add(type_token, 404)
 
     assert f"the {api.KINDS[type_token]} old. Update the state ({REFRESH})" in stack.refusal()
 
 
-def test_a_part_is_missing_only_while_its_owner_exists(stack: Stack) -> None:
+def test_a_missing_attachment_or_ip_is_reported_only_while_its_server_exists(stack: Stack) -> None:
     network = stack.network
     server = new_server(stack.cloud, "node", networks=[network])
     stack.add(SUBNET, f"{network.id}-10.0.0.0/24")
@@ -92,7 +94,7 @@ def test_a_part_is_missing_only_while_its_owner_exists(stack: Stack) -> None:
     assert "has the subnet 10.0.0.0/24." in stack.refusal()
 
 
-def test_what_the_provider_accepts_or_never_deletes_is_no_obstacle(stack: Stack) -> None:
+def test_objects_whose_deletion_cannot_fail_do_not_block_the_destroy(stack: Stack) -> None:
     for type_token in (api.NETWORK, api.PRIMARY_IP, api.LOAD_BALANCER):
         stack.add(type_token, 404)
     stack.add(SUBNET, f"{stack.network.id}-<nil>")
@@ -105,7 +107,7 @@ def test_what_the_provider_accepts_or_never_deletes_is_no_obstacle(stack: Stack)
     assert stack.refusal() == ""
 
 
-def test_an_object_that_the_destroy_may_have_deleted_is_no_obstacle(stack: Stack) -> None:
+def test_an_object_that_the_destroy_may_have_deleted_does_not_block_it(stack: Stack) -> None:
     stack.add(api.FIREWALL, 404, "beside")
     stack.guard["dependencies"].remove("beside")
     other_cluster = {"urn": "other", "provider": "oxide::2", "dependencies": ["beside"]}
@@ -123,7 +125,7 @@ def test_without_a_guard_the_first_deletion_checks_for_the_later_ones(stack: Sta
         unguarded_destroy.UnguardedDestroy().check(Properties(urn="first", run=this_run()))
 
 
-def test_only_the_targets_count(stack: Stack) -> None:
+def test_a_targeted_destroy_checks_only_its_targets(stack: Stack) -> None:
     stack.add(api.FIREWALL, 404, "kept")
     stack.add(api.SERVER, 404, deletedWith="lab")
     stack.command += ["--target", "old", "--target", "guard"]

@@ -46,7 +46,7 @@ def _node(name: str) -> dict[str, Any]:
     }
 
 
-def _in_hand(api: _Api, name: str) -> ClusterNode:
+def _cluster_node(api: _Api, name: str) -> ClusterNode:
     return ClusterNode(api, DrainInputs(cluster_name="demo", drain_timeout=0), name)
 
 
@@ -65,114 +65,114 @@ def api() -> _Api:
     return _Api()
 
 
-def test_what_oxide_cordons_it_puts_back_without_a_trace(api: _Api) -> None:
-    _in_hand(api, "one").cordon()
+def test_uncordoning_restores_the_original_node_object(api: _Api) -> None:
+    _cluster_node(api, "one").cordon()
     assert api.nodes["one"]["spec"] == {"unschedulable": True}
     assert CORDONED in api.nodes["one"]["metadata"]["annotations"]
 
-    _in_hand(api, "one").put_back()
+    _cluster_node(api, "one").put_back()
     assert api.nodes["one"] == _node("one")
 
 
-def test_what_a_person_has_cordoned_stays_cordoned(api: _Api) -> None:
+def test_a_node_cordoned_by_a_user_stays_cordoned(api: _Api) -> None:
     api.nodes["one"]["spec"]["unschedulable"] = True
-    _in_hand(api, "one").cordon()
-    _in_hand(api, "one").put_back()
+    _cluster_node(api, "one").cordon()
+    _cluster_node(api, "one").put_back()
 
     assert api.nodes["one"]["spec"] == {"unschedulable": True}
     assert CORDONED not in api.nodes["one"]["metadata"]["annotations"]
 
 
-def test_what_a_cut_run_has_cordoned_is_put_back_by_the_next(api: _Api) -> None:
-    _in_hand(api, "one").cordon()
+def test_a_node_cordoned_by_an_interrupted_run_is_uncordoned_by_the_next(api: _Api) -> None:
+    _cluster_node(api, "one").cordon()
     # The next run finds it cordoned.
-    _in_hand(api, "one").cordon()
-    _in_hand(api, "one").put_back()
+    _cluster_node(api, "one").cordon()
+    _cluster_node(api, "one").put_back()
 
     assert api.nodes["one"] == _node("one")
 
 
-def test_a_node_out_of_service_is_no_target_of_load_balancers(api: _Api) -> None:
-    _in_hand(api, "one").cordon()
-    _in_hand(api, "one").drain()
+def test_a_drained_node_is_excluded_from_load_balancers_until_uncordoned(api: _Api) -> None:
+    _cluster_node(api, "one").cordon()
+    _cluster_node(api, "one").drain()
     assert NOT_A_LOAD_BALANCER_TARGET in api.nodes["one"]["metadata"]["labels"]
 
-    _in_hand(api, "one").put_back()
+    _cluster_node(api, "one").put_back()
     assert api.nodes["one"] == _node("one")
 
 
 @pytest.mark.parametrize("value", ["", "true"])
-def test_a_node_that_a_person_keeps_out_of_load_balancers_stays_out(api: _Api, value: str) -> None:
+def test_a_users_load_balancer_exclusion_label_is_kept(api: _Api, value: str) -> None:
     labels = api.nodes["one"]["metadata"]["labels"]
     labels[NOT_A_LOAD_BALANCER_TARGET] = value
-    _in_hand(api, "one").cordon()
-    _in_hand(api, "one").drain()
-    _in_hand(api, "one").put_back()
+    _cluster_node(api, "one").cordon()
+    _cluster_node(api, "one").drain()
+    _cluster_node(api, "one").put_back()
 
     assert labels == {NOT_A_LOAD_BALANCER_TARGET: value}
 
 
 def test_a_node_that_does_not_exist_is_no_error(api: _Api) -> None:
-    _in_hand(api, "gone").cordon()
-    _in_hand(api, "gone").drain()
-    _in_hand(api, "gone").put_back()
+    _cluster_node(api, "gone").cordon()
+    _cluster_node(api, "gone").drain()
+    _cluster_node(api, "gone").put_back()
 
 
 def test_pods_that_no_other_node_accepts_stay_with_a_warning(
     api: _Api, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    said: list[str] = []
-    monkeypatch.setattr(cluster_node, "log_warning", lambda _urn, text: said.append(text))
+    warnings: list[str] = []
+    monkeypatch.setattr(cluster_node, "log_warning", lambda _urn, text: warnings.append(text))
     api.pods = [{"metadata": {"name": "web", "namespace": "default"}}]
     verdict = Verdict(pod="default/web", node="one", answer=Answer.NEVER, stays=True)
 
-    assert not _in_hand(api, "one").drain(Placement(verdicts=[verdict]))
+    assert not _cluster_node(api, "one").drain(Placement(verdicts=[verdict]))
     assert api.evicted == []
     assert api.nodes["one"]["metadata"]["labels"] == {}, "its pods still serve"
-    assert said == [
+    assert warnings == [
         "one is not drained completely: no other node accepts default/web. "
         "These pods stop when the node stops"
     ]
 
 
-def test_the_only_target_of_load_balancers_stays_one(api: _Api) -> None:
+def test_the_only_load_balancer_target_is_not_excluded_by_a_drain(api: _Api) -> None:
     api.nodes["two"]["metadata"]["labels"][NOT_A_LOAD_BALANCER_TARGET] = ""
-    _in_hand(api, "one").drain()
+    _cluster_node(api, "one").drain()
 
     assert api.nodes["one"]["metadata"]["labels"] == {}
 
 
-def test_pods_that_cannot_leave_are_named(api: _Api) -> None:
+def test_the_drain_error_names_pods_that_cannot_be_evicted(api: _Api) -> None:
     api.pods = [{"metadata": {"name": "web", "namespace": "default"}}]
 
     with pytest.raises(OxideError, match=r"pod default/web \(a budget holds it\)"):
-        _in_hand(api, "one").drain()
+        _cluster_node(api, "one").drain()
 
     assert api.evicted == ["web"]
     assert api.nodes["one"]["metadata"]["labels"] == {}, "what stays goes on serving"
 
 
-@pytest.mark.parametrize("way_back", ["works", "fails"])
-def test_the_reason_of_a_failure_is_told_whatever_becomes_of_the_way_back(
-    api: _Api, monkeypatch: pytest.MonkeyPatch, way_back: str
+@pytest.mark.parametrize("undo_outcome", ["works", "fails"])
+def test_the_original_error_is_raised_even_if_the_undo_fails(
+    api: _Api, monkeypatch: pytest.MonkeyPatch, undo_outcome: str
 ) -> None:
-    said: list[str] = []
-    monkeypatch.setattr(cluster_node, "log_warning", lambda _urn, text: said.append(text))
+    warnings: list[str] = []
+    monkeypatch.setattr(cluster_node, "log_warning", lambda _urn, text: warnings.append(text))
 
     def undo() -> None:
-        if way_back == "fails":
+        if undo_outcome == "fails":
             raise ApiUnavailableError("timed out")
-        _in_hand(api, "one").put_back()
+        _cluster_node(api, "one").put_back()
 
-    _in_hand(api, "one").cordon()
+    _cluster_node(api, "one").cordon()
     with (
         pytest.raises(OxideError, match="budget web holds pod default/web"),
         undo_on_failure(None, "one", undo),
     ):
         raise OxideError("budget web holds pod default/web")
 
-    if way_back == "works":
+    if undo_outcome == "works":
         assert api.nodes["one"] == _node("one")
-        assert said == []
+        assert warnings == []
     else:
-        assert said == ["one is not back in service yet: timed out. Run `pulumi up` again"]
+        assert warnings == ["one is not back in service yet: timed out. Run `pulumi up` again"]

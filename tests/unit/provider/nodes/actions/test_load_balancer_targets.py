@@ -13,7 +13,7 @@ from tests.support.removal_cluster import leaving_cluster, roster_props, update_
 from tests.support.running_cluster import NEEDS_REBOOT, Living, Owner, config, config_of
 
 CP = "demo-cp-1"
-BEHIND: dict[str, Any] = {"load_balancer": "demo-api"}
+LOAD_BALANCER: dict[str, Any] = {"load_balancer": "demo-api"}
 
 
 @pytest.fixture
@@ -25,21 +25,23 @@ def balancer(living: Living, monkeypatch: pytest.MonkeyPatch) -> FakeBalancer:
 
 
 def _configure(living: Living, name: str, **changes: Any) -> None:
-    Owner().update(name, living.props(name, **BEHIND), living.props(name, **BEHIND, **changes))
+    Owner().update(
+        name, living.props(name, **LOAD_BALANCER), living.props(name, **LOAD_BALANCER, **changes)
+    )
 
 
-def test_a_control_plane_leaves_after_its_drain_and_joins_when_it_serves_again(
+def test_a_rebooted_control_plane_leaves_the_load_balancer_and_rejoins(
     living: Living, balancer: FakeBalancer
 ) -> None:
     _configure(living, CP, **config(CP, **NEEDS_REBOOT))
 
-    done = living.cluster.done
-    assert done.index(f"cordon {CP}") < done.index("leave 11") < done.index("join 11")
+    actions = living.cluster.done
+    assert actions.index(f"cordon {CP}") < actions.index("leave 11") < actions.index("join 11")
     assert living.cluster.boots[CP] == 2
     assert balancer.server_ids == [12, 13, 11]
 
 
-def test_a_worker_does_not_ask_for_the_load_balancer(
+def test_a_worker_reboot_does_not_query_the_load_balancer(
     living: Living, balancer: FakeBalancer
 ) -> None:
     balancer.refusal = refused("forbidden")
@@ -49,7 +51,7 @@ def test_a_worker_does_not_ask_for_the_load_balancer(
     assert living.cluster.boots["demo-worker-1"] == 2
 
 
-def test_nothing_is_touched_while_hetzner_does_not_let_a_control_plane_out(
+def test_a_control_plane_is_not_rebooted_if_its_target_cannot_be_removed(
     living: Living, balancer: FakeBalancer
 ) -> None:
     balancer.refusal = refused("forbidden")
@@ -68,7 +70,7 @@ def test_a_control_plane_that_cannot_be_drained_stays_behind_the_load_balancer(
     The change also restarts its API server. If it needed no reboot, the target would be removed at
     once.
     """
-    living.cluster.blocked = {CP}
+    living.cluster.pdb_blocked = {CP}
     api_server = "  apiServer: {extraArgs: {v: '2'}}\n  clusterName: demo"
     changed = config_of(CP, **NEEDS_REBOOT).replace("  clusterName: demo", api_server)
 
@@ -78,7 +80,7 @@ def test_a_control_plane_that_cannot_be_drained_stays_behind_the_load_balancer(
     assert balancer.server_ids == [11, 12, 13]
 
 
-def test_a_run_that_was_cut_off_is_made_good_by_the_next_one(
+def test_a_target_removed_by_an_interrupted_run_is_added_by_the_next(
     living: Living, balancer: FakeBalancer
 ) -> None:
     """
@@ -87,7 +89,9 @@ def test_a_run_that_was_cut_off_is_made_good_by_the_next_one(
     """
     balancer.server_ids.remove(11)
 
-    Owner().update(CP, living.props(CP, **BEHIND, pending=True), living.props(CP, **BEHIND))
+    Owner().update(
+        CP, living.props(CP, **LOAD_BALANCER, pending=True), living.props(CP, **LOAD_BALANCER)
+    )
 
     assert 11 in balancer.server_ids
 
@@ -103,7 +107,7 @@ def test_a_load_balancer_of_another_cluster_is_left_alone(
     assert living.cluster.done == []
 
 
-def test_the_only_target_stays(balancer: FakeBalancer) -> None:
+def test_the_only_target_is_not_removed(balancer: FakeBalancer) -> None:
     balancer.server_ids = [11]
 
     assert not Project.of(this_run(), "demo").set_target("demo-api", 11, on=False)
@@ -122,14 +126,14 @@ def test_a_target_that_another_run_has_added_is_no_error(
     assert not Project.of(this_run(), "demo").set_target("demo-api", 11, on=True)
 
 
-def test_a_control_plane_that_is_removed_leaves_before_its_etcd_member(
+def test_a_removed_control_plane_leaves_the_load_balancer_before_etcd(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Any
 ) -> None:
     cluster = leaving_cluster(monkeypatch, tmp_path, control_planes=3, workers=1)
     balancer = FakeBalancer(cluster.done, 1, 2, 3)
-    cluster.others = {"load_balancers": [balancer]}
+    cluster.hetzner_objects = {"load_balancers": [balancer]}
 
-    update_roster({**roster_props(3, 1), **BEHIND}, {**roster_props(1, 1), **BEHIND})
+    update_roster({**roster_props(3, 1), **LOAD_BALANCER}, {**roster_props(1, 1), **LOAD_BALANCER})
 
     for index in (3, 2):
         assert cluster.done.index(f"leave {index}") < cluster.done.index(f"leave demo-cp-{index}")

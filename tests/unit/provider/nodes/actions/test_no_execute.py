@@ -25,17 +25,17 @@ def test_the_preview_announces_a_drain(living: Living, name: str) -> None:
     news = living.props(name, **_tainted(name))
     living.preview(Owner(), living.props(name), news)
 
-    (said,) = living.said
-    assert said.endswith("the taint dedicated:NoExecute are evicted first (drained)")
+    (message,) = living.said
+    assert message.endswith("the taint dedicated:NoExecute are evicted first (drained)")
 
 
 def test_the_pods_are_evicted_before_the_taint_is_added(living: Living) -> None:
-    cluster = living.cluster
-    cluster.blocked = {WORKER}
-    cluster.evict = lambda *_: cluster.done.append("evict") or cluster.blocked.clear()
+    fake = living.cluster
+    fake.pdb_blocked = {WORKER}
+    fake.evict = lambda *_: fake.done.append("evict") or fake.pdb_blocked.clear()
     update(living, WORKER, **_tainted(WORKER))
 
-    assert cluster.done == [
+    assert fake.done == [
         *(f"cordon {WORKER}", "evict", f"taints {WORKER}"),
         *(f"apply {WORKER} no-reboot", f"uncordon {WORKER}"),
     ]
@@ -46,36 +46,37 @@ def test_the_pods_are_evicted_before_the_taint_is_added(living: Living) -> None:
 def test_a_pdb_keeps_the_taint_off_the_node(
     living: Living, name: str, has_other_node: bool
 ) -> None:
-    cluster = living.cluster
-    cluster.blocked = {name}
-    for other in () if has_other_node else cluster.nodes.keys() - {name}:
-        cluster.nodes[other]["spec"]["taints"] = [{"key": "dedicated", "effect": "NoExecute"}]
+    fake = living.cluster
+    fake.pdb_blocked = {name}
+    for other in () if has_other_node else fake.nodes.keys() - {name}:
+        fake.nodes[other]["spec"]["taints"] = [{"key": "dedicated", "effect": "NoExecute"}]
 
     with pytest.raises(OxideError, match="The disruption budget web"):
         update(living, name, **_tainted(name))
-    assert cluster.done == [f"cordon {name}", f"uncordon {name}"]
+    assert fake.done == [f"cordon {name}", f"uncordon {name}"]
 
 
 @pytest.mark.parametrize("limit", [{}, {"tolerationSeconds": 60}], ids=["forever", "limited"])
 def test_pods_that_tolerate_the_taint_forever_stay(living: Living, limit: dict[str, int]) -> None:
-    cluster = living.cluster
+    fake = living.cluster
     items = living.cluster.items
-    cluster.blocked = {WORKER}
-    cluster.evict = lambda *_: cluster.done.append("evict") or cluster.blocked.clear()
+    fake.pdb_blocked = {WORKER}
+    fake.evict = lambda *_: fake.done.append("evict") or fake.pdb_blocked.clear()
     spec = {"tolerations": [{"key": "dedicated", "operator": "Exists", **limit}]}
-    cluster.items = lambda path: [
-        {**one, "spec": spec} if "/pods" in path else one for one in items(path)
+    fake.items = lambda path: [
+        {**kube_object, "spec": spec} if "/pods" in path else kube_object
+        for kube_object in items(path)
     ]
     update(living, WORKER, **_tainted(WORKER))
 
-    assert ("evict" in cluster.done) is bool(limit)
-    assert f"taints {WORKER}" in cluster.done
+    assert ("evict" in fake.done) is bool(limit)
+    assert f"taints {WORKER}" in fake.done
 
 
 def test_a_taint_that_the_node_has_already_needs_no_drain(living: Living) -> None:
     update(living, WORKER, **_tainted(WORKER))
     living.cluster.done.clear()
-    living.cluster.blocked = {WORKER}
+    living.cluster.pdb_blocked = {WORKER}
     update(living, WORKER, **_tainted(WORKER, **LABELS))
 
     assert living.cluster.done == [f"apply {WORKER} no-reboot"]

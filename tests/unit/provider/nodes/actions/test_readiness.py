@@ -36,15 +36,15 @@ from tests.support.running_cluster import (
 )
 
 
-def _await_gate(living, name, do, timeout=GATE_TIMEOUT, **changes):
+def _await_gate(living, name, action, timeout=GATE_TIMEOUT, **changes):
     props = load(NodeInputs, living.props(name, **changes))
-    Loop(living.cluster, props, [Turn(props=props, goal=None)]).await_gate(name, do, timeout)
+    Loop(living.cluster, props, [Turn(props=props, goal=None)]).await_gate(name, action, timeout)
 
 
-def _managed(living, name, timeout, **seen):
+def _managed(living, name, timeout, **observed):
     props = load(NodeInputs, living.props(name, node_timeout=timeout))
     node = ManagedNode(living.cluster, living.cluster, props)
-    node.see(NodeView(name=name, is_control_plane=props.is_control_plane, **seen), None)
+    node.see(NodeView(name=name, is_control_plane=props.is_control_plane, **observed), None)
     return node
 
 
@@ -71,7 +71,7 @@ def _mark_cordoned(living: Living, *names: str) -> None:
         living.cluster.set_unschedulable(name, True)
 
 
-def test_a_healthy_cluster_lets_every_node_be_touched_at_once(living: Living) -> None:
+def test_the_health_checks_of_a_healthy_cluster_pass_without_waiting(living: Living) -> None:
     _await_gate(living, "demo-cp-2", Do.REBOOT)
     _await_gate(living, "demo-worker-2", Do.CORDON)
     _finish(living, "demo-cp-2", 10)
@@ -80,9 +80,9 @@ def test_a_healthy_cluster_lets_every_node_be_touched_at_once(living: Living) ->
     assert living.cluster.clock.now == 0
 
 
-def test_a_node_that_is_not_ready_in_time_gives_the_event_of_its_service(living: Living) -> None:
+def test_the_not_ready_error_includes_the_kubelets_service_event(living: Living) -> None:
     set_not_ready(living, "demo-cp-3")
-    living.cluster.given_up["kubelet demo-cp-3"] = "no such image"
+    living.cluster.failed_services["kubelet demo-cp-3"] = "no such image"
     cause = r"no network; kubelet is not running on demo-cp-3 \(Failed: no such image\)"
 
     with pytest.raises(OxideError, match=cause):
@@ -91,31 +91,34 @@ def test_a_node_that_is_not_ready_in_time_gives_the_event_of_its_service(living:
         _await_gate(living, "demo-cp-2", Do.APPLY, 10)
 
 
-@pytest.mark.parametrize("do", [Do.APPLY, Do.REBOOT])
+@pytest.mark.parametrize("action", [Do.APPLY, Do.REBOOT])
 @pytest.mark.parametrize(
-    ("harm", "reason"),
+    ("inject_fault", "reason"),
     [
         (lambda living: set_not_ready(living, "demo-cp-3"), "node demo-cp-3 not ready: no network"),
         (lambda living: living.cluster.api_unready.add("192.0.2.3"), "API of demo-cp-3: HTTP 500"),
-        (lambda living: living.cluster.sick.add("demo-cp-3"), "etcd: demo-cp-3: unwell"),
+        (
+            lambda living: living.cluster.unhealthy_members.add("demo-cp-3"),
+            "etcd: demo-cp-3: unwell",
+        ),
         (lambda living: living.cluster.learners.add("demo-cp-3"), "demo-cp-3: is a learner"),
         (lambda living: setattr(living.cluster, "leader", "0000"), "has no leader"),
         (lambda living: setattr(living.cluster, "api_down", True), "timed out"),
         (lambda living: living.cluster.kill("demo-cp-3"), "demo-cp-3"),
     ],
 )
-def test_no_control_plane_is_touched_beside_another_that_is_not_well(
-    living: Living, harm: Any, reason: str, do: Do
+def test_no_control_plane_is_changed_while_another_is_unhealthy(
+    living: Living, inject_fault: Any, reason: str, action: Do
 ) -> None:
-    harm(living)
+    inject_fault(living)
 
     with pytest.raises(OxideError, match=f"before demo-cp-1 after .*{reason}"):
-        _await_gate(living, "demo-cp-1", do)
+        _await_gate(living, "demo-cp-1", action)
 
     assert GATE_TIMEOUT <= living.cluster.clock.now < GATE_TIMEOUT + 10
 
 
-def test_beside_a_skipped_control_plane_only_what_keeps_the_quorum_is_allowed(
+def test_a_skipped_control_plane_blocks_a_peers_reboot_but_not_an_apply(
     living: Living,
 ) -> None:
     living.cluster.kill("demo-cp-3")
@@ -136,12 +139,14 @@ def _taint_control_planes(living: Living) -> None:
         living.cluster.nodes[f"demo-cp-{index}"]["spec"]["taints"] = [taint]
 
 
-def test_the_last_place_for_pods_stays_whatever_the_setting_allows(living: Living) -> None:
+def test_the_last_schedulable_worker_is_not_cordoned_despite_max_unavailable(
+    living: Living,
+) -> None:
     _taint_control_planes(living)
     _mark_cordoned(living, "demo-worker-2", "demo-worker-3")
-    living.cluster.blocked = {"demo-worker-1"}
-    back = lambda: living.cluster.set_unschedulable("demo-worker-3", False)  # noqa: E731
-    living.cluster.clock.after(400, back)
+    living.cluster.pdb_blocked = {"demo-worker-1"}
+    uncordon = lambda: living.cluster.set_unschedulable("demo-worker-3", False)  # noqa: E731
+    living.cluster.clock.after(400, uncordon)
 
     with pytest.raises(OxideError, match=r"`kubectl uncordon demo-worker-2 demo-worker-3`"):
         _await_gate(living, "demo-worker-1", Do.CORDON, max_unavailable=3)
@@ -156,21 +161,21 @@ def test_the_last_place_for_pods_stays_whatever_the_setting_allows(living: Livin
 def test_the_only_working_worker_is_not_restarted_with_its_pods(
     living: Living, problem: str, is_refused_in_preview: bool
 ) -> None:
-    cluster = living.cluster
+    fake = living.cluster
     name = "demo-worker-1"
     _taint_control_planes(living)
-    del cluster.nodes["demo-worker-3"]
-    cluster.blocked = {name}
-    cluster.nodes["demo-worker-2"]["metadata"]["labels"]["oxide/pool"] = "other"
+    del fake.nodes["demo-worker-3"]
+    fake.pdb_blocked = {name}
+    fake.nodes["demo-worker-2"]["metadata"]["labels"]["oxide/pool"] = "other"
     if problem == "cordoned by a user":
-        cluster.nodes["demo-worker-2"]["spec"]["unschedulable"] = True
+        fake.nodes["demo-worker-2"]["spec"]["unschedulable"] = True
     elif problem == "deleted":
-        del cluster.nodes["demo-worker-2"]
+        del fake.nodes["demo-worker-2"]
         roster = roster_props(3, 2)
         roster["nodes"][-1]["pool"] = "other"
         DictLifeCycle(RosterLifeCycle()).diff("demo", roster, roster)
     else:
-        cluster.kill("demo-worker-2")
+        fake.kill("demo-worker-2")
     skipped = ["demo-worker-2"] if "skipped" in problem else []
     changes = {**config(name, **NEEDS_REBOOT), "skip_nodes": skipped}
     reason = r"No other node can run pod default/pod-on-demo-worker-1 \(now on demo-worker-1\)"
@@ -181,26 +186,26 @@ def test_the_only_working_worker_is_not_restarted_with_its_pods(
         assert re.search(reason, living.said[-1])
     with pytest.raises(OxideError, match=reason):
         update(living, name, **changes)
-    assert cluster.done == []
+    assert fake.done == []
 
     # As after the `kubectl drain` that the message advises.
-    cluster.blocked = set()
+    fake.pdb_blocked = set()
     update(living, name, **changes)
-    assert f"reboot {name}" in cluster.done
+    assert f"reboot {name}" in fake.done
 
 
-def test_a_change_without_a_restart_needs_no_place_for_pods(living: Living) -> None:
+def test_a_change_without_a_reboot_needs_no_other_schedulable_node(living: Living) -> None:
     _taint_control_planes(living)
     _mark_cordoned(living, "demo-worker-2", "demo-worker-3")
-    living.cluster.blocked = {"demo-worker-1"}
+    living.cluster.pdb_blocked = {"demo-worker-1"}
     update(living, "demo-worker-1", max_unavailable=3, **config("demo-worker-1", **LABELS))
 
     assert "apply demo-worker-1 no-reboot" in living.cluster.done
 
 
-def test_a_worker_that_no_node_could_ever_replace_need_not_wait(living: Living) -> None:
+def test_the_only_worker_can_be_cordoned_without_waiting(living: Living) -> None:
     _taint_control_planes(living)
-    living.cluster.blocked = {"demo-worker-1"}
+    living.cluster.pdb_blocked = {"demo-worker-1"}
     for name in ("demo-worker-2", "demo-worker-3"):
         del living.cluster.nodes[name]
 
@@ -217,21 +222,21 @@ def test_a_worker_that_a_person_has_uncordoned_is_in_service(living: Living) -> 
 
 
 @pytest.mark.parametrize(
-    ("harm", "reason"),
+    ("inject_fault", "reason"),
     [
         (lambda living: living.cluster.api_unready.add("192.0.2.1"), "HTTP 500"),
-        (lambda living: living.cluster.sick.add("demo-cp-1"), "unwell"),
+        (lambda living: living.cluster.unhealthy_members.add("demo-cp-1"), "unwell"),
         (lambda living: living.cluster.learners.add("demo-cp-1"), "learner"),
         (
-            lambda living: living.cluster.outdated.update({"kube-scheduler-demo-cp-1": "6"}),
+            lambda living: living.cluster.outdated_pods.update({"kube-scheduler-demo-cp-1": "6"}),
             "kube-scheduler has not restarted yet",
         ),
     ],
 )
-def test_a_control_plane_is_healthy_only_when_it_serves(
-    living: Living, harm: Any, reason: str
+def test_a_control_plane_is_healthy_only_with_its_api_etcd_and_static_pods(
+    living: Living, inject_fault: Any, reason: str
 ) -> None:
-    harm(living)
+    inject_fault(living)
 
     with pytest.raises(OxideError, match=reason):
         _finish(living, "demo-cp-1", 10)
@@ -244,7 +249,7 @@ def test_a_restarted_node_is_healthy_only_with_its_new_boot_id(living: Living) -
         _finish(living, "demo-worker-1", 10, "boot-2")
 
 
-def test_a_ready_node_without_network_is_not_well_yet(living: Living) -> None:
+def test_a_ready_node_without_its_cilium_agent_is_not_healthy(living: Living) -> None:
     taints = [{"key": "node.cilium.io/agent-not-ready", "effect": "NoSchedule"}]
     living.cluster.nodes["demo-worker-1"]["spec"]["taints"] = taints
 
@@ -252,14 +257,14 @@ def test_a_ready_node_without_network_is_not_well_yet(living: Living) -> None:
         _finish(living, "demo-worker-1", 10)
 
 
-def test_a_kubelet_that_a_change_did_not_restart_takes_its_leases_as_before(
+def test_a_kubelet_that_renews_its_lease_regularly_is_healthy(
     living: Living,
 ) -> None:
     _kubelet_restarts(living, "demo-worker-1", 10)
 
 
 @pytest.mark.parametrize("seconds", [6, 14])
-def test_a_kubelet_that_takes_a_lease_before_each_of_its_ends_is_not_up(
+def test_a_crash_looping_kubelet_with_irregular_lease_renewals_is_not_healthy(
     living: Living, seconds: int
 ) -> None:
     living.cluster.report_interval = timedelta(seconds=seconds)
@@ -267,7 +272,7 @@ def test_a_kubelet_that_takes_a_lease_before_each_of_its_ends_is_not_up(
         _kubelet_restarts(living, "demo-worker-1", 60)
 
 
-def test_the_api_may_be_away_while_a_node_is_waited_for(living: Living) -> None:
+def test_the_wait_for_a_node_survives_an_api_outage(living: Living) -> None:
     living.cluster.api_down = True
     living.cluster.clock.after(30, lambda: setattr(living.cluster, "api_down", False))
 
@@ -278,15 +283,15 @@ def test_the_api_may_be_away_while_a_node_is_waited_for(living: Living) -> None:
 
 def _delete_node(living: Living, name: str, monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """Delete a Node object as a user would. Its kubelet recreates it only when it restarts."""
-    gone = living.cluster.nodes.pop(name)
+    deleted_node = living.cluster.nodes.pop(name)
     restarted = []
-    real = living.cluster.run
+    original_run = living.cluster.run
 
     def run(*args: str, node: str, **more: Any) -> str:
         if args != ("service", "kubelet", "restart"):
-            return real(*args, node=node, **more)
+            return original_run(*args, node=node, **more)
         restarted.append(living.cluster.alive[node])
-        living.cluster.nodes[name] = gone
+        living.cluster.nodes[name] = deleted_node
         return ""
 
     monkeypatch.setattr(living.cluster, "run", run)
@@ -337,7 +342,7 @@ def test_a_change_of_one_control_plane_restores_the_node_objects_of_the_others(
     assert restarted == ["demo-cp-3"]
 
 
-def test_a_new_node_may_take_its_time_to_start_its_kubelet(
+def test_a_new_nodes_kubelet_is_not_restarted_while_it_is_preparing(
     living: Living, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     restarted = _delete_node(living, "demo-cp-3", monkeypatch)
@@ -354,9 +359,9 @@ NO_IMAGE = "Failed to run pre stage: failed to pull image: not found"
 
 
 @pytest.mark.parametrize("name", ["demo-cp-2", "demo-worker-2"])
-def test_a_kubelet_that_talos_has_given_up_is_started_again(living: Living, name: str) -> None:
+def test_a_kubelet_in_the_failed_state_is_started_again(living: Living, name: str) -> None:
     set_not_ready(living, name)
-    living.cluster.given_up[f"kubelet {name}"] = NO_IMAGE
+    living.cluster.failed_services[f"kubelet {name}"] = NO_IMAGE
 
     _finish(living, name, 300, is_new=True)
 
@@ -368,7 +373,7 @@ def test_the_kubelet_of_another_control_plane_is_started_again_before_a_node_is_
     living: Living, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     set_not_ready(living, "demo-cp-3")
-    living.cluster.given_up["kubelet demo-cp-3"] = NO_IMAGE
+    living.cluster.failed_services["kubelet demo-cp-3"] = NO_IMAGE
 
     with pytest.raises(OxideError, match="demo-cp-3 not ready"):
         _await_gate(living, "demo-cp-1", Do.REBOOT)
@@ -383,23 +388,23 @@ def test_the_kubelet_of_another_control_plane_is_started_again_before_a_node_is_
     [(False, False, True), (True, True, True), (True, False, False)],
     ids=["never joined", "taken out", "in service"],
 )
-def test_a_control_plane_whose_etcd_talos_has_given_up_restarts_unless_pods_run_there(
+def test_a_control_plane_with_a_failed_etcd_is_rebooted_unless_in_service(
     living: Living, has_data: bool, is_cordoned: bool, restarts: bool
 ) -> None:
-    cluster = living.cluster
+    fake = living.cluster
     name = "demo-cp-3"
-    cluster.given_up[f"etcd {name}"] = NO_IMAGE
-    cluster.api_unready.add("192.0.2.3")
-    cluster.set_unschedulable(name, is_cordoned)
+    fake.failed_services[f"etcd {name}"] = NO_IMAGE
+    fake.api_unready.add("192.0.2.3")
+    fake.set_unschedulable(name, is_cordoned)
     if not has_data:
-        cluster.no_data.add(name)
+        fake.no_etcd_data.add(name)
 
-    def starts() -> None:
-        cluster.clock.after(60, cluster.api_unready.clear)
-        cluster.given_up.clear()
+    def recover() -> None:
+        fake.clock.after(60, fake.api_unready.clear)
+        fake.failed_services.clear()
 
-    cluster.during["reboot"] = starts
-    cluster.done.clear()
+    fake.before_call["reboot"] = recover
+    fake.done.clear()
     if restarts:
         _finish(living, name, 300, "boot-1")
         assert living.said == [f"rebooting {name} to restart etcd: {NO_IMAGE}"]
@@ -407,26 +412,26 @@ def test_a_control_plane_whose_etcd_talos_has_given_up_restarts_unless_pods_run_
         with pytest.raises(OxideError, match="demo-cp-3 after 300 s: HTTP 500"):
             _finish(living, name, 300, "boot-1")
 
-    assert cluster.done[:1] == [f"reboot {name}"] * restarts
+    assert fake.done[:1] == [f"reboot {name}"] * restarts
 
 
-def test_the_reboot_for_an_etcd_that_talos_has_given_up_waits_for_the_gate(living: Living) -> None:
-    cluster = living.cluster
+def test_the_reboot_for_a_failed_etcd_waits_for_healthy_peers(living: Living) -> None:
+    fake = living.cluster
     name = "demo-cp-3"
-    cluster.given_up[f"etcd {name}"] = NO_IMAGE
-    cluster.api_unready.add("192.0.2.3")
-    cluster.set_unschedulable(name, True)
-    cluster.sick.add("demo-cp-2")
-    cluster.done.clear()
+    fake.failed_services[f"etcd {name}"] = NO_IMAGE
+    fake.api_unready.add("192.0.2.3")
+    fake.set_unschedulable(name, True)
+    fake.unhealthy_members.add("demo-cp-2")
+    fake.done.clear()
 
     with pytest.raises(OxideError, match="demo-cp-3 after 300 s"):
         _finish(living, name, 300, "boot-1")
 
-    assert cluster.done == []
+    assert fake.done == []
 
 
-def test_a_dead_etcd_costs_no_long_silence(living: Living) -> None:
-    living.cluster.etcd.cluster = Minor(3, 9)
+def test_a_stopped_etcd_is_reported_without_waiting_for_a_timeout(living: Living) -> None:
+    living.cluster.etcd.cluster_version = Minor(3, 9)
 
     with pytest.raises(
         OxideError, match=r"etcd is not running on demo-cp-3 \(Waiting: error running"

@@ -21,7 +21,7 @@ NAME = "demo-worker-1"
 @pytest.fixture
 def server(living: Living, monkeypatch: pytest.MonkeyPatch) -> FakeServer:
     server = FakeServer(living.cluster, NAME)
-    monkeypatch.setattr(hetzner_api, "client", lambda *_patience: server)
+    monkeypatch.setattr(hetzner_api, "client", lambda *_options: server)
     return server
 
 
@@ -30,7 +30,7 @@ def _change(living: Living, wanted: str = "cpx31", **recorded: Any) -> dict[str,
     return Owner().update(NAME, olds, living.props(NAME, server_type=wanted)).outs or {}
 
 
-def _failed(living: Living, match: str) -> dict[str, Any]:
+def _failed_change(living: Living, match: str) -> dict[str, Any]:
     with pytest.raises(OxideError, match=match):
         _change(living)
     ((_, outs, _),) = living.recorded
@@ -39,7 +39,7 @@ def _failed(living: Living, match: str) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("starts_after_change", [True, False])
-def test_a_node_is_emptied_and_shut_down_before_its_type_changes(
+def test_a_node_is_drained_and_shut_down_before_its_type_changes(
     living: Living, server: FakeServer, starts_after_change: bool
 ) -> None:
     server.starts_after_change = starts_after_change
@@ -55,14 +55,16 @@ def test_a_node_is_emptied_and_shut_down_before_its_type_changes(
     assert outs["pending"] is False
 
 
-def test_pods_come_back_only_after_the_new_boot(living: Living, server: FakeServer) -> None:
+def test_a_type_change_waits_for_the_kubelet_to_report_the_new_boot(
+    living: Living, server: FakeServer
+) -> None:
     _change(living)
 
     assert living.cluster.boots[NAME] == 2
     assert living.cluster.nodes[NAME]["status"]["nodeInfo"]["bootID"] == "boot-2"
 
 
-def test_a_node_that_does_not_shut_down_loses_its_power_with_a_warning(
+def test_a_node_that_does_not_shut_down_is_powered_off_with_a_warning(
     living: Living, server: FakeServer
 ) -> None:
     server.shuts_down = False
@@ -74,11 +76,11 @@ def test_a_node_that_does_not_shut_down_loses_its_power_with_a_warning(
 
 
 @pytest.mark.parametrize("error", [refused(), failed()])
-def test_where_a_type_is_sold_out_the_node_continues_with_its_old_one(
+def test_a_node_keeps_running_on_its_old_type_if_the_new_one_is_sold_out(
     living: Living, server: FakeServer, error: Exception
 ) -> None:
     server.refusal = error
-    outs = _failed(living, "demo-worker-1: Hetzner: .*server type not available in fsn1")
+    outs = _failed_change(living, "demo-worker-1: Hetzner: .*server type not available in fsn1")
 
     assert server.status == "running"
     assert server.server_type.name == "cpx21"
@@ -86,10 +88,10 @@ def test_where_a_type_is_sold_out_the_node_continues_with_its_old_one(
     # The change stays pending whether it is reverted or not. The preview starts from the node's
     # actual type.
     assert outs["server_type"] == "cpx21"
-    taken_back = living.props(NAME)
-    assert living.preview(Owner(), outs, taken_back)
+    reverted = living.props(NAME)
+    assert living.preview(Owner(), outs, reverted)
     living.cluster.done.clear()
-    assert Owner().update(NAME, outs, taken_back).outs["pending"] is False
+    assert Owner().update(NAME, outs, reverted).outs["pending"] is False
     assert living.cluster.done == []
     assert server.labels == {}
 
@@ -100,17 +102,17 @@ def test_a_server_that_is_off_starts_although_its_new_type_is_sold_out(
     living.cluster.set_unschedulable(NAME, True)
     server.power_off()
     server.refusal = refused()
-    _failed(living, "not available")
+    _failed_change(living, "not available")
 
     assert server.status == "running"
     assert living.cluster.cordoned() == []
 
 
-def test_a_lost_answer_is_on_record_and_the_next_run_starts_the_server(
+def test_a_lost_response_leaves_the_change_pending_and_a_retry_starts_the_server(
     living: Living, server: FakeServer
 ) -> None:
     server.refusal = requests.ConnectionError("connection reset by peer")
-    outs = _failed(living, "Hetzner")
+    outs = _failed_change(living, "Hetzner")
     server.refusal = None
     news = living.props(NAME)
     assert living.preview(Owner(), outs, news)
@@ -127,14 +129,14 @@ def test_ctrl_c_ends_a_change_that_takes_long_and_the_next_run_starts_the_server
 ) -> None:
     waits: list[int | None] = []
 
-    def lasts(max_retries: int | None = None) -> None:
+    def time_out(max_retries: int | None = None) -> None:
         waits.append(max_retries)
         raise ActionTimeoutException(Action(id=1))
 
-    with monkeypatch.context() as during:
-        during.setattr(server, "wait_until_finished", lasts)
-        during.setattr(server_type, "is_interrupted", lambda: len(waits) == 3)
-        outs = _failed(
+    with monkeypatch.context() as patch:
+        patch.setattr(server, "wait_until_finished", time_out)
+        patch.setattr(server_type, "is_interrupted", lambda: len(waits) == 3)
+        outs = _failed_change(
             living,
             f"{NAME}: interrupted while Hetzner was changing the server type; the server stays off",
         )
@@ -161,13 +163,13 @@ def test_a_type_that_is_listed_as_unavailable_gets_a_warning_and_is_tried(
     assert server.server_type.name == "cpx31"
 
 
-def test_a_preview_waits_once_for_a_silent_hetzner(
+def test_a_preview_queries_an_unreachable_hetzner_api_only_once(
     living: Living, server: FakeServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    asked: list[int] = []
+    requested_ids: list[int] = []
 
     def get_by_id(server_id: int) -> None:
-        asked.append(server_id)
+        requested_ids.append(server_id)
         raise requests.ConnectionError("timed out")
 
     monkeypatch.setattr(server, "get_by_id", get_by_id)
@@ -176,13 +178,13 @@ def test_a_preview_waits_once_for_a_silent_hetzner(
         news = living.props(name, server_type="cpx31")
         assert living.preview(Owner(), olds, news)
 
-    assert len(asked) == 1
+    assert len(requested_ids) == 1
 
 
 def test_a_type_with_a_smaller_disk_shuts_nothing_down(living: Living, server: FakeServer) -> None:
     server.offers.disk = server.primary_disk_size - 1
 
-    _failed(living, "stays cpx21")
+    _failed_change(living, "stays cpx21")
 
     assert living.cluster.done == []
 
@@ -195,7 +197,7 @@ def test_a_server_of_the_right_type_is_left_alone(living: Living, server: FakeSe
 
 
 @pytest.mark.parametrize("is_reverted", [False, True])
-def test_a_server_that_a_cut_run_has_left_off_is_started(
+def test_a_server_left_off_by_a_killed_run_is_started(
     living: Living, server: FakeServer, monkeypatch: pytest.MonkeyPatch, is_reverted: bool
 ) -> None:
     """The killed run has also staged a config, with which the server boots."""
@@ -230,30 +232,32 @@ def test_a_server_that_is_off_changes_its_type_without_a_drain(
     assert living.cluster.done == ["cpx21 -> cpx31", f"power on {NAME}"]
 
 
-def test_a_node_that_cannot_be_emptied_keeps_running(living: Living, server: FakeServer) -> None:
-    living.cluster.blocked = {NAME}
-    _failed(living, "timed out waiting for the drain")
+def test_a_node_that_cannot_be_drained_keeps_running(living: Living, server: FakeServer) -> None:
+    living.cluster.pdb_blocked = {NAME}
+    _failed_change(living, "timed out waiting for the drain")
 
     assert living.cluster.done == [f"cordon {NAME}", f"uncordon {NAME}"]
     assert server.status == "running"
 
 
-def test_the_others_are_looked_at_again_after_a_long_drain(
+def test_the_other_workers_are_checked_again_after_a_long_drain(
     living: Living, server: FakeServer
 ) -> None:
-    living.cluster.blocked = {NAME}
+    living.cluster.pdb_blocked = {NAME}
 
-    def changed() -> None:
-        living.cluster.blocked.clear()
+    def unblock_and_kill_peer() -> None:
+        living.cluster.pdb_blocked.clear()
         living.cluster.kill("demo-worker-2")
 
-    living.cluster.clock.after(30, changed)
-    _failed(living, "demo-worker-2 of pool worker not in service")
+    living.cluster.clock.after(30, unblock_and_kill_peer)
+    _failed_change(living, "demo-worker-2 of pool worker not in service")
 
     assert living.cluster.done == [f"cordon {NAME}", f"uncordon {NAME}"]
 
 
-def test_a_silent_node_that_is_ready_is_not_powered_off(living: Living, server: FakeServer) -> None:
+def test_an_unreachable_node_that_is_ready_is_not_powered_off(
+    living: Living, server: FakeServer
+) -> None:
     olds = living.props(NAME)
     del living.cluster.alive[living.cluster.addresses[NAME]]
 
@@ -263,7 +267,7 @@ def test_a_silent_node_that_is_ready_is_not_powered_off(living: Living, server: 
     assert living.cluster.done == []
 
 
-def test_a_new_server_of_the_wanted_type_spares_hetzner_the_question(
+def test_a_new_server_of_the_desired_type_is_not_changed(
     living: Living, server: FakeServer
 ) -> None:
     Owner().create(living.props(NAME))
@@ -279,14 +283,14 @@ def test_a_new_node_on_a_server_of_another_type_is_changed(
     assert server.server_type.name == "cpx31"
 
 
-def test_a_server_that_does_not_come_back_fails_in_time(
+def test_a_server_that_does_not_boot_fails_after_the_node_timeout(
     living: Living, server: FakeServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(server, "_on", lambda: setattr(server, "status", "running"))
-    _failed(living, "demo-worker-1 to boot after 300 s")
+    _failed_change(living, "demo-worker-1 to boot after 300 s")
 
 
-def test_a_preview_gives_a_control_plane_no_fix_that_only_workers_have(
+def test_the_disk_size_error_advises_a_new_generation_only_for_workers(
     living: Living, server: FakeServer
 ) -> None:
     server.offers.disk = 20
@@ -297,20 +301,20 @@ def test_a_preview_gives_a_control_plane_no_fix_that_only_workers_have(
         assert ("generation" in str(refused.value).lower()) is has_generations
 
 
-def test_a_preview_asks_for_the_next_node_where_hetzner_has_rejected_the_query_for_one(
+def test_a_preview_checks_the_next_node_after_a_hetzner_api_error(
     living: Living, server: FakeServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Only a timeout skips the queries for the remaining nodes."""
     server.offers.available = False
-    known = server.get_by_id
-    answers = [refused()]
+    get_by_id = server.get_by_id
+    errors = [refused()]
 
-    def asked(server_id: int) -> FakeServer:
-        if answers:
-            raise answers.pop()
-        return known(server_id)
+    def reject_once(server_id: int) -> FakeServer:
+        if errors:
+            raise errors.pop()
+        return get_by_id(server_id)
 
-    monkeypatch.setattr(server, "get_by_id", asked)
+    monkeypatch.setattr(server, "get_by_id", reject_once)
     for name in ("demo-worker-2", NAME):
         olds = living.props(name)
         living.preview(Owner(), olds, {**olds, "server_type": "cpx31"})
@@ -319,7 +323,7 @@ def test_a_preview_asks_for_the_next_node_where_hetzner_has_rejected_the_query_f
 
 
 @pytest.mark.parametrize(
-    ("name", "wanted", "pending", "end"),
+    ("name", "wanted", "pending", "advice"),
     [
         (NAME, "ccx13", False, "also raise rollout.workersGeneration by one"),
         ("demo-cp-1", "cpx22", False, "set the type back to cpx21 and run `pulumi up`"),
@@ -328,10 +332,10 @@ def test_a_preview_asks_for_the_next_node_where_hetzner_has_rejected_the_query_f
     ],
 )
 def test_a_change_of_the_family_warns_of_the_firmware_unless_it_reverts_a_failure(
-    living: Living, server: FakeServer, name: str, wanted: str, pending: bool, end: str | None
+    living: Living, server: FakeServer, name: str, wanted: str, pending: bool, advice: str | None
 ) -> None:
     olds = living.props(name, pending=pending)
     living.preview(Owner(), olds, living.props(name, server_type=wanted))
 
     warnings = [text for text in living.said if "firmware" in text]
-    assert [text.endswith(end or "") for text in warnings] == [True] * bool(end)
+    assert [text.endswith(advice or "") for text in warnings] == [True] * bool(advice)

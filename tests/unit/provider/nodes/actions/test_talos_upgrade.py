@@ -31,11 +31,13 @@ def _upgrade(living: Living, name: str, olds: dict[str, Any] | None = None, **ne
     return update.outs or {}
 
 
-def _done(living: Living) -> list[str]:
+def _actions(living: Living) -> list[str]:
     return living.cluster.done
 
 
-def _failed(living: Living, name: str, olds: dict[str, Any] | None = None, **news: Any) -> Any:
+def _failed_upgrade(
+    living: Living, name: str, olds: dict[str, Any] | None = None, **news: Any
+) -> Any:
     """Return the state and the error after a failed upgrade."""
     with pytest.raises(OxideError):
         _upgrade(living, name, olds, **news)
@@ -47,7 +49,7 @@ def _failed(living: Living, name: str, olds: dict[str, Any] | None = None, **new
 def test_a_node_is_out_of_service_while_it_is_upgraded(living: Living, name: str) -> None:
     outs = _upgrade(living, name, **NEW)
 
-    assert _done(living) == [
+    assert _actions(living) == [
         f"cordon {name}",
         f"upgrade {name} v1.13.8",
         f"reboot {name}",
@@ -81,27 +83,29 @@ def test_the_new_talos_boots_with_the_new_config(living: Living) -> None:
     changed = config(name, **LABELS)
     _upgrade(living, name, **NEW, **changed)
 
-    assert _done(living) == [
+    assert _actions(living) == [
         *(f"cordon {name}", f"upgrade {name} v1.13.8", f"apply {name} staged"),
         *(f"reboot {name}", f"uncordon {name}"),
     ]
     assert living.cluster.configs[name] == changed["machine_configuration"]
 
 
-def test_a_config_that_only_the_new_talos_accepts_follows_the_boot(living: Living) -> None:
+def test_a_config_that_only_the_new_talos_accepts_is_applied_after_the_reboot(
+    living: Living,
+) -> None:
     name = "demo-worker-1"
-    cluster = living.cluster
+    fake = living.cluster
     changed = config(name, **LABELS)
 
     def reject() -> None:
-        if cluster.versions[name] != "v1.13.8":
+        if fake.versions[name] != "v1.13.8":
             raise TalosError("talosctl apply-config on node: not registered")
 
-    cluster.during["apply-config"] = reject
+    fake.before_call["apply-config"] = reject
     _upgrade(living, name, **NEW, **changed)
 
-    assert _done(living)[2:] == [f"reboot {name}", f"apply {name} no-reboot", f"uncordon {name}"]
-    assert cluster.configs[name] == changed["machine_configuration"]
+    assert _actions(living)[2:] == [f"reboot {name}", f"apply {name} no-reboot", f"uncordon {name}"]
+    assert fake.configs[name] == changed["machine_configuration"]
 
 
 def _killed_after_installation(living: Living, name: str) -> None:
@@ -113,44 +117,46 @@ def _killed_after_installation(living: Living, name: str) -> None:
     def kill() -> None:
         raise Killed
 
-    living.cluster.during["reboot"] = kill
+    living.cluster.before_call["reboot"] = kill
     with pytest.raises(Killed):
         _upgrade(living, name, **NEW)
-    living.cluster.during.clear()
+    living.cluster.before_call.clear()
 
 
-@pytest.mark.parametrize("held", ["", "rollout.pause"])
+@pytest.mark.parametrize("hold_reason", ["", "rollout.pause"])
 def test_an_upgrade_that_is_reverted_after_its_installation_never_starts(
-    living: Living, held: str
+    living: Living, hold_reason: str
 ) -> None:
     """Ctrl-C stopped the run, but Talos finished the installation."""
     name = "demo-worker-1"
 
     def interrupted() -> None:
-        living.cluster.during.clear()
+        living.cluster.before_call.clear()
         living.cluster.installed[name] = "v1.13.8"
         raise OxideError("talosctl upgrade on 10.0.1.1: interrupted")
 
-    living.cluster.during["upgrade"] = interrupted
-    outs, _ = _failed(living, name, **NEW)
+    living.cluster.before_call["upgrade"] = interrupted
+    outs, _ = _failed_upgrade(living, name, **NEW)
     assert living.cluster.installed[name] == "v1.13.8"
-    _upgrade(living, name, outs, held=held)
+    _upgrade(living, name, outs, held=hold_reason)
 
     assert living.cluster.installed[name] == "v1.13.9"
 
 
-def test_a_node_whose_next_boot_is_unknown_stays_unfinished(living: Living) -> None:
+def test_a_node_stays_pending_if_an_installation_cannot_be_reverted(living: Living) -> None:
     name = "demo-worker-1"
     _killed_after_installation(living, name)
     living.cluster.images_missing = True
-    outs, reason = _failed(living, name, living.props(name, pending=True))
+    outs, reason = _failed_upgrade(living, name, living.props(name, pending=True))
 
     assert f"{name} may boot a Talos version other than v1.13.9" in reason
     assert living.cluster.cordoned() == []
     assert outs["pending"] is True
 
 
-def test_a_node_that_runs_what_was_to_wait_is_recorded_as_it_is(living: Living) -> None:
+def test_a_paused_upgrade_that_the_node_already_runs_is_recorded_as_complete(
+    living: Living,
+) -> None:
     """Hetzner rejected the new type, and the server booted the new Talos version."""
     name = "demo-worker-1"
     living.cluster.versions[name] = "v1.13.8"
@@ -161,15 +167,15 @@ def test_a_node_that_runs_what_was_to_wait_is_recorded_as_it_is(living: Living) 
     assert (outs["talos_version"], outs["pending"]) == ("v1.13.8", False)
 
 
-def test_a_new_node_gets_its_talos_also_where_upgrades_wait(living: Living) -> None:
+def test_a_new_node_is_upgraded_even_while_the_rollout_is_paused(living: Living) -> None:
     living.cluster.versions["demo-worker-1"] = "v1.13.8"
-    made = Owner().create(living.props("demo-worker-1", held="rollout.pause"))
+    created = Owner().create(living.props("demo-worker-1", held="rollout.pause"))
 
     assert living.cluster.versions["demo-worker-1"] == "v1.13.9"
-    assert (made.outs or {})["pending"] is False
+    assert (created.outs or {})["pending"] is False
 
 
-def test_an_unfinished_node_is_looked_after_also_where_upgrades_wait(living: Living) -> None:
+def test_a_pending_node_has_a_diff_even_while_the_rollout_is_paused(living: Living) -> None:
     olds = living.props("demo-worker-1", pending=True)
     news = {**olds, **NEW, "held": "rollout.pause"}
 
@@ -180,20 +186,20 @@ def test_the_etcd_snapshot_comes_from_another_control_plane(
     living: Living, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The node being changed may have no etcd, and then hangs for ten minutes."""
-    asked: list[str] = []
+    snapshot_sources: list[str] = []
 
     def take(_talosctl: Any, props: Any) -> None:
-        asked.extend(node.name for node in props.control_planes)
+        snapshot_sources.extend(node.name for node in props.control_planes)
 
     monkeypatch.setattr(talos_upgrade.etcd_snapshot, "take_once", take)
     _upgrade(living, "demo-cp-1", **NEW)
 
-    assert asked == ["demo-cp-2", "demo-cp-3", "demo-cp-1"]
+    assert snapshot_sources == ["demo-cp-2", "demo-cp-3", "demo-cp-1"]
 
 
 def test_an_image_that_is_not_found_leaves_the_node_in_service(living: Living) -> None:
     living.cluster.images_missing = True
-    outs, reason = _failed(living, "demo-cp-2", **NEW)
+    outs, reason = _failed_upgrade(living, "demo-cp-2", **NEW)
 
     assert "demo-cp-2 keeps Talos v1.13.9" in reason
     assert "not found" in reason
@@ -205,16 +211,18 @@ def test_an_image_that_is_not_found_leaves_the_node_in_service(living: Living) -
     ("obstacle", "match"),
     [("budget", "The disruption budget web needs 3"), ("image", "failed to pull image")],
 )
-def test_an_api_that_falls_silent_does_not_hide_why_a_node_was_not_changed(
+def test_a_failed_uncordon_does_not_hide_the_original_upgrade_error(
     living: Living, obstacle: str, match: str
 ) -> None:
     if obstacle == "budget":
-        living.cluster.blocked = {"demo-cp-2"}
-        living.cluster.clock.after(59, lambda: setattr(living.cluster, "cordons_fail", True))
+        living.cluster.pdb_blocked = {"demo-cp-2"}
+        living.cluster.clock.after(59, lambda: setattr(living.cluster, "uncordon_fails", True))
     else:
-        living.cluster.cordons_fail = True
-        living.cluster.during["upgrade"] = lambda: setattr(living.cluster, "images_missing", True)
-    _, reason = _failed(living, "demo-cp-2", **NEW)
+        living.cluster.uncordon_fails = True
+        living.cluster.before_call["upgrade"] = lambda: setattr(
+            living.cluster, "images_missing", True
+        )
+    _, reason = _failed_upgrade(living, "demo-cp-2", **NEW)
 
     assert match in reason
     assert any("demo-cp-2 is not back in service yet: PATCH" in text for text in living.said)
@@ -223,47 +231,47 @@ def test_an_api_that_falls_silent_does_not_hide_why_a_node_was_not_changed(
 def test_a_node_keeps_its_talos_when_another_has_died_during_the_installation(
     living: Living,
 ) -> None:
-    living.cluster.during["upgrade"] = lambda: living.cluster.alive.pop("10.0.0.13", None)
-    outs, reason = _failed(living, "demo-cp-2", **NEW)
+    living.cluster.before_call["upgrade"] = lambda: living.cluster.alive.pop("10.0.0.13", None)
+    outs, reason = _failed_upgrade(living, "demo-cp-2", **NEW)
 
     assert "demo-cp-3" in reason
-    assert "reboot demo-cp-2" not in _done(living)
+    assert "reboot demo-cp-2" not in _actions(living)
     assert living.cluster.installed["demo-cp-2"] == "v1.13.9"
     assert living.cluster.cordoned() == []
     assert (outs["talos_version"], outs["pending"]) == ("v1.13.9", True)
 
 
-def test_a_node_that_cannot_take_its_new_talos_back_is_in_service(living: Living) -> None:
+def test_a_node_is_uncordoned_even_if_its_installation_cannot_be_reverted(living: Living) -> None:
     def fail() -> None:
         if living.cluster.alive.pop("10.0.0.13", None) is None:
             living.cluster.images_missing = True
 
-    living.cluster.during["upgrade"] = fail
-    _, reason = _failed(living, "demo-cp-2", **NEW)
+    living.cluster.before_call["upgrade"] = fail
+    _, reason = _failed_upgrade(living, "demo-cp-2", **NEW)
 
     assert "demo-cp-3" in reason
     assert "demo-cp-2 may boot a Talos version other than v1.13.9 on its next reboot" in reason
     assert living.cluster.cordoned() == []
 
 
-def test_a_node_that_falls_back_is_in_service_and_recorded_as_it_is(living: Living) -> None:
+def test_a_rolled_back_node_is_uncordoned_and_recorded_with_its_old_version(living: Living) -> None:
     living.cluster.falls_back.add("demo-cp-2")
-    outs, reason = _failed(living, "demo-cp-2", **NEW)
+    outs, reason = _failed_upgrade(living, "demo-cp-2", **NEW)
 
     assert "demo-cp-2 did not boot Talos v1.13.8 and has rolled back to v1.13.9" in reason
     assert living.cluster.cordoned() == []
     assert (outs["talos_version"], outs["pending"]) == ("v1.13.9", True)
 
 
-@pytest.mark.parametrize("known", [False, True])
-def test_a_system_that_does_not_boot_after_a_killed_run_leaves_the_old_one(
-    living: Living, known: bool
+@pytest.mark.parametrize("is_pending", [False, True])
+def test_a_node_can_still_roll_back_when_a_killed_upgrade_is_retried(
+    living: Living, is_pending: bool
 ) -> None:
     name = "demo-worker-1"
     # Killed after the installation: the node is cordoned, and a refresh may have found that.
     _killed_after_installation(living, name)
     living.cluster.falls_back.add(name)
-    _, reason = _failed(living, name, living.props(name, pending=known), **NEW)
+    _, reason = _failed_upgrade(living, name, living.props(name, pending=is_pending), **NEW)
 
     assert f"{name} did not boot Talos v1.13.8 and has rolled back to v1.13.9" in reason
     assert living.cluster.cordoned() == []
@@ -278,7 +286,7 @@ def test_an_installation_that_a_killed_run_has_begun_is_waited_for(living: Livin
                 "talosctl upgrade: another installation/upgrade is already in progress"
             )
 
-    living.cluster.during["upgrade"] = refuse
+    living.cluster.before_call["upgrade"] = refuse
     outs = _upgrade(living, "demo-cp-2", **NEW)
 
     assert (outs["talos_version"], outs["pending"]) == ("v1.13.8", False)
@@ -292,145 +300,156 @@ NEWER = {"talos_version": "v1.14.8"}
 
 
 @pytest.fixture
-def newer(living: Living) -> Living:
+def upgraded(living: Living) -> Living:
     """The cluster with a Talos whose etcd is a minor newer."""
     living.cluster.versions.update(dict.fromkeys(living.cluster.versions, "v1.14.8"))
     living.cluster.etcd.follow()
     return living
 
 
-def _go(living: Living, name: str, before: dict[str, Any], after: dict[str, Any]) -> Any:
+def _change_version(
+    living: Living, name: str, before: dict[str, Any], after: dict[str, Any]
+) -> Any:
     return _upgrade(living, name, living.props(name, **before), **after)
 
 
-def test_control_planes_go_back_over_a_minor_of_etcd_and_forward_again(newer: Living) -> None:
-    etcd = newer.cluster.etcd
+def test_control_planes_can_be_downgraded_and_upgraded_across_an_etcd_minor(
+    upgraded: Living,
+) -> None:
+    etcd = upgraded.cluster.etcd
     for before, after, minor in ((NEWER, OLD, Minor(3, 6)), (OLD, NEWER, Minor(3, 7))):
         for name in CONTROL_PLANES:
-            _go(newer, name, before, after)
-            assert all(etcd.is_running(one) for one in CONTROL_PLANES)
-        newer.cluster.clock.sleep(5)
+            _change_version(upgraded, name, before, after)
+            assert all(etcd.is_running(member) for member in CONTROL_PLANES)
+        upgraded.cluster.clock.sleep(5)
         etcd.follow()
-        assert (etcd.cluster, etcd.target) == (minor, None)
+        assert (etcd.cluster_version, etcd.target) == (minor, None)
 
 
-def test_an_upgrade_to_an_unknown_talos_cancels_a_leftover_downgrade_of_etcd(newer: Living) -> None:
-    newer.cluster.client = "v1.15.0"
+def test_an_upgrade_to_an_unknown_talos_cancels_a_leftover_downgrade_of_etcd(
+    upgraded: Living,
+) -> None:
+    upgraded.cluster.client = "v1.15.0"
     newest = {**NEWER, "talos_version": DEFAULT_TALOS_VERSION}
     for name in CONTROL_PLANES:
-        _go(newer, name, NEWER, newest)
-    newer.cluster.etcd.target = Minor(3, 6)
+        _change_version(upgraded, name, NEWER, newest)
+    upgraded.cluster.etcd.target = Minor(3, 6)
 
-    _go(newer, "demo-cp-1", newest, {**NEWER, "talos_version": "v1.15.0"})
+    _change_version(upgraded, "demo-cp-1", newest, {**NEWER, "talos_version": "v1.15.0"})
 
-    assert newer.cluster.etcd.target is None
-    assert newer.cluster.versions["demo-cp-1"] == "v1.15.0"
+    assert upgraded.cluster.etcd.target is None
+    assert upgraded.cluster.versions["demo-cp-1"] == "v1.15.0"
 
 
-def test_the_snapshot_on_a_way_back_is_one_that_the_older_etcd_can_read(
-    newer: Living, monkeypatch: pytest.MonkeyPatch
+def test_a_rollback_takes_its_snapshot_after_the_etcd_downgrade(
+    upgraded: Living, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    seen: list[Minor] = []
-    etcd = newer.cluster.etcd
+    etcd_versions: list[Minor] = []
+    etcd = upgraded.cluster.etcd
     monkeypatch.setattr(
-        talos_upgrade.etcd_snapshot, "take_once", lambda *_: seen.append(etcd.cluster)
+        talos_upgrade.etcd_snapshot,
+        "take_once",
+        lambda *_: etcd_versions.append(etcd.cluster_version),
     )
-    _go(newer, "demo-cp-1", NEWER, OLD)
+    _change_version(upgraded, "demo-cp-1", NEWER, OLD)
 
-    assert seen == [Minor(3, 6)]
-
-
-def test_a_rollback_that_a_killed_run_has_begun_resumes(newer: Living) -> None:
-    newer.cluster.etcd.downgrade("enable", "3.6")
-    _go(newer, "demo-cp-1", NEWER, OLD)
-
-    assert newer.cluster.etcd.is_running("demo-cp-1")
+    assert etcd_versions == [Minor(3, 6)]
 
 
-def test_etcd_that_has_yet_to_follow_its_members_does_so_before_it_goes_back(newer: Living) -> None:
-    etcd = newer.cluster.etcd
-    etcd.cluster = Minor(3, 6)
-    newer.cluster.clock.after(4, etcd.follow)
-    _go(newer, "demo-cp-1", NEWER, OLD)
+def test_a_rollback_that_a_killed_run_has_begun_resumes(upgraded: Living) -> None:
+    upgraded.cluster.etcd.downgrade("enable", "3.6")
+    _change_version(upgraded, "demo-cp-1", NEWER, OLD)
+
+    assert upgraded.cluster.etcd.is_running("demo-cp-1")
+
+
+def test_a_rollback_waits_for_etcds_cluster_version_to_catch_up(upgraded: Living) -> None:
+    etcd = upgraded.cluster.etcd
+    etcd.cluster_version = Minor(3, 6)
+    upgraded.cluster.clock.after(4, etcd.follow)
+    _change_version(upgraded, "demo-cp-1", NEWER, OLD)
 
     assert etcd.is_running("demo-cp-1")
 
 
-def test_half_way_back_the_newer_version_can_be_set_again(newer: Living) -> None:
-    _go(newer, "demo-cp-1", NEWER, OLD)
-    _go(newer, "demo-cp-1", OLD, NEWER)
-    newer.cluster.etcd.follow()
+def test_a_partial_rollback_can_be_reverted(upgraded: Living) -> None:
+    _change_version(upgraded, "demo-cp-1", NEWER, OLD)
+    _change_version(upgraded, "demo-cp-1", OLD, NEWER)
+    upgraded.cluster.etcd.follow()
 
-    assert (newer.cluster.etcd.cluster, newer.cluster.etcd.target) == (Minor(3, 7), None)
-
-
-def test_a_way_back_that_is_no_longer_needed_is_given_up(newer: Living) -> None:
-    newer.cluster.blocked = {"demo-cp-1"}
-    outs, _ = _failed(newer, "demo-cp-1", newer.props("demo-cp-1", **NEWER), **OLD)
-    assert newer.cluster.etcd.target is not None
-    _upgrade(newer, "demo-cp-1", outs, **NEWER)
-
-    assert newer.cluster.etcd.target is None
+    assert (upgraded.cluster.etcd.cluster_version, upgraded.cluster.etcd.target) == (
+        Minor(3, 7),
+        None,
+    )
 
 
-def _dead(living: Living) -> dict[str, Any]:
+def test_reverting_a_failed_rollback_cancels_the_etcd_downgrade(upgraded: Living) -> None:
+    upgraded.cluster.pdb_blocked = {"demo-cp-1"}
+    outs, _ = _failed_upgrade(upgraded, "demo-cp-1", upgraded.props("demo-cp-1", **NEWER), **OLD)
+    assert upgraded.cluster.etcd.target is not None
+    _upgrade(upgraded, "demo-cp-1", outs, **NEWER)
+
+    assert upgraded.cluster.etcd.target is None
+
+
+def _downgrade_only_control_plane(living: Living) -> dict[str, Any]:
     """Inputs of a single control plane that was downgraded to a Talos with an older etcd."""
-    cluster = living.cluster
+    fake = living.cluster
     for name in CONTROL_PLANES[1:]:
-        del cluster.alive[cluster.addresses[name]]
-        del cluster.members[name]
-    cluster.versions["demo-cp-1"] = "v1.13.9"
-    cluster.api_down = True
+        del fake.alive[fake.addresses[name]]
+        del fake.members[name]
+    fake.versions["demo-cp-1"] = "v1.13.9"
+    fake.api_down = True
 
     def serve() -> None:
-        cluster.api_down = False
+        fake.api_down = False
 
-    cluster.during["reboot"] = serve
-    (alone, *_) = living.props("demo-cp-1")["control_planes"]
-    return {"control_planes": [alone], "etcd_snapshot_directory": "/dev/null/none"}
+    fake.before_call["reboot"] = serve
+    (control_plane, *_) = living.props("demo-cp-1")["control_planes"]
+    return {"control_planes": [control_plane], "etcd_snapshot_directory": "/dev/null/none"}
 
 
-def test_an_only_control_plane_whose_etcd_is_left_behind_comes_back_with_the_newer_talos(
-    newer: Living,
+def test_an_upgrade_repairs_a_single_control_plane_whose_etcd_is_too_old(
+    upgraded: Living,
 ) -> None:
-    alone = _dead(newer)
-    olds = newer.props("demo-cp-1", **alone, **NEWER, pending=True)
-    outs = _upgrade(newer, "demo-cp-1", olds, **alone, **NEWER)
+    single_node = _downgrade_only_control_plane(upgraded)
+    olds = upgraded.props("demo-cp-1", **single_node, **NEWER, pending=True)
+    outs = _upgrade(upgraded, "demo-cp-1", olds, **single_node, **NEWER)
 
     assert (outs["talos_version"], outs["pending"]) == ("v1.14.8", False)
-    assert newer.cluster.etcd.is_running("demo-cp-1")
+    assert upgraded.cluster.etcd.is_running("demo-cp-1")
 
 
-def test_a_repair_whose_installation_is_cut_off_leaves_the_next_boot_in_doubt(
-    newer: Living,
+def test_a_retry_of_an_interrupted_repair_reinstalls_the_running_talos_first(
+    upgraded: Living,
 ) -> None:
     def interrupted() -> None:
         raise OxideError("talosctl upgrade on 10.0.0.11: interrupted")
 
-    alone = _dead(newer)
-    newer.cluster.during["upgrade"] = interrupted
-    olds = newer.props("demo-cp-1", **alone, **NEWER, pending=True)
-    outs, reason = _failed(newer, "demo-cp-1", olds, **alone, **NEWER)
+    single_node = _downgrade_only_control_plane(upgraded)
+    upgraded.cluster.before_call["upgrade"] = interrupted
+    olds = upgraded.props("demo-cp-1", **single_node, **NEWER, pending=True)
+    outs, reason = _failed_upgrade(upgraded, "demo-cp-1", olds, **single_node, **NEWER)
 
     assert outs["pending"] is True
     assert "Talos may finish the installation of v1.14.8 anyway" in reason
 
-    newer.cluster.during.pop("upgrade")
-    _upgrade(newer, "demo-cp-1", outs, **alone, **NEWER)
+    upgraded.cluster.before_call.pop("upgrade")
+    _upgrade(upgraded, "demo-cp-1", outs, **single_node, **NEWER)
 
     # The running Talos is installed first, so that the boot loader can fall back to it.
-    assert [entry for entry in _done(newer) if entry.startswith("upgrade")] == [
+    assert [action for action in _actions(upgraded) if action.startswith("upgrade")] == [
         "upgrade demo-cp-1 v1.13.9",
         "upgrade demo-cp-1 v1.14.8",
     ]
 
 
-def test_an_etcd_that_is_left_behind_is_named_with_the_talos_that_brings_it_back(
-    newer: Living,
+def test_the_error_for_an_etcd_older_than_its_data_names_the_talos_to_set(
+    upgraded: Living,
 ) -> None:
-    alone = _dead(newer)
-    olds = newer.props("demo-cp-1", **alone, **NEWER, pending=True)
-    _, reason = _failed(newer, "demo-cp-1", olds, **alone, **OLD)
+    single_node = _downgrade_only_control_plane(upgraded)
+    olds = upgraded.props("demo-cp-1", **single_node, **NEWER, pending=True)
+    _, reason = _failed_upgrade(upgraded, "demo-cp-1", olds, **single_node, **OLD)
 
     assert "its data needs etcd 3.7, and Talos v1.13.9 has an older version" in reason
     assert (
@@ -438,28 +457,28 @@ def test_an_etcd_that_is_left_behind_is_named_with_the_talos_that_brings_it_back
     )
 
 
-def test_a_node_that_never_returns_stays_cordoned_and_the_error_tells_what_to_do(
+def test_a_node_that_never_boots_stays_cordoned_and_the_error_lists_fixes(
     living: Living,
 ) -> None:
-    living.cluster.lost.add("demo-cp-2")
-    outs, reason = _failed(living, "demo-cp-2", **NEW)
+    living.cluster.never_boots.add("demo-cp-2")
+    outs, reason = _failed_upgrade(living, "demo-cp-2", **NEW)
 
     assert "demo-cp-2 to boot after 300 s" in reason
-    for way in (
+    for advice in (
         "hcloud server reset 11",
         "oxide replace demo-cp-2",
         "rollout.skipNodes",
         "`pulumi up` again",
     ):
-        assert way in reason
+        assert advice in reason
     assert living.cluster.cordoned() == ["demo-cp-2"]
     assert (outs["talos_version"], outs["pending"]) == ("v1.13.9", True)
 
 
 def test_the_boot_menu_is_advised_before_an_erase_also_in_a_retry(living: Living) -> None:
-    living.cluster.lost.add("demo-cp-2")
-    outs, first = _failed(living, "demo-cp-2", **NEW)
-    _, second = _failed(living, "demo-cp-2", outs, **NEW)
+    living.cluster.never_boots.add("demo-cp-2")
+    outs, first = _failed_upgrade(living, "demo-cp-2", **NEW)
+    _, second = _failed_upgrade(living, "demo-cp-2", outs, **NEW)
 
     for reason in (first, second):
         assert reason.index("select Talos v1.13.9 in the boot menu") < reason.index("oxide replace")
@@ -467,12 +486,12 @@ def test_the_boot_menu_is_advised_before_an_erase_also_in_a_retry(living: Living
 
 
 def test_a_node_that_was_brought_back_is_not_upgraded_again(living: Living) -> None:
-    living.cluster.lost.add("demo-cp-2")
-    outs, _ = _failed(living, "demo-cp-2", **NEW)
+    living.cluster.never_boots.add("demo-cp-2")
+    outs, _ = _failed_upgrade(living, "demo-cp-2", **NEW)
     living.cluster.boot("demo-cp-2")
     outs = _upgrade(living, "demo-cp-2", outs, **NEW)
 
-    assert [entry for entry in _done(living) if entry.startswith("upgrade")] == [
+    assert [action for action in _actions(living) if action.startswith("upgrade")] == [
         "upgrade demo-cp-2 v1.13.8"
     ]
     assert living.cluster.cordoned() == []
@@ -483,10 +502,10 @@ def test_a_node_that_was_brought_back_is_not_upgraded_again(living: Living) -> N
 def test_a_dead_node_that_has_failed_before_is_named_within_two_minutes(
     living: Living, name: str
 ) -> None:
-    living.cluster.lost.add(name)
-    outs, _ = _failed(living, name, **NEW)
+    living.cluster.never_boots.add(name)
+    outs, _ = _failed_upgrade(living, name, **NEW)
     start = living.cluster.clock.now
-    _, reason = _failed(living, name, outs, **NEW)
+    _, reason = _failed_upgrade(living, name, outs, **NEW)
 
     assert f"{name} does not answer and cannot be changed" in reason
     assert "hcloud server reset 11" in reason
@@ -503,30 +522,32 @@ def test_a_node_whose_restart_outlasts_a_killed_run_is_waited_for(
     living.cluster.set_unschedulable(name, True)
     living.cluster.installed[name] = "v1.13.8"
     living.cluster.boot_seconds = 200
-    living.cluster.goes_down(name)
+    living.cluster.reboot(name)
     outs = _upgrade(living, name, living.props(name, pending=pending), **NEW)
 
-    assert not [entry for entry in _done(living) if entry.startswith("upgrade")]
+    assert not [action for action in _actions(living) if action.startswith("upgrade")]
     assert living.cluster.cordoned() == []
     assert outs["talos_version"] == "v1.13.8"
 
 
-def test_an_untouched_node_gets_no_extra_time(living: Living) -> None:
+def test_an_upgrade_of_a_node_that_was_already_down_fails_within_two_minutes(
+    living: Living,
+) -> None:
     living.cluster.kill("demo-worker-1")
-    _, reason = _failed(living, "demo-worker-1", **NEW)
+    _, reason = _failed_upgrade(living, "demo-worker-1", **NEW)
 
     assert "demo-worker-1 does not answer" in reason
     assert living.cluster.clock.now < 120
 
 
-def test_a_node_back_from_the_restart_of_a_killed_run_has_to_report_first(living: Living) -> None:
+def test_a_retry_waits_for_the_kubelet_of_a_node_that_a_killed_run_rebooted(living: Living) -> None:
     name = "demo-worker-1"
     living.cluster.set_unschedulable(name, True)
     living.cluster.installed[name] = "v1.13.8"
     # Its kubelet reports ten seconds after the Talos API responds. Until then, the Node still looks
     # Ready.
     living.cluster.boot_seconds = 0
-    living.cluster.goes_down(name)
+    living.cluster.reboot(name)
     living.cluster.clock.sleep(0)
     _upgrade(living, name, **NEW)
 
@@ -534,9 +555,9 @@ def test_a_node_back_from_the_restart_of_a_killed_run_has_to_report_first(living
     assert living.cluster.cordoned() == []
 
 
-def test_a_failed_node_that_is_skipped_stays_recorded_as_it_is(living: Living) -> None:
+def test_a_skipped_failed_node_stays_pending_with_its_old_version(living: Living) -> None:
     living.cluster.falls_back.add("demo-cp-2")
-    outs, _ = _failed(living, "demo-cp-2", **NEW)
+    outs, _ = _failed_upgrade(living, "demo-cp-2", **NEW)
     # The engine updates every failed resource, even a skipped node.
     outs = _upgrade(living, "demo-cp-2", outs, skip_nodes=["demo-cp-2"], **NEW)
 
@@ -568,12 +589,14 @@ def test_a_refresh_finds_a_node_that_is_still_out_of_service(living: Living) -> 
     assert living.preview(Owner(), _refreshed(living, name), living.props(name))
 
 
-@pytest.mark.parametrize("lack", ["image", "skipped", "kubeconfig"])
-def test_where_a_refresh_learns_nothing_the_record_stays(living: Living, lack: str) -> None:
+@pytest.mark.parametrize("obstacle", ["image", "skipped", "kubeconfig"])
+def test_a_refresh_that_cannot_read_the_version_keeps_the_state(
+    living: Living, obstacle: str
+) -> None:
     name = "demo-worker-1"
     living.cluster.nodes[name]["status"]["nodeInfo"]["osImage"] = "Talos (v1.13.8)"
     props = living.props(name)
-    match lack:
+    match obstacle:
         case "image":
             living.cluster.nodes[name]["status"]["nodeInfo"]["osImage"] = "Some Linux 1.13.8"
         case "skipped":
@@ -584,34 +607,34 @@ def test_where_a_refresh_learns_nothing_the_record_stays(living: Living, lack: s
     assert Owner().read(name, props).outs == props
 
 
-def test_who_waits_for_another_lets_that_one_pass(living: Living) -> None:
+def test_a_waiting_worker_does_not_hold_the_cordon_lock(living: Living) -> None:
     """
     After an interrupted run, two workers block each other. Whichever checks first, the other must
     proceed.
     """
-    cluster = living.cluster
+    fake = living.cluster
     for index in (1, 2, 3):
         taint = {"key": "node-role.kubernetes.io/control-plane", "effect": "NoSchedule"}
-        cluster.nodes[f"demo-cp-{index}"]["spec"]["taints"] = [taint]
+        fake.nodes[f"demo-cp-{index}"]["spec"]["taints"] = [taint]
     for name in ("demo-worker-2", "demo-worker-3"):
-        cluster.set_unschedulable(name, True)
-    cluster.databases = {"demo-worker-1"}
-    cluster.evict = lambda *_: cluster.databases.clear()
-    passed: list[bool] = []
+        fake.set_unschedulable(name, True)
+    fake.volume_nodes = {"demo-worker-1"}
+    fake.evict = lambda *_: fake.volume_nodes.clear()
+    lock_was_free: list[bool] = []
 
     def another_turn() -> None:
-        passed.append(loop._one_cordon_at_a_time.acquire(blocking=False))
+        lock_was_free.append(loop._one_cordon_at_a_time.acquire(blocking=False))
         loop._one_cordon_at_a_time.release()
-        cluster.set_unschedulable("demo-worker-2", False)
+        fake.set_unschedulable("demo-worker-2", False)
 
     # As long as its drain, its installation and its restart may take.
-    cluster.clock.after(1800, another_turn)
+    fake.clock.after(1800, another_turn)
     before = living.props("demo-worker-1") | {"max_unavailable": 3.0}
     recorded = _upgrade(living, "demo-worker-1", before, **NEW, max_unavailable=3.0)
 
-    assert passed == [True]
+    assert lock_was_free == [True]
     assert recorded["talos_version"] == "v1.13.8"
-    assert cluster.cordoned() == ["demo-worker-3"]
+    assert fake.cordoned() == ["demo-worker-3"]
 
 
 @pytest.mark.parametrize(
@@ -621,7 +644,7 @@ def test_who_waits_for_another_lets_that_one_pass(living: Living) -> None:
         ("v1.15.0", True, "talosVersion: demo-worker-1"),
     ],
 )
-def test_a_new_type_does_not_revert_an_upgrade_by_hand_unchecked(
+def test_a_type_change_does_not_revert_a_manual_talos_upgrade(
     living: Living, running: str, is_chosen: bool, refusal: str
 ) -> None:
     """Without a refresh, the preview has compared with the recorded version."""
@@ -638,29 +661,29 @@ def test_a_new_type_does_not_revert_an_upgrade_by_hand_unchecked(
         Owner().diff(name, outs, living.props(name, **wanted))
 
 
-def test_the_step_of_an_unfinished_node_is_checked_from_the_talos_that_it_has_booted(
+def test_a_pending_nodes_upgrade_path_is_checked_from_its_running_version(
     living: Living,
 ) -> None:
     name = "demo-worker-1"
     living.cluster.versions[name] = "v1.14.8"
     olds = living.props(name, pending=True)
 
-    _, reason = _failed(living, name, olds, talos_version="v1.12.9")
+    _, reason = _failed_upgrade(living, name, olds, talos_version="v1.12.9")
 
     assert "Talos v1.14.8 cannot go directly to v1.12.9" in reason
-    assert _done(living) == []
+    assert _actions(living) == []
 
 
-def test_a_schematic_that_is_not_booted_is_named(living: Living) -> None:
-    _, reason = _failed(living, "demo-worker-1", schematic_id="0123456789")
+def test_the_rollback_error_names_the_schematic_that_did_not_boot(living: Living) -> None:
+    _, reason = _failed_upgrade(living, "demo-worker-1", schematic_id="0123456789")
 
     assert "did not boot Talos v1.13.9 with schematic 01234567... and has rolled back" in reason
 
 
 def test_one_failed_request_does_not_prove_that_the_api_is_down(living: Living) -> None:
-    cluster = living.cluster
-    cluster.api_down = True
-    assert is_api_down(cluster, "demo-cp-1")
+    fake = living.cluster
+    fake.api_down = True
+    assert is_api_down(fake, "demo-cp-1")
 
-    cluster.clock.after(5, lambda: setattr(cluster, "api_down", False))
-    assert not is_api_down(cluster, "demo-cp-1")
+    fake.clock.after(5, lambda: setattr(fake, "api_down", False))
+    assert not is_api_down(fake, "demo-cp-1")

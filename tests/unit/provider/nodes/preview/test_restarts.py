@@ -7,16 +7,16 @@ from oxide_components.clients.kubernetes.scheduling import CORDON
 from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes.inputs import NodeInputs
-from oxide_components.provider.nodes.preview import restarts as foresight
+from oxide_components.provider.nodes.preview import restarts
 from tests.support.scheduling import OLD, Api, node_object, pod_object
 
 
 def _warnings(monkeypatch, other):
     warnings = []
-    monkeypatch.setattr(foresight, "KubernetesApi", lambda *_: Api([pod_object()], [other]))
-    monkeypatch.setattr(foresight, "log_warning", lambda _urn, text: warnings.append(text))
+    monkeypatch.setattr(restarts, "KubernetesApi", lambda *_: Api([pod_object()], [other]))
+    monkeypatch.setattr(restarts, "log_warning", lambda _urn, text: warnings.append(text))
     names = {"cluster_name": "demo", "node_name": OLD, "role": "worker", "pool": "db"}
-    foresight.preview_restart(NodeInputs(**names, kubeconfig="known", run=Run()))
+    restarts.preview_restart(NodeInputs(**names, kubeconfig="known", run=Run()))
     return warnings
 
 

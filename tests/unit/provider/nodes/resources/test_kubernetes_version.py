@@ -10,26 +10,26 @@ from oxide_components.provider import cluster_access
 from oxide_components.provider.nodes.resources import kubernetes_version
 from oxide_components.provider.nodes.resources.kubernetes_version import KubernetesVersionLifeCycle
 from tests.support.dict_life_cycle import DictLifeCycle, this_run
-from tests.support.mixed_cluster import unlike
+from tests.support.mixed_cluster import use_mixed_nodes
 from tests.support.running_cluster import Living
 
 
-def test_a_version_that_waits_can_be_reverted_and_no_other_minor_is_reached(
+def test_a_paused_upgrade_can_be_reverted_but_cannot_skip_a_minor_version(
     living: Living,
 ) -> None:
     """
     The engine passes the last run's inputs to the check, and the cluster's outputs to the diff.
     """
-    runs = living.props("demo-cp-1", version="1.35.4", cilium_version="1.19.6")
-    waits = {**runs, "version": "1.36.0", "held": "rollout.pause"}
+    running = living.props("demo-cp-1", version="1.35.4", cilium_version="1.19.6")
+    paused = {**running, "version": "1.36.0", "held": "rollout.pause"}
     provider = DictLifeCycle(KubernetesVersionLifeCycle())
     this_run().has_program = True
 
-    assert not living.preview(provider, runs, waits)
-    assert not provider.check(waits, runs).failures
-    assert not living.preview(provider, runs, runs)
+    assert not living.preview(provider, running, paused)
+    assert not provider.check(paused, running).failures
+    assert not living.preview(provider, running, running)
     with pytest.raises(OxideError, match=r"1\.35\.4 cannot go directly to 1\.37\.0, only one"):
-        living.preview(provider, runs, {**waits, "version": "1.37.0"})
+        living.preview(provider, running, {**paused, "version": "1.37.0"})
 
 
 @pytest.mark.parametrize(
@@ -42,10 +42,10 @@ def test_a_version_that_waits_can_be_reverted_and_no_other_minor_is_reached(
         ("v1.35.4", "talosctl's turn"),
     ],
 )
-def test_an_unfinished_upgrade_is_reverted_until_the_last_component_has_moved(
+def test_an_upgrade_can_be_reverted_until_the_last_component_is_upgraded(
     living: Living, monkeypatch: pytest.MonkeyPatch, scheduler: str, outcome: str
 ) -> None:
-    fakes: Any = living.cluster
+    fake: Any = living.cluster
 
     def talosctl(_talosconfig: str) -> None:
         raise OxideError("talosctl's turn")
@@ -55,8 +55,8 @@ def test_an_unfinished_upgrade_is_reverted_until_the_last_component_has_moved(
         {"metadata": {"name": name}, "spec": {"containers": [{"image": f"k8s/{name}:{tag}"}]}}
         for name, tag in (("kube-apiserver", "v1.36.0"), ("kube-scheduler", scheduler))
     ]
-    monkeypatch.setattr(fakes, "items", lambda path: pods if "/pods" in path else nodes)
-    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fakes)
+    monkeypatch.setattr(fake, "items", lambda path: pods if "/pods" in path else nodes)
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fake)
     monkeypatch.setattr(cluster_access, "Talosctl", talosctl)
     monkeypatch.setattr(kubernetes_version, "has_attempt", lambda _: True)
     props = living.props("demo-cp-1", version="1.35.4", cilium_version="1.19.6")
@@ -75,11 +75,11 @@ def _pod(name: str, node: str, tag: str) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize(("tag", "pending"), [("v1.35.4", None), ("v1.35.3", True)])
-def test_only_the_pods_of_talos_are_waited_for(
+def test_a_refresh_checks_the_versions_of_talos_static_pods_only(
     living: Living, monkeypatch: pytest.MonkeyPatch, tag: str, pending: bool | None
 ) -> None:
     """The Kubernetes documentation labels a second scheduler like the first."""
-    fakes: Any = living.cluster
+    fake: Any = living.cluster
     nodes = living.cluster.items("/api/v1/nodes")
     for node in nodes:
         node["status"]["nodeInfo"]["kubeletVersion"] = "v1.35.4"
@@ -88,8 +88,8 @@ def test_only_the_pods_of_talos_are_waited_for(
         _pod("my-scheduler-7c5b-x", "demo-worker-1", "v1.31.0"),
         _pod("kube-scheduler-extender", "demo-worker-1", "latest"),
     ]
-    monkeypatch.setattr(fakes, "items", lambda path: pods if "/pods" in path else nodes)
-    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fakes)
+    monkeypatch.setattr(fake, "items", lambda path: pods if "/pods" in path else nodes)
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fake)
     props = living.props("demo-cp-1", version="1.35.4")
 
     assert (
@@ -98,11 +98,11 @@ def test_only_the_pods_of_talos_are_waited_for(
     )
 
 
-def test_a_dead_node_that_is_left_out_is_named_before_talosctl_stumbles_over_it(
+def test_a_skipped_not_ready_node_fails_the_upgrade_before_talosctl_runs(
     living: Living, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    fakes: Any = living.cluster
-    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fakes)
+    fake: Any = living.cluster
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fake)
     living.cluster.kill("demo-worker-2")
     props = living.props(
         "demo-cp-1",
@@ -121,13 +121,13 @@ def test_a_dead_node_that_is_left_out_is_named_before_talosctl_stumbles_over_it(
     assert living.cluster.calls == []
 
 
-def test_a_control_plane_that_is_left_out_still_has_to_be_healthy(
+def test_an_unhealthy_control_plane_blocks_the_upgrade_even_if_skipped(
     living: Living, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     """talosctl upgrades all control planes, and the upgrade cannot be reverted."""
-    cluster = unlike(living)
-    cluster.sick = {"demo-cp-3"}
-    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: cluster)
+    fake = use_mixed_nodes(living)
+    fake.unhealthy_members = {"demo-cp-3"}
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fake)
     props = living.props(
         "demo-cp-1",
         version="1.36.0",
@@ -140,16 +140,16 @@ def test_a_control_plane_that_is_left_out_still_has_to_be_healthy(
         DictLifeCycle(KubernetesVersionLifeCycle()).update(
             "demo", {**props, "version": "1.35.4"}, props
         )
-    assert cluster.done == []
+    assert fake.done == []
 
 
 def test_an_upgrade_neither_prunes_nor_prints_manifests(
     living: Living, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    cluster = unlike(living)
-    shown = ['updating "kube-apiserver" to version "1.36.0"', "updating manifests"]
-    cluster.upgrade_output = [*shown, "< created Secret/shop/orders", "+  key: planted-value"]
-    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: cluster)
+    fake = use_mixed_nodes(living)
+    progress_lines = ['updating "kube-apiserver" to version "1.36.0"', "updating manifests"]
+    fake.upgrade_output = [*progress_lines, "< created Secret/shop/orders", "+  key: planted-value"]
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fake)
     props = living.props(
         "demo-cp-1",
         version="1.36.0",
@@ -161,17 +161,17 @@ def test_an_upgrade_neither_prunes_nor_prints_manifests(
         "demo", {**props, "version": "1.35.4"}, props
     )
 
-    assert "upgrade Kubernetes to 1.36.0" in cluster.done
-    assert not cluster.has_pruned
-    assert living.progress[-2:] == shown
+    assert "upgrade Kubernetes to 1.36.0" in fake.done
+    assert not fake.has_pruned
+    assert living.progress[-2:] == progress_lines
 
 
-def test_an_older_talosctl_is_named_before_anything_is_done(
+def test_an_outdated_talosctl_fails_the_upgrade_before_any_change(
     living: Living, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cluster = unlike(living)
-    cluster.client = "v1.13.13"
-    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: cluster)
+    fake = use_mixed_nodes(living)
+    fake.client = "v1.13.13"
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fake)
     props = living.props(
         "demo-cp-1", version="1.36.0", cilium_version="1.19.6", talos_version="v1.14.8"
     )
@@ -180,15 +180,15 @@ def test_an_older_talosctl_is_named_before_anything_is_done(
         DictLifeCycle(KubernetesVersionLifeCycle()).update(
             "demo", {**props, "version": "1.35.4"}, props
         )
-    assert cluster.done == []
+    assert fake.done == []
 
 
 @pytest.mark.parametrize(("skipped", "pending"), [([], True), (["demo-worker-2"], None)])
 def test_a_refresh_finds_a_node_that_has_come_back_with_an_older_version(
     living: Living, monkeypatch: pytest.MonkeyPatch, skipped: list[str], pending: bool | None
 ) -> None:
-    fakes: Any = living.cluster
-    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fakes)
+    fake: Any = living.cluster
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fake)
     monkeypatch.setattr(
         kubernetes_version, "_not_at_version", lambda _api, _version, _nodes: ["demo-worker-2"]
     )
@@ -217,7 +217,7 @@ def test_after_an_upgrade_by_hand_the_preview_names_the_setting(living, monkeypa
     assert living.preview(provider, refreshed, {**props, "version": "1.36.2"})
 
 
-def test_a_refresh_of_a_silent_cluster_changes_nothing(living: Living) -> None:
+def test_a_refresh_of_an_unreachable_cluster_changes_nothing(living: Living) -> None:
     props = living.props("demo-cp-1", version="1.35.4", kubeconfig="no kubeconfig")
 
     assert DictLifeCycle(KubernetesVersionLifeCycle()).read("demo", props).outs == props
@@ -226,9 +226,9 @@ def test_a_refresh_of_a_silent_cluster_changes_nothing(living: Living) -> None:
 def test_without_an_etcd_snapshot_nothing_is_upgraded(
     living: Living, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    fakes: Any = living.cluster
-    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fakes)
-    monkeypatch.setattr(cluster_access, "Talosctl", lambda _talosconfig: fakes)
+    fake: Any = living.cluster
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fake)
+    monkeypatch.setattr(cluster_access, "Talosctl", lambda _talosconfig: fake)
     props = living.props(
         "demo-cp-1",
         version="1.36.0",
@@ -244,7 +244,7 @@ def test_without_an_etcd_snapshot_nothing_is_upgraded(
     assert not [call for call in living.cluster.calls if call.startswith("upgrade")]
 
 
-def test_an_upgrade_that_was_paused_on_its_way_can_be_reverted(
+def test_a_partial_upgrade_stays_pending_and_can_be_reverted(
     living: Living, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(kubernetes_version, "_upgrade", lambda _props, **_: ["demo-worker-2"])
@@ -257,12 +257,12 @@ def test_an_upgrade_that_was_paused_on_its_way_can_be_reverted(
     assert provider.diff("demo", recorded, before).changes
 
 
-def test_a_node_that_was_left_out_is_upgraded_once_it_is_back(
+def test_an_outdated_node_causes_a_diff_once_it_is_no_longer_skipped(
     living: Living, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     name = "demo-worker-2"
-    fakes: Any = living.cluster
-    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fakes)
+    fake: Any = living.cluster
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fake)
     monkeypatch.setattr(kubernetes_version, "_not_at_version", lambda *_: [name])
     skipping = living.props(
         "demo-cp-1", version="1.35.4", cilium_version="1.19.6", skip_nodes=[name]

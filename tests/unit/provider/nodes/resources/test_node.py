@@ -18,20 +18,20 @@ from tests.support.running_cluster import LABELS, SECRETS, Living, Owner, config
 def server(living: Living, monkeypatch: pytest.MonkeyPatch) -> FakeServer:
     """The server of demo-worker-1. No other node's server should be queried."""
     server = FakeServer(living.cluster, "demo-worker-1")
-    monkeypatch.setattr(hetzner_api, "client", lambda *_patience: server)
+    monkeypatch.setattr(hetzner_api, "client", lambda *_options: server)
     return server
 
 
 def _replaced(living: Living, name: str) -> tuple[dict[str, Any], dict[str, Any]]:
     """The old and new inputs of a node whose replacement server is up but has not joined."""
-    living.cluster.no_data.add(name)
+    living.cluster.no_etcd_data.add(name)
     return living.props(name, server_id="10"), living.props(name, server_id="11")
 
 
 # The preview
 
 
-def test_a_change_that_a_node_knows_nothing_of_is_none(living: Living) -> None:
+def test_inputs_that_do_not_affect_the_node_cause_no_diff(living: Living) -> None:
     olds = living.props("demo-worker-1")
     news = {**olds, "drain_timeout": 5.0, "made_as": "cpx11"}
 
@@ -39,7 +39,7 @@ def test_a_change_that_a_node_knows_nothing_of_is_none(living: Living) -> None:
     assert living.said == []
 
 
-def test_the_stock_list_does_not_stop_a_replacement(
+def test_a_type_listed_as_unavailable_does_not_block_a_replacement(
     living: Living, server: FakeServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(hetzner_api, "lookup_client", lambda _account: server)
@@ -65,7 +65,7 @@ def test_a_server_is_not_deleted_for_a_replacement_if_the_command_is_unknown(
     assert living.preview(Owner(), olds, before_deletion)
 
 
-def test_another_server_type_is_announced_with_what_it_does(
+def test_the_preview_of_a_type_change_mentions_disk_price_and_reboot(
     living: Living, server: FakeServer
 ) -> None:
     olds = living.props("demo-worker-1")
@@ -79,7 +79,7 @@ def test_another_server_type_is_announced_with_what_it_does(
     assert living.cluster.calls == []
 
 
-def test_a_server_that_lacks_something_gets_it_back_once(living: Living) -> None:
+def test_a_missing_firewall_causes_a_diff_once_per_refresh(living: Living) -> None:
     olds = living.props("demo-worker-1")
     news = {**olds, "lacks": {"firewall_ids": [3]}}
 
@@ -93,23 +93,24 @@ def test_a_server_that_lacks_something_gets_it_back_once(living: Living) -> None
 
 
 @pytest.mark.parametrize(
-    ("lacks", "is_asked"), [({"firewall_ids": [3]}, False), ({"subnet_id": "1-10.0.1.0/24"}, True)]
+    ("drift", "is_queried"),
+    [({"firewall_ids": [3]}, False), ({"subnet_id": "1-10.0.1.0/24"}, True)],
 )
-def test_a_node_is_asked_only_about_what_it_may_have_noticed(
+def test_a_node_is_queried_after_a_network_repair_but_not_a_firewall_repair(
     living: Living,
     server: FakeServer,
     monkeypatch: pytest.MonkeyPatch,
-    lacks: dict[str, Any],
-    is_asked: bool,
+    drift: dict[str, Any],
+    is_queried: bool,
 ) -> None:
     monkeypatch.setattr(
         "oxide_components.provider.nodes.resources.node_update.restore_missing",
         lambda *_: "10.0.1.1",
     )
     olds = living.props("demo-worker-1")
-    Owner().update("demo-worker-1", olds, {**olds, "lacks": lacks})
+    Owner().update("demo-worker-1", olds, {**olds, "lacks": drift})
 
-    assert bool(living.cluster.calls) is is_asked
+    assert bool(living.cluster.calls) is is_queried
 
 
 @pytest.mark.parametrize(
@@ -143,7 +144,7 @@ def test_a_new_server_is_announced_as_a_new_node(living: Living) -> None:
     assert living.said == ["a new server replaces the old one (created)"]
 
 
-def test_an_unset_version_moves_no_node(living: Living) -> None:
+def test_an_unset_talos_version_never_upgrades_an_existing_node(living: Living) -> None:
     """
     After a bad canary or a failed upgrade, the settings were reverted. The state has the failed
     version.
@@ -163,23 +164,23 @@ def test_an_unset_version_moves_no_node(living: Living) -> None:
     assert living.preview(Owner(), olds, {**news, "server_id": "12"})
 
 
-def test_only_a_step_from_the_version_that_the_node_runs_counts(living: Living) -> None:
+def test_the_upgrade_path_is_checked_from_the_running_version(living: Living) -> None:
     """
     The engine passes the last run's inputs to the check, and that upgrade may have been paused.
     """
-    runs = living.props("demo-worker-1", talos_version="v1.14.8")
-    waits = {**runs, "talos_version": "v1.15.0", "held": "rollout.pause"}
-    back = {**runs, "talos_version": "v1.13.9"}
+    running = living.props("demo-worker-1", talos_version="v1.14.8")
+    paused = {**running, "talos_version": "v1.15.0", "held": "rollout.pause"}
+    rollback = {**running, "talos_version": "v1.13.9"}
 
-    assert not Owner().check(waits, back).failures
-    assert living.preview(Owner(), runs, back)
+    assert not Owner().check(paused, rollback).failures
+    assert living.preview(Owner(), running, rollback)
     with pytest.raises(
         OxideError, match=r"demo-worker-1: Talos v1\.13\.9 cannot go directly to v1\.15\.0"
     ):
-        living.preview(Owner(), back, waits)
+        living.preview(Owner(), rollback, paused)
 
 
-def test_a_preview_tells_nothing_of_versions_that_it_does_not_know(living: Living) -> None:
+def test_a_preview_logs_nothing_for_an_unknown_version(living: Living) -> None:
     olds = living.props("demo-worker-1")
 
     living.preview(Owner(), olds, {**olds, "talos_version": Unknown(), "held": Unknown()})
@@ -196,7 +197,9 @@ def test_an_unfinished_change_resumes(living: Living) -> None:
 # New and replaced servers
 
 
-def test_a_new_node_that_is_healthy_is_only_looked_at(living: Living, server: FakeServer) -> None:
+def test_creating_a_healthy_node_changes_nothing_in_the_cluster(
+    living: Living, server: FakeServer
+) -> None:
     created = Owner().create(living.props("demo-worker-1"))
 
     assert created.id == "demo-worker-1"
@@ -204,7 +207,7 @@ def test_a_new_node_that_is_healthy_is_only_looked_at(living: Living, server: Fa
     assert living.cluster.done == []
 
 
-def test_a_new_worker_that_is_healthy_is_asked_for_its_boot_id_config_and_stage(
+def test_creating_a_healthy_worker_reads_only_its_boot_id_config_and_stage(
     living: Living, server: FakeServer
 ) -> None:
     Owner().create(living.props("demo-worker-1"))
@@ -215,10 +218,10 @@ def test_a_new_worker_that_is_healthy_is_asked_for_its_boot_id_config_and_stage(
         "get machineconfig v1alpha1 -o yaml demo-worker-1",
         "get machinestatus -o yaml demo-worker-1",
     ]
-    assert server.look_ups == 0
+    assert server.lookup_count == 0
 
 
-def test_what_a_node_reported_before_its_boot_is_not_taken_for_its_version(
+def test_a_talos_version_reported_for_an_earlier_boot_is_ignored(
     living: Living, server: FakeServer
 ) -> None:
     living.cluster.versions["demo-worker-1"] = "v1.13.8"
@@ -251,7 +254,7 @@ def test_a_new_node_on_an_image_with_another_talos_gets_the_wanted_one(
     assert living.cluster.versions["demo-cp-2"] == "v1.13.9"
 
 
-def test_a_restored_control_plane_is_waited_for_until_it_reports_itself(
+def test_a_restored_control_plane_is_waited_for_until_it_reports_its_boot_id(
     living: Living, server: FakeServer
 ) -> None:
     """The snapshot brings the Node object of an earlier server, which looks Ready."""
@@ -264,7 +267,7 @@ def test_a_restored_control_plane_is_waited_for_until_it_reports_itself(
     assert living.cluster.clock.now >= 60
 
 
-def test_a_new_node_that_never_comes_fails_in_time_and_is_recorded(
+def test_a_new_node_that_never_boots_times_out_and_is_recorded_as_pending(
     living: Living, server: FakeServer
 ) -> None:
     props = living.props("demo-worker-1")
@@ -313,25 +316,25 @@ def test_a_running_member_is_never_removed(
     Owner().update("demo-cp-2", olds, living.props("demo-cp-2", server_id="11"))
 
     assert "demo-cp-2" in living.cluster.members
-    assert [entry for entry in living.cluster.done if entry.startswith("remove")] == []
+    assert [action for action in living.cluster.done if action.startswith("remove")] == []
 
 
-def test_a_member_that_joins_while_it_is_looked_at_is_not_removed(
+def test_an_etcd_member_that_joins_during_the_check_is_not_removed(
     living: Living, server: FakeServer
 ) -> None:
     olds, news = _replaced(living, "demo-cp-2")
     # The new server finishes joining just after the members were read.
-    living.cluster.during["list"] = lambda: living.cluster.no_data.discard("demo-cp-2")
+    living.cluster.before_call["list"] = lambda: living.cluster.no_etcd_data.discard("demo-cp-2")
     Owner().update("demo-cp-2", olds, news)
 
     assert "demo-cp-2" in living.cluster.members
 
 
-def test_without_the_others_in_health_no_member_is_removed(
+def test_a_stale_etcd_member_is_not_removed_while_a_peer_is_unhealthy(
     living: Living, server: FakeServer
 ) -> None:
     olds, news = _replaced(living, "demo-cp-2")
-    living.cluster.sick.add("demo-cp-3")
+    living.cluster.unhealthy_members.add("demo-cp-3")
 
     with pytest.raises(
         OxideError, match=r"member of its previous server must be removed first.*cp-3"
@@ -345,11 +348,11 @@ def test_a_stale_member_that_could_not_be_removed_is_removed_by_the_next_run(
     living: Living, server: FakeServer
 ) -> None:
     olds, news = _replaced(living, "demo-cp-2")
-    living.cluster.sick.add("demo-cp-3")
+    living.cluster.unhealthy_members.add("demo-cp-3")
     with pytest.raises(OxideError):
         Owner().update("demo-cp-2", olds, news)
     ((_, outs, _),) = living.recorded
-    living.cluster.sick.clear()
+    living.cluster.unhealthy_members.clear()
     assert living.preview(Owner(), outs, news)
 
     Owner().update("demo-cp-2", outs, news)
@@ -357,7 +360,7 @@ def test_a_stale_member_that_could_not_be_removed_is_removed_by_the_next_run(
     assert "demo-cp-2" not in living.cluster.members
 
 
-def test_the_founder_of_a_cluster_does_not_need_those_whose_etcd_is_yet_to_start(
+def test_creating_the_first_control_plane_does_not_wait_for_the_others(
     living: Living, server: FakeServer
 ) -> None:
     living.cluster.kill("demo-cp-2")
@@ -379,7 +382,7 @@ def test_a_skipped_control_plane_does_not_keep_another_from_joining(
     assert "demo-cp-2" not in living.cluster.members
 
 
-def test_a_member_without_a_name_is_removed_only_when_no_node_starts_it(
+def test_an_unstarted_etcd_member_is_removed_after_a_grace_period(
     living: Living, server: FakeServer
 ) -> None:
     olds, news = _replaced(living, "demo-cp-2")
@@ -393,32 +396,32 @@ def test_a_member_without_a_name_is_removed_only_when_no_node_starts_it(
     assert living.cluster.clock.now >= 120
 
 
-def test_a_member_without_a_name_gets_its_time_from_when_it_was_seen(
+def test_the_grace_period_of_an_unstarted_member_begins_when_it_appears(
     living: Living, server: FakeServer
 ) -> None:
     """A server may take minutes to boot before it joins."""
     olds, news = _replaced(living, "demo-cp-2")
-    cluster = living.cluster
+    fake = living.cluster
     # The old server's member stays as long as the quorum needs it.
-    cluster.sick.add("demo-cp-3")
+    fake.unhealthy_members.add("demo-cp-3")
 
     def joins() -> None:
-        del cluster.members["demo-cp-2"]
-        cluster.members[""] = address_of(2)
-        cluster.sick.clear()
+        del fake.members["demo-cp-2"]
+        fake.members[""] = address_of(2)
+        fake.unhealthy_members.clear()
 
     def starts() -> None:
-        cluster.members["demo-cp-2"] = cluster.members.pop("", address_of(2))
-        cluster.no_data.clear()
+        fake.members["demo-cp-2"] = fake.members.pop("", address_of(2))
+        fake.no_etcd_data.clear()
 
-    cluster.clock.after(170, joins)
-    cluster.clock.after(230, starts)
+    fake.clock.after(170, joins)
+    fake.clock.after(230, starts)
     Owner().update("demo-cp-2", olds, news)
 
-    assert [entry for entry in cluster.done if entry.startswith("remove")] == []
+    assert [action for action in fake.done if action.startswith("remove")] == []
 
 
-def test_a_worker_has_no_member_to_clear(living: Living, server: FakeServer) -> None:
+def test_replacing_a_worker_makes_no_etcd_call(living: Living, server: FakeServer) -> None:
     olds, news = _replaced(living, "demo-worker-1")
     Owner().update("demo-worker-1", olds, news)
 

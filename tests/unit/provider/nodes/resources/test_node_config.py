@@ -22,7 +22,7 @@ from tests.support.running_cluster import (
 )
 
 
-def test_a_node_whose_config_the_engine_has_dropped_gets_no_server() -> None:
+def test_a_node_without_a_generated_machine_config_is_rejected() -> None:
     props = {"cluster_name": "demo", "node_name": "demo-a-1", "role": "worker", "pool": "a"}
 
     with pytest.raises(OxideError, match="has not generated the machine config of demo-a-1"):
@@ -41,7 +41,7 @@ def test_the_preview_names_the_keys_of_a_change_that_needs_no_reboot(living: Liv
     assert living.cluster.calls == []
 
 
-def test_the_preview_tells_which_key_makes_a_node_reboot(living: Living) -> None:
+def test_the_preview_lists_the_key_that_needs_a_reboot_first(living: Living) -> None:
     name = "demo-cp-1"
     news = living.props(name, **config(name, **LABELS, **NEEDS_REBOOT))
 
@@ -55,7 +55,7 @@ def _with_installer(name: str, **machine: Any) -> dict[str, str]:
     )
 
 
-def test_a_new_installer_costs_no_node_a_gate(living: Living) -> None:
+def test_a_new_installer_image_is_applied_without_checking_peers(living: Living) -> None:
     """Each Talos upgrade changes it, and no running service reads it."""
     for name in ("demo-cp-1", "demo-worker-1"):
         news = living.props(name, **_with_installer(name))
@@ -75,13 +75,13 @@ def test_a_new_installer_costs_no_node_a_gate(living: Living) -> None:
     }
     assert "etcd status demo-cp-2" not in living.cluster.calls
     # One look before each node's change, and one after it.
-    assert living.cluster.lists == 4
+    assert living.cluster.node_list_count == 4
 
 
 @pytest.mark.parametrize(
     ("recorded", "machine"), [({"pending": True}, {}), ({}, LABELS)], ids=["unfinished", "more"]
 )
-def test_a_new_installer_beside_anything_else_waits_for_the_gates(
+def test_a_new_installer_image_with_other_changes_checks_peers(
     living: Living, recorded: dict[str, Any], machine: dict[str, Any]
 ) -> None:
     name = "demo-cp-1"
@@ -98,7 +98,7 @@ def _with_etcd(name: str) -> dict[str, str]:
     return {"machine_configuration": yaml.safe_dump_all([main, hostname])}
 
 
-def test_the_preview_tells_that_talos_updates_no_manifest(living: Living) -> None:
+def test_the_preview_notes_that_talos_does_not_update_inline_manifests(living: Living) -> None:
     name = "demo-cp-1"
     main, hostname = yaml.safe_load_all(config_of(name))
     main["cluster"]["inlineManifests"] = [{"name": "a", "contents": "kind: Namespace"}]
@@ -108,7 +108,9 @@ def test_the_preview_tells_that_talos_updates_no_manifest(living: Living) -> Non
     assert "Update those with `kubectl apply`" in living.said[0]
 
 
-def test_the_preview_tells_that_etcd_takes_its_settings_with_a_reboot(living: Living) -> None:
+def test_the_preview_of_etcd_settings_shows_a_reboot_only_for_control_planes(
+    living: Living,
+) -> None:
     for name in ("demo-cp-1", "demo-worker-1"):
         news = living.props(name, **_with_etcd(name))
         assert living.preview(Owner(), living.props(name), news)
@@ -128,7 +130,7 @@ def test_the_preview_tells_that_etcd_takes_its_settings_with_a_reboot(living: Li
         {"machine_configuration": config_of("demo-worker-1", kubernetes="v1.36.0")},
     ],
 )
-def test_what_changes_no_setting_of_the_node_is_no_change(
+def test_inputs_that_do_not_affect_the_machine_config_cause_no_diff(
     living: Living, changes: dict[str, Any]
 ) -> None:
     olds = living.props("demo-worker-1")
@@ -146,7 +148,7 @@ def test_an_unfinished_change_and_a_new_server_are_changes(
     assert living.preview(Owner(), {**news, **changes}, news)
 
 
-def test_no_text_of_a_change_or_a_failure_holds_a_secret(living: Living) -> None:
+def test_no_log_message_or_error_contains_a_secret(living: Living) -> None:
     for name, machine in (
         ("demo-worker-1", {**LABELS, **NEEDS_REBOOT}),
         ("demo-worker-2", {"nodeLabels": {"a": "refused-by-talos planted-value"}}),
@@ -165,7 +167,7 @@ def test_no_text_of_a_change_or_a_failure_holds_a_secret(living: Living) -> None
     assert not [secret for secret in SECRETS if secret in texts]
 
 
-def test_disks_that_hold_data_are_not_encrypted(living: Living) -> None:
+def test_disk_encryption_cannot_be_toggled_on_an_existing_server(living: Living) -> None:
     name = "demo-worker-1"
     olds = living.props(name)
     encryption = {"provider": "luks2", "keys": [{"slot": 0, "nodeID": {}}]}
@@ -176,10 +178,10 @@ def test_disks_that_hold_data_are_not_encrypted(living: Living) -> None:
     assert (
         "demo-worker-1: Talos encrypts only empty disks, so the encryption of STATE cannot change "
         "while the server exists"
-    ) in _refused(living, olds, news)
-    assert _refused(living, news, olds)
-    assert not _refused(living, olds, {**news, "server_id": "10"})
-    assert not _refused(living, {}, news)
+    ) in _refusal(living, olds, news)
+    assert _refusal(living, news, olds)
+    assert not _refusal(living, olds, {**news, "server_id": "10"})
+    assert not _refusal(living, {}, news)
 
 
 _NODE_ID = {"slot": 0, "nodeID": {}}
@@ -200,7 +202,7 @@ _KMS = {"slot": 1, "kms": {"endpoint": "https://a.example"}}
         ([_KMS], [{**_KMS, "kms": {"endpoint": "https://b.example"}}], False),
     ],
 )
-def test_an_encrypted_disk_keeps_one_key(
+def test_a_change_must_keep_one_of_a_disks_encryption_keys(
     living: Living, before: list[Any], after: list[Any], is_refused: bool, is_document: bool
 ) -> None:
     name = "demo-worker-1"
@@ -213,16 +215,16 @@ def test_an_encrypted_disk_keeps_one_key(
             config = f"{config_of(name)}---\n{go_yaml.dump(volume)}"
         return {**living.props(name), "machine_configuration": config}
 
-    refusal = _refused(living, props(before), props(after))
+    refusal = _refusal(living, props(before), props(after))
 
     assert ("STATE would keep none of its encryption keys" in refusal) == is_refused, refusal
     assert bool(refusal) == is_refused
     assert "planted" not in refusal
 
 
-def _refused(living: Living, olds: dict[str, Any], news: dict[str, Any]) -> str:
+def _refusal(living: Living, olds: dict[str, Any], news: dict[str, Any]) -> str:
     if failures := Owner().check(olds, news).failures:
-        return "\n".join(one.reason for one in failures)
+        return "\n".join(failure.reason for failure in failures)
     try:
         if olds:
             living.preview(Owner(), olds, news)
@@ -234,17 +236,17 @@ def _refused(living: Living, olds: dict[str, Any], news: dict[str, Any]) -> str:
 ROLE = "node-role.kubernetes.io/db"
 
 
-def test_a_label_that_would_cost_a_worker_all_others_is_rejected(living: Living) -> None:
+def test_a_reserved_node_label_is_rejected_for_workers(living: Living) -> None:
     name = "demo-worker-1"
     olds = living.props(name)
     news = living.props(name, **config(name, nodeLabels={ROLE: "hush"}))
 
-    said = _refused(living, olds, news)
-    assert said.startswith(f"demo-worker-1: machine.nodeLabels[{ROLE}] is reserved")
-    assert "hush" not in said
+    refusal = _refusal(living, olds, news)
+    assert refusal.startswith(f"demo-worker-1: machine.nodeLabels[{ROLE}] is reserved")
+    assert "hush" not in refusal
     # Control planes write their labels as an administrator.
     cp = "demo-cp-1"
-    assert not _refused(
+    assert not _refusal(
         living, living.props(cp), living.props(cp, **config(cp, nodeLabels={ROLE: ""}))
     )
 
@@ -253,22 +255,22 @@ def test_a_label_that_a_pool_has_since_an_earlier_release_is_not_rejected(living
     name = "demo-worker-1"
     bad = config(name, nodeLabels={ROLE: ""})
     worse = config(name, nodeLabels={ROLE: "", "a": "b"})
-    assert not _refused(living, living.props(name, **bad), living.props(name, **worse))
+    assert not _refusal(living, living.props(name, **bad), living.props(name, **worse))
 
-    newcomer = living.props(name, node_name="demo-worker-4", **bad)
-    assert _refused(living, {}, newcomer)
+    new_worker = living.props(name, node_name="demo-worker-4", **bad)
+    assert _refusal(living, {}, new_worker)
     for worker in ("demo-worker-1", "demo-worker-2", "demo-worker-3"):
         living.cluster.configs[worker] = config(worker, nodeLabels={ROLE: ""})[
             "machine_configuration"
         ]
-    assert not _refused(living, {}, newcomer)
+    assert not _refusal(living, {}, new_worker)
     for worker in ("demo-worker-1", "demo-worker-2", "demo-worker-3"):
         living.cluster.nodes[worker]["metadata"]["name"] = worker.replace("worker", "worker-g2")
-    assert not _refused(living, {}, newcomer)
-    assert _refused(living, {}, {**newcomer, "pool": "db", "node_name": "demo-db-1"})
+    assert not _refusal(living, {}, new_worker)
+    assert _refusal(living, {}, {**new_worker, "pool": "db", "node_name": "demo-db-1"})
     # If the API is unreachable, nothing is rejected.
     living.cluster.api_down = True
-    assert not _refused(living, {}, {**newcomer, "pool": "db", "node_name": "demo-db-1"})
+    assert not _refusal(living, {}, {**new_worker, "pool": "db", "node_name": "demo-db-1"})
 
 
 def test_a_repeated_exemption_is_rejected_unless_the_node_has_it(living: Living) -> None:
@@ -281,9 +283,9 @@ def test_a_repeated_exemption_is_rejected_unless_the_node_has_it(living: Living)
     default = exempting("kube-system")
     twice = exempting("kube-system", "kube-system")
 
-    assert "is exempt from Pod Security already" in _refused(living, default, twice)
-    assert not _refused(living, default, exempting("kube-system", "rook"))
-    assert not _refused(living, twice, exempting("kube-system", "kube-system", "rook"))
+    assert "is exempt from Pod Security already" in _refusal(living, default, twice)
+    assert not _refusal(living, default, exempting("kube-system", "rook"))
+    assert not _refusal(living, twice, exempting("kube-system", "kube-system", "rook"))
 
 
 def _volume(kind: str = "VolumeConfig", name: str = "EPHEMERAL", **keys: Any) -> dict[str, Any]:
@@ -307,7 +309,7 @@ SYSTEM_DISK = {"diskSelector": {"match": "system_disk"}}
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "said"),
+    ("before", "after", "reason"),
     [
         ([], [_sized("50GiB")], "the size of EPHEMERAL cannot change from the whole disk to 50GiB"),
         (
@@ -356,8 +358,8 @@ SYSTEM_DISK = {"diskSelector": {"match": "system_disk"}}
         ([], [_volume(name="KUBELET")], ""),
     ],
 )
-def test_what_talos_ignores_of_volumes_that_exist_is_rejected(
-    living: Living, before: list[Any], after: list[Any], said: str
+def test_volume_changes_that_talos_would_ignore_are_rejected(
+    living: Living, before: list[Any], after: list[Any], reason: str
 ) -> None:
     name = "demo-worker-1"
     olds, news = (
@@ -367,12 +369,12 @@ def test_what_talos_ignores_of_volumes_that_exist_is_rejected(
         for more in (before, after)
     )
 
-    refusal = _refused(living, olds, news)
-    assert said in refusal
-    assert bool(refusal) == bool(said)
-    assert ("increase the pool's generation" in refusal) == bool(said)
+    refusal = _refusal(living, olds, news)
+    assert reason in refusal
+    assert bool(refusal) == bool(reason)
+    assert ("increase the pool's generation" in refusal) == bool(reason)
     # New servers have nothing on their disks.
-    assert not _refused(living, olds, {**news, "server_id": "10"})
+    assert not _refusal(living, olds, {**news, "server_id": "10"})
 
 
 def test_other_hetzner_volumes_are_selected_without_a_reboot(living: Living) -> None:
@@ -388,7 +390,7 @@ def test_other_hetzner_volumes_are_selected_without_a_reboot(living: Living) -> 
     assert living.said == ["UserVolumeConfig/data.provisioning.diskSelector.match (no reboot)"]
 
 
-def test_a_volume_that_may_grow_does_so_with_a_reboot(living: Living) -> None:
+def test_the_preview_of_a_larger_volume_shows_a_reboot(living: Living) -> None:
     name = "demo-worker-1"
     smaller, larger = (
         living.props(
@@ -419,7 +421,7 @@ def test_a_new_node_is_only_checked(living: Living) -> None:
     assert living.cluster.done == []
 
 
-def test_a_new_node_that_a_killed_run_has_taken_out_is_put_back(living: Living) -> None:
+def test_a_new_node_cordoned_by_a_killed_run_is_uncordoned(living: Living) -> None:
     living.cluster.nodes["demo-worker-1"]["metadata"]["annotations"][CORDONED] = "true"
     living.cluster.nodes["demo-worker-1"]["spec"]["unschedulable"] = True
 
@@ -428,7 +430,7 @@ def test_a_new_node_that_a_killed_run_has_taken_out_is_put_back(living: Living) 
     assert living.cluster.cordoned() == []
 
 
-def test_what_talos_takes_at_once_is_applied_without_a_drain(living: Living) -> None:
+def test_a_change_that_needs_no_reboot_is_applied_without_a_drain(living: Living) -> None:
     outs = update(living, "demo-worker-1", **config("demo-worker-1", **LABELS))
 
     assert living.cluster.done == ["apply demo-worker-1 no-reboot"]
@@ -437,7 +439,9 @@ def test_what_talos_takes_at_once_is_applied_without_a_drain(living: Living) -> 
     assert living.recorded == []
 
 
-def test_a_reboot_that_only_talos_asks_for_is_announced_by_the_next_preview(living: Living) -> None:
+def test_an_unexpected_reboot_fails_the_update_and_appears_in_the_next_preview(
+    living: Living,
+) -> None:
     # Talos 1.14 applies every change immediately. Older versions reject some.
     name = "demo-worker-1"
     news = living.props(name, **config(name, nodeLabels={"note": "needs-a-reboot"}))
@@ -452,7 +456,7 @@ def test_a_reboot_that_only_talos_asks_for_is_announced_by_the_next_preview(livi
     assert f"reboot {name}" in living.cluster.done
 
 
-def test_what_needs_a_reboot_is_staged_drained_and_rebooted(living: Living) -> None:
+def test_a_change_that_needs_a_reboot_is_staged_on_a_cordoned_node(living: Living) -> None:
     wanted = config("demo-worker-1", **NEEDS_REBOOT)
     update(living, "demo-worker-1", **wanted)
 
@@ -465,7 +469,7 @@ def test_what_needs_a_reboot_is_staged_drained_and_rebooted(living: Living) -> N
     assert living.cluster.configs["demo-worker-1"] == wanted["machine_configuration"]
 
 
-def test_etcd_gets_its_settings_with_a_reboot_and_not_before(living: Living) -> None:
+def test_etcd_settings_are_staged_and_applied_by_a_reboot(living: Living) -> None:
     # If the config were applied immediately, the next run could not detect the pending reboot.
     update(living, "demo-cp-1", **_with_etcd("demo-cp-1"))
 
@@ -477,22 +481,22 @@ def test_etcd_gets_its_settings_with_a_reboot_and_not_before(living: Living) -> 
     ]
 
 
-def test_a_restarted_node_takes_pods_only_when_its_kubelet_reports_the_new_boot(
+def test_a_rebooted_node_is_uncordoned_only_after_it_reports_the_new_boot_id(
     living: Living,
 ) -> None:
     # Until the kubelet reports, the Node object is as Ready as it was before.
     status = living.cluster.nodes["demo-worker-1"]["status"]
-    seen: list[str] = []
-    real = living.cluster.set_unschedulable
+    cordon_calls: list[str] = []
+    set_unschedulable = living.cluster.set_unschedulable
 
-    def watched(name: str, unschedulable: bool) -> bool:
-        seen.append(f"{unschedulable} {status['nodeInfo']['bootID']}")
-        return real(name, unschedulable)
+    def record_call(name: str, unschedulable: bool) -> bool:
+        cordon_calls.append(f"{unschedulable} {status['nodeInfo']['bootID']}")
+        return set_unschedulable(name, unschedulable)
 
-    living.cluster.set_unschedulable = watched  # type: ignore[method-assign]
+    living.cluster.set_unschedulable = record_call  # type: ignore[method-assign]
     update(living, "demo-worker-1", **config("demo-worker-1", **NEEDS_REBOOT))
 
-    assert seen == ["True boot-1", "False boot-2"]
+    assert cordon_calls == ["True boot-1", "False boot-2"]
 
 
 def test_the_running_component_versions_are_kept(living: Living) -> None:
@@ -521,7 +525,7 @@ def test_a_worker_is_not_touched_while_another_of_its_pool_is_down(living: Livin
     assert living.cluster.done == []
 
 
-def test_the_change_resumes_when_the_other_comes_back(living: Living) -> None:
+def test_a_change_proceeds_once_the_other_worker_is_ready_again(living: Living) -> None:
     node = living.cluster.nodes["demo-worker-3"]
     ready = node["status"].pop("conditions")
     living.cluster.clock.after(30, lambda: node["status"].update(conditions=ready))
@@ -534,7 +538,7 @@ def test_the_change_resumes_when_the_other_comes_back(living: Living) -> None:
 def test_a_config_that_kills_the_kubelet_fails_although_the_node_looks_ready(
     living: Living,
 ) -> None:
-    living.cluster.during["apply-config"] = lambda: living.cluster.dead_kubelets.add(
+    living.cluster.before_call["apply-config"] = lambda: living.cluster.dead_kubelets.add(
         "demo-worker-1"
     )
     broken = {"kubelet": {"image": "ghcr.io/siderolabs/kubelet:v1.35.4", "extraArgs": {"no": "1"}}}
@@ -550,8 +554,8 @@ def test_a_control_plane_is_done_when_its_static_pods_run_with_the_new_settings(
     living: Living,
 ) -> None:
     pod = "kube-apiserver-demo-cp-1"
-    living.cluster.outdated[pod] = "6"
-    living.cluster.clock.after(50, living.cluster.outdated.clear)
+    living.cluster.outdated_pods[pod] = "6"
+    living.cluster.clock.after(50, living.cluster.outdated_pods.clear)
 
     update(living, "demo-cp-1", **config("demo-cp-1", **LABELS))
 
@@ -577,10 +581,10 @@ def test_a_secret_that_was_replaced_on_the_node_is_not_reverted(living: Living, 
         life_cycle.update(name, olds, news)
 
     assert living.cluster.done == []
-    assert not [one for one in (*SECRETS, "rotated-value") if one in str(caught.value)]
+    assert not [secret for secret in (*SECRETS, "rotated-value") if secret in str(caught.value)]
 
 
-def test_an_empty_key_is_the_same_as_none(living: Living) -> None:
+def test_an_empty_ca_key_equals_a_missing_one(living: Living) -> None:
     name = "demo-worker-1"
     living.cluster.configs[name] = config_of(name, ca={"crt": "a", "key": ""})
     update(living, name, **config(name, ca={"crt": "a"}, **LABELS))
@@ -588,13 +592,13 @@ def test_an_empty_key_is_the_same_as_none(living: Living) -> None:
     assert living.cluster.done == [f"apply {name} no-reboot"]
 
 
-def test_a_preview_queries_silent_control_planes_once(living: Living) -> None:
+def test_a_preview_queries_unreachable_control_planes_once(living: Living) -> None:
     living.cluster.alive.clear()
-    asked: list[str] = []
+    commands: list[str] = []
     run = living.cluster.run
-    living.cluster.run = lambda *args, **options: asked.append(args[0]) or run(*args, **options)
+    living.cluster.run = lambda *args, **options: commands.append(args[0]) or run(*args, **options)
 
     for name in ("demo-cp-1", "demo-cp-2"):
         news = living.props(name, **config(name, **LABELS))
         assert living.preview(Owner(), living.props(name), news)
-    assert asked == ["get"]
+    assert commands == ["get"]

@@ -24,7 +24,7 @@ from tests.support.running_cluster import (
 # Failures
 
 
-def _records(living: Living, error: str) -> dict[str, Any]:
+def _assert_failure_recorded(living: Living, error: str) -> dict[str, Any]:
     ((id_, outs, reason),) = living.recorded
     assert id_ == outs["node_name"]
     assert outs["pending"] is True
@@ -34,25 +34,25 @@ def _records(living: Living, error: str) -> dict[str, Any]:
     return outs
 
 
-def test_a_silent_node_fails_with_the_fixes_and_is_recorded(living: Living) -> None:
+def test_an_unreachable_node_fails_with_the_fixes_and_is_recorded(living: Living) -> None:
     living.cluster.kill("demo-worker-1")
 
     with pytest.raises(OxideError, match=r"does not answer.*oxide replace.*rollout.skipNodes"):
         update(living, "demo-worker-1", **config("demo-worker-1", **LABELS))
 
-    _records(living, "demo-worker-1 does not answer")
+    _assert_failure_recorded(living, "demo-worker-1 does not answer")
     assert living.cluster.done == []
 
 
-def test_a_drain_that_fails_lets_the_node_take_pods_again(living: Living) -> None:
-    living.cluster.blocked = {"demo-worker-1"}
+def test_a_failed_drain_uncordons_the_node(living: Living) -> None:
+    living.cluster.pdb_blocked = {"demo-worker-1"}
     changed = config("demo-worker-1", **NEEDS_REBOOT)
 
     with pytest.raises(OxideError, match=r"timed out waiting for the drain.*pod-on-demo-worker-1"):
         update(living, "demo-worker-1", **changed)
 
     assert living.cluster.done == ["cordon demo-worker-1", "uncordon demo-worker-1"]
-    outs = _records(living, "timed out waiting for the drain")
+    outs = _assert_failure_recorded(living, "timed out waiting for the drain")
     # The next preview announces the same change, with its reboot.
     assert living.preview(Owner(), outs, living.props("demo-worker-1", **changed))
     assert living.said[-1] == "machine.udev.rules (drained and rebooted)"
@@ -64,7 +64,7 @@ def test_a_rejected_config_fails_with_its_reason_and_is_recorded(living: Living)
     with pytest.raises(OxideError, match="a label is refused"):
         update(living, "demo-worker-1", **config("demo-worker-1", **labels))
 
-    _records(living, "a label is refused")
+    _assert_failure_recorded(living, "a label is refused")
 
 
 def test_a_config_rejected_when_it_is_staged_leaves_its_control_plane_in_service(
@@ -79,59 +79,61 @@ def test_a_config_rejected_when_it_is_staged_leaves_its_control_plane_in_service
         update(living, "demo-cp-1", machine_configuration=yaml.safe_dump_all([main, hostname]))
 
     assert living.cluster.done == ["cordon demo-cp-1", "uncordon demo-cp-1"]
-    _records(living, "a label is refused")
+    _assert_failure_recorded(living, "a label is refused")
 
 
 def test_a_config_repairs_the_only_control_plane_whose_api_is_down(living: Living) -> None:
     name = "demo-cp-1"
-    only = {"control_planes": living.props(name)["control_planes"][:1]}
+    single_node = {"control_planes": living.props(name)["control_planes"][:1]}
     living.cluster.api_down = True
-    living.cluster.during["apply-config"] = lambda: setattr(living.cluster, "api_down", False)
+    living.cluster.before_call["apply-config"] = lambda: setattr(living.cluster, "api_down", False)
 
-    update(living, name, **config(name, **LABELS), **only)
+    update(living, name, **config(name, **LABELS), **single_node)
 
     assert living.cluster.done == [f"apply {name} no-reboot"]
 
 
-def test_a_node_that_does_not_come_back_fails_in_time(living: Living) -> None:
-    living.cluster.lost = {"demo-worker-1"}
+def test_a_node_that_does_not_boot_fails_after_the_node_timeout(living: Living) -> None:
+    living.cluster.never_boots = {"demo-worker-1"}
 
     with pytest.raises(OxideError, match="demo-worker-1 to boot after 300 s"):
         update(living, "demo-worker-1", **config("demo-worker-1", **NEEDS_REBOOT))
 
-    _records(living, "to boot")
+    _assert_failure_recorded(living, "to boot")
 
 
-def test_a_restart_whose_answer_is_lost_is_a_restart(living: Living) -> None:
-    def lost() -> None:
-        living.cluster.goes_down("demo-worker-1")
+def test_a_reboot_whose_response_is_lost_is_not_repeated(living: Living) -> None:
+    def lose_response() -> None:
+        living.cluster.reboot("demo-worker-1")
         raise TalosError("talosctl reboot on 10.0.1.1: rpc error: code = Unavailable desc = EOF")
 
-    living.cluster.during["reboot"] = lost
+    living.cluster.before_call["reboot"] = lose_response
     update(living, "demo-worker-1", **config("demo-worker-1", **NEEDS_REBOOT))
 
     assert living.cluster.boots["demo-worker-1"] == 2
     assert living.cluster.cordoned() == []
 
 
-@pytest.mark.parametrize("taken_back", [True, False])
-def test_the_next_run_finishes_a_change_that_was_cut_before_its_reboot(
-    living: Living, taken_back: bool
+@pytest.mark.parametrize("is_reverted", [True, False])
+def test_the_next_run_finishes_a_change_that_was_killed_before_its_reboot(
+    living: Living, is_reverted: bool
 ) -> None:
-    class Cut(BaseException):
+    class Killed(BaseException):
         pass
 
-    def cut() -> None:
-        living.cluster.during.clear()
-        raise Cut
+    def kill() -> None:
+        living.cluster.before_call.clear()
+        raise Killed
 
     name = "demo-worker-1"
     before = living.props(name)
     changed = living.props(name, **config(name, **NEEDS_REBOOT))
-    living.cluster.during["apply-config"] = lambda: living.cluster.during.update(reboot=cut)
-    with pytest.raises(Cut):
+    living.cluster.before_call["apply-config"] = lambda: living.cluster.before_call.update(
+        reboot=kill
+    )
+    with pytest.raises(Killed):
         Owner().update(name, before, changed)
-    news = before if taken_back else changed
+    news = before if is_reverted else changed
     Owner().update(name, {**changed, "pending": True}, news)
 
     wanted = str(news["machine_configuration"])
@@ -151,7 +153,7 @@ def test_a_node_that_a_person_has_cordoned_stays_cordoned(living: Living) -> Non
     assert "reboot demo-worker-1" in living.cluster.done
 
 
-def test_a_node_that_a_cut_off_run_has_cordoned_takes_pods_again(living: Living) -> None:
+def test_a_node_cordoned_by_an_interrupted_run_is_uncordoned(living: Living) -> None:
     node = living.cluster.nodes["demo-worker-1"]
     node["spec"]["unschedulable"] = True
     node["metadata"]["annotations"][CORDONED] = "true"
@@ -164,7 +166,7 @@ def test_a_node_that_a_cut_off_run_has_cordoned_takes_pods_again(living: Living)
 # Skipped nodes
 
 
-def test_a_skipped_node_is_left_alone_and_stays_on_record_as_open(living: Living) -> None:
+def test_a_skipped_node_is_not_changed_and_stays_pending(living: Living) -> None:
     provider = Owner()
     name = "demo-worker-1"
     skipped = living.props(name, skip_nodes=[name], **config(name, **LABELS))
@@ -181,7 +183,7 @@ def test_a_skipped_node_is_left_alone_and_stays_on_record_as_open(living: Living
     assert living.cluster.done == []
 
 
-def test_a_skipped_node_is_picked_up_when_its_name_is_taken_off(living: Living) -> None:
+def test_a_node_is_updated_once_it_is_removed_from_skip_nodes(living: Living) -> None:
     provider = Owner()
     name = "demo-worker-1"
     skipped = living.props(name, skip_nodes=[name], **config(name, **LABELS))
@@ -211,7 +213,7 @@ def test_a_config_that_another_user_has_changed_is_found_and_repaired(living: Li
     assert provider.read(name, props).outs == props
 
 
-def test_a_node_that_a_cut_off_run_has_left_cordoned_is_open(living: Living) -> None:
+def test_a_refresh_marks_a_node_that_oxide_left_cordoned_as_pending(living: Living) -> None:
     name = "demo-worker-1"
     living.cluster.set_unschedulable(name, True)
 
@@ -227,19 +229,19 @@ def test_other_component_versions_are_no_drift(living: Living) -> None:
     assert Owner().read(name, props).outs == props
 
 
-@pytest.mark.parametrize("lack", ["dead", "no api", "no talosconfig", "skipped", "garbage"])
-def test_reading_never_fails_and_changes_nothing_that_it_cannot_see(
-    living: Living, lack: str
+@pytest.mark.parametrize("obstacle", ["dead", "no api", "no talosconfig", "skipped", "garbage"])
+def test_a_refresh_that_cannot_read_the_config_keeps_the_state(
+    living: Living, obstacle: str
 ) -> None:
     name = "demo-worker-1"
     props = living.props(name, **config(name, **LABELS))
-    if lack == "dead":
+    if obstacle == "dead":
         living.cluster.alive.clear()
-    elif lack == "no api":
+    elif obstacle == "no api":
         living.cluster.api_down = True
-    elif lack == "garbage":
+    elif obstacle == "garbage":
         living.cluster.configs[name] = "{[planted-value"
-    elif lack == "skipped":
+    elif obstacle == "skipped":
         props["skip_nodes"] = [name]
     else:
         del props["talosconfig"]
@@ -247,7 +249,7 @@ def test_reading_never_fails_and_changes_nothing_that_it_cannot_see(
     assert Owner().read(name, props).outs == props
 
 
-def test_reading_a_dead_cluster_ends_soon(living: Living) -> None:
+def test_a_refresh_does_not_wait_for_an_unreachable_cluster(living: Living) -> None:
     living.cluster.alive.clear()
     Owner().read("demo-worker-1", living.props("demo-worker-1"))
 
@@ -289,23 +291,23 @@ def test_a_replaced_worker_gets_its_own_taints_even_after_a_first_run_that_faile
     living.cluster.alive[living.cluster.addresses[name]] = name
     living.cluster.nodes[name]["status"]["conditions"] = [{"type": "Ready", "status": "True"}]
 
-    Owner().update(name, _records(living, "to boot"), after)
+    Owner().update(name, _assert_failure_recorded(living, "to boot"), after)
 
     assert living.cluster.nodes[name]["spec"]["taints"] == [
         {"key": "new", "value": "", "effect": "NoSchedule"},
     ]
 
 
-def test_taints_of_a_control_plane_are_no_business_of_a_config(living: Living) -> None:
+def test_a_config_change_does_not_patch_the_taints_of_a_control_plane(living: Living) -> None:
     name = "demo-cp-1"
     update(living, name, **config(name, **taints("new")))
 
     assert f"taints {name}" not in living.cluster.done
 
 
-@pytest.mark.parametrize("taken_back", [True, False])
+@pytest.mark.parametrize("is_reverted", [True, False])
 def test_taints_that_could_not_be_set_are_set_by_the_next_run(
-    living: Living, taken_back: bool
+    living: Living, is_reverted: bool
 ) -> None:
     name = "demo-worker-1"
     old = {"key": "old", "value": "", "effect": "NoSchedule"}
@@ -317,15 +319,15 @@ def test_taints_that_could_not_be_set_are_set_by_the_next_run(
         update(living, name, **config(name, **taints("new")))
     ((_, outs, _),) = living.recorded
     living.cluster.conflicts = 0
-    news = before if taken_back else living.props(name, **config(name, **taints("new")))
+    news = before if is_reverted else living.props(name, **config(name, **taints("new")))
 
     Owner().update(name, outs, news)
 
     (taint,) = living.cluster.nodes[name]["spec"]["taints"]
-    assert taint["key"] == ("old" if taken_back else "new")
+    assert taint["key"] == ("old" if is_reverted else "new")
 
 
-def test_taints_of_a_config_that_talos_rejected_go_with_it(living: Living) -> None:
+def test_reverting_a_rejected_config_removes_its_taints(living: Living) -> None:
     name = "demo-worker-1"
     before = living.props(name)
     refused = {**taints("new"), "nodeLabels": {"a": "refused-by-talos"}}
@@ -341,15 +343,15 @@ def test_taints_of_a_config_that_talos_rejected_go_with_it(living: Living) -> No
 @pytest.mark.parametrize("count", [1, 3])
 def test_a_full_etcd_gets_a_larger_quota_without_a_cordon(living: Living, count: int) -> None:
     name = "demo-cp-1"
-    cluster = living.cluster
-    cluster.sick = set(cluster.members)
-    cluster.sickness = "memberID:1 alarm:NOSPACE"
-    cluster.during["reboot"] = lambda: cluster.clock.after(60, cluster.sick.clear)
+    fake = living.cluster
+    fake.unhealthy_members = set(fake.members)
+    fake.etcd_error = "memberID:1 alarm:NOSPACE"
+    fake.before_call["reboot"] = lambda: fake.clock.after(60, fake.unhealthy_members.clear)
     main, hostname = yaml.safe_load_all(config_of(name))
     main["cluster"]["etcd"] = {"extraArgs": {"quota-backend-bytes": "4294967296"}}
     control_planes = living.props(name)["control_planes"][:count]
 
-    raised = yaml.safe_dump_all([main, hostname])
-    update(living, name, machine_configuration=raised, control_planes=control_planes)
+    larger_quota = yaml.safe_dump_all([main, hostname])
+    update(living, name, machine_configuration=larger_quota, control_planes=control_planes)
 
-    assert cluster.done == [f"apply {name} staged", f"reboot {name}"]
+    assert fake.done == [f"apply {name} staged", f"reboot {name}"]

@@ -22,7 +22,7 @@ from tests.support.engine import Engine, FailedError
 from tests.support.fake_autoscaled_pool import Pool
 from tests.support.fake_cluster import FakeCluster
 from tests.support.fake_hetzner import FakeServer, refused
-from tests.support.mixed_cluster import UnlikeNodes, unlike
+from tests.support.mixed_cluster import MixedCluster, use_mixed_nodes
 from tests.support.object_storage import ACCESS_KEY, REGION, SECRET_KEY, object_storage
 from tests.support.removal_cluster import (
     fake_rebuilds,
@@ -39,13 +39,13 @@ NEW = "v1.13.8"
 
 
 @pytest.fixture
-def nodes(living: Living, monkeypatch: pytest.MonkeyPatch) -> UnlikeNodes:
+def nodes(living: Living, monkeypatch: pytest.MonkeyPatch) -> MixedCluster:
     """A running cluster, and Hetzner with the server of one of its workers."""
-    cluster = unlike(living)
-    server = FakeServer(cluster, WORKER)
+    mixed_nodes = use_mixed_nodes(living)
+    server = FakeServer(mixed_nodes, WORKER)
     monkeypatch.setattr(hetzner_api, "client", lambda *_, **__: server)
-    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: cluster)
-    return cluster
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: mixed_nodes)
+    return mixed_nodes
 
 
 def _fails(engine: Engine, wanted: dict[str, Any], reason: str) -> dict[str, Any]:
@@ -62,7 +62,9 @@ def _node(living: Living, **changes: Any) -> dict[str, Any]:
     return living.props(WORKER, schematic_id=f"made-for-{WORKER}", **changes)
 
 
-def test_an_upgrade_that_waits_is_still_to_come(living: Living, nodes: UnlikeNodes) -> None:
+def test_a_paused_upgrade_survives_another_change_and_runs_when_unpaused(
+    living: Living, nodes: MixedCluster
+) -> None:
     """Another change to the node runs in the meantime, and records the running version."""
     engine = Engine(Node)
     engine.up(_node(living))
@@ -77,8 +79,8 @@ def test_an_upgrade_that_waits_is_still_to_come(living: Living, nodes: UnlikeNod
     assert (nodes.versions[WORKER], engine.outputs["talos_version"]) == (NEW, NEW)
 
 
-def test_an_upgrade_that_fails_twice_is_recorded_as_the_node_is(
-    living: Living, nodes: UnlikeNodes
+def test_an_upgrade_that_fails_twice_records_the_running_version(
+    living: Living, nodes: MixedCluster
 ) -> None:
     engine = Engine(Node)
     engine.up(_node(living))
@@ -93,8 +95,8 @@ def test_an_upgrade_that_fails_twice_is_recorded_as_the_node_is(
     assert not engine.up(_node(living, talos_version=NEW))
 
 
-def test_an_upgrade_keeps_its_snapshot_in_the_bucket_that_no_node_records(
-    living: Living, nodes: UnlikeNodes
+def test_an_upgrade_uploads_a_snapshot_without_recording_the_buckets_secret(
+    living: Living, nodes: MixedCluster
 ) -> None:
     name = "demo-cp-1"
     system = {"schematic_id": "made-for-demo-cp-1"}
@@ -115,7 +117,7 @@ def test_an_upgrade_keeps_its_snapshot_in_the_bucket_that_no_node_records(
 
 
 def test_a_server_type_that_hetzner_rejects_twice_is_not_recorded(
-    living: Living, nodes: UnlikeNodes, monkeypatch: pytest.MonkeyPatch
+    living: Living, nodes: MixedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     server = FakeServer(nodes, WORKER)
     monkeypatch.setattr(hetzner_api, "client", lambda *_, **__: server)
@@ -135,8 +137,8 @@ def test_a_server_type_that_hetzner_rejects_twice_is_not_recorded(
 # A node's config
 
 
-def test_a_config_that_fails_twice_is_recorded_so_that_taking_it_back_is_a_change(
-    living: Living, nodes: UnlikeNodes
+def test_a_config_that_fails_twice_stays_pending_until_it_is_reverted(
+    living: Living, nodes: MixedCluster
 ) -> None:
     engine = Engine(Node)
     engine.up(living.props(WORKER))
@@ -153,7 +155,7 @@ def test_a_config_that_fails_twice_is_recorded_so_that_taking_it_back_is_a_chang
 
 
 def test_a_replaced_worker_loses_its_predecessors_taints_after_two_runs_that_failed(
-    living: Living, nodes: UnlikeNodes
+    living: Living, nodes: MixedCluster
 ) -> None:
     old = {"key": "old", "value": "", "effect": "NoSchedule"}
     before = living.props(WORKER, server_id="10", **config(WORKER, **taints("old")))
@@ -181,7 +183,7 @@ def _kubernetes(living: Living, version: str) -> dict[str, Any]:
 
 
 def test_an_upgrade_of_kubernetes_that_fails_twice_is_not_recorded_as_reached(
-    living: Living, nodes: UnlikeNodes
+    living: Living, nodes: MixedCluster
 ) -> None:
     """With the new minor version in the state, the old one would be rejected as a downgrade."""
     engine = Engine(KubernetesVersion)
@@ -196,8 +198,8 @@ def test_an_upgrade_of_kubernetes_that_fails_twice_is_not_recorded_as_reached(
     assert not engine.up(_kubernetes(living, "1.35.4"))
 
 
-def test_a_node_that_was_left_out_and_has_moved_all_the_same_leaves_nothing_open(
-    living: Living, nodes: UnlikeNodes
+def test_an_upgrade_that_also_reaches_a_skipped_node_is_not_pending(
+    living: Living, nodes: MixedCluster
 ) -> None:
     engine = Engine(KubernetesVersion)
     engine.up(_kubernetes(living, "1.35.4"))
@@ -209,7 +211,7 @@ def test_a_node_that_was_left_out_and_has_moved_all_the_same_leaves_nothing_open
 
 
 def test_an_upgrade_of_kubernetes_resumes_and_is_recorded(
-    living: Living, nodes: UnlikeNodes
+    living: Living, nodes: MixedCluster
 ) -> None:
     engine = Engine(KubernetesVersion)
     engine.up(_kubernetes(living, "1.35.4"))
@@ -231,12 +233,12 @@ def test_nodes_that_could_not_be_replaced_twice_are_replaced_by_the_next_run(
 ) -> None:
     pool = Pool(living, monkeypatch)
     engine = Engine(AutoscaledPool)
-    living.cluster.blocked = {"demo-worker-1"}
+    living.cluster.pdb_blocked = {"demo-worker-1"}
     for _ in range(2):
         _fails(engine, pool.props(), "demo-worker-1: timed out waiting for the drain")
         assert engine.previewed(pool.props())
         assert living.cluster.cordoned() == []
-    living.cluster.blocked = set()
+    living.cluster.pdb_blocked = set()
 
     assert engine.up(pool.props())
     assert [server.name for server in pool.servers] == ["demo-worker-3"]
@@ -247,32 +249,32 @@ def test_nodes_that_could_not_be_replaced_twice_are_replaced_by_the_next_run(
 
 
 @pytest.fixture
-def leaving(
+def removal(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[tuple[FakeCluster, list[str]]]:
     """A cluster for node removal, and the credentials that were used to reach it."""
     cluster = leaving_cluster(monkeypatch, tmp_path, control_planes=3, workers=3)
-    used: list[str] = []
+    talosconfigs: list[str] = []
 
     def talosctl(talosconfig: str) -> FakeCluster:
-        used.append(talosconfig)
+        talosconfigs.append(talosconfig)
         return cluster
 
     monkeypatch.setattr(cluster_access, "Talosctl", talosctl)
-    return cluster, used
+    return cluster, talosconfigs
 
 
-def _names(found: list[dict[str, Any]]) -> list[str]:
-    return sorted(node["name"] for node in found)
+def _names(planned_nodes: list[dict[str, Any]]) -> list[str]:
+    return sorted(node["name"] for node in planned_nodes)
 
 
 def test_a_scale_down_that_fails_twice_can_be_reverted(
-    leaving: tuple[FakeCluster, list[str]], monkeypatch: pytest.MonkeyPatch
+    removal: tuple[FakeCluster, list[str]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cluster, _ = leaving
+    cluster, _ = removal
     engine = Engine(Roster)
     engine.up(roster_props(3, 3))
-    cluster.blocked = {"demo-worker-2"}
+    cluster.pdb_blocked = {"demo-worker-2"}
     for _ in range(2):
         recorded = _fails(
             engine, roster_props(3, 1), "demo-worker-2: timed out waiting for the drain"
@@ -297,33 +299,33 @@ def _pool(*names: str, talosconfig: str = "planted-talosconfig") -> dict[str, An
     return {**props, "nodes": [], "pool": pool, "talosconfig": talosconfig, "kubeconfig": "k"}
 
 
-def test_a_pool_leaves_with_the_credentials_that_were_renewed_since_its_last_change(
-    leaving: tuple[FakeCluster, list[str]],
+def test_a_pool_is_deleted_with_its_renewed_credentials(
+    removal: tuple[FakeCluster, list[str]],
 ) -> None:
-    cluster, used = leaving
+    cluster, talosconfigs = removal
     engine = Engine(ReplacedWorkers)
     engine.up(_pool("demo-worker-1"))
     assert not engine.up(_pool("demo-worker-1", talosconfig="renewed"))
     engine.delete()
 
-    assert set(used) == {"renewed"}
+    assert set(talosconfigs) == {"renewed"}
     assert "delete demo-worker-1" in cluster.done
 
 
-def test_replaced_workers_that_fail_to_leave_twice_leave_with_the_next_run(
-    leaving: tuple[FakeCluster, list[str]],
+def test_replaced_workers_whose_drain_fails_twice_are_removed_by_the_next_run(
+    removal: tuple[FakeCluster, list[str]],
 ) -> None:
-    cluster, _ = leaving
+    cluster, _ = removal
     engine = Engine(ReplacedWorkers)
     engine.up(_pool())
     (worker,) = _pool("demo-worker-1")["pool"]
-    cluster.blocked = {"demo-worker-1"}
+    cluster.pdb_blocked = {"demo-worker-1"}
     for _ in range(2):
         _fails(
             engine, {**_pool(), "nodes": [worker]}, "demo-worker-1: timed out waiting for the drain"
         )
         assert engine.previewed({**_pool(), "nodes": [worker]})
-    cluster.blocked = set()
+    cluster.pdb_blocked = set()
 
     assert engine.up({**_pool(), "nodes": [worker]})
     assert cluster.done[-1] == "delete demo-worker-1"

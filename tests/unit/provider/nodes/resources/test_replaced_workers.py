@@ -7,16 +7,16 @@ import pytest
 from pulumi.output import Unknown
 
 from oxide_components.errors import OxideError
-from oxide_components.provider.nodes.preview import removals as foresight
+from oxide_components.provider.nodes.preview import removals
 from oxide_components.provider.nodes.resources.replaced_workers import ReplacedWorkersLifeCycle
 from oxide_components.provider.run_data import deletion_blocks
 from tests.support.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.fake_cluster import FakeCluster, address_of
-from tests.support.removal_cluster import LeavingCluster, leaving_cluster
+from tests.support.removal_cluster import RemovalCluster, leaving_cluster
 
 
 @pytest.fixture
-def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> LeavingCluster:
+def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> RemovalCluster:
     return leaving_cluster(monkeypatch, tmp_path, control_planes=1, workers=3)
 
 
@@ -40,7 +40,7 @@ def _props(*removed: int) -> dict[str, Any]:
     }
 
 
-def test_replaced_workers_leave_one_by_one(cluster: FakeCluster) -> None:
+def test_replaced_workers_are_removed_one_by_one(cluster: FakeCluster) -> None:
     outs = DictLifeCycle(ReplacedWorkersLifeCycle()).update("demo", _props(), _props(1, 2)).outs
 
     assert outs == _props(1, 2)
@@ -51,7 +51,7 @@ def test_replaced_workers_leave_one_by_one(cluster: FakeCluster) -> None:
 
 
 @pytest.mark.parametrize("nodes", [[], None])
-def test_a_first_run_without_leavers_makes_no_call(
+def test_create_without_old_workers_needs_no_reachable_cluster(
     cluster: FakeCluster, nodes: list[Any] | None
 ) -> None:
     cluster.alive.clear()
@@ -59,13 +59,15 @@ def test_a_first_run_without_leavers_makes_no_call(
     DictLifeCycle(ReplacedWorkersLifeCycle()).create({**_props(), "nodes": nodes})
 
 
-def test_a_first_run_that_resumes_after_a_cut_lets_them_leave(cluster: FakeCluster) -> None:
+def test_resumed_create_removes_old_workers(cluster: FakeCluster) -> None:
     DictLifeCycle(ReplacedWorkersLifeCycle()).create(_props(1))
 
     assert cluster.done == ["reset demo-worker-1 graceful", "delete demo-worker-1"]
 
 
-def test_only_other_leavers_are_a_change(cluster: FakeCluster) -> None:
+def test_different_old_workers_cause_a_diff_but_new_credentials_do_not(
+    cluster: FakeCluster,
+) -> None:
     provider = DictLifeCycle(ReplacedWorkersLifeCycle())
 
     assert provider.diff("demo", _props(1), {**_props(1), "talosconfig": "new"}).changes is False
@@ -74,8 +76,8 @@ def test_only_other_leavers_are_a_change(cluster: FakeCluster) -> None:
     assert provider.diff("demo", _props(), {**_props(), "nodes": Unknown()}).changes is True
 
 
-def test_a_worker_that_cannot_leave_fails_before_servers_are_deleted(cluster: FakeCluster) -> None:
-    cluster.blocked = {"demo-worker-1"}
+def test_a_blocked_drain_fails_the_update_before_servers_are_deleted(cluster: FakeCluster) -> None:
+    cluster.pdb_blocked = {"demo-worker-1"}
 
     with pytest.raises(
         OxideError,
@@ -86,33 +88,35 @@ def test_a_worker_that_cannot_leave_fails_before_servers_are_deleted(cluster: Fa
     assert cluster.done == ["reset demo-worker-2 graceful", "delete demo-worker-2"]
 
 
-def test_a_pool_does_not_go_while_one_of_its_servers_is_protected(cluster: LeavingCluster) -> None:
+def test_a_pool_is_not_deleted_while_one_of_its_servers_is_protected(
+    cluster: RemovalCluster,
+) -> None:
     """With an unreachable cluster, the other servers would be deleted without a drain."""
     cluster.protected = frozenset({"demo-worker-2"})
     props = {**_props(), "pool": _props(1, 2)["nodes"]}
-    for happening in (lambda: None, cluster.alive.clear):
-        happening()
+    for inject_fault in (lambda: None, cluster.alive.clear):
+        inject_fault()
         with pytest.raises(OxideError, match="demo-worker-2 cannot be removed: protected"):
             DictLifeCycle(ReplacedWorkersLifeCycle()).delete("demo", props)
 
     assert cluster.done == cluster.cordoned() == []
 
 
-def test_no_worker_is_touched_while_a_volume_could_not_follow(
-    cluster: LeavingCluster, monkeypatch: pytest.MonkeyPatch
+def test_no_worker_is_drained_if_no_remaining_node_can_attach_its_volume(
+    cluster: RemovalCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cluster.databases = {"demo-worker-1"}
+    cluster.volume_nodes = {"demo-worker-1"}
     for name in ("demo-cp-1", "demo-worker-3"):
         cluster.nodes[name]["metadata"]["labels"]["csi.hetzner.cloud/location"] = "nbg1"
     provider = DictLifeCycle(ReplacedWorkersLifeCycle())
     pool = _props(1, 2)["nodes"]
 
-    said: list[str] = []
-    monkeypatch.setattr(foresight, "log_warning", lambda _urn, text: said.append(text))
+    warnings: list[str] = []
+    monkeypatch.setattr(removals, "log_warning", lambda _urn, text: warnings.append(text))
 
     # The workers that take over may not exist yet.
     provider.diff("demo", _props(), _props(1, 2))
-    assert "PVC data-demo-worker-1 needs" in said[0]
+    assert "PVC data-demo-worker-1 needs" in warnings[0]
 
     with pytest.raises(OxideError, match=r"PVC data-demo-worker-1 needs .*Nothing was touched"):
         provider.update("demo", _props(), _props(1, 2))
@@ -122,7 +126,7 @@ def test_no_worker_is_touched_while_a_volume_could_not_follow(
     assert cluster.done == cluster.cordoned() == []
 
 
-def test_no_replaced_worker_is_wiped_with_a_local_volume(cluster: LeavingCluster) -> None:
+def test_no_replaced_worker_is_wiped_with_a_local_volume(cluster: RemovalCluster) -> None:
     cluster.local_volumes = {"demo-worker-1"}
     provider = DictLifeCycle(ReplacedWorkersLifeCycle())
     erased = "default/local-demo-worker-1 would be erased"
@@ -136,7 +140,7 @@ def test_no_replaced_worker_is_wiped_with_a_local_volume(cluster: LeavingCluster
 
 
 def test_an_update_keeps_a_pool_whose_running_cluster_is_unreachable(
-    cluster: LeavingCluster,
+    cluster: RemovalCluster,
 ) -> None:
     cluster.api_down = True
     provider = DictLifeCycle(ReplacedWorkersLifeCycle())

@@ -26,7 +26,7 @@ from tests.support.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.engine_command import set_engine_command
 from tests.support.fake_cluster import FakeCluster, address_of
 from tests.support.removal_cluster import (
-    LeavingCluster,
+    RemovalCluster,
     leaving_cluster,
     roster_props,
     update_roster,
@@ -35,21 +35,21 @@ from tests.support.removal_cluster import (
 
 @pytest.fixture
 def warnings(monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    said: list[str] = []
+    logged: list[str] = []
     for module in (removed_node, cluster_node):
-        monkeypatch.setattr(module, "log_warning", lambda _urn, text: said.append(text))
-    return said
+        monkeypatch.setattr(module, "log_warning", lambda _urn, text: logged.append(text))
+    return logged
 
 
 @pytest.fixture
-def announced(monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    said: list[str] = []
-    monkeypatch.setattr(roster, "log_info", lambda _urn, text: said.append(text))
-    return said
+def messages(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    logged: list[str] = []
+    monkeypatch.setattr(roster, "log_info", lambda _urn, text: logged.append(text))
+    return logged
 
 
 @pytest.fixture
-def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, warnings: list[str]) -> LeavingCluster:
+def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, warnings: list[str]) -> RemovalCluster:
     return leaving_cluster(monkeypatch, tmp_path, control_planes=3, workers=3)
 
 
@@ -57,10 +57,10 @@ def test_nodes_leave_one_by_one_workers_first_and_the_highest_index_first(
     cluster: FakeCluster,
 ) -> None:
     outs = update_roster(roster_props(3, 3), roster_props(1, 1))
-    left = {node["name"] for node in outs.pop("leaving")}
+    removed_names = {node["name"] for node in outs.pop("leaving")}
 
     assert outs == {**roster_props(1, 1), "superseded": []}
-    assert left == {"demo-worker-2", "demo-worker-3", "demo-cp-2", "demo-cp-3"}
+    assert removed_names == {"demo-worker-2", "demo-worker-3", "demo-cp-2", "demo-cp-3"}
     assert cluster.done == [
         *("reset demo-worker-3 graceful", "delete demo-worker-3"),
         *("reset demo-worker-2 graceful", "delete demo-worker-2"),
@@ -80,7 +80,7 @@ def test_a_larger_cluster_is_recorded_without_a_call(cluster: FakeCluster) -> No
 
 
 def test_a_blocked_worker_is_named_with_its_pod_and_stops_the_removal(cluster: FakeCluster) -> None:
-    cluster.blocked = {"demo-worker-3"}
+    cluster.pdb_blocked = {"demo-worker-3"}
 
     with pytest.raises(OxideError) as caught:
         update_roster(roster_props(3, 3), roster_props(3, 1))
@@ -102,7 +102,7 @@ def test_a_failed_removal_records_no_bucket_that_the_settings_no_longer_have(
     """The engine keeps an output secret only while the input with the same name is secret."""
     bucket = {"endpoint": "https://s3.invalid", "name": "backups", "region": "fsn1", "prefix": ""}
     bucket |= {"access_key": "planted-access-key", "secret_key": "planted-secret-key"}
-    cluster.blocked = {"demo-worker-3"}
+    cluster.pdb_blocked = {"demo-worker-3"}
 
     with pytest.raises(OxideError, match="could not be removed"):
         update_roster({**roster_props(3, 3), "etcd_snapshot_bucket": bucket}, roster_props(3, 2))
@@ -125,14 +125,14 @@ def test_after_ctrl_c_no_further_node_leaves(
     assert cluster.cordoned() == []
 
 
-def test_ctrl_c_ends_a_drain_and_the_node_lives_on(
+def test_ctrl_c_ends_a_drain_without_removing_the_node(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cluster.blocked = {"demo-worker-3"}
-    said: list[str] = []
-    monkeypatch.setattr(progress, "_log", lambda _urn, text, **_: said.append(text))
+    cluster.pdb_blocked = {"demo-worker-3"}
+    logged: list[str] = []
+    monkeypatch.setattr(progress, "_log", lambda _urn, text, **_: logged.append(text))
     monkeypatch.setattr(
-        progress, "is_interrupted", lambda: any("waiting for the drain" in text for text in said)
+        progress, "is_interrupted", lambda: any("waiting for the drain" in text for text in logged)
     )
 
     with pytest.raises(OxideError, match="demo-worker-3: interrupted while waiting for the drain"):
@@ -142,10 +142,10 @@ def test_ctrl_c_ends_a_drain_and_the_node_lives_on(
 
 
 def test_the_next_run_resumes_where_a_failed_one_stopped(cluster: FakeCluster) -> None:
-    cluster.blocked = {"demo-worker-2"}
+    cluster.pdb_blocked = {"demo-worker-2"}
     with pytest.raises(OxideError):
         update_roster(roster_props(3, 3), roster_props(3, 1))
-    cluster.blocked = set()
+    cluster.pdb_blocked = set()
     cluster.done = []
     update_roster(roster_props(3, 3), roster_props(3, 1))
 
@@ -153,20 +153,20 @@ def test_the_next_run_resumes_where_a_failed_one_stopped(cluster: FakeCluster) -
 
 
 @pytest.mark.parametrize("steps", range(10))
-def test_a_run_that_was_cut_anywhere_is_finished_by_the_next(
+def test_a_removal_killed_at_any_step_is_finished_by_the_next_run(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, steps: int
 ) -> None:
-    class Cut(BaseException):
+    class Killed(BaseException):
         pass
 
-    class Breaking(list[str]):
+    class KillingLog(list[str]):
         def append(self, entry: str) -> None:
             if len(self) == steps:
-                raise Cut
+                raise Killed
             super().append(entry)
 
-    cluster.done = Breaking()
-    with pytest.raises(Cut):
+    cluster.done = KillingLog()
+    with pytest.raises(Killed):
         update_roster(roster_props(3, 3), roster_props(1, 1))
     cluster.done = []
     update_roster(roster_props(3, 3), roster_props(1, 1))
@@ -179,14 +179,14 @@ def test_a_dead_worker_is_taken_out_of_kubernetes_with_a_warning(
     cluster: FakeCluster, warnings: list[str]
 ) -> None:
     cluster.kill("demo-worker-3")
-    cluster.blocked = {"demo-worker-3"}
+    cluster.pdb_blocked = {"demo-worker-3"}
     update_roster(roster_props(3, 3), roster_props(3, 2))
 
     assert cluster.done == ["delete demo-worker-3"]
     assert any("demo-worker-3 does not answer" in text for text in warnings)
 
 
-def test_a_dead_node_that_has_left_stays_off(
+def test_a_removed_dead_node_is_powered_off(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Another resource may fail before its server is deleted, and the node would register again."""
@@ -199,9 +199,9 @@ def test_a_dead_node_that_has_left_stays_off(
     assert powered == [("demo-worker-3", False)]
 
 
-def test_a_silent_node_whose_kubelet_still_reports_is_drained(cluster: FakeCluster) -> None:
+def test_an_unreachable_node_whose_kubelet_still_reports_is_drained(cluster: FakeCluster) -> None:
     cluster.kill("demo-worker-3")
-    cluster.reporting = cluster.blocked = {"demo-worker-3"}
+    cluster.reporting = cluster.pdb_blocked = {"demo-worker-3"}
 
     with pytest.raises(OxideError, match="pod-on-demo-worker-3"):
         update_roster(roster_props(3, 3), roster_props(3, 2))
@@ -231,7 +231,7 @@ def test_a_member_that_cannot_leave_by_itself_is_removed(
     ]
 
 
-def test_a_node_that_never_joined_needs_nothing(cluster: FakeCluster) -> None:
+def test_removing_a_node_that_never_joined_changes_nothing(cluster: FakeCluster) -> None:
     update_roster(roster_props(5, 5), roster_props(3, 3))
 
     assert cluster.done == []
@@ -244,10 +244,10 @@ def test_a_member_that_was_added_and_never_started_is_removed(cluster: FakeClust
     assert cluster.done == ["remove demo-cp-4"]
 
 
-def test_a_sick_control_plane_that_stays_is_named_and_nothing_is_touched(
+def test_an_unhealthy_remaining_control_plane_blocks_the_scale_down(
     cluster: FakeCluster,
 ) -> None:
-    cluster.sick = {"demo-cp-2"}
+    cluster.unhealthy_members = {"demo-cp-2"}
 
     with pytest.raises(OxideError, match=r"demo-cp-2: unwell.*Nothing was touched"):
         update_roster(roster_props(3, 3), roster_props(2, 1))
@@ -257,7 +257,7 @@ def test_a_sick_control_plane_that_stays_is_named_and_nothing_is_touched(
 
 
 @pytest.mark.parametrize("workers", [3, 2])
-def test_a_dead_control_plane_that_stays_keeps_the_others_from_leaving(
+def test_a_dead_remaining_control_plane_blocks_the_scale_down(
     cluster: FakeCluster, workers: int
 ) -> None:
     cluster.kill("demo-cp-2")
@@ -282,33 +282,33 @@ def test_a_machine_that_got_the_address_of_a_lost_worker_is_not_reset(
     )
 
 
-def _lose(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, answers: int) -> None:
+def _drop_responses(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, count: int) -> None:
     """Drop a worker's next responses to queries of its boot ID."""
-    left = [None] * answers
+    remaining_drops = [None] * count
 
-    def lose() -> None:
-        if left:
-            left.pop()
+    def drop_response() -> None:
+        if remaining_drops:
+            remaining_drops.pop()
             raise TalosError("talosctl read on node: connection reset by peer")
 
     monkeypatch.setattr(removed_node, "DEAD_AFTER", 5.0)
-    cluster.during["read"] = lose
+    cluster.before_call["read"] = drop_response
 
 
 def test_a_worker_whose_answer_is_lost_once_is_drained_and_reset(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # Drop one response for each control plane that proxies the query.
-    _lose(cluster, monkeypatch, 3)
+    _drop_responses(cluster, monkeypatch, 3)
     update_roster(roster_props(3, 3), roster_props(3, 2))
 
     assert cluster.done == ["reset demo-worker-3 graceful", "delete demo-worker-3"]
 
 
-def test_a_worker_that_answers_no_more_may_be_itself_and_stays(
+def test_a_worker_is_not_removed_if_its_boot_id_check_times_out(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    _lose(cluster, monkeypatch, 10**6)
+    _drop_responses(cluster, monkeypatch, 10**6)
     monkeypatch.setattr(removed_node, "DEAD_AFTER", 0.01)
 
     with pytest.raises(
@@ -326,8 +326,8 @@ def test_workers_leave_although_a_control_plane_is_dead(cluster: FakeCluster) ->
     assert cluster.done == ["reset demo-worker-3 graceful", "delete demo-worker-3"]
 
 
-def test_after_a_control_plane_that_fails_no_other_is_tried(cluster: FakeCluster) -> None:
-    cluster.blocked = {"demo-cp-3"}
+def test_a_failed_control_plane_removal_stops_further_removals(cluster: FakeCluster) -> None:
+    cluster.pdb_blocked = {"demo-cp-3"}
     for name in ("demo-cp-1", "demo-cp-2", "demo-cp-3"):
         cluster.nodes[name]["spec"]["taints"] = [{"key": "cp", "effect": "NoSchedule"}]
 
@@ -339,26 +339,26 @@ def test_after_a_control_plane_that_fails_no_other_is_tried(cluster: FakeCluster
     assert cluster.cordoned() == ["demo-cp-3"]
 
 
-def test_without_a_refuge_the_drain_is_skipped_with_a_warning(
+def test_the_drain_is_skipped_with_a_warning_if_no_other_node_is_schedulable(
     cluster: FakeCluster, warnings: list[str]
 ) -> None:
     for name in ("demo-cp-1", "demo-cp-2", "demo-cp-3"):
         cluster.nodes[name]["spec"]["taints"] = [{"key": "cp", "effect": "NoSchedule"}]
-    cluster.blocked = {"demo-worker-1"}
+    cluster.pdb_blocked = {"demo-worker-1"}
     update_roster(roster_props(3, 3), roster_props(3, 0))
 
     assert cluster.done[-2:] == ["reset demo-worker-1 hard", "delete demo-worker-1"]
     assert any("demo-worker-1 is not drained" in text for text in warnings)
 
 
-def test_a_silent_cluster_fails_with_the_fix(cluster: FakeCluster) -> None:
+def test_the_error_for_an_unreachable_cluster_suggests_admin_cidrs(cluster: FakeCluster) -> None:
     cluster.alive.clear()
 
     with pytest.raises(OxideError, match=r"demo-worker-3 cannot be removed.*adminCidrs"):
         update_roster(roster_props(3, 3), roster_props(3, 2))
 
 
-def test_no_node_leaves_a_cluster_that_was_never_bootstrapped_or_joins_it_later(
+def test_a_node_removed_before_the_bootstrap_is_only_powered_off(
     cluster: FakeCluster,
 ) -> None:
     cluster.members.clear()
@@ -369,11 +369,11 @@ def test_no_node_leaves_a_cluster_that_was_never_bootstrapped_or_joins_it_later(
     assert cluster.done == ["power off demo-worker-3"]
 
 
-def test_a_cluster_whose_last_control_plane_is_new_and_empty_is_not_taken_for_one_that_never_was(
+def test_a_scale_down_to_a_control_plane_without_etcd_data_is_rejected(
     cluster: FakeCluster,
 ) -> None:
-    cluster.no_data = {"demo-cp-1"}
-    cluster.sick = {"demo-cp-1"}
+    cluster.no_etcd_data = {"demo-cp-1"}
+    cluster.unhealthy_members = {"demo-cp-1"}
 
     with pytest.raises(OxideError, match=r"etcd would lose its quorum.*Nothing was touched"):
         update_roster(roster_props(3, 1), roster_props(1, 1))
@@ -381,7 +381,7 @@ def test_a_cluster_whose_last_control_plane_is_new_and_empty_is_not_taken_for_on
     assert cluster.done == []
 
 
-def test_control_planes_that_were_never_made_leave_a_cluster_that_never_was(
+def test_a_control_plane_without_a_server_can_be_removed_before_the_bootstrap(
     cluster: FakeCluster,
 ) -> None:
     cluster.members.clear()
@@ -394,7 +394,7 @@ def test_control_planes_that_were_never_made_leave_a_cluster_that_never_was(
     assert cluster.done == ["power off demo-cp-2"]
 
 
-def test_a_server_that_has_not_joined_yet_cannot_do_so_after_it_has_left(
+def test_a_removed_server_that_has_not_joined_yet_is_powered_off(
     cluster: FakeCluster,
 ) -> None:
     del cluster.nodes["demo-worker-3"]
@@ -403,7 +403,9 @@ def test_a_server_that_has_not_joined_yet_cannot_do_so_after_it_has_left(
     assert cluster.done == ["power off demo-worker-3"]
 
 
-def test_an_empty_control_plane_beside_a_silent_one_proves_nothing(cluster: FakeCluster) -> None:
+def test_a_cluster_with_an_unreachable_control_plane_is_not_assumed_to_be_new(
+    cluster: FakeCluster,
+) -> None:
     cluster.members.clear()
     cluster.api_down = True
     cluster.kill("demo-cp-2")
@@ -412,18 +414,20 @@ def test_an_empty_control_plane_beside_a_silent_one_proves_nothing(cluster: Fake
         update_roster(roster_props(3, 3), roster_props(3, 2))
 
 
-@pytest.mark.parametrize("is_silent", [False, True])
-def test_a_token_that_sees_no_server_removes_no_node(cluster, is_silent, monkeypatch):
+@pytest.mark.parametrize("is_unreachable", [False, True])
+def test_a_token_that_sees_no_server_removes_no_node(cluster, is_unreachable, monkeypatch):
     monkeypatch.setattr(cluster, "_servers", lambda **_: [])
-    if is_silent:
+    if is_unreachable:
         cluster.alive.clear()
 
-    with pytest.raises(OxideError, match="adminCidrs" if is_silent else "another project"):
+    with pytest.raises(OxideError, match="adminCidrs" if is_unreachable else "another project"):
         update_roster(roster_props(3, 3), roster_props(3, 2))
     assert cluster.done == []
 
 
-def test_a_silent_kubernetes_api_fails_before_anything_is_touched(cluster: FakeCluster) -> None:
+def test_an_unreachable_kubernetes_api_fails_before_anything_is_touched(
+    cluster: FakeCluster,
+) -> None:
     cluster.api_down = True
 
     with pytest.raises(OxideError, match=r"Kubernetes API does not answer.*Nothing was touched"):
@@ -439,7 +443,7 @@ def _refusals(olds: dict[str, Any], news: dict[str, Any]) -> list[str]:
 
 
 def test_a_protected_server_is_rejected_in_the_preview_with_the_command_that_lifts_it(
-    cluster: LeavingCluster,
+    cluster: RemovalCluster,
 ) -> None:
     cluster.protected = frozenset({"demo-worker-1", "demo-worker-3"})
     (reason,) = _refusals(roster_props(3, 3), roster_props(3, 2))
@@ -452,7 +456,7 @@ def test_a_protected_server_is_rejected_in_the_preview_with_the_command_that_lif
 
 
 def test_a_server_that_is_protected_after_the_preview_is_rejected_before_its_node_is_touched(
-    cluster: LeavingCluster,
+    cluster: RemovalCluster,
 ) -> None:
     cluster.protected = frozenset({"demo-worker-3"})
     with pytest.raises(UntouchedError, match="demo-worker-3 cannot be removed"):
@@ -462,7 +466,7 @@ def test_a_server_that_is_protected_after_the_preview_is_rejected_before_its_nod
 
 
 def test_a_protected_server_that_a_user_has_renamed_keeps_its_node(
-    cluster: LeavingCluster,
+    cluster: RemovalCluster,
 ) -> None:
     cluster.protected = frozenset({"demo-worker-3"})
     cluster.renamed = {"demo-worker-3": "db-primary"}
@@ -474,7 +478,7 @@ def test_a_protected_server_that_a_user_has_renamed_keeps_its_node(
     assert cluster.done == []
 
 
-def _thing(name: str, *, protected: bool = False, **fields: Any) -> Any:
+def _hetzner_object(name: str, *, protected: bool = False, **fields: Any) -> Any:
     labels = {"cluster": "demo", **fields.pop("labels", {})}
     if "servers" not in fields:
         # Placement groups have no protection.
@@ -484,15 +488,19 @@ def _thing(name: str, *, protected: bool = False, **fields: Any) -> Any:
 
 def _address(index: int, **fields: Any) -> Any:
     labels = {"pool": "cp", "index": str(index)}
-    return _thing(f"demo-cp-{index}-ipv4", labels=labels, **{"assignee_id": index, **fields})
+    return _hetzner_object(
+        f"demo-cp-{index}-ipv4", labels=labels, **{"assignee_id": index, **fields}
+    )
 
 
-def test_what_goes_with_a_node_is_asked_before_it_leaves(cluster: LeavingCluster) -> None:
+def test_a_protected_primary_ip_blocks_the_removal_of_its_node(cluster: RemovalCluster) -> None:
     """
     Regression: Hetzner rejected the deletion of a protected primary IP after two control planes
     were wiped, and in every later run.
     """
-    cluster.others = {"primary_ips": [_address(1, protected=True), _address(3, protected=True)]}
+    cluster.hetzner_objects = {
+        "primary_ips": [_address(1, protected=True), _address(3, protected=True)]
+    }
     (reason,) = _refusals(roster_props(3, 3), roster_props(1, 3))
     assert reason.startswith(
         "primary IP demo-cp-3-ipv4 cannot be removed: protected against deletion"
@@ -505,13 +513,17 @@ def test_what_goes_with_a_node_is_asked_before_it_leaves(cluster: LeavingCluster
     assert _refusals(roster_props(3, 3), roster_props(3, 1)) == []
 
 
-def test_what_servers_of_others_use_does_not_go(cluster: LeavingCluster) -> None:
-    cluster.strangers = {99: "bastion"}
+def test_a_primary_ip_or_placement_group_in_use_elsewhere_blocks_the_removal(
+    cluster: RemovalCluster,
+) -> None:
+    cluster.foreign_servers = {99: "bastion"}
     labels = {"pool": "worker"}
-    cluster.others = {
+    cluster.hetzner_objects = {
         "primary_ips": [_address(3, assignee_id=99)],
         # The workers are the servers 4 to 6.
-        "placement_groups": [_thing("demo-worker-1", labels=labels, servers=[4, 5, 6, 99])],
+        "placement_groups": [
+            _hetzner_object("demo-worker-1", labels=labels, servers=[4, 5, 6, 99])
+        ],
     }
     (address,) = _refusals(roster_props(3, 3), roster_props(1, 3))
     (group,) = _refusals(roster_props(3, 3), roster_props(3, 0))
@@ -519,15 +531,15 @@ def test_what_servers_of_others_use_does_not_go(cluster: LeavingCluster) -> None
     assert "primary IP demo-cp-3-ipv4: still in use by bastion" in address
     assert "`hcloud server remove-from-placement-group bastion`" in group
     # Its deletion would take the address from a node that stays.
-    cluster.others = {"primary_ips": [_address(3, assignee_id=4)]}
+    cluster.hetzner_objects = {"primary_ips": [_address(3, assignee_id=4)]}
     (moved,) = _refusals(roster_props(3, 3), roster_props(1, 3))
     assert "primary IP demo-cp-3-ipv4: still in use by demo-worker-1" in moved
     # The group stays with the first worker.
     assert _refusals(roster_props(3, 3), roster_props(3, 1)) == []
 
 
-def test_a_protected_load_balancer_is_not_disabled(cluster: LeavingCluster) -> None:
-    cluster.others = {"load_balancers": [_thing("front", protected=True)]}
+def test_a_protected_load_balancer_is_not_disabled(cluster: RemovalCluster) -> None:
+    cluster.hetzner_objects = {"load_balancers": [_hetzner_object("front", protected=True)]}
     before = {**roster_props(3, 3), "load_balancer": "demo-api"}
     (reason,) = _refusals(before, roster_props(3, 3))
 
@@ -535,12 +547,14 @@ def test_a_protected_load_balancer_is_not_disabled(cluster: LeavingCluster) -> N
     assert _refusals(before, before) == []
 
 
-def test_a_silent_hetzner_fails_no_preview_and_lets_no_node_leave(cluster: LeavingCluster) -> None:
-    cluster.hetzner_is_silent = True
+def test_an_unreachable_hetzner_api_fails_the_removal_but_not_the_preview(
+    cluster: RemovalCluster,
+) -> None:
+    cluster.hetzner_is_down = True
     fewer = roster_props(3, 2)
     assert _refusals(roster_props(3, 3), fewer) == []
-    left = {**fewer, "leaving": roster_props(3, 3)["nodes"][-1:]}
-    assert DictLifeCycle(RosterLifeCycle()).diff("demo", left, roster_props(3, 3)).changes
+    recorded = {**fewer, "leaving": roster_props(3, 3)["nodes"][-1:]}
+    assert DictLifeCycle(RosterLifeCycle()).diff("demo", recorded, roster_props(3, 3)).changes
 
     with pytest.raises(UntouchedError, match="Hetzner: timed out"):
         update_roster(roster_props(3, 3), fewer)
@@ -552,31 +566,31 @@ def test_two_control_planes_may_leave_in_one_run(after: int) -> None:
     assert _refusals(roster_props(after + 2, 3), roster_props(after, 3)) == []
 
 
-def test_more_than_two_are_rejected_with_the_steps_to_take() -> None:
+def test_removing_more_than_two_control_planes_is_rejected_with_steps_to_take() -> None:
     (reason,) = _refusals(roster_props(7, 3), roster_props(1, 3))
 
     assert "6 of 7 control planes" in reason
     assert "in steps (7 -> 5 -> 3 -> 1)" in reason
 
 
-def test_a_cluster_without_any_of_its_control_planes_is_rejected() -> None:
+def test_removing_all_control_planes_is_rejected() -> None:
     (reason,) = _refusals(roster_props(1, 1), roster_props(0, 1))
 
     assert "pulumi destroy" in reason
 
 
-def test_what_is_not_recorded_yet_is_no_loss() -> None:
+def test_a_state_without_nodes_passes_the_removal_checks() -> None:
     assert _refusals({}, roster_props(3, 3)) == []
     assert _refusals({"nodes": None}, roster_props(1, 1)) == []
 
 
-def test_the_order_of_nodes_is_no_change(announced: list[str]) -> None:
+def test_the_order_of_nodes_is_no_change(messages: list[str]) -> None:
     news = json.loads(json.dumps(roster_props(3, 3)))
     news["nodes"].reverse()
     news["control_planes"].reverse()
 
     assert DictLifeCycle(RosterLifeCycle()).diff("demo", roster_props(3, 3), news).changes is False
-    assert announced == []
+    assert messages == []
 
 
 @pytest.mark.parametrize(
@@ -592,7 +606,7 @@ def test_new_credentials_or_addresses_are_recorded(changed: dict[str, Any]) -> N
     )
 
 
-def test_leavers_are_announced_in_the_order_of_leaving(announced: list[str]) -> None:
+def test_the_preview_lists_nodes_in_the_order_of_their_removal(messages: list[str]) -> None:
     assert (
         DictLifeCycle(RosterLifeCycle())
         .diff("demo", roster_props(3, 2), roster_props(1, 1))
@@ -600,11 +614,11 @@ def test_leavers_are_announced_in_the_order_of_leaving(announced: list[str]) -> 
         is True
     )
 
-    assert [text.partition(" will be removed: ")[0] for text in announced] == [
+    assert [text.partition(" will be removed: ")[0] for text in messages] == [
         *("demo-worker-2", "demo-cp-3", "demo-cp-2"),
     ]
-    assert "removed from etcd" in announced[-1]
-    assert "removed from etcd" not in announced[0]
+    assert "removed from etcd" in messages[-1]
+    assert "removed from etcd" not in messages[0]
 
 
 def test_destroying_makes_no_call(cluster: FakeCluster) -> None:
@@ -613,7 +627,7 @@ def test_destroying_makes_no_call(cluster: FakeCluster) -> None:
     assert cluster.done == []
 
 
-def test_a_pool_beside_a_cluster_cannot_take_the_name_of_one_of_its_own() -> None:
+def test_a_joined_pool_cannot_reuse_a_pool_name_of_the_cluster() -> None:
     """
     Its nodes would be mistaken for the cluster's, which renaming or deleting the pool would then
     remove.
@@ -626,7 +640,7 @@ def test_a_pool_beside_a_cluster_cannot_take_the_name_of_one_of_its_own() -> Non
     assert not DictLifeCycle(RosterLifeCycle()).check({}, {**news, "taken_pools": ["db"]}).failures
 
 
-def test_a_pool_stays_fixed_or_autoscaled() -> None:
+def test_a_pool_cannot_be_converted_between_fixed_size_and_autoscaled() -> None:
     node = {"name": "demo-batch-1", "role": "worker", "pool": "batch", "index": 1}
     fixed = {"nodes": [node]}
     scaled = {"nodes": [], "autoscaled_pools": ["batch"]}
@@ -637,7 +651,7 @@ def test_a_pool_stays_fixed_or_autoscaled() -> None:
     assert not DictLifeCycle(RosterLifeCycle()).check(scaled, scaled).failures
 
 
-def test_a_preview_that_does_not_know_the_cluster_lets_no_node_leave(announced: list[str]) -> None:
+def test_a_preview_with_unknown_node_names_announces_no_removal(messages: list[str]) -> None:
     node = {"name": "demo-batch-1", "role": "worker", "pool": "batch", "index": 1}
     unknown = {**node, "name": Unknown()}
 
@@ -646,11 +660,11 @@ def test_a_preview_that_does_not_know_the_cluster_lets_no_node_leave(announced: 
         .diff("demo", {"nodes": [node]}, {"nodes": [unknown]})
         .changes
     )
-    assert announced == []
+    assert messages == []
 
 
 @pytest.mark.parametrize("reset", ["is refused", "hangs"])
-def test_a_node_that_its_reset_leaves_running_loses_its_power(
+def test_a_node_that_still_runs_after_its_reset_is_powered_off(
     cluster: FakeCluster, warnings: list[str], monkeypatch: pytest.MonkeyPatch, reset: str
 ) -> None:
     """
@@ -704,15 +718,15 @@ def test_nodes_leave_a_cluster_that_never_started_because_a_control_plane_got_no
     assert "delete the server of demo-worker-3" in cluster.done
 
 
-def _primary_ip(cluster: LeavingCluster, index: int, uid: str = "own", **fields: Any) -> Any:
+def _primary_ip(cluster: RemovalCluster, index: int, uid: str = "own", **fields: Any) -> Any:
     labels = {**naming.labels("demo", pool="cp", index=index), naming.LABEL_UID: uid}
     defaults = {"name": f"demo-cp-{index}-ipv4", "assignee_id": None, "protection": {}}
-    made = SimpleNamespace(**{**defaults, **fields}, labels=labels)
-    made.delete = lambda: cluster.done.append(f"delete {made.name}")
-    return made
+    primary_ip = SimpleNamespace(**{**defaults, **fields}, labels=labels)
+    primary_ip.delete = lambda: cluster.done.append(f"delete {primary_ip.name}")
+    return primary_ip
 
 
-def test_unused_primary_ips_of_a_run_without_a_roster_make_room(cluster: LeavingCluster) -> None:
+def test_create_deletes_only_the_clusters_unused_primary_ips(cluster: RemovalCluster) -> None:
     this_run().shared(Handovers, "demo").record_uid("own")
     cluster.addresses.clear()
     kept = [
@@ -722,18 +736,18 @@ def test_unused_primary_ips_of_a_run_without_a_roster_make_room(cluster: Leaving
         _primary_ip(cluster, 5, uid="of-a-namesake"),
         _primary_ip(cluster, 2, name="demo-cp-2-ipv4-4711"),
     ]
-    cluster.others = {"primary_ips": [*kept, _primary_ip(cluster, 2)]}
+    cluster.hetzner_objects = {"primary_ips": [*kept, _primary_ip(cluster, 2)]}
 
     DictLifeCycle(RosterLifeCycle()).create(roster_props(1, 1))
 
     assert cluster.done == ["delete demo-cp-2-ipv4"]
 
 
-def test_removed_nodes_make_room_in_the_run_after_a_new_node_got_no_server(
-    cluster: LeavingCluster,
+def test_removed_servers_are_deleted_early_after_a_new_node_got_no_server(
+    cluster: RemovalCluster,
 ) -> None:
     this_run().has_program = True
-    cluster.others = {"primary_ips": [_primary_ip(cluster, 2)]}
+    cluster.hetzner_objects = {"primary_ips": [_primary_ip(cluster, 2)]}
     wanted = roster_props(1, 4)
     outs = update_roster(roster_props(3, 3), wanted)
     assert "delete demo-cp-2-ipv4" not in cluster.done
@@ -743,7 +757,7 @@ def test_removed_nodes_make_room_in_the_run_after_a_new_node_got_no_server(
     assert cluster.done[-2:] == ["delete the server of demo-cp-3", "delete demo-cp-2-ipv4"]
 
 
-def test_only_removed_servers_that_are_off_make_room(cluster: LeavingCluster) -> None:
+def test_only_removed_servers_that_are_off_are_deleted_early(cluster: RemovalCluster) -> None:
     for name in ("demo-worker-1", "demo-worker-3"):
         cluster.kill(name)
     props = load(RosterProps, roster_props(3, 1))
@@ -758,14 +772,14 @@ def test_a_member_that_has_rejoined_leaves_etcd_before_its_server_is_powered_off
 
     etcd_membership.power_off(calls.project, "demo-cp-3", calls.membership)
 
-    assert [one[0] for one in calls.mock_calls] == [
+    assert [call[0] for call in calls.mock_calls] == [
         "membership.end",
         "project.power",
         "membership.end",
     ]
 
 
-def test_a_preview_knows_that_a_change_of_the_nodes_replaces_no_worker() -> None:
+def test_superseded_workers_are_unknown_in_a_preview_only_if_nodes_change() -> None:
     olds, more = (load(RosterProps, roster_props(3, workers)) for workers in (1, 2))
 
     assert RosterLifeCycle().previewed(olds, olds).superseded == ()

@@ -10,16 +10,15 @@ import pytest
 from oxide_components.clients.talos.talosctl import TalosError
 from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner.project import Project
-from oxide_components.provider.nodes import journal
-from oxide_components.provider.nodes import rescheduling as places
-from oxide_components.provider.nodes.preview import removals as foresight
+from oxide_components.provider.nodes import journal, rescheduling
+from oxide_components.provider.nodes.preview import removals
 from oxide_components.provider.nodes.rescheduling import LeftBehindError
 from oxide_components.provider.nodes.resources import roster
 from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
 from tests.support.dict_life_cycle import DictLifeCycle
 from tests.support.fake_cluster import FakeCluster
 from tests.support.removal_cluster import (
-    LeavingCluster,
+    RemovalCluster,
     fake_rebuilds,
     labels_of,
     leaving_cluster,
@@ -30,14 +29,14 @@ from tests.support.removal_cluster import (
 
 
 @pytest.fixture
-def announced(monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    said: list[str] = []
-    monkeypatch.setattr(roster, "log_info", lambda _urn, text: said.append(text))
-    return said
+def messages(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    logged: list[str] = []
+    monkeypatch.setattr(roster, "log_info", lambda _urn, text: logged.append(text))
+    return logged
 
 
 @pytest.fixture
-def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> LeavingCluster:
+def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> RemovalCluster:
     cluster = leaving_cluster(monkeypatch, tmp_path, control_planes=3, workers=3)
     fake_rebuilds(monkeypatch, cluster)
     return cluster
@@ -59,7 +58,7 @@ def _generation(props: dict[str, Any], generation: int, location: str = "fsn1") 
     return dict(changed)
 
 
-def _began_removal(cluster: LeavingCluster, name: str) -> None:
+def _began_removal(cluster: RemovalCluster, name: str) -> None:
     cluster.labels[name] = {**labels_of(name), journal.LABEL: journal.Do.REMOVE}
 
 
@@ -67,8 +66,8 @@ def _names(nodes: list[dict[str, Any]]) -> list[str]:
     return [node["name"] for node in nodes]
 
 
-def test_replaced_workers_stay_until_the_new_ones_are_there(
-    cluster: FakeCluster, announced: list[str]
+def test_the_removal_of_replaced_workers_is_deferred_until_new_ones_are_ready(
+    cluster: FakeCluster, messages: list[str]
 ) -> None:
     olds = _generation(roster_props(3, 2), 1)
     news = _generation(roster_props(3, 2), 2)
@@ -78,7 +77,7 @@ def test_replaced_workers_stay_until_the_new_ones_are_there(
     assert cluster.done == []
     assert cluster.cordoned() == []
     assert _names(outs["superseded"]) == ["demo-worker-1", "demo-worker-2"]
-    assert [text.partition(": ")[0] for text in announced] == [
+    assert [text.partition(": ")[0] for text in messages] == [
         f"demo-worker-{i} will be removed once the new workers are Ready" for i in (2, 1)
     ]
 
@@ -87,7 +86,7 @@ def test_replaced_workers_stay_until_the_new_ones_are_there(
 def test_a_pool_that_moves_away_from_its_volumes_is_rejected_in_the_preview(
     cluster: FakeCluster, location: str, is_refused: bool
 ) -> None:
-    cluster.databases = {"demo-worker-1"}
+    cluster.volume_nodes = {"demo-worker-1"}
     # The other nodes in the old location accept no pods.
     for name in ("demo-cp-1", "demo-cp-2", "demo-cp-3"):
         cluster.nodes[name]["spec"]["taints"] = [{"key": "cp", "effect": "NoSchedule"}]
@@ -108,10 +107,10 @@ def test_a_pool_that_moves_away_from_its_volumes_is_rejected_in_the_preview(
 def test_the_only_working_worker_is_not_removed(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, problem: str
 ) -> None:
-    monkeypatch.setattr(places, "PLACE_TIMEOUT", 0.0)
+    monkeypatch.setattr(rescheduling, "PLACE_TIMEOUT", 0.0)
     for name in ("demo-cp-1", "demo-cp-2", "demo-cp-3"):
         cluster.nodes[name]["spec"]["taints"] = [{"key": "cp", "effect": "NoSchedule"}]
-    cluster.blocked = {"demo-worker-2"}
+    cluster.pdb_blocked = {"demo-worker-2"}
     match problem:
         case "is not Ready":
             cluster.kill("demo-worker-1")
@@ -132,41 +131,41 @@ def test_the_only_working_worker_is_not_removed(
 def test_a_node_is_not_wiped_if_the_last_other_worker_fails_during_the_removal(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(places, "PLACE_TIMEOUT", 0.0)
+    monkeypatch.setattr(rescheduling, "PLACE_TIMEOUT", 0.0)
     for name in ("demo-cp-1", "demo-cp-2", "demo-cp-3"):
         cluster.nodes[name]["spec"]["taints"] = [{"key": "cp", "effect": "NoSchedule"}]
-    cluster.blocked = {"demo-worker-2"}
-    cluster.during["reset"] = lambda: cluster.kill("demo-worker-1")
+    cluster.pdb_blocked = {"demo-worker-2"}
+    cluster.before_call["reset"] = lambda: cluster.kill("demo-worker-1")
 
     with pytest.raises(OxideError, match="demo-worker-2: No other node can run"):
         update_roster(roster_props(3, 3), roster_props(3, 1))
     assert cluster.done == ["reset demo-worker-3 graceful", "delete demo-worker-3"]
 
 
-def test_the_preview_says_that_the_last_workers_are_not_drained(
+def test_the_preview_warns_that_the_last_workers_are_not_drained(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    said: list[str] = []
-    monkeypatch.setattr(foresight, "log_warning", lambda _urn, text: said.append(text))
+    warnings: list[str] = []
+    monkeypatch.setattr(removals, "log_warning", lambda _urn, text: warnings.append(text))
     for name in ("demo-cp-1", "demo-cp-2", "demo-cp-3"):
         cluster.nodes[name]["spec"]["taints"] = [{"key": "cp", "effect": "NoSchedule"}]
-    cluster.blocked = {"demo-worker-2"}
+    cluster.pdb_blocked = {"demo-worker-2"}
 
     assert (
         DictLifeCycle(RosterLifeCycle())
         .diff("demo", roster_props(3, 3), roster_props(3, 0))
         .changes
     )
-    (text,) = said
+    (text,) = warnings
     assert "default/pod-on-demo-worker-2" in text
     assert "without a drain" in text
 
 
-def test_a_cluster_that_does_not_answer_fails_no_preview(
+def test_an_unreachable_api_does_not_fail_the_preview_of_a_scale_down(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    said: list[str] = []
-    monkeypatch.setattr(foresight, "log_info", lambda _urn, text: said.append(text))
+    logged: list[str] = []
+    monkeypatch.setattr(removals, "log_info", lambda _urn, text: logged.append(text))
     cluster.api_down = True
 
     assert (
@@ -174,29 +173,29 @@ def test_a_cluster_that_does_not_answer_fails_no_preview(
         .diff("demo", roster_props(3, 3), roster_props(3, 2))
         .changes
     )
-    assert said == [
+    assert logged == [
         "could not check whether the pods can be rescheduled (https://192.0.2.1:6443: timed out). "
         "The update repeats this check before it removes a node"
     ]
 
 
-def test_control_planes_leave_at_once_also_where_workers_are_replaced(
+def test_control_plane_removal_is_not_deferred_by_a_worker_replacement(
     cluster: FakeCluster,
 ) -> None:
     outs = update_roster(_generation(roster_props(3, 2), 1), _generation(roster_props(1, 2), 2))
 
-    assert [entry for entry in cluster.done if entry.startswith("delete")] == [
+    assert [action for action in cluster.done if action.startswith("delete")] == [
         *("delete demo-cp-3", "delete demo-cp-2"),
     ]
     assert _names(outs["superseded"]) == ["demo-worker-1", "demo-worker-2"]
 
 
 @pytest.mark.parametrize("generation", [2, 3])
-def test_workers_whose_successors_were_never_made_stay_through_the_next_change(
-    cluster: FakeCluster, announced: list[str], generation: int
+def test_old_workers_without_replacements_survive_the_next_change(
+    cluster: FakeCluster, messages: list[str], generation: int
 ) -> None:
     second = update_roster(_generation(roster_props(3, 3), 1), _generation(roster_props(3, 3), 2))
-    announced.clear()
+    messages.clear()
     # Hetzner had no room for three more servers.
     fewer = _generation(roster_props(3, 1), generation)
 
@@ -207,27 +206,27 @@ def test_workers_whose_successors_were_never_made_stay_through_the_next_change(
     assert cluster.done == []
     assert cluster.cordoned() == []
     assert _names(outs["superseded"])[:3] == old
-    once_relieved = [text for text in announced if "once the new workers are Ready" in text]
-    assert {text.split(" will be removed")[0] for text in once_relieved} >= set(old)
+    deferred_removals = [text for text in messages if "once the new workers are Ready" in text]
+    assert {text.split(" will be removed")[0] for text in deferred_removals} >= set(old)
 
 
 def test_replaced_workers_are_forgotten_without_server_and_node_object(
-    cluster: FakeCluster, announced: list[str]
+    cluster: FakeCluster, messages: list[str]
 ) -> None:
     second = update_roster(_generation(roster_props(3, 1), 1), _generation(roster_props(3, 1), 2))
-    announced.clear()
+    messages.clear()
     del cluster.addresses["demo-worker-1"]
     more = _generation(roster_props(3, 2), 2)
 
     DictLifeCycle(RosterLifeCycle()).diff("demo", second, more)
 
-    assert announced == []
+    assert messages == []
     assert update_roster(second, more)["superseded"] == second["superseded"]
     del cluster.nodes["demo-worker-1"]
     assert update_roster(second, more)["superseded"] == []
 
 
-def test_workers_that_are_wanted_again_take_pods_again(cluster: FakeCluster) -> None:
+def test_reverting_a_generation_removes_only_oxides_cordons(cluster: FakeCluster) -> None:
     first = _generation(roster_props(3, 2), 1)
     second = update_roster(first, _generation(roster_props(3, 2), 2))
     cluster.set_unschedulable("demo-worker-1", True)
@@ -242,24 +241,26 @@ def test_workers_that_are_wanted_again_take_pods_again(cluster: FakeCluster) -> 
     assert _names(outs["superseded"]) == ["demo-worker-g2-1", "demo-worker-g2-2"]
 
 
-def _failed(olds: dict[str, Any], news: dict[str, Any], cluster: FakeCluster) -> dict[str, Any]:
+def _failed_removal(
+    olds: dict[str, Any], news: dict[str, Any], cluster: FakeCluster
+) -> dict[str, Any]:
     """Return the state after a run in which a worker cannot be removed."""
-    cluster.blocked = {"demo-worker-1"}
+    cluster.pdb_blocked = {"demo-worker-1"}
     with pytest.raises(OxideError, match="demo-worker-1: timed out waiting for the drain"):
         update_roster(olds, news)
-    cluster.blocked = set()
+    cluster.pdb_blocked = set()
     cluster.done.clear()
     return cluster.recorded[-1]
 
 
-def test_nodes_that_have_left_come_back_where_the_old_number_is_set_back(
-    cluster: FakeCluster, announced: list[str]
+def test_reverting_a_failed_scale_down_rebuilds_the_removed_nodes(
+    cluster: FakeCluster, messages: list[str]
 ) -> None:
     before = roster_props(3, 3)
-    recorded = _failed(before, roster_props(3, 0), cluster)
+    recorded = _failed_removal(before, roster_props(3, 0), cluster)
     start_run(before)
     DictLifeCycle(RosterLifeCycle()).diff("demo", recorded, before)
-    assert sorted(text.split(" stays")[0] for text in announced) == [
+    assert sorted(text.split(" stays")[0] for text in messages) == [
         f"demo-worker-{i}" for i in (1, 2, 3)
     ]
 
@@ -271,7 +272,7 @@ def test_nodes_that_have_left_come_back_where_the_old_number_is_set_back(
     assert outs["leaving"] == []
 
 
-def test_a_silent_worker_with_a_local_volume_is_not_rebuilt(cluster: LeavingCluster) -> None:
+def test_an_unreachable_worker_with_a_local_volume_is_not_rebuilt(cluster: RemovalCluster) -> None:
     first = _generation(roster_props(3, 2), 1)
     second = update_roster(first, _generation(roster_props(3, 2), 2))
     cluster.local_volumes = {"demo-worker-1"}
@@ -287,11 +288,13 @@ def test_a_silent_worker_with_a_local_volume_is_not_rebuilt(cluster: LeavingClus
 
 
 def test_a_control_plane_whose_removal_is_reverted_serves_behind_the_load_balancer_again(
-    cluster: LeavingCluster, monkeypatch: pytest.MonkeyPatch
+    cluster: RemovalCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    served: list[tuple[str, int, bool]] = []
+    target_changes: list[tuple[str, int, bool]] = []
     monkeypatch.setattr(
-        Project, "set_target", lambda _, name, server, *, on: served.append((name, server, on))
+        Project,
+        "set_target",
+        lambda _, name, server, *, on: target_changes.append((name, server, on)),
     )
     before = {**roster_props(3, 3), "load_balancer": "demo-api"}
     stuck = next(node for node in before["nodes"] if node["name"] == "demo-cp-3")
@@ -301,7 +304,7 @@ def test_a_control_plane_whose_removal_is_reverted_serves_behind_the_load_balanc
     start_run(before)
     update_roster(recorded, before)
 
-    assert served == [("demo-api", 3, True)]
+    assert target_changes == [("demo-api", 3, True)]
 
 
 def test_a_disk_is_wiped_although_the_first_call_is_lost(cluster: FakeCluster) -> None:
@@ -311,14 +314,16 @@ def test_a_disk_is_wiped_although_the_first_call_is_lost(cluster: FakeCluster) -
         if lost:
             raise lost.pop()
 
-    cluster.during["reset"] = lose_the_first
+    cluster.before_call["reset"] = lose_the_first
     update_roster(roster_props(3, 3), roster_props(3, 2))
 
     assert cluster.done == ["reset demo-worker-3 graceful", "delete demo-worker-3"]
 
 
-def test_only_those_that_stay_come_back(cluster: FakeCluster) -> None:
-    recorded = _failed(roster_props(3, 3), roster_props(3, 0), cluster)
+def test_a_partial_revert_rebuilds_only_the_nodes_that_are_declared_again(
+    cluster: FakeCluster,
+) -> None:
+    recorded = _failed_removal(roster_props(3, 3), roster_props(3, 0), cluster)
     start_run(roster_props(3, 2))
     update_roster(recorded, roster_props(3, 2))
 
@@ -327,8 +332,8 @@ def test_only_those_that_stay_come_back(cluster: FakeCluster) -> None:
     assert "demo-worker-3" not in cluster.nodes
 
 
-def test_a_failed_run_is_gone_on_with(cluster: FakeCluster) -> None:
-    recorded = _failed(roster_props(3, 3), roster_props(3, 0), cluster)
+def test_a_failed_scale_down_is_resumed(cluster: FakeCluster) -> None:
+    recorded = _failed_removal(roster_props(3, 3), roster_props(3, 0), cluster)
     assert (
         DictLifeCycle(RosterLifeCycle()).diff("demo", recorded, roster_props(3, 0)).changes is True
     )
@@ -338,28 +343,28 @@ def test_a_failed_run_is_gone_on_with(cluster: FakeCluster) -> None:
     assert _names(outs["leaving"]) == ["demo-worker-1", "demo-worker-2", "demo-worker-3"]
 
 
-def test_nodes_come_back_that_have_left_in_a_run_which_failed_before_it_deleted_their_servers(
-    cluster: FakeCluster, announced: list[str]
+def test_a_revert_rebuilds_removed_nodes_whose_servers_still_exist(
+    cluster: FakeCluster, messages: list[str]
 ) -> None:
     before = roster_props(3, 3)
     fewest = update_roster(update_roster(before, roster_props(3, 2)), roster_props(3, 1))
     cluster.done.clear()
-    announced.clear()
+    messages.clear()
 
     start_run(before)
     DictLifeCycle(RosterLifeCycle()).diff("demo", fewest, before)
     outs = update_roster(fewest, before)
 
     assert sorted(cluster.done) == ["rebuild demo-worker-2", "rebuild demo-worker-3"]
-    assert sorted(text.split(" stays")[0] for text in announced) == [
+    assert sorted(text.split(" stays")[0] for text in messages) == [
         "demo-worker-2",
         "demo-worker-3",
     ]
     assert outs["leaving"] == []
 
 
-def test_nodes_whose_servers_are_deleted_are_recreated(
-    cluster: FakeCluster, announced: list[str]
+def test_a_revert_does_not_rebuild_nodes_whose_servers_are_deleted(
+    cluster: FakeCluster, messages: list[str]
 ) -> None:
     before = roster_props(3, 3)
     fewer = update_roster(before, roster_props(3, 2))
@@ -370,7 +375,7 @@ def test_nodes_whose_servers_are_deleted_are_recreated(
     DictLifeCycle(RosterLifeCycle()).diff("demo", fewer, before)
     update_roster(fewer, before)
 
-    assert announced == []
+    assert messages == []
     assert cluster.done == []
 
 
@@ -385,86 +390,86 @@ def test_removing_too_many_control_planes_is_rejected_after_a_failed_run(
     assert cluster.done == []
 
 
-def test_another_location_is_rejected_with_the_generation_as_the_way() -> None:
-    here = _generation(roster_props(3, 2), 1)
-    there = _generation(roster_props(3, 2), 1, "nbg1")
-    (reason,) = _refusals(here, there)
+def test_moving_workers_to_another_location_requires_a_new_generation() -> None:
+    original = _generation(roster_props(3, 2), 1)
+    relocated = _generation(roster_props(3, 2), 1, "nbg1")
+    (reason,) = _refusals(original, relocated)
 
     assert "pool worker run in fsn1" in reason
     assert "cannot move to nbg1" in reason
     assert "also increase rollout.workersGeneration by one" in reason
-    assert _refusals(here, _generation(roster_props(3, 2), 2, "nbg1")) == []
+    assert _refusals(original, _generation(roster_props(3, 2), 2, "nbg1")) == []
 
 
-def test_a_worker_that_is_wanted_again_stays_where_its_server_is(cluster: FakeCluster) -> None:
-    here = _generation(roster_props(3, 2), 1)
-    there = _generation(roster_props(3, 2), 1, "nbg1")
-    moved = update_roster(here, _generation(roster_props(3, 2), 2, "nbg1"))
+def test_a_reverted_generation_must_keep_the_location_of_its_servers(cluster: FakeCluster) -> None:
+    original = _generation(roster_props(3, 2), 1)
+    relocated = _generation(roster_props(3, 2), 1, "nbg1")
+    moved = update_roster(original, _generation(roster_props(3, 2), 2, "nbg1"))
     # No server of the new generation could be created, and only the generation was reverted.
-    (reason,) = _refusals(moved, there)
+    (reason,) = _refusals(moved, relocated)
 
     assert "cannot move to nbg1" in reason
-    assert _refusals(moved, here) == []
+    assert _refusals(moved, original) == []
     del cluster.addresses["demo-worker-1"], cluster.addresses["demo-worker-2"]
-    assert _refusals(moved, there) == []
+    assert _refusals(moved, relocated) == []
 
 
-def test_the_location_of_another_pool_names_its_own_setting() -> None:
-    here = _generation(roster_props(3, 1), 1)
-    there = _generation(roster_props(3, 1), 1, "nbg1")
-    for props in (here, there):
+def test_the_location_error_names_the_generation_of_the_affected_pool() -> None:
+    original = _generation(roster_props(3, 1), 1)
+    relocated = _generation(roster_props(3, 1), 1, "nbg1")
+    for props in (original, relocated):
         props["nodes"][-1]["pool"] = "db"
-    (reason,) = _refusals(here, there)
+    (reason,) = _refusals(original, relocated)
 
     assert "the generation of pool db by one" in reason
 
 
-def test_control_planes_cannot_move_and_the_fix_is_told() -> None:
-    here = _generation(roster_props(3, 1), 1)
-    there = json.loads(json.dumps(here))
-    for node in there["nodes"]:
+def test_moving_control_planes_is_rejected_with_the_locations_to_set() -> None:
+    original = _generation(roster_props(3, 1), 1)
+    relocated = json.loads(json.dumps(original))
+    for node in relocated["nodes"]:
         node["location"] = "nbg1"
-    (reason,) = _refusals(here, there)
+    (reason,) = _refusals(original, relocated)
 
     assert "demo-cp-1 has its server or primary IP in fsn1 and cannot move to nbg1" in reason
     assert "`pulumi config set controlPlaneLocations fsn1,fsn1,fsn1`" in reason
 
 
 def test_nodes_without_a_server_can_move(cluster: FakeCluster) -> None:
-    here = _generation(roster_props(3, 1), 1)
-    there = json.loads(json.dumps(here))
-    for node in there["nodes"][2:]:
+    original = _generation(roster_props(3, 1), 1)
+    relocated = json.loads(json.dumps(original))
+    for node in relocated["nodes"][2:]:
         node["location"] = "nbg1"
     del cluster.addresses["demo-cp-3"], cluster.addresses["demo-worker-1"]
     # The primary IP has to move with a control plane.
-    assert "demo-cp-3 has its server or primary IP in fsn1" in _refusals(here, there)[0]
+    assert "demo-cp-3 has its server or primary IP in fsn1" in _refusals(original, relocated)[0]
 
-    there["control_planes"][2]["public_address"] = "198.51.100.99"
-    assert _refusals(here, there) == []
-    there["nodes"][1]["location"] = "nbg1"
-    assert "controlPlaneLocations fsn1,fsn1,nbg1`" in _refusals(here, there)[0]
+    relocated["control_planes"][2]["public_address"] = "198.51.100.99"
+    assert _refusals(original, relocated) == []
+    relocated["nodes"][1]["location"] = "nbg1"
+    assert "controlPlaneLocations fsn1,fsn1,nbg1`" in _refusals(original, relocated)[0]
 
 
-def test_control_planes_to_come_may_stand_elsewhere() -> None:
-    here = _generation(roster_props(1, 1), 1)
-    there = _generation(roster_props(3, 1), 1)
-    for node, location in zip(there["nodes"], ("fsn1", "nbg1", "hel1"), strict=False):
+def test_new_control_planes_may_be_in_other_locations() -> None:
+    original = _generation(roster_props(1, 1), 1)
+    relocated = _generation(roster_props(3, 1), 1)
+    for node, location in zip(relocated["nodes"], ("fsn1", "nbg1", "hel1"), strict=False):
         node["location"] = location
 
-    assert _refusals(here, there) == []
+    assert _refusals(original, relocated) == []
     # The last one would move.
-    (reason,) = _refusals(there, _generation(roster_props(3, 1), 1))
+    (reason,) = _refusals(relocated, _generation(roster_props(3, 1), 1))
     assert "demo-cp-2 has its server or primary IP in nbg1 and cannot move to fsn1" in reason
 
 
-def test_locations_that_are_not_known_yet_are_no_move() -> None:
-    here = _generation(roster_props(3, 1), 1)
-    there = json.loads(json.dumps(here))
-    for node in there["nodes"]:
+def test_an_unknown_location_is_not_rejected_as_a_move() -> None:
+    original = _generation(roster_props(3, 1), 1)
+    relocated = json.loads(json.dumps(original))
+    for node in relocated["nodes"]:
         node["location"] = None
 
-    assert _refusals(here, there) == []
-    assert _refusals(there, here) == []
+    assert _refusals(original, relocated) == []
+    assert _refusals(relocated, original) == []
 
 
 def _located(locations: str) -> dict[str, Any]:
