@@ -25,15 +25,15 @@ def main(arguments: Sequence[str] | None = None) -> int:
     if not _has_file_locks():
         print("oxide: this system is not supported; use Linux, macOS or WSL", file=sys.stderr)
         return 1
-    given = list(sys.argv[1:] if arguments is None else arguments)
+    argv = list(sys.argv[1:] if arguments is None else arguments)
     try:
-        code = _run_filtered(parse(given))
+        code = _run_filtered(parse(argv))
     except SystemExit as end:
         # argparse has printed the help, or a usage error.
         code = int(end.code or 0)
     except KeyboardInterrupt:
         code = 130
-    if code and given[:1] == ["access"] and not sys.stdout.isatty():
+    if code and argv[:1] == ["access"] and not sys.stdout.isatty():
         from .access import NO_ACCESS
 
         print(NO_ACCESS)
@@ -48,35 +48,35 @@ def _has_file_locks() -> bool:
     return True
 
 
-def _run_filtered(given: argparse.Namespace) -> int:
+def _run_filtered(args: argparse.Namespace) -> int:
     with filtered_output():
         try:
-            return _run(given)
+            return _run(args)
         except (OxideError, OSError) as error:
             print(f"oxide: {error}", file=sys.stderr)
             return 1
 
 
-def _run(given: argparse.Namespace) -> int:
+def _run(args: argparse.Namespace) -> int:
     """Run the subcommand. Those that need no stack do not wait for the imports of the clients."""
-    if given.command == "docs":
-        _docs(" ".join(given.page))
-    elif given.command == "init":
+    if args.command == "docs":
+        _docs(" ".join(args.page))
+    elif args.command == "init":
         from .init.command import init
 
         init()
-    elif given.command == "schema":
+    elif args.command == "schema":
         from .stack_schema import schema_of_project
 
         _write(schema_of_project(Path.cwd()))
-    elif given.command == "completion":
+    elif args.command == "completion":
         from .completion import completion_script
 
-        _write(completion_script(given.shell))
+        _write(completion_script(args.shell))
     else:
         from .dispatch import run_at_hetzner
 
-        return run_at_hetzner(given)
+        return run_at_hetzner(args)
     return 0
 
 

@@ -25,7 +25,7 @@ def for_stack(advice: str, stack: str | None, cluster: str | None = None) -> str
 
     def completed(command: re.Match[str]) -> str:
         options = {"--stack": stack, "--cluster": command[1] and cluster}
-        given = (f" {name} {shlex.quote(value)}" for name, value in options.items() if value)
-        return command[0] + "".join(given)
+        flags = (f" {name} {shlex.quote(value)}" for name, value in options.items() if value)
+        return command[0] + "".join(flags)
 
     return spelled(_ADVISED.sub(completed, advice))

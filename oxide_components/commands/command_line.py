@@ -32,12 +32,12 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
     )
     if words[0] not in parser.commands and not (is_own_flag and words[0].strip("-")):
         parser.reject_command(words)
-    given, others = parser.parse_known_args(words)
-    if given.command == "new":
-        given.others = others
+    args, others = parser.parse_known_args(words)
+    if args.command == "new":
+        args.others = others
     elif others:
-        parser.commands[given.command].reject_extra(given, others[0])
-    return given
+        parser.commands[args.command].reject_extra(args, others[0])
+    return args
 
 
 def _with_flags_for_words(arguments: Sequence[str]) -> Sequence[str]:

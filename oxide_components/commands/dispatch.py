@@ -12,28 +12,28 @@ from .output.streams import print_unfiltered
 from .state.stack import PulumiCli
 
 
-def run_at_hetzner(given: argparse.Namespace) -> int:
+def run_at_hetzner(args: argparse.Namespace) -> int:
     """Run the subcommand, and report Hetzner's errors."""
     try:
-        return _run(given)
+        return _run(args)
     except ERRORS as error:
         raise OxideError(f"Hetzner: {error}; {suggested_fix(error)}") from None
 
 
-def _run(given: argparse.Namespace) -> int:
+def _run(args: argparse.Namespace) -> int:
     """
     Run the subcommand in the parsed arguments, and return its exit code. Modules that are slow to
     import are imported only by the subcommand that needs them.
     """
-    if given.command == "new":
+    if args.command == "new":
         from .new.command import Request, new
 
-        new(Request(**{key: value for key, value in vars(given).items() if key != "command"}))
+        new(Request(**{key: value for key, value in vars(args).items() if key != "command"}))
         return 0
-    if given.command == "move-in":
+    if args.command == "move-in":
         from .move_in import move_in
 
-        print_unfiltered(move_in(given.file, given.node))
+        print_unfiltered(move_in(args.file, args.node))
         return 0
     commands = {
         "access": _access,
@@ -47,104 +47,100 @@ def _run(given: argparse.Namespace) -> int:
         "recover": _recover,
         "replace": _replace,
     }
-    cluster = getattr(given, "cluster", None)
-    pulumi = PulumiCli(given.stack, cluster)
+    cluster = getattr(args, "cluster", None)
+    pulumi = PulumiCli(args.stack, cluster)
     try:
         # These two quote nothing from the cluster, and must work even if the config is unreadable.
-        if given.command not in ("access", "secrets"):
+        if args.command not in ("access", "secrets"):
             from .state.stack_secrets import hide_stack_secrets
 
             # A broken stack file must not keep a firewall open.
-            hide_stack_secrets(pulumi, needs_config=given.command != "firewall")
-        return commands[given.command](pulumi, given)
+            hide_stack_secrets(pulumi, needs_config=args.command != "firewall")
+        return commands[args.command](pulumi, args)
     except PulumiError as error:
         raise OxideError(explanation(str(error))) from None
     except OxideError as error:
-        raise OxideError(for_stack(str(error), given.stack, cluster)) from None
+        raise OxideError(for_stack(str(error), args.stack, cluster)) from None
 
 
-def _access(pulumi: PulumiCli, given: argparse.Namespace) -> int:
+def _access(pulumi: PulumiCli, args: argparse.Namespace) -> int:
     from .access import access
 
     print_unfiltered(access(pulumi))
     if sys.stdout.isatty():
         hint = '# To run these lines in this shell: eval "$(oxide access)"'
-        print(for_stack(hint, given.stack, given.cluster), file=sys.stderr)
+        print(for_stack(hint, args.stack, args.cluster), file=sys.stderr)
     return 0
 
 
-def _plan(pulumi: PulumiCli, given: argparse.Namespace) -> int:
+def _plan(pulumi: PulumiCli, args: argparse.Namespace) -> int:
     from .plan.command import plan
 
     return plan(
         pulumi,
-        markdown=given.markdown,
-        as_json=given.json,
-        detailed=given.detailed_exitcode,
-        refresh=given.refresh,
+        markdown=args.markdown,
+        as_json=args.json,
+        detailed=args.detailed_exitcode,
+        refresh=args.refresh,
     )
 
 
-def _config(pulumi: PulumiCli, given: argparse.Namespace) -> int:
+def _config(pulumi: PulumiCli, args: argparse.Namespace) -> int:
     from .config import config
 
-    return config(
-        pulumi, given.node, diff=given.diff, out=given.out, show_secrets=given.show_secrets
-    )
+    return config(pulumi, args.node, diff=args.diff, out=args.out, show_secrets=args.show_secrets)
 
 
-def _secrets(pulumi: PulumiCli, given: argparse.Namespace) -> int:
+def _secrets(pulumi: PulumiCli, args: argparse.Namespace) -> int:
     from .access import secrets
 
-    print_unfiltered(secrets(pulumi, given.patch))
+    print_unfiltered(secrets(pulumi, args.patch))
     return 0
 
 
-def _firewall(pulumi: PulumiCli, given: argparse.Namespace) -> int:
+def _firewall(pulumi: PulumiCli, args: argparse.Namespace) -> int:
     from .firewall.command import close_firewall, open_firewall
 
-    if given.action == "open":
-        open_firewall(pulumi, given.address, given.hours)
+    if args.action == "open":
+        open_firewall(pulumi, args.address, args.hours)
     else:
-        close_firewall(pulumi, given.address)
+        close_firewall(pulumi, args.address)
     return 0
 
 
-def _recover(pulumi: PulumiCli, given: argparse.Namespace) -> int:
+def _recover(pulumi: PulumiCli, args: argparse.Namespace) -> int:
     from .recovery.recover import recover
 
-    return recover(pulumi, confirmed=given.yes)
+    return recover(pulumi, confirmed=args.yes)
 
 
-def _check(pulumi: PulumiCli, given: argparse.Namespace) -> int:
+def _check(pulumi: PulumiCli, args: argparse.Namespace) -> int:
     from .diagnose import diagnose
     from .status import status
 
-    if given.command == "status":
-        return status(pulumi, as_json=given.json, timeout=given.timeout)
-    return diagnose(pulumi, as_json=given.json)
+    if args.command == "status":
+        return status(pulumi, as_json=args.json, timeout=args.timeout)
+    return diagnose(pulumi, as_json=args.json)
 
 
-def _verify(pulumi: PulumiCli, given: argparse.Namespace) -> int:
+def _verify(pulumi: PulumiCli, args: argparse.Namespace) -> int:
     from .verify.command import Request, verify
 
-    request = Request(
-        skip=given.skip, billed=given.billed, image=given.image, age_key=given.age_key
-    )
-    return verify(pulumi, request, as_json=given.json)
+    request = Request(skip=args.skip, billed=args.billed, image=args.image, age_key=args.age_key)
+    return verify(pulumi, request, as_json=args.json)
 
 
-def _replace(pulumi: PulumiCli, given: argparse.Namespace) -> int:
+def _replace(pulumi: PulumiCli, args: argparse.Namespace) -> int:
     from oxide_components.provider.hetzner.server_types import is_stock_ignored
 
     from .replace.command import Request, replace_nodes
 
     request = Request(
-        nodes=list(dict.fromkeys(given.node)),
-        confirmed=given.yes,
-        new_server=given.new_server,
-        new_address=given.new_address,
-        erase_local_volumes=given.erase_local_volumes,
-        ignore_stock=given.ignore_stock or (given.new_server and is_stock_ignored()),
+        nodes=list(dict.fromkeys(args.node)),
+        confirmed=args.yes,
+        new_server=args.new_server,
+        new_address=args.new_address,
+        erase_local_volumes=args.erase_local_volumes,
+        ignore_stock=args.ignore_stock or (args.new_server and is_stock_ignored()),
     )
     return replace_nodes(pulumi, request)

@@ -58,15 +58,15 @@ class Parser(argparse.ArgumentParser):
         fix = advice.get(_closest(word, advice), "list the commands with `oxide help`")
         self.reject(f"{show(word)} is not a command", fix)
 
-    def reject_extra(self, given: argparse.Namespace, extra: str) -> NoReturn:
+    def reject_extra(self, args: argparse.Namespace, extra: str) -> NoReturn:
         """Explain the first argument that a subcommand does not take. Values may be secrets."""
-        if given.command == "config" and given.node in _OF_PULUMI_CONFIG:
-            fix = f"for the stack's settings, use `pulumi config {given.node}`"
+        if args.command == "config" and args.node in _OF_PULUMI_CONFIG:
+            fix = f"for the stack's settings, use `pulumi config {args.node}`"
             self.reject("this command shows a node's machine config", fix)
         word = extra.partition("=")[0]
         if not word.startswith("-"):
             reason = f"unexpected argument {show(word)}"
-            if "stack" in given and not given.stack:
+            if "stack" in args and not args.stack:
                 self.reject(reason, f"did you mean --stack {show(word)}?")
             self.error(reason)
         flags = [flag[2:] for action in self._actions for flag in action.option_strings]

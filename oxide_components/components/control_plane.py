@@ -297,14 +297,14 @@ class ControlPlane(Part):
         )
 
     def _declare_running_version(
-        self, cluster: ClusterArgs, held: str, after: list[pulumi.Resource]
+        self, cluster: ClusterArgs, paused_by: str, after: list[pulumi.Resource]
     ) -> None:
         props = RunningKubernetesProps(
             cluster_name=cluster["name"],
             control_planes=self.endpoints,
             talosconfig=cast_input(self.talosconfig),
             version=cast_input(cluster["kubernetes_version"]),
-            held=held,
+            held=paused_by,
         )
         name = self._scope.name("running-kubernetes")
         self._running = RunningKubernetes(name, props, self.child_options(depends_on=after))
@@ -358,17 +358,19 @@ class ControlPlane(Part):
 
     def _declare_bootstrap(self, args: ControlPlaneArgs) -> Bootstrap:
         nodes = self._nodes_by_name
-        server_of = {name: cast_input(node["server"].id) for name, node in nodes.items()}
+        server_ids = {name: cast_input(node["server"].id) for name, node in nodes.items()}
         drifts = pulumi.Output.all(**{name: node["lacks"] for name, node in nodes.items()})
-        outside = drifts.apply(lambda drift: [name for name in drift if drift[name].subnet_id])
+        detached_nodes = drifts.apply(
+            lambda drift: [name for name in drift if drift[name].subnet_id]
+        )
         props = BootstrapProps(
             cluster_name=args["cluster"]["name"],
             talosconfig=cast_input(self.talosconfig),
             control_planes=[
-                BootstrapNode(**without_dependencies(vars(node)), server_id=server_of[node.name])
+                BootstrapNode(**without_dependencies(vars(node)), server_id=server_ids[node.name])
                 for node in self.endpoints
             ],
-            server_of=server_of,
+            server_of=server_ids,
             way_to={
                 node.name: Addresses(
                     private_address=node.private_address, public_address=node.public_address
@@ -376,7 +378,7 @@ class ControlPlane(Part):
                 for node in self.endpoints
             },
             subnet_id=cast_input(args["subnet_id"]),
-            outside=cast_input(outside),
+            outside=cast_input(detached_nodes),
             restore_from=args.get("restore_from"),
             moved_from=args.get("moved_from") or None,
         )
@@ -437,19 +439,22 @@ def _planned_nodes(args: ControlPlaneArgs) -> list[PlannedNode]:
 
 
 def _primary_ips(
-    servers: ServerPool, planned: Sequence[PlannedNode], protect: bool, unused: Mapping[str, str]
+    servers: ServerPool,
+    planned: Sequence[PlannedNode],
+    protect: bool,
+    unassigned_locations: Mapping[str, str],
 ) -> list[hcloud.PrimaryIp | None]:
     """
     Declare a primary IP for each control plane. The entries are None if the servers are private.
 
-    `unused` has the location of each unassigned IP, by node name. If that location differs from the
-    node's, the IP is replaced with one in the node's location.
+    `unassigned_locations` has the location of each unassigned IP, by node name. If that differs
+    from the node's, the IP is replaced with one in the node's location.
     """
     return [
         servers.primary_ip(
             node,
             protect=protect and node.index == 1,
-            moves=unused.get(node.name, node.location) != node.location,
+            moves=unassigned_locations.get(node.name, node.location) != node.location,
         )
         if servers.public
         else None

@@ -132,10 +132,12 @@ _Link = tuple[NodeInfo, str | None]
 """A node, and the resource name of the node that is updated before it."""
 
 
-def _ends(made: Mapping[str, pulumi.Resource], turns: Sequence[_Link]) -> list[pulumi.Resource]:
+def _ends(
+    resources: Mapping[str, pulumi.Resource], turns: Sequence[_Link]
+) -> list[pulumi.Resource]:
     """Return the `Node` resources that no other `Node` resource depends on in the update order."""
     followed = {before for _, before in turns}
-    return [resource for name, resource in made.items() if name not in followed]
+    return [resource for name, resource in resources.items() if name not in followed]
 
 
 def _turns(stages: Sequence[Sequence[NodeInfo]], workers_at_once: int) -> list[_Link]:

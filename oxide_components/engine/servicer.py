@@ -202,8 +202,8 @@ class Servicer(ProviderServicer):
         if request.preview:
             return proto.CreateResponse(properties=request.properties)
         news = self._loaded(life_cycle, request, request.properties)
-        made = life_cycle.create(self._credentials.restored(news))
-        return proto.CreateResponse(id=made.id, properties=_recorded(life_cycle, made))
+        created = life_cycle.create(self._credentials.restored(news))
+        return proto.CreateResponse(id=created.id, properties=_recorded(life_cycle, created))
 
     @_in_thread
     def Update(self, life_cycle: LifeCycle[P], request: Any) -> Any:

@@ -51,10 +51,10 @@ class SharedCredentials:
         Return a resource's inputs with their credentials put back from the cache. The plugin's
         `Check` method removes the credentials to keep them out of the state.
         """
-        given = self._given.get(inputs.urn)
-        if given is None:
+        cached = self._given.get(inputs.urn)
+        if cached is None:
             return inputs
-        return replace(inputs, **{name: getattr(given, name) for name in NOT_RECORDED})
+        return replace(inputs, **{name: getattr(cached, name) for name in NOT_RECORDED})
 
     def find(self, recorded: Properties) -> None:
         """

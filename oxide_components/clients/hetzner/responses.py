@@ -25,10 +25,10 @@ _REQUIRED: Final = {
 
 def require_fields(response: dict[str, Any]) -> None:
     for kind, fields in _REQUIRED.items():
-        for thing in _objects(response, kind):
+        for resource in _objects(response, kind):
             for field in fields:
-                if field not in thing:
-                    raise _missing(field, kind, thing.get("name"))
+                if field not in resource:
+                    raise _missing(field, kind, resource.get("name"))
 
 
 def add_servers_of_volumes(response: dict[str, Any], client: Client) -> None:

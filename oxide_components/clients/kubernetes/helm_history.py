@@ -155,13 +155,13 @@ class HelmHistory:
         the Pulumi state does not know. The release's Kubernetes objects remain, and the new
         installation adopts them. Return one log line per deleted revision.
         """
-        done = []
+        messages = []
         for revision in self.revisions():
             self._change(revision, "DELETE")
-            done.append(
+            messages.append(
                 f"deleted revision {revision.number} of {self._release} ({revision.status})"
             )
-        return done
+        return messages
 
     def clear_for_upgrade(
         self,

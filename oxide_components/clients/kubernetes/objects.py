@@ -139,15 +139,15 @@ def not_ready_reason(node: KubeNode | None) -> str | None:
     return None if node.is_ready else f"not ready: {ready.get('message') or ready.get('reason')}"
 
 
-def qualified_name(thing: Mapping[str, Any]) -> str:
+def qualified_name(resource: Mapping[str, Any]) -> str:
     """Return an object's `namespace/name`, or only its name if it has no namespace."""
-    metadata = thing["metadata"]
+    metadata = resource["metadata"]
     return "/".join(filter(None, (metadata.get("namespace"), metadata["name"])))
 
 
-def ready_condition(thing: Mapping[str, Any]) -> Mapping[str, Any]:
+def ready_condition(resource: Mapping[str, Any]) -> Mapping[str, Any]:
     """Return the Ready condition of a Node or Pod, or an empty mapping if it has none."""
-    conditions = (thing.get("status") or {}).get("conditions") or ()
+    conditions = (resource.get("status") or {}).get("conditions") or ()
     return next((condition for condition in conditions if condition.get("type") == "Ready"), {})
 
 

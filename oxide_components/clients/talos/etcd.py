@@ -147,16 +147,16 @@ def _entries(talosctl: Talosctl, node: Endpoint, directory: str) -> list[str] | 
     return [row[-1] for row in rows if row[-1] != "." and row != ["NODE", "NAME"]]
 
 
-def answer(talosctl: Talosctl, node: Endpoint, what: str) -> str:
+def answer(talosctl: Talosctl, node: Endpoint, subcommand: str) -> str:
     """
-    Run `talosctl etcd <what>` on a control plane, and return the output.
+    Run `talosctl etcd <subcommand>` on a control plane, and return the output.
 
     If etcd is not running, talosctl gives no useful reason: it times out or reports a missing
     certificate. This function then raises a TalosError that quotes the last event of Talos' etcd
     service, such as "Waiting for time sync".
     """
     try:
-        return ask(talosctl, node, "etcd", what, timeout=_USUAL_TIME)
+        return ask(talosctl, node, "etcd", subcommand, timeout=_USUAL_TIME)
     except TalosError as error:
         is_slow = isinstance(error, NoAnswerError)
         if not is_slow and is_lost(error):
@@ -166,7 +166,7 @@ def answer(talosctl: Talosctl, node: Endpoint, what: str) -> str:
             raise TalosError(f"etcd is not running on {node.name} ({service})") from None
         if not is_slow:
             raise
-    return ask(talosctl, node, "etcd", what)
+    return ask(talosctl, node, "etcd", subcommand)
 
 
 def members(talosctl: Talosctl, via: Endpoint) -> list[Member]:

@@ -25,7 +25,9 @@ def with_blocked_addresses(survey: Survey, findings: Sequence[Finding]) -> list[
     swaps = [*_swaps(survey)]
     causes = {finding.subject: finding for finding in _blocked(survey)}
     # A blocked node keeps its old address on purpose.
-    unused = [x for x in swaps if x.severity == Severity.WARNING and x.subject not in causes]
+    unused = [
+        swap for swap in swaps if swap.severity == Severity.WARNING and swap.subject not in causes
+    ]
     causes |= {
         finding.subject: finding for finding in swaps if finding.severity == Severity.PROBLEM
     }
@@ -44,7 +46,8 @@ def _blocked(survey: Survey) -> Iterator[Finding]:
     cluster = survey.cluster
     with Talosctl(cluster.outputs["talosconfig"]) as talosctl, ThreadPoolExecutor(16) as threads:
         machines = (
-            TalosNode(talosctl, x.name, x.address, cluster.control_planes) for x in suspects
+            TalosNode(talosctl, node.name, node.address, cluster.control_planes)
+            for node in suspects
         )
         answers = list(threads.map(probe, machines))
     for node, is_blocked in zip(suspects, answers, strict=True):

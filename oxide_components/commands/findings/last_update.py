@@ -45,8 +45,8 @@ def _cause(update: LastUpdate) -> str:
 
 def _progress(survey: Survey) -> str:
     nodes = [report for report in survey.nodes if report.recorded]
-    done = sum(map(_is_up_to_date, nodes))
-    return f"Nodes up to date: {done} of {len(nodes)}" if nodes else ""
+    up_to_date = sum(map(_is_up_to_date, nodes))
+    return f"Nodes up to date: {up_to_date} of {len(nodes)}" if nodes else ""
 
 
 def _is_up_to_date(report: NodeReport) -> bool:

@@ -203,14 +203,16 @@ def silent_findings(survey: Survey) -> Iterator[Finding]:
 def drift_findings(survey: Survey) -> Iterator[Finding]:
     pools = {inputs["pool"]: inputs for inputs in survey.cluster.inputs("AutoscaledPool")}
     for node in survey.nodes:
-        held = node.recorded.held if node.recorded else {}
-        if open_ := {kind: text for kind, text in node.drift.items() if kind not in held}:
+        paused_by = node.recorded.held if node.recorded else {}
+        if open_ := {kind: text for kind, text in node.drift.items() if kind not in paused_by}:
             fixes = (fix(survey, node) for kind, fix in _DRIFT_FIXES.items() if kind in open_)
             step = next(filter(None, fixes), "run `pulumi up --refresh`")
             finding = Finding(node.name, f"has {', '.join(open_.values())}", step)
             is_outstanding = bool(node.recorded and open_.keys() <= node.recorded.outstanding)
             yield finding.as_consequence(when=is_outstanding or node.name in survey.changing_nodes)
-        if waiting := {text: held[kind] for kind, text in node.drift.items() if kind in held}:
+        if waiting := {
+            text: paused_by[kind] for kind, text in node.drift.items() if kind in paused_by
+        }:
             settings = " and ".join(sorted({*waiting.values()}))
             step = f"to continue, remove {settings} and run `pulumi up`"
             problem = f"has {', '.join(waiting)}, because of {settings}"

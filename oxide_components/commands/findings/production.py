@@ -93,9 +93,9 @@ def _recovery(cluster: RecordedCluster) -> Iterator[tuple[str, str]]:
 
 
 def _access(cluster: RecordedCluster) -> Iterator[tuple[str, str]]:
-    (given,) = cluster.inputs("ClusterIdentity")
+    (identity,) = cluster.inputs("ClusterIdentity")
     cidrs = cluster.admin_cidrs
-    if given.get("detect_admin_cidrs") and given.get("access") != "private":
+    if identity.get("detect_admin_cidrs") and identity.get("access") != "private":
         command = set_command("adminCidrs", json.dumps(cidrs))
         yield "adminCidrs not set", f"add your office or VPN to this list, and {_run(command)}"
     if everyone := [cidr for cidr in cidrs if ip_network(cidr, strict=False).prefixlen == 0]:

@@ -250,7 +250,7 @@ def _install(project: Path) -> str:
     print("\nInstalling Oxide and Pulumi's providers... ", end="", flush=True)
     start = time.monotonic()
     try:
-        done = subprocess.run(
+        process = subprocess.run(
             ["pulumi", "--non-interactive", "install"],
             cwd=project,
             check=False,
@@ -262,10 +262,10 @@ def _install(project: Path) -> str:
     except KeyboardInterrupt:
         print(f"\nTo finish, run `pulumi install` in {project}.")
         raise
-    if done.returncode == 0:
+    if process.returncode == 0:
         print(f"done in {time.monotonic() - start:.0f} s.")
         return ""
-    print("failed:", *without_credentials(done.stdout).splitlines()[-15:], sep="\n  ")
+    print("failed:", *without_credentials(process.stdout).splitlines()[-15:], sep="\n  ")
     return "`pulumi install` failed; fix the cause above, then continue with these steps"
 
 

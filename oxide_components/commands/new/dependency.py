@@ -117,11 +117,11 @@ def _add_with_uv(project: Path, line: str) -> None:
 def _uv(project: Path, *arguments: str) -> None:
     if shutil.which("uv") is None:
         raise OxideError(f"{project} uses uv, which is not on PATH; install it ({UV_PAGE})")
-    done = subprocess.run(
+    process = subprocess.run(
         ["uv", *arguments], cwd=project, check=False, capture_output=True, text=True
     )
-    if done.returncode != 0:
-        reason = without_credentials(done.stderr.strip())
+    if process.returncode != 0:
+        reason = without_credentials(process.stderr.strip())
         raise OxideError(f"uv {arguments[0]} failed; fix the cause and run this again:\n{reason}")
 
 

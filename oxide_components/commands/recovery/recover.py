@@ -344,21 +344,21 @@ def taken_over(deployment: Mapping[str, Any], ids: Mapping[str, str]) -> dict[st
     outputs.
     """
     inner = deployment["deployment"]
-    made = {}
+    created = {}
     pending = []
     for operation in inner.get("pending_operations") or []:
         resource = operation["resource"]
         if operation.get("type") == "creating" and resource["urn"] in ids:
-            made[resource["urn"]] = _with_id(resource, ids[resource["urn"]])
+            created[resource["urn"]] = _with_id(resource, ids[resource["urn"]])
         else:
             pending.append(operation)
     # If the new resource replaces an old one, put it at the old one's position. In the state, a
     # resource must be listed before the resources that depend on it.
     resources = [
-        made.pop(recorded["urn"], recorded) if recorded.get("pendingReplacement") else recorded
+        created.pop(recorded["urn"], recorded) if recorded.get("pendingReplacement") else recorded
         for recorded in resources_of(deployment)
     ]
-    inner = {**inner, "resources": [*resources, *made.values()], "pending_operations": pending}
+    inner = {**inner, "resources": [*resources, *created.values()], "pending_operations": pending}
     return {**deployment, "deployment": inner}
 
 
@@ -389,8 +389,8 @@ def with_lost(
             parent = {"parent": resource["parent"]} if resource.get("parent") in known else {}
             depends = [urn for urn in resource.get("dependencies") or () if urn in known]
             kept = {key: resource[key] for key in ("urn", "custom", "type", "provider", "inputs")}
-            made = _with_id({**kept, **parent, "dependencies": depends}, ids[resource["urn"]])
-            resources.append(made)
+            adopted = _with_id({**kept, **parent, "dependencies": depends}, ids[resource["urn"]])
+            resources.append(adopted)
             known.add(resource["urn"])
     return {**deployment, "deployment": {**deployment["deployment"], "resources": resources}}
 

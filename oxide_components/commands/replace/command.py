@@ -200,14 +200,14 @@ def _refuse_without_stock(request: Request, batch: Sequence[Target]) -> None:
 @unfiltered_stdout()
 def _is_agreed(request: Request, targets: Sequence[Target], losses: Mapping[str, Loss]) -> bool:
     _refuse_volumes(request, losses)
-    what = "deletes its server" if request.new_server else "erases its disk"
+    effect = "deletes its server" if request.new_server else "erases its disk"
     for target in targets:
         name = target.wanted.name
         loss = losses[target.wanted.name]
         if loss.volumes is None:
-            print(f"This stops {name} without a drain and {what}, including any local volumes.")
+            print(f"This stops {name} without a drain and {effect}, including any local volumes.")
         else:
-            print(f"This drains {name}, if it is running, and {what}.")
+            print(f"This drains {name}, if it is running, and {effect}.")
         if loss.volumes:
             print(f"{_local_text(name, loss)}, and will be lost.")
         for message in loss.at_hetzner:

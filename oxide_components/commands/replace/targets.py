@@ -160,7 +160,11 @@ class _TargetFinder:
         servers = Project.of(run, name).by_node(ids)
         # After a failed run, the outputs also list the control planes that have yet to leave.
         before = load(RosterProps, unwrapped(roster["outputs"])).control_planes
-        running = [x for x in before if x.name in servers and servers[x.name].status != "off"]
+        running = [
+            endpoint
+            for endpoint in before
+            if endpoint.name in servers and servers[endpoint.name].status != "off"
+        ]
         endpoints = {endpoint.name: endpoint for endpoint in (*running, *cluster.control_planes)}
         cluster = replace(
             cluster, run=run, control_planes=[endpoints[node] for node in sorted(endpoints)]

@@ -95,8 +95,8 @@ class View:
 
         def is_own(creation: PendingCreate, key: Key) -> bool:
             uid = creation.labels.get(LABEL_UID)
-            theirs = self.unrecorded[key].labels.get(LABEL_UID)
-            return bool(theirs == uid if theirs and uid else key in ours)
+            actual_uid = self.unrecorded[key].labels.get(LABEL_UID)
+            return bool(actual_uid == uid if actual_uid and uid else key in ours)
 
         parts = [
             creation

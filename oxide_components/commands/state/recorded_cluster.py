@@ -91,9 +91,9 @@ class RecordedCluster:
         )
         self.account = self.accounts.of(next(iter(of_type(self._resources, "Roster")), {}))
         self.server_ids = {
-            naming.node_name(given["name"], given.get("labels") or {}): str(server.get("id"))
+            naming.node_name(inputs["name"], inputs.get("labels") or {}): str(server.get("id"))
             for server in of_type(self._resources, SERVER)
-            if (given := unwrapped(server["inputs"]))
+            if (inputs := unwrapped(server["inputs"]))
         }
         """The ID of each server in the state, by node name. Includes removed nodes."""
         self.nodes = list(self._nodes())
@@ -216,16 +216,18 @@ class RecordedCluster:
         )
         for node in planned:
             name = node["name"]
-            given = {**turns.get(name, {}), **configs.get(name, {})}
-            where = {**given, **endpoints.get(name, {})}
+            inputs = {**turns.get(name, {}), **configs.get(name, {})}
+            where = {**inputs, **endpoints.get(name, {})}
             output = shown.get(name, {})
-            held = {"Talos": given.get("held"), "extensions": given.get("held"), **upgrade}
-            if name in (given.get("skip_nodes") or ()):
-                held = dict.fromkeys([*held, "type", "config", "unfinished"], "rollout.skipNodes")
-            done = reached.get(name, {})
-            schematic = given.get("schematic_id") or ""
-            wanted = self._wanted(given)
-            outstanding = _outstanding(wanted, done)
+            paused_by = {"Talos": inputs.get("held"), "extensions": inputs.get("held"), **upgrade}
+            if name in (inputs.get("skip_nodes") or ()):
+                paused_by = dict.fromkeys(
+                    [*paused_by, "type", "config", "unfinished"], "rollout.skipNodes"
+                )
+            applied = reached.get(name, {})
+            schematic = inputs.get("schematic_id") or ""
+            wanted = self._wanted(inputs)
+            outstanding = _outstanding(wanted, applied)
             if lacks_kubernetes:
                 outstanding.add("Kubernetes")
             yield RecordedNode(
@@ -238,27 +240,27 @@ class RecordedCluster:
                 wanted=wanted,
                 is_new=name not in turns,
                 outstanding=frozenset(outstanding),
-                is_pending=bool(done.get("pending")),
-                has_new_schematic=schematic != (done.get("schematic_id") or schematic),
-                is_talos_chosen=given.get("is_chosen", True),
+                is_pending=bool(applied.get("pending")),
+                has_new_schematic=schematic != (applied.get("schematic_id") or schematic),
+                is_talos_chosen=inputs.get("is_chosen", True),
                 kubernetes_version=self.identity.get("kubernetes_version", ""),
-                held={kind: setting for kind, setting in held.items() if setting},
+                held={kind: setting for kind, setting in paused_by.items() if setting},
             )
 
-    def _wanted(self, given: Mapping[str, Any]) -> WantedNode | None:
-        if not given.get("server_type"):
+    def _wanted(self, inputs: Mapping[str, Any]) -> WantedNode | None:
+        if not inputs.get("server_type"):
             return None
         return WantedNode(
-            name=given["node_name"],
-            role=given["role"],
-            pool=given["pool"],
-            server_type=given["server_type"],
-            fallback_types=given.get("fallback_types") or (),
-            config=unpack(given.get("machine_configuration") or ""),
+            name=inputs["node_name"],
+            role=inputs["role"],
+            pool=inputs["pool"],
+            server_type=inputs["server_type"],
+            fallback_types=inputs.get("fallback_types") or (),
+            config=unpack(inputs.get("machine_configuration") or ""),
             # Prefer the cluster-wide version in the `ClusterIdentity` resource. If a run failed
             # before it updated this node, the node's own resource still has the old version.
-            talos_version=self.identity.get("talos_version") or given["talos_version"],
-            schematic_id=given.get("schematic_id") or "",
+            talos_version=self.identity.get("talos_version") or inputs["talos_version"],
+            schematic_id=inputs.get("schematic_id") or "",
         )
 
 

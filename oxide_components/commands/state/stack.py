@@ -89,7 +89,7 @@ class PulumiCli:
     def _output(
         self, args: Sequence[str], options: Sequence[str], text: str = "", **variables: str
     ) -> str:
-        done = subprocess.run(
+        process = subprocess.run(
             [self._executable, "--non-interactive", *args, *options],
             check=False,
             input=text,
@@ -97,9 +97,9 @@ class PulumiCli:
             capture_output=True,
             text=True,
         )
-        if done.returncode != 0:
-            raise error_of(done.stdout, done.stderr)
-        return done.stdout
+        if process.returncode != 0:
+            raise error_of(process.stdout, process.stderr)
+        return process.stdout
 
     def write(self, text: str, *args: str) -> None:
         """Run a `pulumi` command with `text` as stdin, and discard its output."""

@@ -183,8 +183,12 @@ class NodeSurvey:
         addresses = [report.address for report in group]
         versions = TalosNodes(first, addresses, self.control_planes).versions()
         nodes = TalosNodes(self.patient, addresses, self.control_planes)
-        with_schematic = {x.address for x in group if x.recorded and x.recorded.has_new_schematic}
-        with_volumes = [x.address for x in group if x.recorded and x.recorded.has_user_volumes]
+        with_schematic = {
+            node.address for node in group if node.recorded and node.recorded.has_new_schematic
+        }
+        with_volumes = [
+            node.address for node in group if node.recorded and node.recorded.has_user_volumes
+        ]
         disks = TalosNodes(self.patient, with_volumes, self.control_planes)
         with ThreadPoolExecutor() as threads:
             configs = threads.submit(nodes.configs)

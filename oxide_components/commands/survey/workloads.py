@@ -67,14 +67,14 @@ def components_of(cluster: RecordedCluster, api: KubernetesApi) -> Iterator[Comp
         for chart_object in objects or ():
             if chart_object.kind in WORKLOADS or chart_object.live is None:
                 yield _component(api, chart_object.manifest, chart_object.live, release)
-    for given in cluster.inputs("kubernetes:apps/v1:Deployment"):
+    for deployment in cluster.inputs("kubernetes:apps/v1:Deployment"):
         path = "/apis/apps/v1/namespaces/{namespace}/deployments/{name}"
-        live = api.call("GET", path.format_map(given["metadata"]))
-        yield _component(api, {**given, "kind": "Deployment"}, live, "")
-    for given in cluster.inputs("kubernetes:batch/v1:CronJob"):
+        live = api.call("GET", path.format_map(deployment["metadata"]))
+        yield _component(api, {**deployment, "kind": "Deployment"}, live, "")
+    for deployment in cluster.inputs("kubernetes:batch/v1:CronJob"):
         path = "/apis/batch/v1/namespaces/{namespace}/cronjobs/{name}"
-        if api.call("GET", path.format_map(given["metadata"])) is None:
-            yield _component(api, {**given, "kind": "CronJob"}, None, "")
+        if api.call("GET", path.format_map(deployment["metadata"])) is None:
+            yield _component(api, {**deployment, "kind": "CronJob"}, None, "")
 
 
 def _component(

@@ -24,8 +24,12 @@ class Pass(IntEnum):
     DROP = 3
 
     def __str__(self) -> str:
-        what = "accept the new CAs", "issue certificates with the new CAs", "drop the old CAs"
-        return f"pass {self.value} of 3 ({what[self.value - 1]})"
+        descriptions = (
+            "accept the new CAs",
+            "issue certificates with the new CAs",
+            "drop the old CAs",
+        )
+        return f"pass {self.value} of 3 ({descriptions[self.value - 1]})"
 
 
 class Stage(NamedTuple):

@@ -46,11 +46,11 @@ def cluster_lock(key: str) -> Iterator[None]:
     if path in paths:
         yield
         return
-    with contextlib.ExitStack() as held:
+    with contextlib.ExitStack() as cleanup:
         with _file_lock(path.with_suffix(".queue")):
-            held.enter_context(_file_lock(path.with_suffix(".lock")))
+            cleanup.enter_context(_file_lock(path.with_suffix(".lock")))
         paths.add(path)
-        held.callback(paths.remove, path)
+        cleanup.callback(paths.remove, path)
         yield
 
 

@@ -31,7 +31,7 @@ from oxide_components.settings.outputs import hetzner_labels, input_of
 from oxide_components.settings.schema.settings import WorkerPoolConfig
 
 from .context import Assembly
-from .resource_args import held, with_all_patches
+from .resource_args import pausing_setting, with_all_patches
 
 
 def declare_autoscaled_pools(
@@ -71,7 +71,8 @@ def declare_autoscaled_pools(
                 **vars(cluster.control_plane.rollout),
                 pool=group.pool.name,
                 config=cast_input(group.config),
-                held=held(config, group.pool.name) or cast_input(_obstacle(config, group)),
+                held=pausing_setting(config, group.pool.name)
+                or cast_input(_obstacle(config, group)),
                 hetzner_labels=cast_input(group.hetzner_labels) or None,
                 option=group.option,
                 fallback_options=group.fallback_options,

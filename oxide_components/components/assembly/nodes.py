@@ -41,7 +41,7 @@ def declare_control_planes(
         protect=cluster.config.deletion_protection,
         after=[declare_cloud_cleanup(cluster)],
         unused_addresses=cluster.config.unused_addresses,
-        upgrade_held=resource_args.held(cluster.config),
+        upgrade_held=resource_args.pausing_setting(cluster.config),
         pools_so_far=cluster.pools_so_far,
     )
 
@@ -95,7 +95,11 @@ def declare_rolling_update(cluster: Assembly, after: pulumi.Resource) -> list[pu
     )
     # The autoscaler is updated after the Kubernetes upgrade, so its nodes get the desired version.
     # While the upgrade is paused, they get the running version.
-    join = _join_before_upgrade(cluster) if resource_args.held(cluster.config) else cluster.join
+    join = (
+        _join_before_upgrade(cluster)
+        if resource_args.pausing_setting(cluster.config)
+        else cluster.join
+    )
     return declare_autoscaled_pools(cluster, join, updated)
 
 

@@ -38,7 +38,7 @@ def set_outputs(
         # Make the whole value secret: YAML programs do not keep nested values secret, and the value
         # is too long to display.
         "join": pulumi.Output.secret(for_export(plane.join, unknown_settings)),
-        "versions": versions.after(after, is_held=bool(resource_args.held(config))),
+        "versions": versions.after(after, is_held=bool(resource_args.pausing_setting(config))),
         # Pulumi sorts the outputs by name, so this one is shown last.
         "whatNext": with_removals(what_next(plane.kubeconfig), plane.roster.to_remove),
     }

@@ -243,7 +243,7 @@ def join_of_others(cluster: Assembly) -> JoinArgs:
         "drain_timeout": config.rollout.drain_timeout,
         "wait_for": dump(config.rollout.wait_for),
         "node_timeout": config.rollout.node_timeout,
-        "held": held(config),
+        "held": pausing_setting(config),
     }
 
 
@@ -296,7 +296,7 @@ def with_all_patches(config: ClusterConfig, pool: WorkerPoolConfig) -> WorkerPoo
     )
 
 
-def held(config: ClusterConfig, *names: pulumi.Input[str]) -> str:
+def pausing_setting(config: ClusterConfig, *names: pulumi.Input[str]) -> str:
     """
     Return the name of the setting that currently pauses an upgrade (`rollout.pause` or
     `rollout.canary`), or "" if the upgrade can proceed.
@@ -345,5 +345,5 @@ def wanted_system(cluster: Assembly) -> WantedSystem:
         cilium_version=cast_input(identity.cilium_version),
         talos_is_chosen=bool(config.talos_version),
         kubernetes_is_chosen=bool(config.kubernetes_version),
-        held=lambda node: held(config, *((node["name"], node["pool"]) if node else ())),
+        held=lambda node: pausing_setting(config, *((node["name"], node["pool"]) if node else ())),
     )

@@ -149,7 +149,7 @@ def _keyring_of(authorities: Authorities, props: AuthoritiesProps) -> pulumi.Out
         # Before the resource exists, generate temporary CAs, so that the preview has credentials
         # for its checks.
         text = apply_all(
-            lambda known, *given: known or first_keyring(props.generation, *given),
+            lambda known, *args: known or first_keyring(props.generation, *args),
             without_dependencies(or_none),
             props.first_generation,
             props.original,

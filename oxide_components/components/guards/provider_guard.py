@@ -46,13 +46,13 @@ class ProviderGuard:
     ) -> pulumi.ResourceTransformationResult | None:
         if args.type_ != KUBERNETES_PROVIDER:
             return None
-        given: Any = args.props if isinstance(args.props, Mapping) else vars(args.props)
-        kubeconfig = given.get("kubeconfig")
-        if isinstance(kubeconfig, pulumi.Output) and given.get("cluster_identifier") is None:
+        props: Any = args.props if isinstance(args.props, Mapping) else vars(args.props)
+        kubeconfig = props.get("kubeconfig")
+        if isinstance(kubeconfig, pulumi.Output) and props.get("cluster_identifier") is None:
             checked: pulumi.Output[None] = pulumi.Output.from_input(
                 self._check(args.name, kubeconfig)
             )
-            given["kubeconfig"] = checked.apply(lambda _: kubeconfig)
+            props["kubeconfig"] = checked.apply(lambda _: kubeconfig)
         return pulumi.ResourceTransformationResult(args.props, args.opts)
 
     async def _check(self, name: str, kubeconfig: pulumi.Output[str]) -> None:

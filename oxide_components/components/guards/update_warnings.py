@@ -84,19 +84,19 @@ async def _warn_of_removals(
     word = partial(worded_for, parent, urn=update.urn)
     kind = KINDS[update.type]
     subject = f"the {kind} {olds.get('name')}"
-    things = await existing(parent, kind)
-    if things is None:
+    resources = await existing(parent, kind)
+    if resources is None:
         reason = "Hetzner does not answer"
         pulumi.log.warn(f"could not check {subject} for manual changes: {reason}", parent)
-    elif all(str(thing.id) != update.id for thing in things):
+    elif all(str(resource.id) != update.id for resource in resources):
         await _refuse_missing(parent, subject, olds["labels"])
-    for thing in (thing for thing in things or () if str(thing.id) == update.id):
-        unrecorded = list(overwritten(thing, olds, news, declared=olds))
+    for resource in (resource for resource in resources or () if str(resource.id) == update.id):
+        unrecorded = list(overwritten(resource, olds, news, declared=olds))
         for addition in unrecorded:
             text = f"this update removes {addition.description}, which was added to {subject}"
             pulumi.log.warn(word(f"{text} at Hetzner; to keep it, {addition.fix}"), parent)
         if not has_secrets:
-            for addition in _recorded_losses(thing, olds, news, unrecorded):
+            for addition in _recorded_losses(resource, olds, news, unrecorded):
                 text = f"this update removes {addition.description} from {subject}"
                 pulumi.log.info(word(f"{text}; to keep it, {addition.fix}"), parent)
 
@@ -108,8 +108,8 @@ async def _refuse_missing(parent: pulumi.Resource, subject: str, labels: Mapping
     If the project has no object of the cluster, the token may be wrong, and a refresh would harm.
     """
     for kind in KINDS.values():
-        for thing in await existing(parent, kind) or ():
-            if belongs(thing.labels, labels[LABEL_CLUSTER], labels.get(LABEL_UID)):
+        for resource in await existing(parent, kind) or ():
+            if belongs(resource.labels, labels[LABEL_CLUSTER], labels.get(LABEL_UID)):
                 raise pulumi.RunError(
                     f"Hetzner no longer has {subject}. Run `pulumi up --refresh`, which creates it "
                     "again"
@@ -118,7 +118,7 @@ async def _refuse_missing(parent: pulumi.Resource, subject: str, labels: Mapping
 
 @only_warns
 def _recorded_losses(
-    thing: Any, olds: Mapping[str, Any], news: Mapping[str, Any], unrecorded: list[Addition]
+    resource: Any, olds: Mapping[str, Any], news: Mapping[str, Any], unrecorded: list[Addition]
 ) -> list[Addition]:
     """
     Return the rules and labels that the update removes, and that are in the state.
@@ -129,7 +129,7 @@ def _recorded_losses(
     if not is_fully_known([news.get("rules"), news.get("labels")]):
         return []
     generated = {"rules": list(filter(is_generated, olds.get("rules") or ()))}
-    removed = overwritten(thing, olds, news, declared=generated)
+    removed = overwritten(resource, olds, news, declared=generated)
     return [addition for addition in removed if addition not in unrecorded]
 
 

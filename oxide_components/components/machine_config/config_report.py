@@ -36,8 +36,8 @@ def reported(
         }
         facts = {key: await inputs.resolved(value) for key, value in dump(node).items()}
         shared = patch_entries(known.get("config_patches") or [])
-        given = [await inputs.resolved(patch) for patch in (*shared, *patches)]
-        texts = patch_texts([patch for patch in given if not _is_unknown(patch)])
+        resolved_patches = [await inputs.resolved(patch) for patch in (*shared, *patches)]
+        texts = patch_texts([patch for patch in resolved_patches if not _is_unknown(patch)])
         # Labels, annotations and the API's hostname can be unknown too.
         unknown: dict[str, Any] = {
             key: {} for key in ("labels", "annotations") if _is_unknown(facts.get(key))
@@ -58,14 +58,14 @@ def reported(
             machine_type=machine_type,
             text=text or "",
             has_placeholder_secrets=is_new,
-            unknown_patches=sum(map(_is_unknown, given)) + len(unknown) + len(omitted),
+            unknown_patches=sum(map(_is_unknown, resolved_patches)) + len(unknown) + len(omitted),
         )
         dry_run.send(config=desired, secrets=inputs.secrets)
 
     # Make the returned config depend on the report. Otherwise a component's plugin could exit
     # before sending it, because the plugin waits only for outputs that resources use.
-    done: pulumi.Output[None] = pulumi.Output.from_input(report())
-    return pulumi.Output.secret(done.apply(lambda _: config))
+    reported: pulumi.Output[None] = pulumi.Output.from_input(report())
+    return pulumi.Output.secret(reported.apply(lambda _: config))
 
 
 class _Inputs:

@@ -57,7 +57,7 @@ def generate_config(
     known: list[str] = []
     newer: list[str] = []
 
-    what = f"Talos refuses the machine config of a {machine_type} node"
+    summary = f"Talos refuses the machine config of a {machine_type} node"
     fix = worded_for(parent, "correct talos.patches or the pool's configPatches")
 
     @with_run_error
@@ -65,7 +65,7 @@ def generate_config(
         texts: Sequence[str], are_secret: bool, secrets: MachineSecrets, contract: str, _check: Any
     ) -> Sequence[str]:
         if error := secret_patch_error(machine_type, contract, texts, are_secret=are_secret):
-            raise OxideError(f"{what}: {talos_reason(error, texts)[:400]}; {fix}")
+            raise OxideError(f"{summary}: {talos_reason(error, texts)[:400]}; {fix}")
         known[:] = texts
         is_worker = machine_type == "worker"
         older, newer[:] = split_patches(translated_patches(texts, is_worker=is_worker))
@@ -90,7 +90,7 @@ def generate_config(
         examples=False,
         opts=pulumi.InvokeOutputOptions(parent=parent),
     )
-    result = with_explanation(generated, _GET_CONFIGURATION, what, fix, known)
+    result = with_explanation(generated, _GET_CONFIGURATION, summary, fix, known)
     config = result.apply(lambda response: with_documents(response.machine_configuration, newer))
     # An invoke with an unknown argument loses its dependencies. Without them, the engine would
     # update a node although it has skipped a resource that a patch needs.

@@ -384,9 +384,9 @@ class ServerPool:
             props = replace(props, is_retained=cast_input(is_retained))
             deletion = Deletion(name + SUFFIX, props, child_options(self.parent, opts))
             options |= {"deleted_with": deletion, "transformations": [first, watch]}
-            thing = declare(name, opts=child_options(self.parent, opts, **options))
-        refuse_if_moved(self.parent, thing, props.name)
-        return thing
+            resource = declare(name, opts=child_options(self.parent, opts, **options))
+        refuse_if_moved(self.parent, resource, props.name)
+        return resource
 
     def _group_name(self, node: PlannedNode) -> pulumi.Input[str]:
         name = partial(naming.placement_group_name, generation=self.generation)

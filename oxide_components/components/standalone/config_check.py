@@ -45,12 +45,12 @@ def check_config_first(
         return packed_profiles([with_own_patch(profile, known, load(NodeFacts, of_node))])
 
     name = component.pulumi_resource_name
-    given = facts, dump(node), cluster.get("config_patches", []), list(patches)
+    profile_inputs = facts, dump(node), cluster.get("config_patches", []), list(patches)
     properties = ConfigCheckProps(
         component=f"{type(component).__name__} {name}",
         cluster_name=cluster["name"],
         node_name=node.name,
-        node_profiles=cast_input(apply_all(profiles, *given)),
+        node_profiles=cast_input(apply_all(profiles, *profile_inputs)),
         talos_version=cast_input(cluster["talos_version"]),
         contract=cast_input(cluster["config_contract"]),
     )

@@ -46,14 +46,14 @@ def ends_of_pools(cluster_name: str) -> pulumi.Output[Sequence[pulumi.Resource]]
     return at_program_end(lambda: updates.pools)
 
 
-def wanted_system(cluster: ClusterArgs, held: pulumi.Input[str] = "") -> WantedSystem:
+def wanted_system(cluster: ClusterArgs, paused_by: pulumi.Input[str] = "") -> WantedSystem:
     """
-    Return the desired Talos version and Image Factory schematic from `cluster`. `held` is the name
-    of the setting that pauses the upgrade, or "" if it is not paused.
+    Return the desired Talos version and Image Factory schematic from `cluster`. `paused_by` is the
+    name of the setting that pauses the upgrade, or "" if it is not paused.
     """
     return WantedSystem(
         talos_version=cast_input(cluster["talos_version"]),
         schematic_id=cluster["schematic_id"],
         talos_is_chosen=True,
-        held=lambda _: cast_input(held),
+        held=lambda _: cast_input(paused_by),
     )

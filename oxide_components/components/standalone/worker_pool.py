@@ -130,11 +130,13 @@ def _pool_rollout(join: JoinArgs) -> ChangeInputs:
         for key in ("drain_timeout", "node_timeout", "wait_for")
         if key in join
     }
-    given: Any = join["control_planes"]
-    is_output = isinstance(given, pulumi.Output)
+    control_planes: Any = join["control_planes"]
+    is_output = isinstance(control_planes, pulumi.Output)
     return ChangeInputs(
         cluster_name=cast_input(join["name"]),
-        control_planes=given if is_output else [load(Endpoint, endpoint) for endpoint in given],
+        control_planes=control_planes
+        if is_output
+        else [load(Endpoint, endpoint) for endpoint in control_planes],
         kubeconfig=cast_input(join["kubeconfig"]),
         talosconfig=cast_input(join["talosconfig"]),
         **limits,

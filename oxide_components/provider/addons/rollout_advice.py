@@ -38,10 +38,10 @@ def incomplete_warning(remaining: Sequence[Obstacle]) -> str:
     if down := _down_nodes(agents):
         names = listed([node.name for node in down])
         sentences.append(f"If an earlier Cilium setting has cut off {names}, run {_reset(down)}")
-    if held := next((obstacle.pod for obstacle in agents if obstacle.is_held_up), None):
+    if stuck_pod := next((obstacle.pod for obstacle in agents if obstacle.is_held_up), None):
         sentences.append(
             "Kubernetes replaces the other agents once the nodes are back. To replace one now, run "
-            f"`kubectl -n {held.metadata['namespace']} delete pod {held.name}`"
+            f"`kubectl -n {stuck_pod.metadata['namespace']} delete pod {stuck_pod.name}`"
         )
     return ". ".join(sentences)
 

@@ -45,13 +45,13 @@ def conflicts(
             networks = [network_id]
         else:
             networks = [network.id for _, network in project.own("network")]
-        things: list[HetznerObject] = [("server", server) for server in servers]
-        things += [
+        resources: list[HetznerObject] = [("server", server) for server in servers]
+        resources += [
             ("load balancer", load_balancer) for load_balancer in project.all("load balancer")
         ]
     except OxideError:
         return []
-    others = [(kind, resource) for kind, resource in things if not project.owns(resource)]
+    others = [(kind, resource) for kind, resource in resources if not project.owns(resource)]
     refusals = []
     if names:
         balancer = api_load_balancer_name(cluster_name)

@@ -29,19 +29,19 @@ def with_custom(
     return computed(lambda own, other: {**without_reserved(other), **own}, labels, custom)
 
 
-def needs_relabelling(thing: Any, recorded: Labels | None, desired: Labels | None) -> bool:
+def needs_relabelling(resource: Any, recorded: Labels | None, desired: Labels | None) -> bool:
     """Return whether `relabel` would change an object of the hcloud client."""
-    return _relabelled(thing.labels, recorded, desired) != dict(thing.labels)
+    return _relabelled(resource.labels, recorded, desired) != dict(resource.labels)
 
 
-def relabel(thing: Any, recorded: Labels | None, desired: Labels | None) -> Any:
+def relabel(resource: Any, recorded: Labels | None, desired: Labels | None) -> Any:
     """
     Replace an object's `recorded` custom labels with the `desired` ones, and return the object.
 
     Pass a fresh object: Hetzner replaces all labels at once.
     """
-    labels = _relabelled(thing.labels, recorded, desired)
-    return thing if labels == thing.labels else thing.update(labels=labels)
+    labels = _relabelled(resource.labels, recorded, desired)
+    return resource if labels == resource.labels else resource.update(labels=labels)
 
 
 def _relabelled(actual: Labels, recorded: Labels | None, desired: Labels | None) -> dict[str, str]:

@@ -34,19 +34,19 @@ _FREE: Final[dict[Kind, str]] = {
 }
 
 
-def is_protected(thing: Any) -> bool:
+def is_protected(resource: Any) -> bool:
     """Return whether a resource has delete protection. Firewalls and placement groups never do."""
-    return bool((getattr(thing, "protection", None) or {}).get("delete"))
+    return bool((getattr(resource, "protection", None) or {}).get("delete"))
 
 
-def protection(things: Iterable[HetznerObject]) -> tuple[str, str]:
+def protection(resources: Iterable[HetznerObject]) -> tuple[str, str]:
     """
-    Return two strings for an error message: the names of those `things` that have delete
+    Return two strings for an error message: the names of those `resources` that have delete
     protection, and the `hcloud` command that disables it.
 
     Both strings are empty if no resource is protected.
     """
-    protected = [(kind, resource) for kind, resource in things if is_protected(resource)]
+    protected = [(kind, resource) for kind, resource in resources if is_protected(resource)]
     names = (
         resource.name if kind == "server" else f"{kind} {resource.name}"
         for kind, resource in protected
@@ -64,8 +64,8 @@ def protection_refusal(
     servers: Iterable[BoundServer], others: Iterable[HetznerObject] = ()
 ) -> str | None:
     """Return an error message if a server or one of `others` has delete protection, else None."""
-    things: list[HetznerObject] = [("server", server) for server in servers]
-    names, command = protection(sorted([*things, *others], key=lambda thing: str(thing[1].name)))
+    resources: list[HetznerObject] = [("server", server) for server in servers]
+    names, command = protection(sorted([*resources, *others], key=lambda pair: str(pair[1].name)))
     if not names:
         return None
     return (
@@ -90,8 +90,8 @@ def deletion_refusal(
     `load_balancer` is true.
     """
 
-    def is_of_nodes(thing: Any) -> bool:
-        return naming.node_name(thing.name, thing.labels) in nodes
+    def is_of_nodes(resource: Any) -> bool:
+        return naming.node_name(resource.name, resource.labels) in nodes
 
     def is_of_pools(server: BoundServer) -> bool:
         labels = server.labels
@@ -104,7 +104,7 @@ def deletion_refusal(
     }
     staying = {server.id for server in servers} - to_delete.keys()
     others = project.own("load balancer") if load_balancer else []
-    others += [thing for thing in project.own("primary IP") if is_of_nodes(thing[1])]
+    others += [ip for ip in project.own("primary IP") if is_of_nodes(ip[1])]
     for kind, group in project.own("placement group"):
         members = {*(group.servers or ())}
         # A placement group is deleted with its last server.
@@ -119,9 +119,9 @@ def deletion_refusal(
     return None
 
 
-def used_by_others(things: Sequence[HetznerObject], staying: Iterable[Any]) -> list[str]:
+def used_by_others(resources: Sequence[HetznerObject], staying: Iterable[Any]) -> list[str]:
     """
-    Return an error message with a fix for each use of `things` by one of the `staying` servers.
+    Return an error message with a fix for each use of `resources` by one of the `staying` servers.
 
     Take `staying` from the listing that decided which servers go. A later listing can contain a
     server that the cluster autoscaler has just created, which would count as foreign.
@@ -129,7 +129,7 @@ def used_by_others(things: Sequence[HetznerObject], staying: Iterable[Any]) -> l
     names = {server.id: str(server.name) for server in staying}
     uses = [
         (kind, resource, user, through)
-        for kind, resource in things
+        for kind, resource in resources
         if kind in _FREE
         for user, through in _users(kind, resource).items()
     ]
@@ -145,7 +145,7 @@ def used_by_others(things: Sequence[HetznerObject], staying: Iterable[Any]) -> l
     ]
 
 
-def _users(kind: Kind, thing: Any) -> dict[int, str]:
+def _users(kind: Kind, resource: Any) -> dict[int, str]:
     """
     Return a dict whose keys are the IDs of the servers that use a volume, primary IP, placement
     group or firewall.
@@ -155,13 +155,13 @@ def _users(kind: Kind, thing: Any) -> dict[int, str]:
     `hcloud firewall remove-from-resource`.
     """
     if kind == "primary IP":
-        return {thing.assignee_id: ""} if thing.assignee_id else {}
+        return {resource.assignee_id: ""} if resource.assignee_id else {}
     if kind == "placement group":
-        return dict.fromkeys(thing.servers or (), "")
+        return dict.fromkeys(resource.servers or (), "")
     if kind == "volume":
-        return {thing.server.id: ""} if thing.server else {}
+        return {resource.server.id: ""} if resource.server else {}
     users = {}
-    for target in thing.applied_to or ():
+    for target in resource.applied_to or ():
         if target.server:
             users[target.server.id] = ""
         for applied in target.applied_to_resources or ():

@@ -198,8 +198,10 @@ def _is_cluster_missing(project: Project, props: DeletionProps) -> bool:
     """Return whether the project has no object of a server's cluster, as with a foreign token."""
     if props.kind != "server" or project.network(_network_id(props)):
         return False
-    things = (resource for kind in KINDS.values() for resource in project.all(kind))
-    return not any(belongs(resource.labels, props.cluster_name, _uid(props)) for resource in things)
+    resources = (resource for kind in KINDS.values() for resource in project.all(kind))
+    return not any(
+        belongs(resource.labels, props.cluster_name, _uid(props)) for resource in resources
+    )
 
 
 def _missing_cluster_refusal(props: DeletionProps) -> str:
@@ -211,15 +213,15 @@ def _missing_cluster_refusal(props: DeletionProps) -> str:
     )
 
 
-def _is_in_use(project: Project, props: DeletionProps, thing: Any) -> bool:
+def _is_in_use(project: Project, props: DeletionProps, resource: Any) -> bool:
     """Return whether a placement group still has servers, such as retained ones. If so, warn."""
-    if props.kind == "server" or not thing.servers:
+    if props.kind == "server" or not resource.servers:
         return False
     servers = (server for server in project.all("server") if server.status != "deleting")
-    if names := [server.name for server in servers if server.id in thing.servers]:
+    if names := [server.name for server in servers if server.id in resource.servers]:
         log_warning(
             props.urn,
-            f"placement group {thing.name} is kept, because it still contains {listed(names)}",
+            f"placement group {resource.name} is kept, because it still contains {listed(names)}",
         )
     return bool(names)
 
@@ -332,20 +334,20 @@ def _candidates(project: Project, props: DeletionProps) -> list[Any]:
     ]
 
 
-def _is_own(thing: Any, props: DeletionProps) -> bool:
+def _is_own(resource: Any, props: DeletionProps) -> bool:
     """
     Return whether this stack created a Hetzner object.
 
     A matching name is not enough: the creation may have failed because someone else's object has
     that name.
     """
-    if thing.labels.items() >= props.labels.items():
+    if resource.labels.items() >= props.labels.items():
         return True
     if props.kind != "server":
         # A placement group from an older release has no uid label.
-        return not is_unlabelled(thing) and not thing.servers
+        return not is_unlabelled(resource) and not resource.servers
     stack = props.labels[naming.LABEL_STACK]
-    return thing.labels.get(naming.LABEL_STACK, stack) == stack and _is_attached(thing, props)
+    return resource.labels.get(naming.LABEL_STACK, stack) == stack and _is_attached(resource, props)
 
 
 def _is_attached(server: BoundServer, props: DeletionProps) -> bool:
@@ -360,13 +362,13 @@ def _uid(props: DeletionProps) -> str | None:
     return props.labels.get(naming.LABEL_UID)
 
 
-def _delete(props: DeletionProps, thing: Any) -> None:
+def _delete(props: DeletionProps, resource: Any) -> None:
     with explained(f"{props.kind} {props.name} cannot be deleted"), unless_gone():
         if props.kind == "server":
-            warn_of_losses(props, [thing], props.urn, is_final=True)
-            wait_for_deletion(thing.delete())
+            warn_of_losses(props, [resource], props.urn, is_final=True)
+            wait_for_deletion(resource.delete())
         else:
-            thing.delete()
+            resource.delete()
 
 
 def _is_replaced_without_refresh(props: DeletionProps) -> bool:

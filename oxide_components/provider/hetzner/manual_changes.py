@@ -47,7 +47,9 @@ class _Traffic(NamedTuple):
 
 
 @only_warns
-def overwritten(thing: Any, olds: Inputs, news: Inputs, *, declared: Inputs) -> Iterator[Addition]:
+def overwritten(
+    resource: Any, olds: Inputs, news: Inputs, *, declared: Inputs
+) -> Iterator[Addition]:
     """
     Yield the rules and labels that an update removes from an object of the hcloud client, except
     those in `declared`. The provider writes only the inputs that have changed.
@@ -58,9 +60,9 @@ def overwritten(thing: Any, olds: Inputs, news: Inputs, *, declared: Inputs) -> 
         return [*(declared.get(key) or ()), *filter(is_known, desired or ())]
 
     if olds.get("rules") != news.get("rules"):
-        yield from added_rules(thing, kept("rules"))
+        yield from added_rules(resource, kept("rules"))
     if olds.get("labels") != news.get("labels"):
-        yield from _added_labels(thing, kept("labels"))
+        yield from _added_labels(resource, kept("labels"))
 
 
 def added_rules(firewall: BoundFirewall, declared: Rules) -> Iterator[Addition]:
@@ -82,9 +84,9 @@ def added_rules(firewall: BoundFirewall, declared: Rules) -> Iterator[Addition]:
             yield _rule_addition(traffic, added, role)
 
 
-def _added_labels(thing: Any, declared: Iterable[str]) -> Iterator[Addition]:
+def _added_labels(resource: Any, declared: Iterable[str]) -> Iterator[Addition]:
     """Yield the labels of an object of the hcloud client whose keys are not in `declared`."""
-    labels = without_reserved(thing.labels)
+    labels = without_reserved(resource.labels)
     if added := {key: labels[key] for key in sorted(labels.keys() - set(declared))}:
         names = listed([f"{key}={value}" for key, value in added.items()])
         noun = "label" if len(added) == 1 else "labels"

@@ -95,16 +95,16 @@ def belongs(labels: Mapping[str, str] | None, cluster_name: str, uid: str | None
     cluster autoscaler created have no uid label.
     """
     present = labels or {}
-    theirs = present.get(LABEL_UID)
-    return theirs == uid if theirs and uid else present.get(LABEL_CLUSTER) == cluster_name
+    actual_uid = present.get(LABEL_UID)
+    return actual_uid == uid if actual_uid and uid else present.get(LABEL_CLUSTER) == cluster_name
 
 
-def is_unlabelled(thing: Any) -> bool:
+def is_unlabelled(resource: Any) -> bool:
     """
     Return whether a Hetzner resource has neither of the labels that identify a cluster: the
     cluster's name and its unique ID.
     """
-    return not {LABEL_CLUSTER, LABEL_UID} & {*(thing.labels or {})}
+    return not {LABEL_CLUSTER, LABEL_UID} & {*(resource.labels or {})}
 
 
 def by_node(

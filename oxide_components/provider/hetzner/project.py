@@ -92,9 +92,9 @@ class Project:
         with explained(f"{kind}s of {self.cluster}"):
             return list(api.listing(self.client, kind).get_all(label_selector=selector))
 
-    def owns(self, thing: Any) -> bool:
+    def owns(self, resource: Any) -> bool:
         """Return whether a resource's labels say that it belongs to this cluster."""
-        return belongs(thing.labels, self.cluster, self.uid)
+        return belongs(resource.labels, self.cluster, self.uid)
 
     def own(self, *kinds: Kind) -> list[HetznerObject]:
         """
@@ -286,9 +286,9 @@ def public_address(server: BoundServer) -> str:
     return str(server.public_net.ipv4.ip) if server.public_net and server.public_net.ipv4 else ""
 
 
-def _uid(thing: Any) -> str | None:
-    return (thing.labels or {}).get(naming.LABEL_UID)
+def _uid(resource: Any) -> str | None:
+    return (resource.labels or {}).get(naming.LABEL_UID)
 
 
-def _role(thing: Any) -> str | None:
-    return (thing.labels or {}).get(naming.LABEL_ROLE)
+def _role(resource: Any) -> str | None:
+    return (resource.labels or {}).get(naming.LABEL_ROLE)

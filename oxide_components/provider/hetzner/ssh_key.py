@@ -155,15 +155,15 @@ class SshKeyLifeCycle(LifeCycle[SshKeyProps]):
         return replace(props, key_id=str(key.id))
 
     def update(self, olds: SshKeyProps, news: SshKeyProps) -> SshKeyProps:
-        made = self.create(news)
-        if not made.key_id:
+        created = self.create(news)
+        if not created.key_id:
             # The key may still exist, with the old labels.
-            return replace(made, hetzner_labels=olds.hetzner_labels)
+            return replace(created, hetzner_labels=olds.hetzner_labels)
         if olds.hetzner_labels or news.hetzner_labels:
             with explained(f"labels of the SSH key of {news.cluster_name}"):
-                key = client(news.run.account).ssh_keys.get_by_id(int(made.key_id))
+                key = client(news.run.account).ssh_keys.get_by_id(int(created.key_id))
                 relabel(key, olds.hetzner_labels, news.hetzner_labels)
-        return made
+        return created
 
     def delete(self, props: SshKeyProps) -> None:
         """Delete the key."""

@@ -25,13 +25,13 @@ from oxide_components.settings.policy import fingerprints, judge
 from .inputs import NodeInputs
 
 
-def refuse_unreadable(node: NodeInputs, config: str, talos_version: str, held: str) -> None:
-    """Raise if Talos cannot read the config. `held` is the setting that pauses its upgrade."""
+def refuse_unreadable(node: NodeInputs, config: str, talos_version: str, paused_by: str) -> None:
+    """Raise if Talos cannot read the config. `paused_by` is the setting that pauses its upgrade."""
     if parts := unreadable_parts(config, talos_version):
         raise OxideError(
-            f"{node.node_name} stays on Talos {talos_version} because of {held}, and that version "
+            f"{node.node_name} stays on Talos {talos_version} because of {paused_by}, and that version "
             f"cannot read {summary(parts)}. Add this config after the node is upgraded, or remove "
-            f"{held} to upgrade it now"
+            f"{paused_by} to upgrade it now"
         )
 
 

@@ -429,7 +429,7 @@ def _verdict(
         for constraint in constraints
         if not any(place.suits(constraint[1]) for place in places)
     ] or constraints
-    needs = ", ".join(f"{what} needs {terms_text(terms)}" for what, terms in unmet)
+    needs = ", ".join(f"{subject} needs {terms_text(terms)}" for subject, terms in unmet)
     return replace(verdict, answer=Answer.NEVER, needs="" if any(map(fits, places)) else needs)
 
 

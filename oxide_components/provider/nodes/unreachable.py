@@ -61,7 +61,9 @@ def hint(
     # The view omits a control plane without a server, although etcd still counts it.
     wanted = Handovers.of(cluster).known_wanted().values()
     voters = [
-        x.name for x in wanted if x.role == ROLE_CONTROL_PLANE and blockers[0].is_control_plane
+        node.name
+        for node in wanted
+        if node.role == ROLE_CONTROL_PLANE and blockers[0].is_control_plane
     ]
     gone = no_server_reason(cluster.run, cluster.cluster_name, [*names, *voters])
     if fix := gone or advice(talosctl, api, cluster):
@@ -69,13 +71,17 @@ def hint(
     endpoints = cluster.control_planes
     health = Health(talosctl, api, cluster.control_planes)
     machines = (
-        TalosNode(talosctl, x.name, x.private_address, endpoints)
-        for x in endpoints
-        if x.name in names
+        TalosNode(talosctl, endpoint.name, endpoint.private_address, endpoints)
+        for endpoint in endpoints
+        if endpoint.name in names
     )
     if cause := next(filter(None, map(health.cause, machines)), ""):
         return cause
-    down = [x.node for x in blockers if x.node and not (x.is_control_plane or x.is_ready)]
+    down = [
+        blocker.node
+        for blocker in blockers
+        if blocker.node and not (blocker.is_control_plane or blocker.is_ready)
+    ]
     return _for_not_ready(down) if down else ""
 
 

@@ -78,7 +78,7 @@ class ClusterNetwork(Properties):
     def id(self) -> str:
         return self.cluster_name
 
-    def has(self, thing: BoundServer | BoundLoadBalancer) -> bool:
+    def has(self, resource: BoundServer | BoundLoadBalancer) -> bool:
         """
         Return whether a server or load balancer has an IP address in one of the cluster's subnets.
 
@@ -86,7 +86,7 @@ class ClusterNetwork(Properties):
         """
         return any(
             link.network.id == int(self.network_id) and self.has_address(link.ip)
-            for link in thing.private_net
+            for link in resource.private_net
         )
 
     def has_address(self, address: str) -> bool:
@@ -106,9 +106,9 @@ class ClusterNetwork(Properties):
         is_ours = self.has(balancer) and targets.isdisjoint(other_servers)
         return SERVICE_LABEL in balancer.labels and is_ours
 
-    def in_the_way(self, things: Sequence[HetznerObject]) -> list[str]:
+    def in_the_way(self, resources: Sequence[HetznerObject]) -> list[str]:
         """
-        Return error messages for `things`: servers and load balancers that are attached to the
+        Return error messages for `resources`: servers and load balancers that are attached to the
         cluster's network, but that this stack does not manage.
 
         Hetzner cannot delete the network while they are attached. Each message tells the user how
@@ -116,7 +116,7 @@ class ClusterNetwork(Properties):
         """
         joined = [
             resource.name
-            for kind, resource in things
+            for kind, resource in resources
             if kind == "server" and resource.labels.get(naming.LABEL_CLUSTER) == self.cluster_name
         ]
         reasons = [
@@ -124,7 +124,7 @@ class ClusterNetwork(Properties):
             "so the network cannot be deleted. "
             f"Detach the {kind} (`hcloud {noun(kind)} detach-from-network "
             f"{shlex.quote(resource.name)} --network {self.network_id}`)"
-            for kind, resource in things
+            for kind, resource in resources
             if kind != "server" or resource.name not in joined
         ]
         if not (names := " ".join(joined)):

@@ -114,10 +114,10 @@ def _obstacles(project: Project, props: DestroyGuardProps, stack: StackObjects) 
         props.own_network or network.labels.get(naming.LABEL_CLUSTER) == cluster
     )
 
-    def is_inside(thing: BoundServer | BoundLoadBalancer) -> bool:
+    def is_inside(resource: BoundServer | BoundLoadBalancer) -> bool:
         if network_goes:
-            return any(link.network.id == network_id for link in thing.private_net or ())
-        return props.has(thing)
+            return any(link.network.id == network_id for link in resource.private_net or ())
+        return props.has(resource)
 
     servers = project.all("server")
     inside = [server for server in servers if is_inside(server)]
@@ -140,7 +140,9 @@ def _obstacles(project: Project, props: DestroyGuardProps, stack: StackObjects) 
         and not project.owns(balancer)
         and not props.is_of_service(balancer, others)
     ]
-    reasons = props.in_the_way([thing for thing in foreign if not stack.will_leave(*thing)])
+    reasons = props.in_the_way(
+        [resource for resource in foreign if not stack.will_leave(*resource)]
+    )
     # Include servers in no network: they are being created, or their creation failed.
     nodes += [
         server
@@ -149,15 +151,15 @@ def _obstacles(project: Project, props: DestroyGuardProps, stack: StackObjects) 
     ]
     if network is None:
         reasons += _stranded_servers(nodes)
-    things: list[HetznerObject] = [("server", server) for server in nodes]
+    resources: list[HetznerObject] = [("server", server) for server in nodes]
     if network_goes:
-        things.append(("network", network))
-    things += [
+        resources.append(("network", network))
+    resources += [
         (kind, resource)
         for kind, resource in project.own(*_LABELLED)
         if resource.labels.get(naming.LABEL_POOL) in (None, *props.pools)
     ]
-    names, command = protection(things)
+    names, command = protection(resources)
     if names:
         reasons.append(
             f"{names}: protected against deletion. To allow the deletion, disable the protection "
@@ -165,7 +167,7 @@ def _obstacles(project: Project, props: DestroyGuardProps, stack: StackObjects) 
         )
     if props.delete_volumes:
         # Protected volumes are kept, so they block nothing.
-        things += [
+        resources += [
             ("volume", volume) for volume in project.volumes(network_id) if not is_protected(volume)
         ]
     to_delete = {server.id for server in (*inside, *nodes)}
@@ -174,7 +176,7 @@ def _obstacles(project: Project, props: DestroyGuardProps, stack: StackObjects) 
         for server in servers
         if not (server.id in to_delete or stack.will_leave("server", server))
     ]
-    return reasons + used_by_others(things, staying)
+    return reasons + used_by_others(resources, staying)
 
 
 def _stranded_servers(nodes: Sequence[BoundServer]) -> list[str]:

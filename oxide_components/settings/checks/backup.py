@@ -48,11 +48,11 @@ def directory_problems(settings: Settings) -> Iterator[Problem]:
 
 def _home_problems(key: str, path: str, level: Level = "refused") -> Iterator[Problem]:
     """Yield a problem if a path starts with a `~` or `$` that could not be expanded."""
-    what = {"~": "a home directory that does not exist", "$": "a variable that is not set"}.get(
+    cause = {"~": "a home directory that does not exist", "$": "a variable that is not set"}.get(
         path[:1]
     )
-    if what:
-        yield Problem(key, show(path), f"begins with {what}", "use the full path", level=level)
+    if cause:
+        yield Problem(key, show(path), f"begins with {cause}", "use the full path", level=level)
 
 
 def bucket_problems(settings: Settings, *, is_secret: bool) -> Iterator[Problem]:

@@ -151,7 +151,11 @@ def _instead(group: Group, catalogue: Catalogue) -> tuple[str, str]:
         other for other in free if other != server_type and (not zone or location in free[other])
     ]
     is_control_plane = group.pool.name == CONTROL_PLANE_POOL
-    others = [x for x in others if catalogue.is_large_enough(x, is_control_plane=is_control_plane)]
+    others = [
+        other
+        for other in others
+        if catalogue.is_large_enough(other, is_control_plane=is_control_plane)
+    ]
     if (server_type, location) in catalogue.sold_out and catalogue.is_offered(
         server_type, location
     ):

@@ -69,8 +69,8 @@ class Revival:
             self._missing_since = now
         elif now - self._missing_since >= REGISTRATION_TIMEOUT:
             self._machine.run_once("service", "kubelet", "restart")
-            done = "its kubelet was restarted to register the node again"
-            log_warning(self._urn, f"{self._name} had no Node object in Kubernetes; {done}")
+            remedy = "its kubelet was restarted to register the node again"
+            log_warning(self._urn, f"{self._name} had no Node object in Kubernetes; {remedy}")
             # Restart only once: if the kubelet still does not register, the cause is elsewhere.
             self._missing_since = math.inf
         return kube_node

@@ -86,11 +86,11 @@ def _config_text(
         log_warning(node.urn, text)
     for_reboot = keys_for_reboot(keys, is_control_plane=node.is_control_plane)
     noticed = [key for key in keys if not is_unnoticed([key])]
-    what = summary(list(dict.fromkeys([*for_reboot, *noticed]))) if noticed else ""
+    description = summary(list(dict.fromkeys([*for_reboot, *noticed]))) if noticed else ""
     if new_taints := new_evicting_taints(recorded, wanted):
         names = ", ".join(f"{taint['key']}:NoExecute" for taint in new_taints)
-        return f"{what}; pods that do not tolerate the taint {names} are evicted first"
-    return what if noticed else None
+        return f"{description}; pods that do not tolerate the taint {names} are evicted first"
+    return description if noticed else None
 
 
 def _warn_of_encryption(node: NodeInputs, applied: str, wanted: str) -> bool:

@@ -77,11 +77,13 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
         is_unskipped = not set(olds.left_out or ()) <= set(news.skip_nodes)
         if before == after and not olds.pending and not is_unskipped:
             return False
-        what = f"Kubernetes {before} -> {after}" if before != after else f"Kubernetes {after}"
+        description = (
+            f"Kubernetes {before} -> {after}" if before != after else f"Kubernetes {after}"
+        )
         if news.held:
-            announce(news.urn, f"waits ({news.held}): {what}", Effect.WAITING)
+            announce(news.urn, f"waits ({news.held}): {description}", Effect.WAITING)
         else:
-            announce(news.urn, what, Effect.SERVING)
+            announce(news.urn, description, Effect.SERVING)
             # Ignore errors: a preview must work while the API is unreachable.
             with suppress(OxideError):
                 api = KubernetesApi(olds.kubeconfig, timeout=QUICK_API_TIMEOUT)

@@ -95,14 +95,14 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
         if not shown:
             return bool(changes or needs_record) and not news.is_skipped
         effect = _strongest_effect(changes)
-        what = "; ".join(str(change.description) for change in shown)
+        description = "; ".join(str(change.description) for change in shown)
         if news.is_skipped:
-            announce(news.urn, f"skipped (rollout.skipNodes); {what}", Effect.WAITING)
+            announce(news.urn, f"skipped (rollout.skipNodes); {description}", Effect.WAITING)
             return False
         if _strongest_effect(shown) == Effect.WAITING:
-            announce(news.urn, what, Effect.WAITING)
+            announce(news.urn, description, Effect.WAITING)
             return effect != Effect.WAITING or needs_record
-        announce(news.urn, what, effect)
+        announce(news.urn, description, effect)
         if touches_node and effect != Effect.CREATED:
             _preview_effects(news, effect)
         return True
