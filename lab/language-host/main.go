@@ -172,8 +172,8 @@ func (h *host) GetProgramDependencies(
 	response := &pulumirpc.GetProgramDependenciesResponse{}
 
 	packages, err := tools.ListPackages(ctx, request.TransitiveDependencies)
-	for _, one := range packages {
-		response.Dependencies = append(response.Dependencies, &pulumirpc.DependencyInfo{Name: one.Name, Version: one.Version})
+	for _, pkg := range packages {
+		response.Dependencies = append(response.Dependencies, &pulumirpc.DependencyInfo{Name: pkg.Name, Version: pkg.Version})
 	}
 
 	return response, err

@@ -7,7 +7,7 @@ import (
 	pulumirpc "github.com/pulumi/pulumi/sdk/v3/proto/go"
 )
 
-func TestAStackWithoutSettingsHasEmptyOnes(t *testing.T) {
+func TestConfigVariablesAreSetEvenForAnEmptyStackConfig(t *testing.T) {
 	for name, c := range map[string]struct {
 		request *pulumirpc.RunRequest
 		want    []string

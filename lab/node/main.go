@@ -58,7 +58,7 @@ func run() error {
 		// The library reports every refused connection of a cluster that is still booting.
 		klog.SetLogger(klog.Logger{})
 		klog.LogToStderr(false)
-		klog.SetOutput(nowhere{})
+		klog.SetOutput(discardWriter{})
 	}
 
 	for _, path := range []*string{stateDir, binDir, kubernetesDir, talos} {
@@ -168,7 +168,7 @@ func run() error {
 	return err
 }
 
-// nowhere swallows log messages.
-type nowhere struct{}
+// discardWriter swallows log messages.
+type discardWriter struct{}
 
-func (nowhere) Write(data []byte) (int, error) { return len(data), nil }
+func (discardWriter) Write(data []byte) (int, error) { return len(data), nil }

@@ -30,9 +30,9 @@ var languages = map[string]func(*schema.Package) (files, error){
 	},
 }
 
-// noOthers stands for the schemas of other packages, which Oxide's does not name. The library's own way to them begins with the
+// emptyLoader stands for the schemas of other packages, which Oxide's does not name. The library's own way to them begins with the
 // plugins of the project around the working directory.
-type noOthers struct{ schema.Loader }
+type emptyLoader struct{ schema.Loader }
 
 func main() {
 	if len(os.Args) != 2 {
@@ -55,7 +55,7 @@ func run(directory string) error {
 
 	for language, generate := range languages {
 		// Each generator writes into the package that it gets.
-		pkg, problems, err := schema.BindSpec(spec, noOthers{}, schema.ValidationOptions{})
+		pkg, problems, err := schema.BindSpec(spec, emptyLoader{}, schema.ValidationOptions{})
 		if err != nil {
 			return err
 		}

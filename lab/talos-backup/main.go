@@ -32,7 +32,7 @@ func run(ctx context.Context) error {
 		return fmt.Errorf("AGE_RECIPIENT_PUBLIC_KEY: %w", err)
 	}
 
-	snapshot, err := take(ctx)
+	snapshot, err := takeSnapshot(ctx)
 	if err != nil {
 		return fmt.Errorf("cannot take a snapshot of etcd: %w", err)
 	}
@@ -63,7 +63,7 @@ func run(ctx context.Context) error {
 	return nil
 }
 
-func take(ctx context.Context) ([]byte, error) {
+func takeSnapshot(ctx context.Context) ([]byte, error) {
 	talos, err := client.New(ctx, client.WithDefaultConfig())
 	if err != nil {
 		return nil, err

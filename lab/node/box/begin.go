@@ -93,10 +93,10 @@ func mountAll(s start.Container, root string) error {
 		add("cgroup", "sys/fs/cgroup", "tmpfs", "mode=755", 0)
 	}
 
-	for _, one := range s.Controllers {
-		target := "sys/fs/cgroup/" + strings.TrimPrefix(one, "name=")
+	for _, controller := range s.Controllers {
+		target := "sys/fs/cgroup/" + strings.TrimPrefix(controller, "name=")
 		folder(at(target))
-		add("cgroup", target, "cgroup", one, 0)
+		add("cgroup", target, "cgroup", controller, 0)
 	}
 
 	add("dev", "dev", "tmpfs", "mode=755", 0)

@@ -34,7 +34,7 @@ func bootstrapResource() *provider.Resource {
 				return "", nil, err
 			}
 			// "Already bootstrapped" is repeated like any other error until the time is up.
-			err = persist(ctx, timeout(op.Plan, "create"), func(ctx context.Context) error {
+			err = retryUntilTimeout(ctx, timeout(op.Plan, "create"), func(ctx context.Context) error {
 				return target.do(ctx, func(ctx context.Context, c *client.Client) error {
 					return c.Bootstrap(ctx, &machineapi.BootstrapRequest{})
 				})
@@ -53,7 +53,7 @@ func bootstrapResource() *provider.Resource {
 		Update: func(_ context.Context, _ string, op *provider.Operation) (resource.PropertyMap, error) {
 			return op.Plan.Map, nil
 		},
-		Delete: keepNothing,
+		Delete: noopDelete,
 	}
 }
 

@@ -29,7 +29,7 @@ func kubeconfigResource() *provider.Resource {
 			"clientConfiguration":           schema.Req(schema.Object).With(clientConfiguration(schema.Req)),
 			"kubeconfigRaw":                 schema.Out(schema.String).AsSecret(),
 			"kubernetesClientConfiguration": schema.Out(schema.Object).With(kubernetesClient()),
-			"certificateRenewalDuration":    schema.OptOut(schema.String).Else("720h"),
+			"certificateRenewalDuration":    schema.OptOut(schema.String).WithDefault("720h"),
 			"timeouts":                      timeouts("create", "update"),
 		},
 		Plan: planKubeconfig,
@@ -53,7 +53,7 @@ func kubeconfigResource() *provider.Resource {
 			maps.Copy(outputs, fetched)
 			return outputs, err
 		},
-		Delete: keepNothing,
+		Delete: noopDelete,
 	}
 }
 
@@ -144,7 +144,7 @@ func fetchKubeconfig(ctx context.Context, values schema.Values, limit time.Durat
 		return "", nil, err
 	}
 	var raw []byte
-	err = persist(ctx, limit, func(ctx context.Context) error {
+	err = retryUntilTimeout(ctx, limit, func(ctx context.Context) error {
 		return target.do(ctx, func(ctx context.Context, c *client.Client) (err error) {
 			raw, err = c.Kubeconfig(ctx)
 			return err

@@ -97,8 +97,8 @@ func (n node) maintenance(ctx context.Context) (*client.Client, error) {
 	return c, nil
 }
 
-// persist repeats the call until it succeeds, is refused for good, or the time is up.
-func persist(ctx context.Context, limit time.Duration, call func(context.Context) error) error {
+// retryUntilTimeout repeats the call until it succeeds, is refused for good, or the time is up.
+func retryUntilTimeout(ctx context.Context, limit time.Duration, call func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	pause := 500 * time.Millisecond

@@ -62,7 +62,7 @@ func secretsResource() *provider.Resource {
 		Create: createSecrets,
 		Read:   readSecrets,
 		Update: updateSecrets,
-		Delete: keepNothing,
+		Delete: noopDelete,
 	}
 }
 
@@ -79,7 +79,7 @@ func planSecrets(_ context.Context, plan *provider.Planned) error {
 		return nil
 	}
 	old := schema.Values{Map: plan.State}.Str("talosVersion")
-	if version.IsString() && semver.Compare(tagged(version.StringValue()), tagged(old)) < 0 {
+	if version.IsString() && semver.Compare(withVPrefix(version.StringValue()), withVPrefix(old)) < 0 {
 		plan.Replace = append(plan.Replace, "talosVersion")
 	}
 	expires, err := clientExpiry(plan.State)
@@ -92,7 +92,7 @@ func planSecrets(_ context.Context, plan *provider.Planned) error {
 	return nil
 }
 
-func tagged(version string) string { return "v" + strings.TrimPrefix(version, "v") }
+func withVPrefix(version string) string { return "v" + strings.TrimPrefix(version, "v") }
 
 func clientExpiry(state resource.PropertyMap) (time.Time, error) {
 	client, _ := schema.Values{Map: state}.Object("clientConfiguration")

@@ -77,7 +77,7 @@ func unchanged(_ context.Context, id string, state resource.PropertyMap) (string
 	return id, state, nil
 }
 
-func keepNothing(context.Context, string, *provider.Operation) error { return nil }
+func noopDelete(context.Context, string, *provider.Operation) error { return nil }
 
 // planEndpoint lets the endpoint follow the node where the program names none.
 func planEndpoint(plan *provider.Planned) {

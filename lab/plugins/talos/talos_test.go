@@ -169,7 +169,7 @@ func TestClientCertificateIsRenewedInTheLastMonth(t *testing.T) {
 	}
 }
 
-func TestConfigurationRefusesTheKeysOfPythonOutputs(t *testing.T) {
+func TestConfigurationRejectsSnakeCaseSecretKeys(t *testing.T) {
 	s := provider.New(Spec())
 	_, err := configuration(t, s, snaked(newSecrets(t)["machineSecrets"]), nil)
 	if err == nil {

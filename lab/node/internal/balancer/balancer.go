@@ -30,7 +30,7 @@ type Balancer struct {
 	mu        sync.Mutex
 	spec      Spec
 	listeners map[string]net.Listener
-	checks    map[checkKey]*running
+	checks    map[checkKey]*runningChecker
 	open      map[Target]int
 	turn      map[int]int
 	problems  map[string]string
@@ -41,7 +41,7 @@ type checkKey struct {
 	target Target
 }
 
-type running struct {
+type runningChecker struct {
 	*checker
 
 	cancel context.CancelFunc
@@ -50,7 +50,7 @@ type running struct {
 // New makes a load balancer that does nothing before Apply. scale is the length of a second between health checks.
 func New(f *fabric.Fabric, scale float64) *Balancer {
 	b := &Balancer{
-		fabric: f, scale: scale, listeners: map[string]net.Listener{}, checks: map[checkKey]*running{},
+		fabric: f, scale: scale, listeners: map[string]net.Listener{}, checks: map[checkKey]*runningChecker{},
 		open: map[Target]int{}, turn: map[int]int{}, problems: map[string]string{},
 	}
 	b.ctx, b.cancel = context.WithCancel(context.Background())
@@ -103,7 +103,7 @@ func (b *Balancer) applyListeners() {
 		listener, err := net.Listen("tcp", address)
 		if err != nil {
 			b.problems[address] = err.Error()
-			note(b.spec.Name, "%s", err)
+			logf(b.spec.Name, "%s", err)
 
 			continue
 		}
@@ -139,23 +139,23 @@ func (b *Balancer) applyChecks() {
 		target, name := key.target, b.spec.Name
 		checker := &checker{
 			check: check, status: Unknown,
-			dial: func(ctx context.Context, port int) (net.Conn, error) { return b.reach(ctx, target, port) },
+			dial: func(ctx context.Context, port int) (net.Conn, error) { return b.dialTarget(ctx, target, port) },
 			changed: func(status, reason string) {
-				note(name, "port %d: %s is %s %s", key.port, target, status, reason)
+				logf(name, "port %d: %s is %s %s", key.port, target, status, reason)
 			},
 		}
-		b.checks[key] = &running{checker, cancel}
+		b.checks[key] = &runningChecker{checker, cancel}
 
 		go checker.run(ctx, b.scale)
 	}
 }
 
-func note(name, format string, args ...any) {
+func logf(name, format string, args ...any) {
 	log.Printf("load balancer %s: %s", name, strings.TrimSpace(fmt.Sprintf(format, args...)))
 }
 
-// reach connects to a port of a target the way the load balancer's traffic goes.
-func (b *Balancer) reach(ctx context.Context, target Target, port int) (net.Conn, error) {
+// dialTarget connects to a port of a target the way the load balancer's traffic goes.
+func (b *Balancer) dialTarget(ctx context.Context, target Target, port int) (net.Conn, error) {
 	spec := b.Spec()
 
 	addr, found := spec.address(target, b.fabric.Server(target.Server))
@@ -216,7 +216,7 @@ func (b *Balancer) connect(ctx context.Context, port int, from net.Addr) (net.Co
 		return nil, &fabric.UnreachableError{Address: fabric.JoinPort(b.Spec().Name, port), Reason: "no healthy target"}
 	}
 
-	conn, err := b.reach(ctx, target, service.DestinationPort)
+	conn, err := b.dialTarget(ctx, target, service.DestinationPort)
 	if err == nil && service.ProxyProtocol {
 		_, err = conn.Write(proxyHeader(from, conn.RemoteAddr()))
 	}
@@ -227,7 +227,7 @@ func (b *Balancer) connect(ctx context.Context, port int, from net.Addr) (net.Co
 		return nil, err
 	}
 
-	return &counted{Conn: conn, done: sync.OnceFunc(func() { b.count(target, -1) })}, nil
+	return &countedConn{Conn: conn, done: sync.OnceFunc(func() { b.count(target, -1) })}, nil
 }
 
 // choose takes the target whose turn it is and counts it as in use.
@@ -285,14 +285,14 @@ func (b *Balancer) Close() {
 	}
 }
 
-// counted is a connection that counts until it is closed.
-type counted struct {
+// countedConn is a connection that counts until it is closed.
+type countedConn struct {
 	net.Conn
 
 	done func()
 }
 
-func (c *counted) Close() error {
+func (c *countedConn) Close() error {
 	c.done()
 
 	return c.Conn.Close()

@@ -150,13 +150,13 @@ func ask(t *testing.T) string {
 	return number
 }
 
-func TestConnectionsGoRoundHealthyTargetsOnly(t *testing.T) {
-	one := start(t, 1, 0)
-	two, three := start(t, 2, one.port), start(t, 3, one.port)
+func TestRoundRobinUsesOnlyHealthyTargets(t *testing.T) {
+	backend1 := start(t, 1, 0)
+	backend2, backend3 := start(t, 2, backend1.port), start(t, 3, backend1.port)
 	set := create(t, filepath.Join(t.TempDir(), "state.json"))
 	spec := balancer.Spec{
-		ID: 1, Name: "api", PublicIPv4: public, Algorithm: balancer.RoundRobin, Services: []balancer.Service{service(one.port)},
-		Targets: []balancer.Target{one.target, two.target, three.target},
+		ID: 1, Name: "api", PublicIPv4: public, Algorithm: balancer.RoundRobin, Services: []balancer.Service{service(backend1.port)},
+		Targets: []balancer.Target{backend1.target, backend2.target, backend3.target},
 	}
 	declare(t, set, spec)
 	eventually(t, set, balancer.Healthy, balancer.Healthy, balancer.Healthy)
@@ -165,15 +165,15 @@ func TestConnectionsGoRoundHealthyTargetsOnly(t *testing.T) {
 		t.Error("not evenly spread:", found)
 	}
 
-	one.status.Store(http.StatusInternalServerError)
-	two.server.Close()
+	backend1.status.Store(http.StatusInternalServerError)
+	backend2.server.Close()
 	eventually(t, set, balancer.Unhealthy, balancer.Unhealthy, balancer.Healthy)
 
 	if found := answers(t, 4); found["3"] != 4 {
 		t.Error("traffic went to unhealthy targets:", found)
 	}
 
-	one.status.Store(http.StatusUnauthorized)
+	backend1.status.Store(http.StatusUnauthorized)
 	eventually(t, set, balancer.Healthy, balancer.Unhealthy, balancer.Healthy)
 
 	spec.Targets = spec.Targets[:1]
@@ -183,7 +183,7 @@ func TestConnectionsGoRoundHealthyTargetsOnly(t *testing.T) {
 		t.Error("a removed target still gets traffic, or the one that stayed lost its health:", found)
 	}
 
-	one.status.Store(http.StatusOK)
+	backend1.status.Store(http.StatusOK)
 	eventually(t, set, balancer.Unhealthy)
 
 	if found := answers(t, 1); found["no answer"] != 1 {
@@ -192,12 +192,12 @@ func TestConnectionsGoRoundHealthyTargetsOnly(t *testing.T) {
 }
 
 func TestLeastConnectionsPrefersIdleTargets(t *testing.T) {
-	one := start(t, 1, 0)
-	two := start(t, 2, one.port)
+	backend1 := start(t, 1, 0)
+	backend2 := start(t, 2, backend1.port)
 	set := create(t, filepath.Join(t.TempDir(), "state.json"))
 	declare(t, set, balancer.Spec{
-		ID: 1, Name: "api", PublicIPv4: public, Algorithm: balancer.LeastConnections, Services: []balancer.Service{service(one.port)},
-		Targets: []balancer.Target{one.target, two.target},
+		ID: 1, Name: "api", PublicIPv4: public, Algorithm: balancer.LeastConnections, Services: []balancer.Service{service(backend1.port)},
+		Targets: []balancer.Target{backend1.target, backend2.target},
 	})
 	eventually(t, set, balancer.Healthy, balancer.Healthy)
 
@@ -240,11 +240,11 @@ func TestLeastConnectionsPrefersIdleTargets(t *testing.T) {
 }
 
 func TestOnlyAnOpenPublicInterfaceListensAndARestartKeepsIt(t *testing.T) {
-	one := start(t, 1, 0)
+	backend1 := start(t, 1, 0)
 	file := filepath.Join(t.TempDir(), "state.json")
 	set := create(t, file)
 	spec := balancer.Spec{
-		ID: 1, Name: "api", Algorithm: balancer.RoundRobin, Services: []balancer.Service{service(one.port)}, Targets: []balancer.Target{one.target},
+		ID: 1, Name: "api", Algorithm: balancer.RoundRobin, Services: []balancer.Service{service(backend1.port)}, Targets: []balancer.Target{backend1.target},
 	}
 	declare(t, set, spec)
 	eventually(t, set, balancer.Healthy)
@@ -387,7 +387,7 @@ func TestServersAreReachedAsTheirNetworksAndFirewallsAllow(t *testing.T) {
 	declare(t, set, spec)
 	eventually(t, set, balancer.Healthy, balancer.Unhealthy, balancer.Unhealthy)
 
-	inside, err := f.Inside(0, netip.MustParseAddr("10.0.0.250"))
+	inside, err := f.PeerInNetwork(0, netip.MustParseAddr("10.0.0.250"))
 	if err != nil {
 		t.Fatal(err)
 	}

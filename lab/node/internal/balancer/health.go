@@ -54,13 +54,13 @@ func (c *checker) run(ctx context.Context, scale float64) {
 	for {
 		// The interval is from start to start.
 		next := time.After(interval)
-		err := c.once(ctx)
+		err := c.checkOnce(ctx)
 
 		if ctx.Err() != nil {
 			return
 		}
 
-		c.learn(err)
+		c.recordResult(err)
 
 		select {
 		case <-ctx.Done():
@@ -70,9 +70,9 @@ func (c *checker) run(ctx context.Context, scale float64) {
 	}
 }
 
-// learn counts a result: as many in a row as there are retries change the status in either direction; the very first
+// recordResult counts a result: as many in a row as there are retries change the status in either direction; the very first
 // success makes a target healthy.
-func (c *checker) learn(err error) {
+func (c *checker) recordResult(err error) {
 	found, reason := Healthy, ""
 	if err != nil {
 		found, reason = Unhealthy, err.Error()
@@ -100,8 +100,8 @@ func (c *checker) learn(err error) {
 	}
 }
 
-// once makes one check.
-func (c *checker) once(ctx context.Context) error {
+// checkOnce makes one check.
+func (c *checker) checkOnce(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(c.check.Timeout)*time.Second)
 	defer cancel()
 
@@ -114,10 +114,10 @@ func (c *checker) once(ctx context.Context) error {
 		return conn.Close()
 	}
 
-	return c.ask(ctx, *c.check.HTTP)
+	return c.checkHTTP(ctx, *c.check.HTTP)
 }
 
-func (c *checker) ask(ctx context.Context, want HTTPCheck) error {
+func (c *checker) checkHTTP(ctx context.Context, want HTTPCheck) error {
 	transport := &http.Transport{
 		DisableKeepAlives: true,
 		DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return c.dial(ctx, c.check.Port) },
@@ -146,7 +146,7 @@ func (c *checker) ask(ctx context.Context, want HTTPCheck) error {
 	}
 	defer answer.Body.Close() //nolint:errcheck
 
-	if !expected(want.StatusCodes, answer.StatusCode) {
+	if !matchesStatus(want.StatusCodes, answer.StatusCode) {
 		return fmt.Errorf("status %d, expected one of %v", answer.StatusCode, want.StatusCodes)
 	}
 
@@ -166,8 +166,8 @@ func (c *checker) ask(ctx context.Context, want HTTPCheck) error {
 	return nil
 }
 
-// expected tells whether a status is one of the codes; a question mark in a code stands for any digit.
-func expected(codes []string, status int) bool {
+// matchesStatus tells whether a status is one of the codes; a question mark in a code stands for any digit.
+func matchesStatus(codes []string, status int) bool {
 	text := strconv.Itoa(status)
 
 	for _, code := range codes {

@@ -37,7 +37,7 @@ func (v *volumes) attach(ctx context.Context) error {
 		}
 
 		if err := v.attachOne(ctx, attachment); err != nil {
-			failed = append(failed, fmt.Errorf("attachment %s: %w", attachment.Name, err), v.tell(ctx, attachment, err))
+			failed = append(failed, fmt.Errorf("attachment %s: %w", attachment.Name, err), v.reportError(ctx, attachment, err))
 		}
 	}
 
@@ -107,8 +107,8 @@ func (v *volumes) attachOne(ctx context.Context, attachment *storagev1.VolumeAtt
 	return err
 }
 
-// tell puts the reason of a failure where `kubectl describe` shows it.
-func (v *volumes) tell(ctx context.Context, attachment *storagev1.VolumeAttachment, reason error) error {
+// reportError puts the reason of a failure where `kubectl describe` shows it.
+func (v *volumes) reportError(ctx context.Context, attachment *storagev1.VolumeAttachment, reason error) error {
 	attachments := v.kubernetes.StorageV1().VolumeAttachments()
 
 	fresh, err := attachments.Get(ctx, attachment.Name, metav1.GetOptions{})
@@ -147,9 +147,9 @@ func (v *volumes) server(ctx context.Context, node string) (*hcloud.Server, erro
 		return nil, err
 	}
 
-	for _, one := range found.Spec.Drivers {
-		if one.Name == driver {
-			id, err := strconv.ParseInt(one.NodeID, 10, 64)
+	for _, nodeDriver := range found.Spec.Drivers {
+		if nodeDriver.Name == driver {
+			id, err := strconv.ParseInt(nodeDriver.NodeID, 10, 64)
 
 			return &hcloud.Server{ID: id}, err
 		}

@@ -12,9 +12,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// adjust changes the algorithm and the reverse names of a load balancer to what the Service chooses.
-func (h *hetzner) adjust(ctx context.Context, balancer *hcloud.LoadBalancer, service *corev1.Service) error {
-	algorithm := hcloud.LoadBalancerAlgorithmType(h.choice(service, "algorithm-type", "ALGORITHM_TYPE", ""))
+// syncAlgorithmAndRDNS changes the algorithm and the reverse names of a load balancer to what the Service chooses.
+func (h *hetzner) syncAlgorithmAndRDNS(ctx context.Context, balancer *hcloud.LoadBalancer, service *corev1.Service) error {
+	algorithm := hcloud.LoadBalancerAlgorithmType(h.stringOption(service, "algorithm-type", "ALGORITHM_TYPE", ""))
 	if algorithm != "" && algorithm != balancer.Algorithm.Type {
 		if err := await(ctx, h.client)(h.client.LoadBalancer.ChangeAlgorithm(ctx, balancer, hcloud.LoadBalancerChangeAlgorithmOpts{Type: algorithm})); err != nil {
 			return err
@@ -22,16 +22,16 @@ func (h *hetzner) adjust(ctx context.Context, balancer *hcloud.LoadBalancer, ser
 	}
 
 	public := balancer.PublicNet
-	for _, one := range []struct{ annotation, address, current string }{
+	for _, ptr := range []struct{ annotation, address, current string }{
 		{"ipv4-rdns", public.IPv4.IP.String(), public.IPv4.DNSPtr},
 		{"ipv6-rdns", public.IPv6.IP.String(), public.IPv6.DNSPtr},
 	} {
-		name := h.choice(service, one.annotation, "", "")
-		if name == "" || name == one.current {
+		name := h.stringOption(service, ptr.annotation, "", "")
+		if name == "" || name == ptr.current {
 			continue
 		}
 
-		if err := await(ctx, h.client)(h.client.LoadBalancer.ChangeDNSPtr(ctx, balancer, one.address, &name)); err != nil {
+		if err := await(ctx, h.client)(h.client.LoadBalancer.ChangeDNSPtr(ctx, balancer, ptr.address, &name)); err != nil {
 			return err
 		}
 	}
@@ -81,12 +81,12 @@ func (h *hetzner) syncPorts(ctx context.Context, balancer *hcloud.LoadBalancer, 
 func (h *hetzner) portOptions(service *corev1.Service, destination int) (hcloud.LoadBalancerUpdateServiceOpts, error) {
 	var problem error
 
-	protocol := h.choice(service, "protocol", "", "tcp")
-	check := h.choice(service, "health-check-protocol", "", "")
-	port := read(h.choice(service, "health-check-port", "", ""), strconv.Atoi, &problem)
-	interval := read(h.choice(service, "health-check-interval", "HEALTH_CHECK_INTERVAL", ""), duration, &problem)
-	timeout := read(h.choice(service, "health-check-timeout", "HEALTH_CHECK_TIMEOUT", ""), duration, &problem)
-	retries := read(h.choice(service, "health-check-retries", "HEALTH_CHECK_RETRIES", ""), strconv.Atoi, &problem)
+	protocol := h.stringOption(service, "protocol", "", "tcp")
+	check := h.stringOption(service, "health-check-protocol", "", "")
+	port := read(h.stringOption(service, "health-check-port", "", ""), strconv.Atoi, &problem)
+	interval := read(h.stringOption(service, "health-check-interval", "HEALTH_CHECK_INTERVAL", ""), duration, &problem)
+	timeout := read(h.stringOption(service, "health-check-timeout", "HEALTH_CHECK_TIMEOUT", ""), duration, &problem)
+	retries := read(h.stringOption(service, "health-check-retries", "HEALTH_CHECK_RETRIES", ""), strconv.Atoi, &problem)
 
 	// Without any wish, the port is all that is checked, whatever speaks there.
 	otherwise := "tcp"
@@ -97,7 +97,7 @@ func (h *hetzner) portOptions(service *corev1.Service, destination int) (hcloud.
 	options := hcloud.LoadBalancerUpdateServiceOpts{
 		Protocol:        hcloud.LoadBalancerServiceProtocol(protocol),
 		DestinationPort: &destination,
-		Proxyprotocol:   new(h.wish(service, "uses-proxyprotocol", "USES_PROXYPROTOCOL")),
+		Proxyprotocol:   new(h.boolOption(service, "uses-proxyprotocol", "USES_PROXYPROTOCOL")),
 		HealthCheck: &hcloud.LoadBalancerUpdateServiceOptsHealthCheck{
 			Protocol: hcloud.LoadBalancerServiceProtocol(cmp.Or(check, otherwise)),
 			Port:     cmp.Or(port, &destination), Interval: interval, Timeout: timeout, Retries: retries,
@@ -106,10 +106,10 @@ func (h *hetzner) portOptions(service *corev1.Service, destination int) (hcloud.
 
 	if options.HealthCheck.Protocol != hcloud.LoadBalancerServiceProtocolTCP {
 		http := &hcloud.LoadBalancerUpdateServiceOptsHealthCheckHTTP{
-			Domain: new(h.choice(service, "health-check-http-domain", "", "")),
-			Path:   new(h.choice(service, "health-check-http-path", "", "/")),
+			Domain: new(h.stringOption(service, "health-check-http-domain", "", "")),
+			Path:   new(h.stringOption(service, "health-check-http-path", "", "/")),
 		}
-		if codes := h.choice(service, "http-status-codes", "", ""); codes != "" {
+		if codes := h.stringOption(service, "http-status-codes", "", ""); codes != "" {
 			http.StatusCodes = strings.Split(codes, ",")
 		}
 

@@ -30,8 +30,8 @@ func (h *hetzner) balancer(ctx context.Context, service *corev1.Service) (*hclou
 	return found[0], nil
 }
 
-// choice is what a Service or the environment says about its load balancer.
-func (h *hetzner) choice(service *corev1.Service, annotation, variable, otherwise string) string {
+// stringOption is what a Service or the environment says about its load balancer.
+func (h *hetzner) stringOption(service *corev1.Service, annotation, variable, otherwise string) string {
 	for _, value := range []string{service.Annotations[annotationPrefix+annotation], h.env["HCLOUD_LOAD_BALANCERS_"+variable], otherwise} {
 		if value != "" {
 			return value
@@ -41,15 +41,15 @@ func (h *hetzner) choice(service *corev1.Service, annotation, variable, otherwis
 	return ""
 }
 
-func (h *hetzner) wish(service *corev1.Service, annotation, variable string) bool {
-	value, err := strconv.ParseBool(h.choice(service, annotation, variable, "false"))
+func (h *hetzner) boolOption(service *corev1.Service, annotation, variable string) bool {
+	value, err := strconv.ParseBool(h.stringOption(service, annotation, variable, "false"))
 
 	return err == nil && value
 }
 
 // GetLoadBalancerName is the name that a new load balancer gets.
 func (h *hetzner) GetLoadBalancerName(_ context.Context, _ string, service *corev1.Service) string {
-	return h.choice(service, "name", "", cloudprovider.DefaultLoadBalancerName(service))
+	return h.stringOption(service, "name", "", cloudprovider.DefaultLoadBalancerName(service))
 }
 
 // GetLoadBalancer returns the addresses of a Service's load balancer.
@@ -77,7 +77,7 @@ func (h *hetzner) EnsureLoadBalancer(ctx context.Context, cluster string, servic
 		return nil, err
 	}
 
-	if err := h.adjust(ctx, balancer, service); err != nil {
+	if err := h.syncAlgorithmAndRDNS(ctx, balancer, service); err != nil {
 		return nil, err
 	}
 
@@ -115,17 +115,17 @@ func (h *hetzner) EnsureLoadBalancerDeleted(ctx context.Context, _ string, servi
 }
 
 func (h *hetzner) create(ctx context.Context, name string, service *corev1.Service) (*hcloud.LoadBalancer, error) {
-	location := h.choice(service, "location", "LOCATION", "")
+	location := h.stringOption(service, "location", "LOCATION", "")
 	if location == "" {
 		return nil, fmt.Errorf("neither %slocation nor HCLOUD_LOAD_BALANCERS_LOCATION is set", annotationPrefix)
 	}
 
 	made, _, err := h.client.LoadBalancer.Create(ctx, hcloud.LoadBalancerCreateOpts{
 		Name:             name,
-		LoadBalancerType: &hcloud.LoadBalancerType{Name: h.choice(service, "type", "TYPE", "lb11")},
+		LoadBalancerType: &hcloud.LoadBalancerType{Name: h.stringOption(service, "type", "TYPE", "lb11")},
 		Location:         &hcloud.Location{Name: location},
 		Labels:           map[string]string{labelService: string(service.UID)},
-		PublicInterface:  new(!h.wish(service, "disable-public-network", "DISABLE_PUBLIC_NETWORK")),
+		PublicInterface:  new(!h.boolOption(service, "disable-public-network", "DISABLE_PUBLIC_NETWORK")),
 	})
 	if err != nil {
 		return nil, err
@@ -148,7 +148,7 @@ func (h *hetzner) attach(ctx context.Context, balancer *hcloud.LoadBalancer, ser
 
 	opts := hcloud.LoadBalancerAttachToNetworkOpts{Network: h.network}
 
-	if text := h.choice(service, "private-subnet-ip-range", "PRIVATE_SUBNET_IP_RANGE", ""); text != "" {
+	if text := h.stringOption(service, "private-subnet-ip-range", "PRIVATE_SUBNET_IP_RANGE", ""); text != "" {
 		_, subnet, err := net.ParseCIDR(text)
 		if err != nil {
 			return nil, err
@@ -199,7 +199,7 @@ func (h *hetzner) syncTargets(ctx context.Context, balancer *hcloud.LoadBalancer
 
 	for id := range wanted {
 		if err := await(ctx, h.client)(h.client.LoadBalancer.AddServerTarget(ctx, balancer, hcloud.LoadBalancerAddServerTargetOpts{
-			Server: &hcloud.Server{ID: id}, UsePrivateIP: new(h.wish(service, "use-private-ip", "USE_PRIVATE_IP")),
+			Server: &hcloud.Server{ID: id}, UsePrivateIP: new(h.boolOption(service, "use-private-ip", "USE_PRIVATE_IP")),
 		})); err != nil {
 			return err
 		}
@@ -209,25 +209,25 @@ func (h *hetzner) syncTargets(ctx context.Context, balancer *hcloud.LoadBalancer
 }
 
 func (h *hetzner) status(balancer *hcloud.LoadBalancer, service *corev1.Service) *corev1.LoadBalancerStatus {
-	if name := h.choice(service, "hostname", "", ""); name != "" {
+	if name := h.stringOption(service, "hostname", "", ""); name != "" {
 		return &corev1.LoadBalancerStatus{Ingress: []corev1.LoadBalancerIngress{{Hostname: name}}}
 	}
 
 	// Pods reach an address of a proxy through it, and others directly.
 	mode := corev1.LoadBalancerIPModeVIP
-	if h.wish(service, "uses-proxyprotocol", "USES_PROXYPROTOCOL") {
+	if h.boolOption(service, "uses-proxyprotocol", "USES_PROXYPROTOCOL") {
 		mode = corev1.LoadBalancerIPModeProxy
 	}
 
 	var addresses []net.IP
 	if balancer.PublicNet.Enabled {
 		addresses = append(addresses, balancer.PublicNet.IPv4.IP)
-		if !h.wish(service, "ipv6-disabled", "DISABLE_IPV6") {
+		if !h.boolOption(service, "ipv6-disabled", "DISABLE_IPV6") {
 			addresses = append(addresses, balancer.PublicNet.IPv6.IP)
 		}
 	}
 
-	if !h.wish(service, "disable-private-ingress", "DISABLE_PRIVATE_INGRESS") {
+	if !h.boolOption(service, "disable-private-ingress", "DISABLE_PRIVATE_INGRESS") {
 		for _, private := range balancer.PrivateNet {
 			addresses = append(addresses, private.IP)
 		}

@@ -44,11 +44,11 @@ func Run(ctx context.Context, access *rest.Config, client kubernetes.Interface, 
 		{"Cilium's operator", "operator-generic", nil, operator(access)},
 		{"certificate approver", "kubelet-serving-cert-approver", nil, runApprover},
 	}
-	running := make([]*play, len(applications))
+	running := make([]*appInstance, len(applications))
 
 	defer func() {
-		for _, one := range running {
-			one.stop()
+		for _, instance := range running {
+			instance.stop()
 		}
 	}()
 
@@ -74,35 +74,35 @@ func Run(ctx context.Context, access *rest.Config, client kubernetes.Interface, 
 	}
 }
 
-type play struct {
+type appInstance struct {
 	env    environment
 	cancel context.CancelFunc
 	done   chan struct{}
 }
 
-func start(ctx context.Context, app application, client kubernetes.Interface, env environment) *play {
+func start(ctx context.Context, app application, client kubernetes.Interface, env environment) *appInstance {
 	ctx, cancel := context.WithCancel(ctx)
-	one := &play{env: env, cancel: cancel, done: make(chan struct{})}
+	instance := &appInstance{env: env, cancel: cancel, done: make(chan struct{})}
 
 	go func() {
-		defer close(one.done)
+		defer close(instance.done)
 
 		if err := app.run(ctx, client, env); err != nil && ctx.Err() == nil {
 			log.Printf("%s: %s", app.name, err)
 		}
 	}()
 
-	return one
+	return instance
 }
 
-func (p *play) stop() {
+func (p *appInstance) stop() {
 	if p != nil {
 		p.cancel()
 		<-p.done
 	}
 }
 
-func (p *play) ended() bool {
+func (p *appInstance) ended() bool {
 	select {
 	case <-p.done:
 		return true
@@ -129,7 +129,7 @@ func (a application) find(ctx context.Context, client kubernetes.Interface, pods
 
 		for j := range pod.Spec.Containers {
 			container := &pod.Spec.Containers[j]
-			if !a.is(container.Image) {
+			if !a.matchesImage(container.Image) {
 				continue
 			}
 
@@ -138,7 +138,7 @@ func (a application) find(ctx context.Context, client kubernetes.Interface, pods
 				return nil, err
 			}
 
-			if a.complete(env) && reaches(ctx, client, pod, env) {
+			if a.hasRequiredEnv(env) && canReachAPI(ctx, client, pod, env) {
 				return env, nil
 			}
 		}
@@ -147,14 +147,14 @@ func (a application) find(ctx context.Context, client kubernetes.Interface, pods
 	return nil, nil
 }
 
-func (a application) is(image string) bool {
+func (a application) matchesImage(image string) bool {
 	name := image[strings.LastIndex(image, "/")+1:]
 	name, _, _ = strings.Cut(name, ":")
 
 	return name == a.image
 }
 
-func (a application) complete(env environment) bool {
+func (a application) hasRequiredEnv(env environment) bool {
 	for _, name := range a.needs {
 		if env[name] == "" {
 			return false
@@ -164,8 +164,8 @@ func (a application) complete(env environment) bool {
 	return true
 }
 
-// reaches tells whether a container gets to the Kubernetes API: through the service only where a CNI has made it work.
-func reaches(ctx context.Context, client kubernetes.Interface, pod *corev1.Pod, env environment) bool {
+// canReachAPI tells whether a container gets to the Kubernetes API: through the service only where a CNI has made it work.
+func canReachAPI(ctx context.Context, client kubernetes.Interface, pod *corev1.Pod, env environment) bool {
 	if env["KUBERNETES_SERVICE_HOST"] != "" {
 		return true
 	}

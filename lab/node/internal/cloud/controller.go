@@ -237,13 +237,13 @@ func (h *hetzner) ListRoutes(ctx context.Context, _ string) ([]*cloudprovider.Ro
 
 	routes := []*cloudprovider.Route{}
 
-	for _, one := range network.Routes {
+	for _, networkRoute := range network.Routes {
 		found := &cloudprovider.Route{
-			Name: one.Gateway.String() + "-" + one.Destination.String(), DestinationCIDR: one.Destination.String(), Blackhole: true,
+			Name: networkRoute.Gateway.String() + "-" + networkRoute.Destination.String(), DestinationCIDR: networkRoute.Destination.String(), Blackhole: true,
 		}
 
 		for _, server := range servers {
-			if private := server.PrivateNetFor(network); private != nil && private.IP.Equal(one.Gateway) {
+			if private := server.PrivateNetFor(network); private != nil && private.IP.Equal(networkRoute.Gateway) {
 				found.TargetNode, found.Blackhole = nodeName(server), false
 			}
 		}

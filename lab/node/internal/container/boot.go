@@ -38,11 +38,11 @@ type boot struct {
 	mu     sync.Mutex
 	killed bool
 	// ended by a button, the system comes back if it was the one for a restart.
-	again   bool
-	process *os.Process
-	space   *netns.Namespace
-	plugged int
-	serves  bool
+	shouldRestart bool
+	process       *os.Process
+	space         *netns.Namespace
+	nicCount      int
+	serves        bool
 }
 
 func (b *boot) servesKubernetes() bool {
@@ -69,7 +69,7 @@ func (b *boot) end(again bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	b.again = again
+	b.shouldRestart = again
 
 	if b.process != nil {
 		b.process.Signal(syscall.SIGTERM) //nolint:errcheck // it has ended
@@ -83,11 +83,11 @@ func (b *boot) run() {
 	m := b.machine
 
 	for {
-		signal, err := b.once()
+		signal, err := b.runOnce()
 
 		b.mu.Lock()
-		killed, again := b.killed, b.again
-		b.again = false
+		killed, again := b.killed, b.shouldRestart
+		b.shouldRestart = false
 		b.mu.Unlock()
 
 		switch {
@@ -111,8 +111,8 @@ func (b *boot) run() {
 	}
 }
 
-// once runs the system from its start to its end, and tells the signal that ended it.
-func (b *boot) once() (syscall.Signal, error) {
+// runOnce runs the system from its start to its end, and tells the signal that ended it.
+func (b *boot) runOnce() (syscall.Signal, error) {
 	m := b.machine
 	hw := m.Hardware()
 
@@ -211,7 +211,7 @@ func (b *boot) connect(ctx context.Context, process *os.Process, groups cgroups)
 	}
 
 	b.mu.Lock()
-	b.process, b.space, b.plugged = process, space, 0
+	b.process, b.space, b.nicCount = process, space, 0
 	killed := b.killed
 	b.mu.Unlock()
 
@@ -261,8 +261,8 @@ func (b *boot) plug() error {
 		return nil
 	}
 
-	count, err := b.machine.host.lan.connect(b.machine.Hardware(), b.space, b.plugged)
-	b.plugged = count
+	count, err := b.machine.host.lan.connect(b.machine.Hardware(), b.space, b.nicCount)
+	b.nicCount = count
 
 	return err
 }

@@ -112,8 +112,8 @@ func delegate(directory string) error {
 	return nil
 }
 
-// below are a directory and all in it, parents first.
-func below(directory string) []string {
+// subtree are a directory and all in it, parents first.
+func subtree(directory string) []string {
 	var all []string
 
 	filepath.WalkDir(directory, func(path string, entry fs.DirEntry, err error) error { //nolint:errcheck // gone is fine
@@ -161,7 +161,7 @@ func (c cgroups) remove() {
 		left := false
 
 		for _, directory := range c.directories {
-			all := below(directory)
+			all := subtree(directory)
 			for i := len(all) - 1; i >= 0; i-- {
 				if os.Remove(all[i]) != nil {
 					left = true

@@ -17,7 +17,7 @@ import (
 	"oxide.lab/node/internal/netns"
 )
 
-// lan is the networks between the servers: a router each, to which every server has a cable of its own. As at Hetzner, servers
+// lan is the networks between the servers: a router each, to which every server has a link of its own. As at Hetzner, servers
 // are no neighbours. Nothing outside can be reached.
 type lan struct {
 	mu      sync.Mutex
@@ -30,26 +30,26 @@ type router struct {
 	links *netlink.Handle
 }
 
-// cable is a network card of a server, and where it leads.
-type cable struct {
+// nic is a network card of a server, and where it leads.
+type nic struct {
 	network string
 	gateway netip.Addr
 	address netip.Addr
 	mac     string
 	mtu     int
-	// beyond is what else is reached over the gateway.
-	beyond netip.Prefix
+	// route is what else is reached over the gateway.
+	route netip.Prefix
 }
 
-var everywhere = netip.MustParsePrefix("0.0.0.0/0")
+var defaultRoute = netip.MustParsePrefix("0.0.0.0/0")
 
-// cables are a server's, the public one first.
-func cables(server hardware.Server) ([]cable, error) {
-	var found []cable
+// nics returns a server's network cards, the public one first.
+func nics(server hardware.Server) ([]nic, error) {
+	var ifaces []nic
 
 	if server.Public().IsValid() {
-		found = append(found, cable{
-			network: "public", gateway: netip.MustParseAddr("172.31.1.1"), mtu: 1500, beyond: everywhere,
+		ifaces = append(ifaces, nic{
+			network: "public", gateway: netip.MustParseAddr("172.31.1.1"), mtu: 1500, route: defaultRoute,
 			// People reach the server at an address of this computer, which means nothing here.
 			address: netip.AddrFrom4([4]byte{198, 18, byte(server.ID >> 8), byte(server.ID)}),
 		})
@@ -66,85 +66,85 @@ func cables(server hardware.Server) ([]cable, error) {
 			return nil, err
 		}
 
-		one := cable{
+		privateNIC := nic{
 			network: fmt.Sprint(private.NetworkID), gateway: whole.Masked().Addr().Next(), address: own, mac: private.MAC, mtu: 1450,
-			beyond: whole.Masked(),
+			route: whole.Masked(),
 		}
-		if len(found) == 0 {
-			one.beyond = everywhere
+		if len(ifaces) == 0 {
+			privateNIC.route = defaultRoute
 		}
 
-		found = append(found, one)
+		ifaces = append(ifaces, privateNIC)
 	}
 
-	return found, nil
+	return ifaces, nil
 }
 
 // connect puts a server's cards into its namespace, eth0 and following, with what Hetzner's DHCP would say. It leaves out the first
 // ones that are there already, and returns how many there are then.
-func (l *lan) connect(server hardware.Server, space *netns.Namespace, there int) (int, error) {
+func (l *lan) connect(server hardware.Server, space *netns.Namespace, existing int) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
 	links, err := netlink.NewHandleAt(vishns.NsHandle(space.Handle()))
 	if err != nil {
-		return there, err
+		return existing, err
 	}
 	defer links.Close()
 
 	if err := up(links, "lo"); err != nil {
-		return there, err
+		return existing, err
 	}
 
-	wires, err := cables(server)
+	ifaces, err := nics(server)
 	if err != nil {
-		return there, err
+		return existing, err
 	}
 
-	for ; there < len(wires); there++ {
-		wire, card := wires[there], fmt.Sprintf("eth%d", there)
+	for ; existing < len(ifaces); existing++ {
+		iface, card := ifaces[existing], fmt.Sprintf("eth%d", existing)
 
-		router, err := l.router(wire)
+		router, err := l.router(iface)
 		if err != nil {
-			return there, err
+			return existing, err
 		}
 
-		if err := router.plug(fmt.Sprintf("server%d", server.ID), wire, space, card); err != nil {
-			return there, fmt.Errorf("%s: %w", card, err)
+		if err := router.plug(fmt.Sprintf("server%d", server.ID), iface, space, card); err != nil {
+			return existing, fmt.Errorf("%s: %w", card, err)
 		}
 
-		if err := configure(links, card, wire); err != nil {
-			return there, fmt.Errorf("%s: %w", card, err)
+		if err := configure(links, card, iface); err != nil {
+			return existing, fmt.Errorf("%s: %w", card, err)
 		}
 	}
 
-	return there, nil
+	return existing, nil
 }
 
 // dial connects to a port of a server the way that others do: over its last network, which is the private one if it has any.
 func (l *lan) dial(ctx context.Context, server hardware.Server, port int) (net.Conn, error) {
-	wires, err := cables(server)
-	if err != nil || len(wires) == 0 {
+	ifaces, err := nics(server)
+	if err != nil || len(ifaces) == 0 {
 		return nil, errors.Join(err, errors.New("the server has no network"))
 	}
 
-	wire := wires[len(wires)-1]
+	iface := ifaces[len(ifaces)-1]
 
 	l.mu.Lock()
-	router := l.routers[wire.network]
+	router := l.routers[iface.network]
 	l.mu.Unlock()
 
 	if router == nil {
 		return nil, errors.New("the server has never run")
 	}
 
-	return router.Dial(ctx, fabric.JoinPort(wire.address.String(), port))
+	return router.Dial(ctx, fabric.JoinPort(iface.address.String(), port))
 }
 
-// router is the one of a cable's network.
-func (l *lan) router(wire cable) (*router, error) {
-	if found := l.routers[wire.network]; found != nil {
-		return found, nil
+// router returns the router of a NIC's network.
+func (l *lan) router(iface nic) (*router, error) {
+	if ifaces := l.routers[iface.network]; ifaces != nil {
+		return ifaces, nil
 	}
 
 	space, err := netns.New()
@@ -166,7 +166,7 @@ func (l *lan) router(wire cable) (*router, error) {
 		return nil, err
 	}
 
-	if err := links.AddrAdd(own, &netlink.Addr{IPNet: single(wire.gateway)}); err != nil {
+	if err := links.AddrAdd(own, &netlink.Addr{IPNet: hostPrefix(iface.gateway)}); err != nil {
 		return nil, err
 	}
 
@@ -174,24 +174,24 @@ func (l *lan) router(wire cable) (*router, error) {
 		l.routers = map[string]*router{}
 	}
 
-	l.routers[wire.network] = &router{space, links}
+	l.routers[iface.network] = &router{space, links}
 
-	return l.routers[wire.network], space.Do(func() error { return os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0o600) })
+	return l.routers[iface.network], space.Do(func() error { return os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0o600) })
 }
 
-// plug lays a cable from the router to a new card in a server's namespace.
-func (r *router) plug(name string, wire cable, space *netns.Namespace, card string) error {
-	// The cable of an earlier boot goes with its namespace, but not at once.
+// plug adds a veth pair from the router to a new card in a server's namespace.
+func (r *router) plug(name string, iface nic, space *netns.Namespace, card string) error {
+	// The veth pair of an earlier boot goes with its namespace, but not at once.
 	if old, err := r.links.LinkByName(name); err == nil {
 		if err := r.links.LinkDel(old); err != nil {
 			return err
 		}
 	}
 
-	mac, _ := net.ParseMAC(wire.mac)
+	mac, _ := net.ParseMAC(iface.mac)
 
 	if err := r.links.LinkAdd(&netlink.Veth{
-		LinkAttrs: netlink.LinkAttrs{Name: name, MTU: wire.mtu}, PeerName: card, PeerHardwareAddr: mac, PeerNamespace: netlink.NsFd(space.Handle()),
+		LinkAttrs: netlink.LinkAttrs{Name: name, MTU: iface.mtu}, PeerName: card, PeerHardwareAddr: mac, PeerNamespace: netlink.NsFd(space.Handle()),
 	}); err != nil {
 		return err
 	}
@@ -205,16 +205,16 @@ func (r *router) plug(name string, wire cable, space *netns.Namespace, card stri
 		return err
 	}
 
-	return r.links.RouteReplace(&netlink.Route{LinkIndex: end.Attrs().Index, Dst: single(wire.address), Scope: netlink.SCOPE_LINK})
+	return r.links.RouteReplace(&netlink.Route{LinkIndex: end.Attrs().Index, Dst: hostPrefix(iface.address), Scope: netlink.SCOPE_LINK})
 }
 
-func configure(links *netlink.Handle, name string, wire cable) error {
+func configure(links *netlink.Handle, name string, iface nic) error {
 	card, err := links.LinkByName(name)
 	if err != nil {
 		return err
 	}
 
-	if err := links.AddrAdd(card, &netlink.Addr{IPNet: single(wire.address)}); err != nil {
+	if err := links.AddrAdd(card, &netlink.Addr{IPNet: hostPrefix(iface.address)}); err != nil {
 		return err
 	}
 
@@ -223,16 +223,16 @@ func configure(links *netlink.Handle, name string, wire cable) error {
 	}
 
 	index := card.Attrs().Index
-	if err := links.RouteAdd(&netlink.Route{LinkIndex: index, Dst: single(wire.gateway), Scope: netlink.SCOPE_LINK}); err != nil {
+	if err := links.RouteAdd(&netlink.Route{LinkIndex: index, Dst: hostPrefix(iface.gateway), Scope: netlink.SCOPE_LINK}); err != nil {
 		return err
 	}
 
-	if err := links.RouteAdd(&netlink.Route{LinkIndex: index, Dst: ipNet(wire.beyond), Gw: wire.gateway.AsSlice()}); err != nil {
+	if err := links.RouteAdd(&netlink.Route{LinkIndex: index, Dst: ipNet(iface.route), Gw: iface.gateway.AsSlice()}); err != nil {
 		return err
 	}
 
 	// Cilium takes a virtual card for a node's only if it has a default route, even if there is a better one.
-	return links.RouteAdd(&netlink.Route{LinkIndex: index, Dst: ipNet(everywhere), Gw: wire.gateway.AsSlice(), Priority: 1<<16 + index})
+	return links.RouteAdd(&netlink.Route{LinkIndex: index, Dst: ipNet(defaultRoute), Gw: iface.gateway.AsSlice(), Priority: 1<<16 + index})
 }
 
 func up(links *netlink.Handle, name string) error {
@@ -244,7 +244,7 @@ func up(links *netlink.Handle, name string) error {
 	return links.LinkSetUp(link)
 }
 
-func single(addr netip.Addr) *net.IPNet { return ipNet(netip.PrefixFrom(addr, addr.BitLen())) }
+func hostPrefix(addr netip.Addr) *net.IPNet { return ipNet(netip.PrefixFrom(addr, addr.BitLen())) }
 
 func ipNet(prefix netip.Prefix) *net.IPNet {
 	return &net.IPNet{IP: prefix.Addr().AsSlice(), Mask: net.CIDRMask(prefix.Bits(), prefix.Addr().BitLen())}

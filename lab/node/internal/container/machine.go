@@ -116,7 +116,7 @@ func (m *Machine) set(power string) error {
 	m.power.Lock()
 	defer m.power.Unlock()
 
-	m.Switch(power)
+	m.SetPower(power)
 
 	if power == hardware.On {
 		m.turnOn()
@@ -203,8 +203,8 @@ func (m *Machine) Reset() error {
 	return m.set(hardware.On)
 }
 
-// Press presses a button that the system hears: what ends it for good, or for a moment.
-func (m *Machine) Press(reboot bool) {
+// PressPowerButton presses a button that the system hears: what ends it for good, or for a moment.
+func (m *Machine) PressPowerButton(reboot bool) {
 	if boot := m.running(); boot != nil {
 		boot.end(reboot)
 	}

@@ -31,8 +31,8 @@ type Machine interface {
 	PowerOn() error
 	PowerOff() error
 	Reset() error
-	// Press presses a button that the system hears, for a restart or to turn the server off.
-	Press(restart bool)
+	// PressPowerButton presses a button that the system hears, for a restart or to turn the server off.
+	PressPowerButton(restart bool)
 	// Die ends everything on it while its switch stays on.
 	Die()
 	// Halt ends the system without touching the switch.

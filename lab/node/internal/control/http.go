@@ -29,7 +29,7 @@ func (f *Fleet) Handler() http.Handler {
 	mux.HandleFunc("GET /events", f.events)
 	mux.HandleFunc("PUT /servers/{id}", f.declare)
 	mux.HandleFunc("DELETE /servers/{id}", f.remove)
-	mux.HandleFunc("POST /servers/{id}/actions/{action}", f.withMachine(act))
+	mux.HandleFunc("POST /servers/{id}/actions/{action}", f.withMachine(powerAction))
 	mux.HandleFunc("GET /load_balancers", func(w http.ResponseWriter, _ *http.Request) { reply(w, f.balancers.Statuses()) })
 	mux.HandleFunc("PUT /load_balancers/{id}", f.declareBalancer)
 	mux.HandleFunc("DELETE /load_balancers/{id}", f.removeBalancer)
@@ -154,8 +154,8 @@ func (f *Fleet) remove(w http.ResponseWriter, r *http.Request) {
 	reply(w, map[string]string{})
 }
 
-// act presses a server's buttons: hard ones act at once, ACPI ones ask the system.
-func act(w http.ResponseWriter, r *http.Request, m Machine) {
+// powerAction presses a server's buttons: hard ones act at once, ACPI ones ask the system.
+func powerAction(w http.ResponseWriter, r *http.Request, m Machine) {
 	var err error
 
 	switch action := r.PathValue("action"); action {
@@ -166,7 +166,7 @@ func act(w http.ResponseWriter, r *http.Request, m Machine) {
 	case "reset":
 		err = m.Reset()
 	case "reboot", "shutdown":
-		m.Press(action == "reboot")
+		m.PressPowerButton(action == "reboot")
 	default:
 		refuse(w, http.StatusNotFound, "no action %q", action)
 

@@ -59,7 +59,7 @@ func (v *VPN) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 
 	// A client may have sent its first bytes along with the request.
-	kwok.Pipe(context.Background(), &early{conn, buffered.Reader}, upstream)
+	kwok.Pipe(context.Background(), &bufferedConn{conn, buffered.Reader}, upstream)
 }
 
 func (v *VPN) dial(ctx context.Context, r *http.Request) (net.Conn, error) {
@@ -89,7 +89,7 @@ func (v *VPN) dial(ctx context.Context, r *http.Request) (net.Conn, error) {
 		return nil, err
 	}
 
-	from, err := v.Fabric.Inside(network, addr)
+	from, err := v.Fabric.PeerInNetwork(network, addr)
 	if err != nil {
 		return nil, err
 	}
@@ -135,11 +135,11 @@ func namedNetwork(authorization string) (int, error) {
 	return network, nil
 }
 
-// early reads what was buffered before the connection itself.
-type early struct {
+// bufferedConn reads what was buffered before the connection itself.
+type bufferedConn struct {
 	net.Conn
 
 	reader io.Reader
 }
 
-func (e *early) Read(data []byte) (int, error) { return e.reader.Read(data) }
+func (e *bufferedConn) Read(data []byte) (int, error) { return e.reader.Read(data) }

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestAComponentSaysThatItsVersionIsBeingInstalled(t *testing.T) {
+func TestWaitingReportsAKubernetesInstallInProgress(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "v1.35.4", APIServer)
 	gate := path + ".gate"
 	// As the lab's own script: it puts the program in its place.

@@ -95,7 +95,7 @@ func (r *Runner) Apply(commands []Command) {
 		next := &component{command: command, cancel: cancel, done: make(chan struct{})}
 		r.running[command.Component] = next
 
-		go r.keep(ctx, next)
+		go r.supervise(ctx, next)
 	}
 
 	for name, current := range r.running {
@@ -122,8 +122,8 @@ func (r *Runner) Stop() {
 	}
 }
 
-// keep runs a component until it is stopped, and restarts it with the kubelet's back-off.
-func (r *Runner) keep(ctx context.Context, c *component) {
+// supervise runs a component until it is stopped, and restarts it with the kubelet's back-off.
+func (r *Runner) supervise(ctx context.Context, c *component) {
 	name := c.command.Component
 
 	defer close(c.done)

@@ -76,7 +76,7 @@ func (f *Fabric) Dial(ctx context.Context, from hardware.Server, to netip.Addr, 
 		return balancer.Dial(ctx, sender(from), port)
 	}
 
-	if from.ID == 0 && f.foreign(to) {
+	if from.ID == 0 && f.isNonLabLocalAddr(to) {
 		return (&net.Dialer{}).DialContext(ctx, "tcp", netip.AddrPortFrom(to, uint16(port)).String())
 	}
 
@@ -103,16 +103,16 @@ func sender(from hardware.Server) netip.Addr {
 	return netip.IPv4Unspecified()
 }
 
-// foreign tells whether an address belongs to this computer but not to the lab: a test's own server.
-func (f *Fabric) foreign(addr netip.Addr) bool {
+// isNonLabLocalAddr tells whether an address belongs to this computer but not to the lab: a test's own server.
+func (f *Fabric) isNonLabLocalAddr(addr netip.Addr) bool {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 
 	return addr.IsLoopback() && f.owner(addr) == nil
 }
 
-// Inside is somebody in the network that holds a private address, or the reason why nobody can be.
-func (f *Fabric) Inside(network int, to netip.Addr) (hardware.Server, error) {
+// PeerInNetwork is somebody in the network that holds a private address, or the reason why nobody can be.
+func (f *Fabric) PeerInNetwork(network int, to netip.Addr) (hardware.Server, error) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 

@@ -65,9 +65,9 @@ func (k *Kubelet) watchPods(ctx context.Context, source cache.ListerWatcher) {
 	})
 }
 
-// untilAnswered asks an API server that is away again each half second. client-go waits for up to a minute, and a node can be
+// retryWhileUnreachable asks an API server that is away again each half second. client-go waits for up to a minute, and a node can be
 // cordoned and go down within that time.
-func untilAnswered[T any](ask func(context.Context, metav1.ListOptions) (T, error)) func(context.Context, metav1.ListOptions) (T, error) {
+func retryWhileUnreachable[T any](ask func(context.Context, metav1.ListOptions) (T, error)) func(context.Context, metav1.ListOptions) (T, error) {
 	return func(ctx context.Context, options metav1.ListOptions) (T, error) {
 		for {
 			found, err := ask(ctx, options)
@@ -85,8 +85,8 @@ func untilAnswered[T any](ask func(context.Context, metav1.ListOptions) (T, erro
 }
 
 func (k *Kubelet) watchNode(ctx context.Context, source *cache.ListWatch) {
-	source.ListWithContextFunc = untilAnswered(source.ListWithContextFunc)
-	source.WatchFuncWithContext = untilAnswered(source.WatchFuncWithContext)
+	source.ListWithContextFunc = retryWhileUnreachable(source.ListWithContextFunc)
+	source.WatchFuncWithContext = retryWhileUnreachable(source.WatchFuncWithContext)
 
 	k.follow(ctx, source, &corev1.Node{}, func(before, after any) {
 		old, _ := before.(*corev1.Node)

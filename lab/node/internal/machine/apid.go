@@ -229,9 +229,9 @@ func (b *Boot) runAPI(ctx context.Context) {
 		}
 
 		if err != nil {
-			b.waitsFor("apid", err.Error())
+			b.setWaitReason("apid", err.Error())
 		} else {
-			b.waitsFor("apid", "")
+			b.setWaitReason("apid", "")
 		}
 
 		if !b.waitOn(ctx, change, 3*time.Second) {
@@ -242,7 +242,7 @@ func (b *Boot) runAPI(ctx context.Context) {
 
 func (b *Boot) serve() {
 	if err := b.api.Serve(); err != nil {
-		b.waitsFor("apid", err.Error())
+		b.setWaitReason("apid", err.Error())
 
 		return
 	}

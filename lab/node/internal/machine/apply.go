@@ -132,7 +132,7 @@ func (b *Boot) apply(ctx context.Context, request *machineapi.ApplyConfiguration
 		}, func() {}, nil
 	}
 
-	note, then, err := b.take(request, mode, cfg)
+	note, then, err := b.activateConfig(request, mode, cfg)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -140,15 +140,15 @@ func (b *Boot) apply(ctx context.Context, request *machineapi.ApplyConfiguration
 	return &machineapi.ApplyConfiguration{Mode: mode, Warnings: warnings, ModeDetails: details + note + reason}, then, nil
 }
 
-// take puts an accepted config into force in the given mode.
-func (b *Boot) take(request *machineapi.ApplyConfigurationRequest, mode machineapi.ApplyConfigurationRequest_Mode, cfg config.Provider) (note string, then func(), err error) {
+// activateConfig puts an accepted config into force in the given mode.
+func (b *Boot) activateConfig(request *machineapi.ApplyConfigurationRequest, mode machineapi.ApplyConfigurationRequest_Mode, cfg config.Provider) (note string, then func(), err error) {
 	if mode == machineapi.ApplyConfigurationRequest_TRY {
 		timeout := defaultTryTimeout
 		if request.TryModeTimeout != nil {
 			timeout = request.TryModeTimeout.AsDuration()
 		}
 
-		b.try(timeout)
+		b.scheduleRollback(timeout)
 
 		return "\nThe config is applied in 'try' mode and will be automatically reverted back in " + timeout.String(),
 			func() { b.setConfig(cfg, request.Data) }, nil
@@ -185,8 +185,8 @@ func (b *Boot) leaveMaintenance() {
 	}
 }
 
-// try takes the current config back after a time unless another one is applied.
-func (b *Boot) try(timeout time.Duration) {
+// scheduleRollback takes the current config back after a time unless another one is applied.
+func (b *Boot) scheduleRollback(timeout time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 

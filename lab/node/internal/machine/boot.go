@@ -353,5 +353,5 @@ func (b *Boot) RestartKubelet() {
 	b.changed.Notify()
 }
 
-// Answers tells whether the system listens to its power buttons.
-func (b *Boot) Answers() bool { return b.State != nil && b.ctx.Err() == nil }
+// HandlesPowerButton tells whether the system listens to its power buttons.
+func (b *Boot) HandlesPowerButton() bool { return b.State != nil && b.ctx.Err() == nil }

@@ -93,9 +93,9 @@ func (c *Clusters) planes() map[plane]config.Provider {
 	found := map[plane]config.Provider{}
 
 	for _, host := range c.env.Fabric.Hosts() {
-		if one, may := host.(plane); may {
-			if cfg := one.Plane(); cfg != nil {
-				found[one] = cfg
+		if controlPlane, ok := host.(plane); ok {
+			if cfg := controlPlane.Plane(); cfg != nil {
+				found[controlPlane] = cfg
 			}
 		}
 	}
@@ -112,9 +112,9 @@ func (c *Clusters) reconcile(ctx context.Context) {
 	wanted := map[string]config.Provider{}
 	proxies := map[string]string{}
 
-	for one, cfg := range c.planes() {
+	for controlPlane, cfg := range c.planes() {
 		wanted[issuerKey(cfg)] = cfg
-		proxies[issuerKey(cfg)] = c.proxy(one.Hardware())
+		proxies[issuerKey(cfg)] = c.proxy(controlPlane.Hardware())
 	}
 
 	c.stopExcept(wanted)
@@ -230,12 +230,12 @@ func (c *Clusters) stopExcept(wanted map[string]config.Provider) {
 func (c *Clusters) dial(ctx context.Context, key string) (net.Conn, error) {
 	failure := errors.New("no live API server")
 
-	for one, cfg := range c.planes() {
+	for controlPlane, cfg := range c.planes() {
 		if issuerKey(cfg) != key {
 			continue
 		}
 
-		conn, err := one.Dial(ctx, fabric.PortKubernetes)
+		conn, err := controlPlane.Dial(ctx, fabric.PortKubernetes)
 		if err == nil {
 			return conn, nil
 		}

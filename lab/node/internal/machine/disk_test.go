@@ -7,7 +7,7 @@ import (
 	"oxide.lab/node/internal/hardware"
 )
 
-func TestEverybodySeesTheSameSystemOnANewDisk(t *testing.T) {
+func TestConcurrentReadsOfANewDiskGetTheSameNodeID(t *testing.T) {
 	for range 50 {
 		disk := Disk{t.TempDir()}
 
@@ -27,8 +27,8 @@ func TestEverybodySeesTheSameSystemOnANewDisk(t *testing.T) {
 
 		group.Wait()
 
-		for _, one := range seen {
-			if one.NodeID != seen[0].NodeID {
+		for _, installed := range seen {
+			if installed.NodeID != seen[0].NodeID {
 				t.Fatal("two identities on one disk")
 			}
 		}

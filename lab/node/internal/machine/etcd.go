@@ -145,7 +145,7 @@ func (b *Boot) runEtcd(ctx context.Context) {
 
 		learner, p, err := b.startEtcd(ctx)
 		if err != nil {
-			b.waitsFor("etcd", err.Error())
+			b.setWaitReason("etcd", err.Error())
 
 			if !b.waitOn(ctx, change, 3*time.Second) {
 				return
@@ -154,7 +154,7 @@ func (b *Boot) runEtcd(ctx context.Context) {
 			continue
 		}
 
-		b.waitsFor("etcd", "")
+		b.setWaitReason("etcd", "")
 		b.etcd.set(p)
 		b.Services.Set("etcd", ServiceRunning, started("etcd", p.Pid()))
 		b.machine.Note("etcd", "member started")
@@ -173,7 +173,7 @@ func (b *Boot) runEtcd(ctx context.Context) {
 			b.etcd.set(nil)
 
 			if !b.EtcdLeft() {
-				b.waitsFor("etcd", fmt.Sprintf("etcd ended: %v", p.Err()))
+				b.setWaitReason("etcd", fmt.Sprintf("etcd ended: %v", p.Err()))
 				b.Services.Set("etcd", ServiceWaiting, "Error running etcd, going to restart forever: "+fmt.Sprint(p.Err()))
 			}
 		case <-ctx.Done():
@@ -320,7 +320,7 @@ func (b *Boot) DropEtcd() error {
 	b.etcd.halt()
 	b.Services.Set("etcd", ServiceFinished, "Service finished successfully")
 	b.machine.Note(EventEtcdLeave, "the member has left and its data is removed")
-	b.waitsFor("etcd", "")
+	b.setWaitReason("etcd", "")
 
 	return os.RemoveAll(b.Etcd().DataDir)
 }

@@ -45,18 +45,18 @@ type etcdCluster struct {
 	Target semver.Version `json:"target"`
 }
 
-func (c etcdCluster) isGoingBack() bool { return c.Target.Major != 0 }
+func (c etcdCluster) isDowngrading() bool { return c.Target.Major != 0 }
 
-// followed is the record once the cluster has followed its members.
-func (c etcdCluster) followed(oldest, newest semver.Version) etcdCluster {
+// withMemberVersions is the record once the cluster has followed its members.
+func (c etcdCluster) withMemberVersions(oldest, newest semver.Version) etcdCluster {
 	next := c
 
 	switch {
-	case c.isGoingBack() && !c.Version.EQ(c.Target):
+	case c.isDowngrading() && !c.Version.EQ(c.Target):
 		next.Version = c.Target
-	case c.isGoingBack() && newest.EQ(c.Target):
+	case c.isDowngrading() && newest.EQ(c.Target):
 		next.Target = semver.Version{}
-	case !c.isGoingBack() && c.Version.LT(oldest):
+	case !c.isDowngrading() && c.Version.LT(oldest):
 		next.Version = oldest
 	default:
 		return c
@@ -145,7 +145,7 @@ func (b *Boot) mayStartEtcd() error {
 		if known := b.etcdCluster(); minorOf(own).LT(known.Version) {
 			return b.refuseEtcdData(known.Version)
 		}
-	} else if known := newestRecord(others); len(others) > 0 && (known.isGoingBack() || minorOf(own).LT(known.Version)) {
+	} else if known := newestRecord(others); len(others) > 0 && (known.isDowngrading() || minorOf(own).LT(known.Version)) {
 		return errIncompatible
 	}
 
@@ -208,7 +208,7 @@ func (b *Boot) followEtcdVersion(ctx context.Context) {
 	known := newestRecord(members)
 
 	// Without an answer of every member nothing changes.
-	if next := known.followed(oldest, newest); next.Revision != known.Revision && b.countsEtcdMembers(ctx) == len(members) {
+	if next := known.withMemberVersions(oldest, newest); next.Revision != known.Revision && b.countsEtcdMembers(ctx) == len(members) {
 		known = next
 	}
 
@@ -271,7 +271,7 @@ func (b *Boot) DowngradeEtcd(ctx context.Context, action clientv3.DowngradeActio
 
 	if action == clientv3.DowngradeCancel {
 		// etcd only logs why it has cancelled nothing.
-		if !hasQuorum || !known.isGoingBack() {
+		if !hasQuorum || !known.isDowngrading() {
 			return answer, nil
 		}
 
@@ -285,7 +285,7 @@ func (b *Boot) DowngradeEtcd(ctx context.Context, action clientv3.DowngradeActio
 		switch {
 		case target.Major != known.Version.Major || target.Minor+1 != known.Version.Minor:
 			return "", rpctypes.ErrInvalidDowngradeTargetVersion
-		case known.isGoingBack():
+		case known.isDowngrading():
 			return "", rpctypes.ErrDowngradeInProcess
 		case action == clientv3.DowngradeValidate:
 			return answer, nil

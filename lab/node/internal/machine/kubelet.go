@@ -58,7 +58,7 @@ func (b *Boot) runKubelet(ctx context.Context) {
 		switch {
 		case err != nil:
 			b.Services.Set("kubelet", ServiceWaiting, "Waiting for node IP")
-			b.waitsFor("kubelet", err.Error())
+			b.setWaitReason("kubelet", err.Error())
 		case key != current:
 			if err := b.pullFor("kubelet", b.Config().K8sKubeletConfig().Image()); err != nil {
 				end()
@@ -69,13 +69,13 @@ func (b *Boot) runKubelet(ctx context.Context) {
 					// Nothing but another start changes that.
 					current = key
 
-					b.waitsFor("kubelet", err.Error())
+					b.setWaitReason("kubelet", err.Error())
 
 					break
 				}
 
 				b.Services.Set("kubelet", ServicePreparing, "Running pre state")
-				b.waitsFor("kubelet", err.Error())
+				b.setWaitReason("kubelet", err.Error())
 
 				retry = time.After(pullInterval)
 
@@ -221,7 +221,7 @@ func (b *Boot) newKubelet() *kubelet.Kubelet {
 	k.Pull = b.Pull
 	k.PodTime = b.env.PodTime
 	k.Observe = func(event, detail string) { b.machine.Note(event, "%s", detail) }
-	k.ReportSpec = func(message string) { b.waitsFor("k8s.NodeApplyController", message) }
+	k.ReportSpec = func(message string) { b.setWaitReason("k8s.NodeApplyController", message) }
 	k.Report = func(healthy bool, message string) {
 		if healthy {
 			b.mu.Lock()
@@ -236,7 +236,7 @@ func (b *Boot) newKubelet() *kubelet.Kubelet {
 			message = ""
 		}
 
-		b.waitsFor("kubelet", message)
+		b.setWaitReason("kubelet", message)
 	}
 
 	return k

@@ -198,12 +198,12 @@ func (m *Machine) PowerOff() error { return m.setPower(hardware.Off, true) }
 // Reset pulls the plug and puts it in again.
 func (m *Machine) Reset() error { return m.Restart(true, "") }
 
-// Press presses a button that the system hears, for a restart or to turn the server off.
-func (m *Machine) Press(restart bool) {
+// PressPowerButton presses a button that the system hears, for a restart or to turn the server off.
+func (m *Machine) PressPowerButton(restart bool) {
 	boot := m.Boot()
 
 	switch {
-	case boot == nil || !boot.Answers():
+	case boot == nil || !boot.HandlesPowerButton():
 	case restart:
 		boot.Reboot(uuid.NewString(), false)
 	default:
@@ -227,7 +227,7 @@ func (m *Machine) Restart(hard bool, cause string) error {
 		time.Sleep(restartTime)
 	}
 
-	m.Switch(hardware.On)
+	m.SetPower(hardware.On)
 	m.turnOn()
 
 	return m.Save()
@@ -237,7 +237,7 @@ func (m *Machine) setPower(power string, hard bool) error {
 	m.power.Lock()
 	defer m.power.Unlock()
 
-	m.Switch(power)
+	m.SetPower(power)
 
 	if power == hardware.On {
 		m.turnOn()

@@ -26,7 +26,7 @@ func (b *Boot) publishManifests(ctx context.Context) {
 			b.plane.manifests.Store(&current)
 
 			if err != nil {
-				b.waitsFor("extra manifests", err.Error())
+				b.setWaitReason("extra manifests", err.Error())
 
 				if !pause(ctx, manifestRetry) {
 					return
@@ -36,7 +36,7 @@ func (b *Boot) publishManifests(ctx context.Context) {
 			}
 
 			b.dropManifestsExcept(ctx, current)
-			b.waitsFor("extra manifests", "")
+			b.setWaitReason("extra manifests", "")
 
 			loaded = fingerprint
 		}

@@ -11,9 +11,9 @@ import (
 // keptKernelLines is how many lines `talosctl dmesg` shows.
 const keptKernelLines = 1000
 
-// waitsFor records why a part of the node does not get on; an empty reason means that it does. The reasons are the
+// setWaitReason records why a part of the node does not get on; an empty reason means that it does. The reasons are the
 // server's message in the control API.
-func (b *Boot) waitsFor(part, reason string) {
+func (b *Boot) setWaitReason(part, reason string) {
 	b.mu.Lock()
 
 	if b.waiting[part] == reason {

@@ -117,7 +117,7 @@ func (b *Boot) routes(port int) ([]*Machine, error) {
 		return nil, err
 	}
 
-	addrs, failure := b.behind(addrs)
+	addrs, failure := b.expandBalancers(addrs)
 
 	var machines []*Machine
 
@@ -143,9 +143,9 @@ func (b *Boot) routes(port int) ([]*Machine, error) {
 	return machines, nil
 }
 
-// behind replaces load balancers by the control planes that the Kubernetes API behind them names; the reason if one
+// expandBalancers replaces load balancers by the control planes that the Kubernetes API behind them names; the reason if one
 // cannot be asked.
-func (b *Boot) behind(addrs []netip.Addr) (found []netip.Addr, failure error) {
+func (b *Boot) expandBalancers(addrs []netip.Addr) (found []netip.Addr, failure error) {
 	for _, addr := range addrs {
 		if b.env.Fabric.BalancerAt(b.machine.Hardware(), addr) == nil {
 			found = append(found, addr)

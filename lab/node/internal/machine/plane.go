@@ -71,11 +71,11 @@ func (b *Boot) setStatus(component string, status controlplane.Status) {
 
 	switch {
 	case status.PullError != nil:
-		b.waitsFor(component, status.PullError.Error())
+		b.setWaitReason(component, status.PullError.Error())
 	case status.BackOff > 0:
-		b.waitsFor(component, fmt.Sprintf("exit status %d", status.LastExit.Code))
+		b.setWaitReason(component, fmt.Sprintf("exit status %d", status.LastExit.Code))
 	default:
-		b.waitsFor(component, "")
+		b.setWaitReason(component, "")
 	}
 
 	b.changed.Notify()
@@ -104,9 +104,9 @@ func (b *Boot) runPlane(ctx context.Context) {
 			applied = ""
 		case hasKubelet && (applied != "" || etcd.Healthy) && applied != fingerprint:
 			if err := b.applyPlane(runner); err != nil {
-				b.waitsFor("static pods", err.Error())
+				b.setWaitReason("static pods", err.Error())
 			} else {
-				b.waitsFor("static pods", "")
+				b.setWaitReason("static pods", "")
 
 				applied = fingerprint
 			}
@@ -256,7 +256,7 @@ func (b *Boot) checkPlane(ctx context.Context) {
 			var err error
 
 			if access, err = b.adminAccess(); err != nil {
-				b.waitsFor("static pods", err.Error())
+				b.setWaitReason("static pods", err.Error())
 
 				return
 			}
@@ -306,9 +306,9 @@ func (b *Boot) checkPlane(ctx context.Context) {
 		case ctx.Err() != nil:
 			return
 		case err != nil:
-			b.waitsFor("manifests", err.Error())
+			b.setWaitReason("manifests", err.Error())
 		default:
-			b.waitsFor("manifests", "")
+			b.setWaitReason("manifests", "")
 		}
 
 		// A ready server is looked at less often.
@@ -355,7 +355,7 @@ func (b *Boot) proxyKubernetes(ctx context.Context) {
 		if listener == nil && running && b.machine.Hardware().Public().IsValid() {
 			opened, err := fabric.ListenPublic(b.machine, fabric.PortKubernetes)
 			if err != nil {
-				b.waitsFor("network", err.Error())
+				b.setWaitReason("network", err.Error())
 			} else {
 				listener = opened
 

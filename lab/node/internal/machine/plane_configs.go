@@ -144,12 +144,12 @@ func resources(wanted config.Resources) k8s.Resources {
 	found := k8s.Resources{Requests: map[string]string{}, Limits: map[string]string{}}
 
 	for _, name := range []string{"cpu", "memory"} {
-		for _, one := range []struct{ from, to map[string]string }{
+		for _, pair := range []struct{ from, to map[string]string }{
 			{map[string]string{"cpu": wanted.CPURequests(), "memory": wanted.MemoryRequests()}, found.Requests},
 			{map[string]string{"cpu": wanted.CPULimits(), "memory": wanted.MemoryLimits()}, found.Limits},
 		} {
-			if value := one.from[name]; value != "" {
-				one.to[name] = value
+			if value := pair.from[name]; value != "" {
+				pair.to[name] = value
 			}
 		}
 	}

@@ -69,8 +69,8 @@ func (r *Record) Declare(server hardware.Server) {
 	r.hw = server
 }
 
-// Switch moves the power switch in the declaration.
-func (r *Record) Switch(power string) {
+// SetPower moves the power switch in the declaration.
+func (r *Record) SetPower(power string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 

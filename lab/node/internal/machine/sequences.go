@@ -285,7 +285,7 @@ func (b *Boot) finishBoot() {
 		b.sequence("boot", machineapi.SequenceEvent_STOP)
 		b.machine.Note(EventBootEnd, "boot %s, Talos %s", b.ID, b.Installed.TalosVersion)
 
-		b.prove()
+		b.finishUpgrade()
 
 		if b.cause != "" && b.cause != "upgrade" {
 			b.machine.Note(b.cause+"-end", "boot %s", b.ID)

@@ -172,8 +172,8 @@ func (b *Boot) RunInstaller(image string) error {
 	return b.Install(installed)
 }
 
-// prove ends an upgrade with the first boot after it: in the new system, or by the boot loader in the old one.
-func (b *Boot) prove() {
+// finishUpgrade ends an upgrade with the first boot after it: in the new system, or by the boot loader in the old one.
+func (b *Boot) finishUpgrade() {
 	installed := b.Installed
 	if !installed.Unproven {
 		return

@@ -62,7 +62,7 @@ func (b *Boot) holdVirtualIPs(ctx context.Context) {
 		var failure error
 
 		for _, vip := range virtualIPs(b.Config()) {
-			if vip.address.IsPrivate() && b.isNext(vip.address) {
+			if vip.address.IsPrivate() && b.shouldAcquire(vip.address) {
 				failure = errors.Join(failure, b.acquire(ctx, vip))
 			}
 		}
@@ -72,14 +72,14 @@ func (b *Boot) holdVirtualIPs(ctx context.Context) {
 				message = failure.Error()
 			}
 
-			b.waitsFor("network.OperatorSpecController", message)
+			b.setWaitReason("network.OperatorSpecController", message)
 		}
 	}
 }
 
-// isNext tells whether the node has to take an address: nobody who could keep it has it, and of those who could, this is
+// shouldAcquire tells whether the node has to take an address: nobody who could keep it has it, and of those who could, this is
 // the first.
-func (b *Boot) isNext(address netip.Addr) bool {
+func (b *Boot) shouldAcquire(address netip.Addr) bool {
 	first := 0
 
 	for _, peer := range b.env.Clusters.boots() {

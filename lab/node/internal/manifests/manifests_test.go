@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestAManifestIsFetchedWithItsHeadersOrItsFailureIsTold(t *testing.T) {
+func TestManifestFetchSendsHeadersAndReportsFailures(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("X-Key") != "sesame" {
 			w.WriteHeader(http.StatusForbidden)

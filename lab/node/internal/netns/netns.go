@@ -17,7 +17,7 @@ type Namespace struct{ file *os.File }
 func New() (*Namespace, error) {
 	var made *Namespace
 
-	err := alone(func() error {
+	err := onDisposableThread(func() error {
 		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 			return os.NewSyscallError("unshare", err)
 		}
@@ -52,7 +52,7 @@ func (n *Namespace) Handle() int { return int(n.file.Fd()) }
 
 // Do works in it. What is opened there stays there, and can be used from everywhere.
 func (n *Namespace) Do(work func() error) error {
-	return alone(func() error {
+	return onDisposableThread(func() error {
 		if err := unix.Setns(n.Handle(), unix.CLONE_NEWNET); err != nil {
 			return os.NewSyscallError("setns", err)
 		}
@@ -61,8 +61,8 @@ func (n *Namespace) Do(work func() error) error {
 	})
 }
 
-// alone works on a thread that ends afterwards, since nobody else may go on in its namespace.
-func alone(work func() error) error {
+// onDisposableThread works on a thread that ends afterwards, since nobody else may go on in its namespace.
+func onDisposableThread(work func() error) error {
 	done := make(chan error, 1)
 
 	go func() {

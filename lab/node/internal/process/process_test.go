@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestStopEndsAProgramThatIgnoresTheRequest(t *testing.T) {
+func TestStopKillsAProgramThatIgnoresSIGTERM(t *testing.T) {
 	log := filepath.Join(t.TempDir(), "log")
 
 	p, err := Start(Spec{Path: "/bin/sh", Args: []string{"-c", "trap '' TERM; echo up; while :; do sleep 0.05; done"}, LogFile: log})

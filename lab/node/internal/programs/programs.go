@@ -51,7 +51,7 @@ func Run(ctx context.Context, client kubernetes.Interface, pods listers.PodListe
 			if name := programOf(pod); name != "" && pod.Status.Phase == corev1.PodRunning && !started[pod.UID] {
 				started[pod.UID] = true
 
-				go cluster.play(ctx, client, pod.DeepCopy(), name)
+				go cluster.runPod(ctx, client, pod.DeepCopy(), name)
 			}
 		}
 
@@ -74,8 +74,8 @@ func programOf(pod *corev1.Pod) string {
 	return ""
 }
 
-// play runs a pod to its end, which its status then tells.
-func (c Cluster) play(ctx context.Context, client kubernetes.Interface, pod *corev1.Pod, program string) {
+// runPod runs a pod to its end, which its status then tells.
+func (c Cluster) runPod(ctx context.Context, client kubernetes.Interface, pod *corev1.Pod, program string) {
 	root := filepath.Join(c.Dir, string(pod.UID))
 	defer os.RemoveAll(root) //nolint:errcheck
 

@@ -23,7 +23,7 @@ type Registry struct {
 	mu     sync.Mutex
 	blobs  map[digest.Digest]blob
 	images map[string]digest.Digest
-	layers map[string]*measured
+	layers map[string]*layerDigest
 }
 
 // Image is what a container starts with.
@@ -47,8 +47,8 @@ func text(kind string, data []byte) blob {
 	}}
 }
 
-// measured is a layer whose digest is known, or is being found out.
-type measured struct {
+// layerDigest is a layer whose digest is known, or is being found out.
+type layerDigest struct {
 	once       sync.Once
 	descriptor ocispec.Descriptor
 	err        error
@@ -141,14 +141,14 @@ func (r *Registry) manifest(name, tag string) (digest.Digest, error) {
 		return "", err
 	}
 
-	manifest.Config = r.keep(text(ocispec.MediaTypeImageConfig, configured), digest.FromBytes(configured))
+	manifest.Config = r.storeBlob(text(ocispec.MediaTypeImageConfig, configured), digest.FromBytes(configured))
 
 	whole, err := json.Marshal(manifest)
 	if err != nil {
 		return "", err
 	}
 
-	made := r.keep(text(ocispec.MediaTypeImageManifest, whole), digest.FromBytes(whole)).Digest
+	made := r.storeBlob(text(ocispec.MediaTypeImageManifest, whole), digest.FromBytes(whole)).Digest
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -162,7 +162,7 @@ func (r *Registry) manifest(name, tag string) (digest.Digest, error) {
 	return made, nil
 }
 
-func (r *Registry) keep(content blob, key digest.Digest) ocispec.Descriptor {
+func (r *Registry) storeBlob(content blob, key digest.Digest) ocispec.Descriptor {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -181,24 +181,24 @@ func (r *Registry) measure(layer Layer) (ocispec.Descriptor, error) {
 
 	r.mu.Lock()
 	if r.layers == nil {
-		r.layers = map[string]*measured{}
+		r.layers = map[string]*layerDigest{}
 	}
 
-	one := r.layers[key]
-	if one == nil {
-		one = &measured{}
-		r.layers[key] = one
+	cached := r.layers[key]
+	if cached == nil {
+		cached = &layerDigest{}
+		r.layers[key] = cached
 	}
 	r.mu.Unlock()
 
-	one.once.Do(func() {
+	cached.once.Do(func() {
 		digester, count := digest.Canonical.Digester(), &counter{}
-		if one.err = layer.write(io.MultiWriter(digester.Hash(), count)); one.err == nil {
-			one.descriptor = r.keep(blob{ocispec.MediaTypeImageLayer, count.size, layer.write}, digester.Digest())
+		if cached.err = layer.write(io.MultiWriter(digester.Hash(), count)); cached.err == nil {
+			cached.descriptor = r.storeBlob(blob{ocispec.MediaTypeImageLayer, count.size, layer.write}, digester.Digest())
 		}
 	})
 
-	return one.descriptor, one.err
+	return cached.descriptor, cached.err
 }
 
 type counter struct{ size int64 }

@@ -53,7 +53,7 @@ func TestAnImageIsMadeOfFiles(t *testing.T) {
 	}
 }
 
-func TestAnotherImageComesFromItsOwnRegistry(t *testing.T) {
+func TestUnknownImageIsFetchedFromItsUpstreamRegistry(t *testing.T) {
 	maker := httptest.NewServer(files(t))
 	defer maker.Close()
 

@@ -13,7 +13,7 @@ import (
 
 func (c *cloud) firewall() *provider.Resource {
 	ranges := func() *schema.Property {
-		return schema.Opt(schema.Set).Of(schema.Opt(schema.String).Checked(checkRange).Stored(normalRange))
+		return schema.Opt(schema.Set).Of(schema.Opt(schema.String).Checked(checkRange).Normalized(normalRange))
 	}
 	return classic(&provider.Resource{
 		Properties: schema.Properties{
@@ -257,7 +257,7 @@ func (c *cloud) deleteFirewall(ctx context.Context, id string, _ *provider.Opera
 			return err
 		}
 	}
-	err = retry(ctx, 2*retries, coded(hcloud.ErrorCodeConflict, hcloud.ErrorCodeResourceInUse), func() error {
+	err = retry(ctx, 2*retries, hasErrorCode(hcloud.ErrorCodeConflict, hcloud.ErrorCodeResourceInUse), func() error {
 		_, err := c.client.Firewall.Delete(ctx, firewall)
 		return err
 	})

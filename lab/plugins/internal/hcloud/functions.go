@@ -37,7 +37,7 @@ func (l lookup[T]) args(more ...string) schema.Properties {
 	return out
 }
 
-func (l lookup[T]) one() *provider.Function {
+func (l lookup[T]) getFunction() *provider.Function {
 	args := l.args("name", "selector", "withSelector")
 	args["id"] = schema.Opt(schema.Int)
 	return &provider.Function{Inputs: args, Call: func(ctx context.Context, args schema.Values) (resource.PropertyMap, error) {
@@ -83,7 +83,7 @@ func (l lookup[T]) find(ctx context.Context, args schema.Values) (*T, error) {
 	return nil, fmt.Errorf("please specify an id, a name or a selector to lookup the %s", l.noun)
 }
 
-func (l lookup[T]) many() *provider.Function {
+func (l lookup[T]) listFunction() *provider.Function {
 	return &provider.Function{Inputs: l.args("withSelector"),
 		Call: func(ctx context.Context, args schema.Values) (resource.PropertyMap, error) {
 			found, err := l.all(ctx, args)
@@ -111,7 +111,7 @@ func listID(items []resource.PropertyMap) string {
 	return fmt.Sprintf("%x", sha1.Sum([]byte(ids.String()))) //nolint:gosec // see the import
 }
 
-func selected(args schema.Values) hcloud.ListOpts {
+func selectorOptions(args schema.Values) hcloud.ListOpts {
 	selector := args.Str("withSelector")
 	if selector == "" {
 		selector = args.Str("selector")
@@ -119,13 +119,13 @@ func selected(args schema.Values) hcloud.ListOpts {
 	return hcloud.ListOpts{LabelSelector: selector}
 }
 
-// numbered adds the numeric id that functions return.
-func numbered(id int64, out resource.PropertyMap) resource.PropertyMap {
+// withNumericID adds the numeric id that functions return.
+func withNumericID(id int64, out resource.PropertyMap) resource.PropertyMap {
 	out["id"] = schema.Number(id)
 	return overlay(nil, out)
 }
 
-func stamp(t time.Time) resource.PropertyValue {
+func timestamp(t time.Time) resource.PropertyValue {
 	if t.IsZero() {
 		return resource.NewNullProperty()
 	}
@@ -150,18 +150,18 @@ func (c *cloud) functions() map[string]*provider.Function {
 			return c.client.Network.GetByName(ctx, n)
 		},
 		all: func(ctx context.Context, args schema.Values) ([]*hcloud.Network, error) {
-			return c.client.Network.AllWithOpts(ctx, hcloud.NetworkListOpts{ListOpts: selected(args)})
+			return c.client.Network.AllWithOpts(ctx, hcloud.NetworkListOpts{ListOpts: selectorOptions(args)})
 		},
 		outputs: func(n *hcloud.Network) resource.PropertyMap {
-			return numbered(n.ID, resource.PropertyMap{
+			return withNumericID(n.ID, resource.PropertyMap{
 				"name": schema.Text(n.Name), "ipRange": schema.Text(n.IPRange.String()), "labels": schema.StrMap(n.Labels),
 				"deleteProtection":      schema.Flag(n.Protection.Delete),
 				"exposeRoutesToVswitch": schema.Flag(n.ExposeRoutesToVSwitch),
 			})
 		},
 	}
-	put("getNetwork", networks.one())
-	put("getNetworks", networks.many())
+	put("getNetwork", networks.getFunction())
+	put("getNetworks", networks.listFunction())
 
 	firewalls := lookup[hcloud.Firewall]{
 		noun: "firewall", plural: "firewalls", extra: mostRecent,
@@ -172,12 +172,12 @@ func (c *cloud) functions() map[string]*provider.Function {
 			return c.client.Firewall.GetByName(ctx, n)
 		},
 		all: func(ctx context.Context, args schema.Values) ([]*hcloud.Firewall, error) {
-			return c.client.Firewall.AllWithOpts(ctx, hcloud.FirewallListOpts{ListOpts: selected(args)})
+			return c.client.Firewall.AllWithOpts(ctx, hcloud.FirewallListOpts{ListOpts: selectorOptions(args)})
 		},
-		outputs: func(f *hcloud.Firewall) resource.PropertyMap { return numbered(f.ID, firewallOutputs(f)) },
+		outputs: func(f *hcloud.Firewall) resource.PropertyMap { return withNumericID(f.ID, firewallOutputs(f)) },
 	}
-	put("getFirewall", firewalls.one())
-	put("getFirewalls", firewalls.many())
+	put("getFirewall", firewalls.getFunction())
+	put("getFirewalls", firewalls.listFunction())
 
 	groups := lookup[hcloud.PlacementGroup]{
 		noun: "placement group", plural: "placementGroups", extra: mostRecent,
@@ -188,14 +188,14 @@ func (c *cloud) functions() map[string]*provider.Function {
 			return c.client.PlacementGroup.GetByName(ctx, n)
 		},
 		all: func(ctx context.Context, args schema.Values) ([]*hcloud.PlacementGroup, error) {
-			return c.client.PlacementGroup.AllWithOpts(ctx, hcloud.PlacementGroupListOpts{ListOpts: selected(args)})
+			return c.client.PlacementGroup.AllWithOpts(ctx, hcloud.PlacementGroupListOpts{ListOpts: selectorOptions(args)})
 		},
 		outputs: func(g *hcloud.PlacementGroup) resource.PropertyMap {
-			return numbered(g.ID, placementGroupOutputs(g))
+			return withNumericID(g.ID, placementGroupOutputs(g))
 		},
 	}
-	put("getPlacementGroup", groups.one())
-	put("getPlacementGroups", groups.many())
+	put("getPlacementGroup", groups.getFunction())
+	put("getPlacementGroups", groups.listFunction())
 
 	addresses := lookup[hcloud.PrimaryIP]{
 		noun: "primary ip", plural: "primaryIps",
@@ -206,12 +206,12 @@ func (c *cloud) functions() map[string]*provider.Function {
 			return c.client.PrimaryIP.GetByName(ctx, n)
 		},
 		all: func(ctx context.Context, args schema.Values) ([]*hcloud.PrimaryIP, error) {
-			return c.client.PrimaryIP.AllWithOpts(ctx, hcloud.PrimaryIPListOpts{ListOpts: selected(args)})
+			return c.client.PrimaryIP.AllWithOpts(ctx, hcloud.PrimaryIPListOpts{ListOpts: selectorOptions(args)})
 		},
-		outputs: func(ip *hcloud.PrimaryIP) resource.PropertyMap { return numbered(ip.ID, primaryIPOutputs(ip)) },
+		outputs: func(ip *hcloud.PrimaryIP) resource.PropertyMap { return withNumericID(ip.ID, primaryIPOutputs(ip)) },
 	}
-	put("getPrimaryIp", addresses.one())
-	put("getPrimaryIps", addresses.many())
+	put("getPrimaryIp", addresses.getFunction())
+	put("getPrimaryIps", addresses.listFunction())
 
 	balancers := lookup[hcloud.LoadBalancer]{
 		noun: "Load Balancer", plural: "loadBalancers",
@@ -222,18 +222,18 @@ func (c *cloud) functions() map[string]*provider.Function {
 			return c.client.LoadBalancer.GetByName(ctx, n)
 		},
 		all: func(ctx context.Context, args schema.Values) ([]*hcloud.LoadBalancer, error) {
-			return c.client.LoadBalancer.AllWithOpts(ctx, hcloud.LoadBalancerListOpts{ListOpts: selected(args)})
+			return c.client.LoadBalancer.AllWithOpts(ctx, hcloud.LoadBalancerListOpts{ListOpts: selectorOptions(args)})
 		},
 		outputs: func(b *hcloud.LoadBalancer) resource.PropertyMap {
 			out := loadBalancerOutputs(b)
 			out["algorithms"] = resource.NewProperty([]resource.PropertyValue{out["algorithm"]})
 			delete(out, "algorithm")
 			out["services"] = schema.Objects(nil)
-			return numbered(b.ID, out)
+			return withNumericID(b.ID, out)
 		},
 	}
-	put("getLoadBalancer", balancers.one())
-	put("getLoadBalancers", balancers.many())
+	put("getLoadBalancer", balancers.getFunction())
+	put("getLoadBalancers", balancers.listFunction())
 	c.serverFunctions(put)
 	c.imageFunctions(put)
 	c.catalogueFunctions(put)

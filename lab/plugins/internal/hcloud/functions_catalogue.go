@@ -26,7 +26,7 @@ func (c *cloud) serverFunctions(put func(string, *provider.Function)) {
 			return c.client.Server.GetByName(ctx, name)
 		},
 		all: func(ctx context.Context, args schema.Values) ([]*hcloud.Server, error) {
-			opts := hcloud.ServerListOpts{ListOpts: selected(args)}
+			opts := hcloud.ServerListOpts{ListOpts: selectorOptions(args)}
 			for _, status := range args.Strs("withStatuses") {
 				opts.Status = append(opts.Status, hcloud.ServerStatus(status))
 			}
@@ -42,26 +42,26 @@ func (c *cloud) serverFunctions(put func(string, *provider.Function)) {
 				})
 			}
 			out["networks"] = schema.Objects(networks)
-			return numbered(server.ID, out)
+			return withNumericID(server.ID, out)
 		},
 	}
-	put("getServer", servers.one())
-	put("getServers", servers.many())
+	put("getServer", servers.getFunction())
+	put("getServers", servers.listFunction())
 }
 
 func imageOutputs(image *hcloud.Image) resource.PropertyMap {
-	return numbered(image.ID, resource.PropertyMap{
+	return withNumericID(image.ID, resource.PropertyMap{
 		"type": schema.Text(image.Type), "name": schema.Text(image.Name), "description": schema.Text(image.Description),
-		"labels": schema.StrMap(image.Labels), "created": stamp(image.Created), "osFlavor": schema.Text(image.OSFlavor),
+		"labels": schema.StrMap(image.Labels), "created": timestamp(image.Created), "osFlavor": schema.Text(image.OSFlavor),
 		"osVersion": schema.Text(image.OSVersion), "architecture": schema.Text(image.Architecture),
-		"rapidDeploy": schema.Flag(image.RapidDeploy), "deprecated": stamp(image.Deprecated),
-		"isDeprecated": schema.Flag(!image.Deprecated.IsZero()), "deprecationAnnounced": stamp(image.Deprecated),
+		"rapidDeploy": schema.Flag(image.RapidDeploy), "deprecated": timestamp(image.Deprecated),
+		"isDeprecated": schema.Flag(!image.Deprecated.IsZero()), "deprecationAnnounced": timestamp(image.Deprecated),
 		"unavailableAfter": resource.NewNullProperty(),
 	})
 }
 
 func imageOptions(args schema.Values, architectures []string) hcloud.ImageListOpts {
-	opts := hcloud.ImageListOpts{ListOpts: selected(args), Name: args.Str("name"), IncludeDeprecated: args.Bool("includeDeprecated")}
+	opts := hcloud.ImageListOpts{ListOpts: selectorOptions(args), Name: args.Str("name"), IncludeDeprecated: args.Bool("includeDeprecated")}
 	for _, status := range args.Strs("withStatuses") {
 		opts.Status = append(opts.Status, hcloud.ImageStatus(status))
 	}
@@ -152,7 +152,7 @@ func notFound(detail string) error {
 }
 
 func locationOutputs(location *hcloud.Location) resource.PropertyMap {
-	return numbered(location.ID, resource.PropertyMap{
+	return withNumericID(location.ID, resource.PropertyMap{
 		"name": schema.Text(location.Name), "description": schema.Text(location.Description),
 		"country": schema.Text(location.Country), "city": schema.Text(location.City),
 		"latitude": resource.NewProperty(location.Latitude), "longitude": resource.NewProperty(location.Longitude),
@@ -174,12 +174,12 @@ func deprecated(info *hcloud.DeprecationInfo, out resource.PropertyMap) resource
 func serverTypeOutputs(kind *hcloud.ServerType) resource.PropertyMap {
 	locations := []resource.PropertyMap{}
 	for _, offered := range kind.Locations {
-		locations = append(locations, numbered(offered.Location.ID, deprecated(offered.Deprecation, resource.PropertyMap{
+		locations = append(locations, withNumericID(offered.Location.ID, deprecated(offered.Deprecation, resource.PropertyMap{
 			"name": schema.Text(offered.Location.Name), "available": schema.Flag(offered.Available),
 			"recommended": schema.Flag(offered.Recommended),
 		})))
 	}
-	return numbered(kind.ID, deprecated(kind.Deprecation, resource.PropertyMap{
+	return withNumericID(kind.ID, deprecated(kind.Deprecation, resource.PropertyMap{
 		"name": schema.Text(kind.Name), "description": schema.Text(kind.Description), "category": schema.Text(kind.Category),
 		"cores": schema.Number(kind.Cores), "memory": schema.Number(kind.Memory), "disk": schema.Number(kind.Disk),
 		"storageType": schema.Text(kind.StorageType), "cpuType": schema.Text(kind.CPUType),
@@ -189,7 +189,7 @@ func serverTypeOutputs(kind *hcloud.ServerType) resource.PropertyMap {
 }
 
 func loadBalancerTypeOutputs(kind *hcloud.LoadBalancerType) resource.PropertyMap {
-	return numbered(kind.ID, resource.PropertyMap{
+	return withNumericID(kind.ID, resource.PropertyMap{
 		"name": schema.Text(kind.Name), "description": schema.Text(kind.Description),
 		"maxAssignedCertificates": schema.Number(kind.MaxAssignedCertificates),
 		"maxConnections":          schema.Number(kind.MaxConnections), "maxServices": schema.Number(kind.MaxServices),
@@ -234,7 +234,7 @@ func (c *cloud) catalogueFunctions(put func(string, *provider.Function)) {
 			return c.client.Location.GetByName(ctx, name)
 		},
 	}
-	put("getLocation", locations.one())
+	put("getLocation", locations.getFunction())
 	put("getLocations", catalogue("locations", "locationIds", func(ctx context.Context) ([]*hcloud.Location, error) {
 		return c.client.Location.All(ctx)
 	}, locationOutputs))
@@ -247,7 +247,7 @@ func (c *cloud) catalogueFunctions(put func(string, *provider.Function)) {
 			return c.client.ServerType.GetByName(ctx, name)
 		},
 	}
-	put("getServerType", kinds.one())
+	put("getServerType", kinds.getFunction())
 	put("getServerTypes", catalogue("serverTypes", "serverTypeIds", func(ctx context.Context) ([]*hcloud.ServerType, error) {
 		return c.client.ServerType.All(ctx)
 	}, serverTypeOutputs))
@@ -260,7 +260,7 @@ func (c *cloud) catalogueFunctions(put func(string, *provider.Function)) {
 			return c.client.LoadBalancerType.GetByName(ctx, name)
 		},
 	}
-	put("getLoadBalancerType", balancers.one())
+	put("getLoadBalancerType", balancers.getFunction())
 	put("getLoadBalancerTypes", &provider.Function{Framework: true, Inputs: schema.Properties{},
 		Call: func(ctx context.Context, _ schema.Values) (resource.PropertyMap, error) {
 			found, err := c.client.LoadBalancerType.All(ctx)

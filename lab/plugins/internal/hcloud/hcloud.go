@@ -144,8 +144,8 @@ func (c *cloud) wait(ctx context.Context, actions ...*hcloud.Action) error {
 	return c.client.Action.WaitFor(ctx, found...)
 }
 
-// done waits for the action of a call that returned no error.
-func (c *cloud) done(ctx context.Context, action *hcloud.Action, _ *hcloud.Response, err error) error {
+// awaitAction waits for the action of a call that returned no error.
+func (c *cloud) awaitAction(ctx context.Context, action *hcloud.Action, _ *hcloud.Response, err error) error {
 	if err != nil {
 		return err
 	}
@@ -172,7 +172,7 @@ func retry(ctx context.Context, tries int, again func(error) bool, f func() erro
 	return err
 }
 
-func coded(codes ...hcloud.ErrorCode) func(error) bool {
+func hasErrorCode(codes ...hcloud.ErrorCode) func(error) bool {
 	return func(err error) bool { return hcloud.IsError(err, codes...) }
 }
 
@@ -220,15 +220,15 @@ func request(err error) error {
 }
 
 // classic lets the resource report errors in the style of the older framework.
-func classic(res *provider.Resource) *provider.Resource { return reporting(res, explain) }
+func classic(res *provider.Resource) *provider.Resource { return withErrorFormat(res, explain) }
 
 // framework lets the resource follow the rules of the newer framework.
 func framework(res *provider.Resource) *provider.Resource {
 	res.Framework = true
-	return reporting(res, request)
+	return withErrorFormat(res, request)
 }
 
-func reporting(res *provider.Resource, report func(error) error) *provider.Resource {
+func withErrorFormat(res *provider.Resource, report func(error) error) *provider.Resource {
 	through := func(err error) error {
 		if err == nil || errors.Is(err, provider.ErrGone) {
 			return err

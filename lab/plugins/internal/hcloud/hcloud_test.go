@@ -152,7 +152,7 @@ func TestServerIsCreatedWithItsFirewallsAndAttachedToItsSubnet(t *testing.T) {
 	}
 }
 
-func TestServerChangesInPlaceOrByReplacementAsTheOfficialProviderSays(t *testing.T) {
+func TestServerIsUpdatedOrReplacedAsByTheOfficialProvider(t *testing.T) {
 	s, _ := start(t)
 	state := created(t, s)
 	cases := map[string]struct {
@@ -271,7 +271,7 @@ func refreshed(t *testing.T, s *provider.Server, inputs, state *structpb.Struct)
 	return resp
 }
 
-func TestWhatSomebodySetAtHetznerIsTakenBackAfterARefresh(t *testing.T) {
+func TestUpdateAfterRefreshRevertsDriftUnlessIgnored(t *testing.T) {
 	s, fake := start(t)
 	state := created(t, s)
 	fake.set = strings.NewReplacer(
@@ -331,7 +331,7 @@ func TestAFailedAttachmentIsRecordedAsPlanned(t *testing.T) {
 	}
 }
 
-func TestWithoutARecordedIdNothingIsFound(t *testing.T) {
+func TestReadWithoutARecordedIDFailsOrFindsNothing(t *testing.T) {
 	s, _ := start(t)
 	for kind, want := range map[string]string{
 		"primaryIp:PrimaryIp":                     "",
@@ -350,7 +350,7 @@ func TestWithoutARecordedIdNothingIsFound(t *testing.T) {
 	}
 }
 
-func TestImportedServerKnowsNeitherUserDataNorNetworks(t *testing.T) {
+func TestImportedServerHasNeitherUserDataNorNetworks(t *testing.T) {
 	s, _ := start(t)
 	resp, err := s.Read(t.Context(), &pulumirpc.ReadRequest{Urn: serverURN, Id: "1001"})
 	if err != nil {
@@ -376,7 +376,7 @@ func TestTokenMustHaveItsLength(t *testing.T) {
 	}
 }
 
-func TestFirewallAddressesTakeTheFormOfTheApi(t *testing.T) {
+func TestFirewallAddressesAreNormalizedToCIDRs(t *testing.T) {
 	for given, want := range map[string]string{
 		"10.0.0.0/8": "10.0.0.0/8", "192.0.2.1": "192.0.2.1/32", "2001:DB8::1": "2001:db8::1/128", "::/0": "::/0", "x": "x",
 	} {

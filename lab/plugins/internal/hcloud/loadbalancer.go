@@ -29,9 +29,9 @@ func (c *cloud) loadBalancer() *provider.Resource {
 			"targets": schema.OptOut(schema.Set).With(schema.Properties{
 				"type":         schema.Req(schema.String).Checked(oneOf("server")),
 				"serverId":     schema.Opt(schema.Int),
-				"usePrivateIp": schema.Opt(schema.Bool).Else(false),
+				"usePrivateIp": schema.Opt(schema.Bool).WithDefault(false),
 			}),
-			"deleteProtection": schema.Opt(schema.Bool).Else(false),
+			"deleteProtection": schema.Opt(schema.Bool).WithDefault(false),
 		},
 		Create: c.createLoadBalancer,
 		Read:   c.readLoadBalancer,
@@ -153,7 +153,7 @@ func (c *cloud) updateLoadBalancer(ctx context.Context, id string, op *provider.
 		action, resp, err := c.client.LoadBalancer.ChangeType(ctx, balancer, hcloud.LoadBalancerChangeTypeOpts{
 			LoadBalancerType: &hcloud.LoadBalancerType{Name: op.Plan.Str("loadBalancerType")},
 		})
-		if err := c.done(ctx, action, resp, err); err != nil {
+		if err := c.awaitAction(ctx, action, resp, err); err != nil {
 			return nil, err
 		}
 	}
@@ -161,7 +161,7 @@ func (c *cloud) updateLoadBalancer(ctx context.Context, id string, op *provider.
 		action, resp, err := c.client.LoadBalancer.ChangeAlgorithm(ctx, balancer, hcloud.LoadBalancerChangeAlgorithmOpts{
 			Type: hcloud.LoadBalancerAlgorithmType(algorithm.Str("type")),
 		})
-		if err := c.done(ctx, action, resp, err); err != nil {
+		if err := c.awaitAction(ctx, action, resp, err); err != nil {
 			return nil, err
 		}
 	}
@@ -196,7 +196,7 @@ func (c *cloud) syncBalanced(ctx context.Context, balancer *hcloud.LoadBalancer,
 			continue
 		}
 		action, resp, err := c.client.LoadBalancer.RemoveServerTarget(ctx, balancer, target.Server.Server)
-		if err := c.done(ctx, action, resp, err); err != nil {
+		if err := c.awaitAction(ctx, action, resp, err); err != nil {
 			return err
 		}
 	}
@@ -206,7 +206,7 @@ func (c *cloud) syncBalanced(ctx context.Context, balancer *hcloud.LoadBalancer,
 		}
 		action, resp, err := c.client.LoadBalancer.AddServerTarget(ctx, balancer,
 			hcloud.LoadBalancerAddServerTargetOpts{Server: &hcloud.Server{ID: id}})
-		if err := c.done(ctx, action, resp, err); err != nil {
+		if err := c.awaitAction(ctx, action, resp, err); err != nil {
 			return err
 		}
 	}
@@ -216,5 +216,5 @@ func (c *cloud) syncBalanced(ctx context.Context, balancer *hcloud.LoadBalancer,
 func (c *cloud) protectLoadBalancer(ctx context.Context, balancer *hcloud.LoadBalancer, protect bool) error {
 	action, resp, err := c.client.LoadBalancer.ChangeProtection(ctx, balancer,
 		hcloud.LoadBalancerChangeProtectionOpts{Delete: &protect})
-	return c.done(ctx, action, resp, err)
+	return c.awaitAction(ctx, action, resp, err)
 }

@@ -21,7 +21,7 @@ func (c *cloud) loadBalancerNetwork() *provider.Resource {
 			"networkId":             schema.OptOut(schema.Int).Replacing(),
 			"subnetId":              schema.Opt(schema.String).Replacing(),
 			"ip":                    schema.OptOut(schema.String).Replacing().Checked(checkAddress),
-			"enablePublicInterface": schema.OptOut(schema.Bool).Else(true),
+			"enablePublicInterface": schema.OptOut(schema.Bool).WithDefault(true),
 		},
 		Verify: func(inputs schema.Values) []string { return exactlyOne(inputs, "networkId", "subnetId") },
 		Create: c.createLoadBalancerNetwork,
@@ -54,7 +54,7 @@ func (c *cloud) createLoadBalancerNetwork(ctx context.Context, op *provider.Oper
 			return "", nil, err
 		}
 	}
-	again := coded(hcloud.ErrorCodeConflict, hcloud.ErrorCodeLocked, hcloud.ErrorCodeServiceError,
+	again := hasErrorCode(hcloud.ErrorCodeConflict, hcloud.ErrorCodeLocked, hcloud.ErrorCodeServiceError,
 		hcloud.ErrorCodeNoSubnetAvailable)
 	var action *hcloud.Action
 	err := retry(ctx, retries, again, func() (err error) {
@@ -80,10 +80,10 @@ func (c *cloud) setPublicInterface(ctx context.Context, balancer *hcloud.LoadBal
 	}
 	if enabled {
 		action, resp, err := c.client.LoadBalancer.EnablePublicInterface(ctx, balancer)
-		return c.done(ctx, action, resp, err)
+		return c.awaitAction(ctx, action, resp, err)
 	}
 	action, resp, err := c.client.LoadBalancer.DisablePublicInterface(ctx, balancer)
-	return c.done(ctx, action, resp, err)
+	return c.awaitAction(ctx, action, resp, err)
 }
 
 func (c *cloud) readLoadBalancerNetwork(ctx context.Context, id string, state resource.PropertyMap) (string, resource.PropertyMap, error) {
@@ -112,7 +112,7 @@ func (c *cloud) deleteLoadBalancerNetwork(ctx context.Context, id string, _ *pro
 	if err != nil {
 		return err
 	}
-	again := coded(hcloud.ErrorCodeConflict, hcloud.ErrorCodeLocked, hcloud.ErrorCodeServiceError)
+	again := hasErrorCode(hcloud.ErrorCodeConflict, hcloud.ErrorCodeLocked, hcloud.ErrorCodeServiceError)
 	var action *hcloud.Action
 	err = retry(ctx, retries, again, func() (err error) {
 		action, _, err = c.client.LoadBalancer.DetachFromNetwork(ctx, &hcloud.LoadBalancer{ID: balancerID},

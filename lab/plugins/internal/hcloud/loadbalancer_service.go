@@ -55,7 +55,7 @@ func (c *cloud) loadBalancerService() *provider.Resource {
 				return err
 			}
 			action, resp, err := c.client.LoadBalancer.DeleteService(ctx, balancer, service.ListenPort)
-			return ignoreMissing(c.done(ctx, action, resp, err))
+			return ignoreMissing(c.awaitAction(ctx, action, resp, err))
 		},
 	})
 }
@@ -99,7 +99,7 @@ func (c *cloud) createService(ctx context.Context, op *provider.Operation) (stri
 		}
 	}
 	var action *hcloud.Action
-	err = retry(ctx, retries, coded(hcloud.ErrorCodeServiceError), func() (err error) {
+	err = retry(ctx, retries, hasErrorCode(hcloud.ErrorCodeServiceError), func() (err error) {
 		action, _, err = c.client.LoadBalancer.AddService(ctx, &hcloud.LoadBalancer{ID: id}, opts)
 		return err
 	})
@@ -227,7 +227,7 @@ func (c *cloud) updateService(ctx context.Context, id string, op *provider.Opera
 		}
 	}
 	action, resp, err := c.client.LoadBalancer.UpdateService(ctx, balancer, service.ListenPort, opts)
-	if err := c.done(ctx, action, resp, err); err != nil {
+	if err := c.awaitAction(ctx, action, resp, err); err != nil {
 		return nil, err
 	}
 	_, outputs, err := c.readService(ctx, id, op.Plan.Map)

@@ -202,7 +202,7 @@ func (c *cloud) readTarget(ctx context.Context, state resource.PropertyMap) (str
 
 func (c *cloud) removeTarget(ctx context.Context, balancer *hcloud.LoadBalancer, target hcloud.LoadBalancerTarget) error {
 	var action *hcloud.Action
-	err := retry(ctx, retries, coded(hcloud.ErrorCodeConflict, hcloud.ErrorCodeLocked), func() (err error) {
+	err := retry(ctx, retries, hasErrorCode(hcloud.ErrorCodeConflict, hcloud.ErrorCodeLocked), func() (err error) {
 		switch target.Type {
 		case hcloud.LoadBalancerTargetTypeServer:
 			action, _, err = c.client.LoadBalancer.RemoveServerTarget(ctx, balancer, target.Server.Server)

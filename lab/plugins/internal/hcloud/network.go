@@ -17,8 +17,8 @@ func (c *cloud) network() *provider.Resource {
 			"name":                  schema.Req(schema.String),
 			"ipRange":               schema.Req(schema.String).Replacing().Checked(checkCIDR),
 			"labels":                labels(),
-			"deleteProtection":      schema.Opt(schema.Bool).Else(false),
-			"exposeRoutesToVswitch": schema.Opt(schema.Bool).Else(false),
+			"deleteProtection":      schema.Opt(schema.Bool).WithDefault(false),
+			"exposeRoutesToVswitch": schema.Opt(schema.Bool).WithDefault(false),
 		},
 		Create: c.createNetwork,
 		Read:   c.readNetwork,
@@ -124,5 +124,5 @@ func (c *cloud) updateNetwork(ctx context.Context, id string, op *provider.Opera
 func (c *cloud) protectNetwork(ctx context.Context, network *hcloud.Network, protect bool) error {
 	action, resp, err := c.client.Network.ChangeProtection(ctx, network,
 		hcloud.NetworkChangeProtectionOpts{Delete: &protect})
-	return c.done(ctx, action, resp, err)
+	return c.awaitAction(ctx, action, resp, err)
 }

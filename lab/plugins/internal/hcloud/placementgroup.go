@@ -168,5 +168,5 @@ func sshKeyOutputs(key *hcloud.SSHKey) resource.PropertyMap {
 
 // frameworkLabels are an empty map when the program leaves them out.
 func frameworkLabels() *schema.Property {
-	return labels().Else(map[string]any{})
+	return labels().WithDefault(map[string]any{})
 }

@@ -19,9 +19,9 @@ func (c *cloud) primaryIP() *provider.Resource {
 			"datacenter":       datacenter(),
 			"assigneeId":       schema.OptOut(schema.Int).Renewed(),
 			"assigneeType":     schema.OptOut(schema.String).Renewed(),
-			"autoDelete":       schema.OptOut(schema.Bool).Else(false),
+			"autoDelete":       schema.OptOut(schema.Bool).WithDefault(false),
 			"labels":           frameworkLabels(),
-			"deleteProtection": schema.OptOut(schema.Bool).Else(false),
+			"deleteProtection": schema.OptOut(schema.Bool).WithDefault(false),
 			"ipAddress":        schema.Out(schema.String),
 			"ipNetwork":        schema.Out(schema.String),
 		},
@@ -110,7 +110,7 @@ func (c *cloud) updatePrimaryIP(ctx context.Context, id string, op *provider.Ope
 			return nil, err
 		}
 	}
-	if given(op, "assigneeId") || given(op, "assigneeType") {
+	if inputChanged(op, "assigneeId") || inputChanged(op, "assigneeType") {
 		if op.State.Int("assigneeId") != 0 {
 			if err := c.unassign(ctx, ip.ID); err != nil {
 				return nil, err
@@ -139,8 +139,10 @@ func (c *cloud) updatePrimaryIP(ctx context.Context, id string, op *provider.Ope
 	return outputs, err
 }
 
-// given says whether the program itself asks for another value than the recorded one.
-func given(op *provider.Operation, key string) bool { return op.Inputs.Known(key) && op.Changed(key) }
+// inputChanged says whether the program itself asks for another value than the recorded one.
+func inputChanged(op *provider.Operation, key string) bool {
+	return op.Inputs.Known(key) && op.Changed(key)
+}
 
 func (c *cloud) deletePrimaryIP(ctx context.Context, id string, op *provider.Operation) error {
 	n, err := number(id)
@@ -183,16 +185,16 @@ func (c *cloud) release(ctx context.Context, ip *hcloud.PrimaryIP, assignee int6
 func (c *cloud) protectPrimaryIP(ctx context.Context, id int64, protect bool) error {
 	action, resp, err := c.client.PrimaryIP.ChangeProtection(ctx,
 		hcloud.PrimaryIPChangeProtectionOpts{ID: id, Delete: protect})
-	return c.done(ctx, action, resp, err)
+	return c.awaitAction(ctx, action, resp, err)
 }
 
 func (c *cloud) assign(ctx context.Context, id, assignee int64, kind string) error {
 	action, resp, err := c.client.PrimaryIP.Assign(ctx,
 		hcloud.PrimaryIPAssignOpts{ID: id, AssigneeID: assignee, AssigneeType: kind})
-	return c.done(ctx, action, resp, err)
+	return c.awaitAction(ctx, action, resp, err)
 }
 
 func (c *cloud) unassign(ctx context.Context, id int64) error {
 	action, resp, err := c.client.PrimaryIP.Unassign(ctx, id)
-	return c.done(ctx, action, resp, err)
+	return c.awaitAction(ctx, action, resp, err)
 }

@@ -13,15 +13,15 @@ import (
 	"oxide.lab/plugins/internal/schema"
 )
 
-// pointed is a kind of object that reverse DNS names belong to.
-type pointed struct {
+// rdnsKind is a kind of object that reverse DNS names belong to.
+type rdnsKind struct {
 	prefix string
 	key    string
 	find   func(ctx context.Context, id int64) (hcloud.RDNSSupporter, error)
 }
 
-func (c *cloud) pointed() []pointed {
-	return []pointed{
+func (c *cloud) rdnsKinds() []rdnsKind {
+	return []rdnsKind{
 		{"s", "serverId", func(ctx context.Context, id int64) (hcloud.RDNSSupporter, error) {
 			return c.findServer(ctx, idText(id))
 		}},
@@ -52,10 +52,10 @@ func (c *cloud) rdns() *provider.Resource {
 			return exactlyOne(inputs, "serverId", "primaryIpId", "floatingIpId", "loadBalancerId")
 		},
 		Create: func(ctx context.Context, op *provider.Operation) (string, resource.PropertyMap, error) {
-			for _, kind := range c.pointed() {
+			for _, kind := range c.rdnsKinds() {
 				if id := op.Plan.Int(kind.key); id != 0 {
 					ip := net.ParseIP(op.Plan.Str("ipAddress"))
-					if err := c.point(ctx, kind, id, ip, new(op.Plan.Str("dnsPtr"))); err != nil {
+					if err := c.setRDNS(ctx, kind, id, ip, new(op.Plan.Str("dnsPtr"))); err != nil {
 						return "", nil, err
 					}
 					return fmt.Sprintf("%s-%d-%s", kind.prefix, id, ip), op.Plan.Map, nil
@@ -85,7 +85,7 @@ func (c *cloud) rdns() *provider.Resource {
 		Update: func(ctx context.Context, id string, op *provider.Operation) (resource.PropertyMap, error) {
 			kind, object, ip, err := c.parsePointer(id)
 			if err == nil {
-				err = c.point(ctx, kind, object, ip, new(op.Plan.Str("dnsPtr")))
+				err = c.setRDNS(ctx, kind, object, ip, new(op.Plan.Str("dnsPtr")))
 			}
 			return op.Plan.Map, err
 		},
@@ -94,31 +94,31 @@ func (c *cloud) rdns() *provider.Resource {
 			if err != nil {
 				return err
 			}
-			return ignoreMissing(c.point(ctx, kind, object, ip, nil))
+			return ignoreMissing(c.setRDNS(ctx, kind, object, ip, nil))
 		},
 	})
 }
 
-func (c *cloud) point(ctx context.Context, kind pointed, id int64, ip net.IP, name *string) error {
+func (c *cloud) setRDNS(ctx context.Context, kind rdnsKind, id int64, ip net.IP, name *string) error {
 	object, err := kind.find(ctx, id)
 	if err != nil {
 		return err
 	}
 	action, resp, err := c.client.RDNS.ChangeDNSPtr(ctx, object, ip, name)
-	return c.done(ctx, action, resp, err)
+	return c.awaitAction(ctx, action, resp, err)
 }
 
 // parsePointer splits "<kind>-<object id>-<address>".
-func (c *cloud) parsePointer(id string) (pointed, int64, net.IP, error) {
+func (c *cloud) parsePointer(id string) (rdnsKind, int64, net.IP, error) {
 	parts := strings.SplitN(id, "-", 3)
 	if len(parts) == 3 {
 		object, err := number(parts[1])
 		ip := net.ParseIP(parts[2])
-		for _, kind := range c.pointed() {
+		for _, kind := range c.rdnsKinds() {
 			if kind.prefix == parts[0] && err == nil && ip != nil {
 				return kind, object, ip, nil
 			}
 		}
 	}
-	return pointed{}, 0, nil, badID(id, "$RESOURCE_PREFIX-$RESOURCE_ID-$IP_ADDRESS")
+	return rdnsKind{}, 0, nil, badID(id, "$RESOURCE_PREFIX-$RESOURCE_ID-$IP_ADDRESS")
 }

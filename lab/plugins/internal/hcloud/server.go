@@ -24,13 +24,13 @@ func (c *cloud) server() *provider.Resource {
 			"image":      schema.OptOut(schema.String).Replacing().Checked(notEmpty("image must have more than 0 characters")),
 			"location":   schema.OptOut(schema.String).Replacing(),
 			"datacenter": datacenter(),
-			"userData":   schema.Opt(schema.String).Replacing().Stored(userDataHash),
+			"userData":   schema.Opt(schema.String).Replacing().Normalized(userDataHash),
 			"sshKeys": schema.Opt(schema.List).Replacing().Of(
 				schema.Opt(schema.String).Checked(notEmpty("Invalid ssh key passed"))),
-			"keepDisk":              schema.Opt(schema.Bool).Else(false),
+			"keepDisk":              schema.Opt(schema.Bool).WithDefault(false),
 			"allowDeprecatedImages": schema.Opt(schema.Bool),
 			"backupWindow":          schema.Out(schema.String),
-			"backups":               schema.Opt(schema.Bool).Else(false),
+			"backups":               schema.Opt(schema.Bool).WithDefault(false),
 			"ipv4Address":           schema.Out(schema.String),
 			"ipv6Address":           schema.Out(schema.String),
 			"ipv6Network":           schema.Out(schema.String),
@@ -39,8 +39,8 @@ func (c *cloud) server() *provider.Resource {
 			"rescue":                schema.Opt(schema.String),
 			"labels":                labels(),
 			"publicNets": schema.Opt(schema.Set).With(schema.Properties{
-				"ipv4Enabled": schema.Opt(schema.Bool).Else(true),
-				"ipv6Enabled": schema.Opt(schema.Bool).Else(true),
+				"ipv4Enabled": schema.Opt(schema.Bool).WithDefault(true),
+				"ipv6Enabled": schema.Opt(schema.Bool).WithDefault(true),
 				"ipv4":        schema.OptOut(schema.Int),
 				"ipv6":        schema.OptOut(schema.Int),
 			}),
@@ -51,12 +51,12 @@ func (c *cloud) server() *provider.Resource {
 				"aliasIps":   schema.OptOut(schema.Set).OfStrings(),
 				"macAddress": schema.Out(schema.String),
 			}),
-			"ignoreRemoteFirewallIds": schema.Opt(schema.Bool).Else(false),
+			"ignoreRemoteFirewallIds": schema.Opt(schema.Bool).WithDefault(false),
 			"firewallIds":             schema.OptOut(schema.Set).OfInts(),
 			"placementGroupId":        schema.Opt(schema.Int),
-			"deleteProtection":        schema.Opt(schema.Bool).Else(false),
-			"rebuildProtection":       schema.Opt(schema.Bool).Else(false),
-			"shutdownBeforeDeletion":  schema.Opt(schema.Bool).Else(false),
+			"deleteProtection":        schema.Opt(schema.Bool).WithDefault(false),
+			"rebuildProtection":       schema.Opt(schema.Bool).WithDefault(false),
+			"shutdownBeforeDeletion":  schema.Opt(schema.Bool).WithDefault(false),
 			"primaryDiskSize":         schema.Out(schema.Int),
 		},
 		CreateTimeout: 90 * time.Minute,
@@ -111,7 +111,7 @@ func planServer(_ context.Context, plan *provider.Planned) error {
 		_, hasNetwork := network.Map["networkId"]
 		_, hasSubnet := network.Map["subnetId"]
 		if !hasNetwork && !hasSubnet {
-			return explained("must specify either network_id or subnet_id")
+			return multiErrorf("must specify either network_id or subnet_id")
 		}
 		id := network.Int("networkId")
 		if text := network.Str("subnetId"); text != "" {
@@ -120,22 +120,22 @@ func planServer(_ context.Context, plan *provider.Planned) error {
 				continue
 			}
 			if id != 0 && parsed.ID != id {
-				return explained("subnet_id (%s) does not belong to the specified network_id (%d)", text, id)
+				return multiErrorf("subnet_id (%s) does not belong to the specified network_id (%d)", text, id)
 			}
 			if ip := net.ParseIP(network.Str("ip")); ip != nil && !ipRange.Contains(ip) {
-				return explained("server IP (%s) is outside subnet IP range (%s)", ip, ipRange)
+				return multiErrorf("server IP (%s) is outside subnet IP range (%s)", ip, ipRange)
 			}
 			id = parsed.ID
 		}
 		if id != 0 && seen[id] {
-			return explained("server is only allowed to be attached to each network once: %d", id)
+			return multiErrorf("server is only allowed to be attached to each network once: %d", id)
 		}
 		seen[id] = true
 	}
 	return nil
 }
 
-func explained(format string, args ...any) error {
+func multiErrorf(format string, args ...any) error {
 	return fmt.Errorf("1 error occurred:\n\t* "+format+"\n\n", args...) //nolint:staticcheck
 }
 
@@ -160,7 +160,7 @@ func (c *cloud) deleteServer(ctx context.Context, id string, op *provider.Operat
 
 func (c *cloud) shutDown(ctx context.Context, server *hcloud.Server, op *provider.Operation) error {
 	action, resp, err := c.client.Server.Shutdown(ctx, server)
-	if err := c.done(ctx, action, resp, err); err != nil {
+	if err := c.awaitAction(ctx, action, resp, err); err != nil {
 		return err
 	}
 	running := errors.New("server has not shut down yet")

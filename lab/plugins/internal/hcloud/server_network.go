@@ -33,7 +33,7 @@ func (c *cloud) attachInline(ctx context.Context, server *hcloud.Server, network
 }
 
 func (c *cloud) attach(ctx context.Context, server *hcloud.Server, opts hcloud.ServerAttachToNetworkOpts) error {
-	again := coded(hcloud.ErrorCodeConflict, hcloud.ErrorCodeLocked, hcloud.ErrorCodeServiceError,
+	again := hasErrorCode(hcloud.ErrorCodeConflict, hcloud.ErrorCodeLocked, hcloud.ErrorCodeServiceError,
 		hcloud.ErrorCodeNoSubnetAvailable)
 	var action *hcloud.Action
 	err := retry(ctx, retries, again, func() (err error) {
@@ -53,7 +53,7 @@ func (c *cloud) attach(ctx context.Context, server *hcloud.Server, opts hcloud.S
 }
 
 func (c *cloud) detach(ctx context.Context, server *hcloud.Server, network *hcloud.Network) error {
-	again := coded(hcloud.ErrorCodeConflict, hcloud.ErrorCodeLocked, hcloud.ErrorCodeServiceError)
+	again := hasErrorCode(hcloud.ErrorCodeConflict, hcloud.ErrorCodeLocked, hcloud.ErrorCodeServiceError)
 	var action *hcloud.Action
 	err := retry(ctx, retries, again, func() (err error) {
 		action, _, err = c.client.Server.DetachFromNetwork(ctx, server,
@@ -118,7 +118,7 @@ func (c *cloud) changeAliases(ctx context.Context, server *hcloud.Server, networ
 	action, resp, err := c.client.Server.ChangeAliasIPs(ctx, server, hcloud.ServerChangeAliasIPsOpts{
 		Network: network, AliasIPs: addresses(aliases),
 	})
-	return c.done(ctx, action, resp, err)
+	return c.awaitAction(ctx, action, resp, err)
 }
 
 const attachmentID = "$SERVER_ID-$NETWORK_ID"
@@ -130,7 +130,7 @@ func (c *cloud) serverNetwork() *provider.Resource {
 			"networkId":  schema.OptOut(schema.Int).Replacing(),
 			"subnetId":   schema.Opt(schema.String).Replacing(),
 			"ip":         schema.OptOut(schema.String).Replacing().Checked(checkAddress),
-			"aliasIps":   schema.OptOut(schema.Set).Of(schema.Opt(schema.String).Checked(checkAddress)).Else([]any{}),
+			"aliasIps":   schema.OptOut(schema.Set).Of(schema.Opt(schema.String).Checked(checkAddress)).WithDefault([]any{}),
 			"macAddress": schema.Out(schema.String),
 		},
 		Verify: func(inputs schema.Values) []string { return exactlyOne(inputs, "networkId", "subnetId") },

@@ -27,7 +27,7 @@ type publicChange struct {
 // updatePublicNet changes the public addresses of a server, which is powered off meanwhile.
 func (c *cloud) updatePublicNet(ctx context.Context, server *hcloud.Server, op *provider.Operation) error {
 	action, resp, err := c.client.Server.Poweroff(ctx, server)
-	if err := c.done(ctx, action, resp, err); err != nil {
+	if err := c.awaitAction(ctx, action, resp, err); err != nil {
 		return err
 	}
 	changeErr := c.changeAddresses(ctx, server, op)

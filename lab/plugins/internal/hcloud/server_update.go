@@ -66,7 +66,7 @@ func (c *cloud) updateServer(ctx context.Context, id string, op *provider.Operat
 func (c *cloud) changeType(ctx context.Context, server *hcloud.Server, op *provider.Operation) error {
 	if server.Status == hcloud.ServerStatusRunning {
 		action, resp, err := c.client.Server.Poweroff(ctx, server)
-		if err := c.done(ctx, action, resp, err); err != nil {
+		if err := c.awaitAction(ctx, action, resp, err); err != nil {
 			return err
 		}
 	}
@@ -74,7 +74,7 @@ func (c *cloud) changeType(ctx context.Context, server *hcloud.Server, op *provi
 		ServerType:  &hcloud.ServerType{Name: op.Plan.Str("serverType")},
 		UpgradeDisk: !op.Plan.Bool("keepDisk"),
 	})
-	return c.done(ctx, action, resp, err)
+	return c.awaitAction(ctx, action, resp, err)
 }
 
 func (c *cloud) syncFirewalls(ctx context.Context, server *hcloud.Server, wanted []int64) error {
@@ -115,7 +115,7 @@ func (c *cloud) setPlacementGroup(ctx context.Context, server *hcloud.Server, id
 				"You can shutdown the server yourself, apply the changes again and then start the server manually as a workaround")
 		}
 		action, resp, err := c.client.Server.RemoveFromPlacementGroup(ctx, server)
-		if err := c.done(ctx, action, resp, err); err != nil {
+		if err := c.awaitAction(ctx, action, resp, err); err != nil {
 			return err
 		}
 	}
@@ -127,7 +127,7 @@ func (c *cloud) setPlacementGroup(ctx context.Context, server *hcloud.Server, id
 		return err
 	}
 	action, resp, err := c.client.Server.AddToPlacementGroup(ctx, server, group)
-	return c.done(ctx, action, resp, err)
+	return c.awaitAction(ctx, action, resp, err)
 }
 
 func (c *cloud) protectServer(ctx context.Context, server *hcloud.Server, op *provider.Operation) error {
@@ -135,13 +135,13 @@ func (c *cloud) protectServer(ctx context.Context, server *hcloud.Server, op *pr
 		Delete:  new(op.Plan.Bool("deleteProtection")),
 		Rebuild: new(op.Plan.Bool("rebuildProtection")),
 	})
-	return c.done(ctx, action, resp, err)
+	return c.awaitAction(ctx, action, resp, err)
 }
 
 func (c *cloud) powerOn(ctx context.Context, server *hcloud.Server) error {
 	return retry(ctx, retries, always, func() error {
 		action, resp, err := c.client.Server.Poweron(ctx, server)
-		return c.done(ctx, action, resp, err)
+		return c.awaitAction(ctx, action, resp, err)
 	})
 }
 
@@ -149,10 +149,10 @@ func (c *cloud) setBackups(ctx context.Context, server *hcloud.Server, backups b
 	switch on := server.BackupWindow != ""; {
 	case on && !backups:
 		action, resp, err := c.client.Server.DisableBackup(ctx, server)
-		return c.done(ctx, action, resp, err)
+		return c.awaitAction(ctx, action, resp, err)
 	case !on && backups:
 		action, resp, err := c.client.Server.EnableBackup(ctx, server, "")
-		return c.done(ctx, action, resp, err)
+		return c.awaitAction(ctx, action, resp, err)
 	}
 	return nil
 }
@@ -160,7 +160,7 @@ func (c *cloud) setBackups(ctx context.Context, server *hcloud.Server, backups b
 func (c *cloud) setISO(ctx context.Context, server *hcloud.Server, text string) error {
 	if server.ISO != nil {
 		action, resp, err := c.client.Server.DetachISO(ctx, server)
-		if err := c.done(ctx, action, resp, err); err != nil {
+		if err := c.awaitAction(ctx, action, resp, err); err != nil {
 			return err
 		}
 	}
@@ -176,7 +176,7 @@ func (c *cloud) setISO(ctx context.Context, server *hcloud.Server, text string) 
 			return errors.New("failed to attach iso: iso has a different architecture than the server")
 		}
 		action, resp, err := c.client.Server.AttachISO(ctx, server, iso)
-		if err := c.done(ctx, action, resp, err); err != nil {
+		if err := c.awaitAction(ctx, action, resp, err); err != nil {
 			return err
 		}
 	}
@@ -189,7 +189,7 @@ func (c *cloud) setISO(ctx context.Context, server *hcloud.Server, text string) 
 func (c *cloud) setRescue(ctx context.Context, server *hcloud.Server, kind string, keys []*hcloud.SSHKey) error {
 	if server.RescueEnabled {
 		action, resp, err := c.client.Server.DisableRescue(ctx, server)
-		if err := c.done(ctx, action, resp, err); err != nil {
+		if err := c.awaitAction(ctx, action, resp, err); err != nil {
 			return err
 		}
 	}
@@ -212,5 +212,5 @@ func (c *cloud) setRescue(ctx context.Context, server *hcloud.Server, kind strin
 
 func (c *cloud) reset(ctx context.Context, server *hcloud.Server) error {
 	action, resp, err := c.client.Server.Reset(ctx, server)
-	return c.done(ctx, action, resp, err)
+	return c.awaitAction(ctx, action, resp, err)
 }

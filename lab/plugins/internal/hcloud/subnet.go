@@ -55,7 +55,7 @@ func (c *cloud) createSubnet(ctx context.Context, op *provider.Operation) (strin
 		opts.Subnet.VSwitchID = op.Plan.Int("vswitchId")
 	}
 	var action *hcloud.Action
-	again := coded(hcloud.ErrorCodeConflict, hcloud.ErrorCodeVSwitchAlreadyUsed)
+	again := hasErrorCode(hcloud.ErrorCodeConflict, hcloud.ErrorCodeVSwitchAlreadyUsed)
 	err = retry(ctx, retries, again, func() (err error) {
 		action, _, err = c.client.Network.AddSubnet(ctx, network, opts)
 		return err
@@ -116,7 +116,7 @@ func inUse(err error) bool {
 
 func (c *cloud) deleteSubnet(ctx context.Context, id string, _ *provider.Operation) error {
 	var action *hcloud.Action
-	busy := coded(hcloud.ErrorCodeConflict, hcloud.ErrorCodeLocked)
+	busy := hasErrorCode(hcloud.ErrorCodeConflict, hcloud.ErrorCodeLocked)
 	err := retry(ctx, retries*10, func(err error) bool { return busy(err) || inUse(err) }, func() error {
 		network, subnet, err := c.findSubnet(ctx, id)
 		if err != nil {
@@ -159,7 +159,7 @@ func (c *cloud) createRoute(ctx context.Context, op *provider.Operation) (string
 	network := &hcloud.Network{ID: op.Plan.Int("networkId")}
 	opts := hcloud.NetworkAddRouteOpts{Route: hcloud.NetworkRoute{Destination: destination, Gateway: gateway}}
 	var action *hcloud.Action
-	err = retry(ctx, retries, coded(hcloud.ErrorCodeConflict), func() (err error) {
+	err = retry(ctx, retries, hasErrorCode(hcloud.ErrorCodeConflict), func() (err error) {
 		action, _, err = c.client.Network.AddRoute(ctx, network, opts)
 		return err
 	})
@@ -208,7 +208,7 @@ func (c *cloud) deleteRoute(ctx context.Context, id string, _ *provider.Operatio
 		return nil
 	}
 	var action *hcloud.Action
-	err = retry(ctx, retries, coded(hcloud.ErrorCodeConflict), func() (err error) {
+	err = retry(ctx, retries, hasErrorCode(hcloud.ErrorCodeConflict), func() (err error) {
 		action, _, err = c.client.Network.DeleteRoute(ctx, network, hcloud.NetworkDeleteRouteOpts{Route: route})
 		return err
 	})

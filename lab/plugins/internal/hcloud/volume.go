@@ -21,7 +21,7 @@ func (c *cloud) volume() *provider.Resource {
 			"linuxDevice":      schema.Out(schema.String),
 			"automount":        schema.Opt(schema.Bool),
 			"format":           schema.Opt(schema.String),
-			"deleteProtection": schema.Opt(schema.Bool).Else(false),
+			"deleteProtection": schema.Opt(schema.Bool).WithDefault(false),
 		},
 		Create: c.createVolume,
 		Read:   c.readVolume,
@@ -57,7 +57,7 @@ func (c *cloud) createVolume(ctx context.Context, op *provider.Operation) (strin
 		opts.Location = &hcloud.Location{Name: location}
 	}
 	var result hcloud.VolumeCreateResult
-	err := retry(ctx, retries, coded(hcloud.ErrorCodeLocked), func() (err error) {
+	err := retry(ctx, retries, hasErrorCode(hcloud.ErrorCodeLocked), func() (err error) {
 		result, _, err = c.client.Volume.Create(ctx, opts)
 		return err
 	})
@@ -123,7 +123,7 @@ func (c *cloud) updateVolume(ctx context.Context, id string, op *provider.Operat
 	}
 	if op.Changed("size") {
 		action, resp, err := c.client.Volume.Resize(ctx, volume, int(op.Plan.Int("size")))
-		if err := c.done(ctx, action, resp, err); err != nil {
+		if err := c.awaitAction(ctx, action, resp, err); err != nil {
 			return nil, err
 		}
 	}
@@ -149,7 +149,7 @@ func (c *cloud) attachVolume(ctx context.Context, volume *hcloud.Volume, server 
 	}
 	return retry(ctx, retries, again, func() error {
 		action, resp, err := c.client.Volume.AttachWithOpts(ctx, volume, opts)
-		return c.done(ctx, action, resp, err)
+		return c.awaitAction(ctx, action, resp, err)
 	})
 }
 
@@ -159,13 +159,13 @@ func (c *cloud) detachVolume(ctx context.Context, volume *hcloud.Volume) error {
 	}
 	return retry(ctx, retries, always, func() error {
 		action, resp, err := c.client.Volume.Detach(ctx, volume)
-		return ignoreMissing(c.done(ctx, action, resp, err))
+		return ignoreMissing(c.awaitAction(ctx, action, resp, err))
 	})
 }
 
 func (c *cloud) protectVolume(ctx context.Context, volume *hcloud.Volume, protect bool) error {
 	action, resp, err := c.client.Volume.ChangeProtection(ctx, volume, hcloud.VolumeChangeProtectionOpts{Delete: &protect})
-	return c.done(ctx, action, resp, err)
+	return c.awaitAction(ctx, action, resp, err)
 }
 
 func (c *cloud) volumeAttachment() *provider.Resource {
@@ -190,7 +190,7 @@ func (c *cloud) volumeAttachment() *provider.Resource {
 		Create: func(ctx context.Context, op *provider.Operation) (string, resource.PropertyMap, error) {
 			volume := &hcloud.Volume{ID: op.Plan.Int("volumeId")}
 			err := c.attachVolume(ctx, volume, op.Plan.Int("serverId"), op.Inputs.Bool("automount"),
-				coded(hcloud.ErrorCodeLocked))
+				hasErrorCode(hcloud.ErrorCodeLocked))
 			if err != nil {
 				return "", nil, err
 			}

@@ -40,16 +40,16 @@ func (s *Server) Create(ctx context.Context, req *pulumirpc.CreateRequest) (*pul
 	if limit == 0 {
 		limit = defaultTimeout
 	}
-	ctx, cancel := bounded(ctx, req.GetTimeout(), limit)
+	ctx, cancel := withTimeout(ctx, req.GetTimeout(), limit)
 	defer cancel()
 	id, outputs, err := res.Create(ctx, s.operation(ctx, res, req.GetUrn(), nil, inputs, planned.Plan))
 	if err != nil && (id == "" || res.Framework) {
 		return nil, plainError(res, err)
 	}
 	if outputs == nil {
-		outputs = schema.Begun(res.Properties, planned.Plan)
+		outputs = schema.PartialState(res.Properties, planned.Plan)
 	}
-	props, encodeErr := encode(schema.MarkSecrets(res.Properties, identified(outputs, id), marked))
+	props, encodeErr := encode(schema.MarkSecrets(res.Properties, withID(outputs, id), marked))
 	if encodeErr != nil {
 		return nil, encodeErr
 	}
@@ -73,7 +73,7 @@ func (s *Server) Read(ctx context.Context, req *pulumirpc.ReadRequest) (*pulumir
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := bounded(ctx, req.GetTimeout(), defaultTimeout)
+	ctx, cancel := withTimeout(ctx, req.GetTimeout(), defaultTimeout)
 	defer cancel()
 	state := schema.PlainMap(markedState)
 	id, outputs, err := res.Read(ctx, res.recordedID(req.GetId(), state, req.GetInputs()), state)
@@ -89,7 +89,7 @@ func (s *Server) Read(ctx context.Context, req *pulumirpc.ReadRequest) (*pulumir
 	} else {
 		inputs = schema.Imported(res.Properties, outputs)
 	}
-	props, err := encode(schema.MarkSecrets(res.Properties, identified(outputs, id), markedState))
+	props, err := encode(schema.MarkSecrets(res.Properties, withID(outputs, id), markedState))
 	if err != nil {
 		return nil, err
 	}
@@ -120,7 +120,7 @@ func (s *Server) Update(ctx context.Context, req *pulumirpc.UpdateRequest) (*pul
 		props, err := encode(schema.MarkSecrets(res.Properties, planned.Plan, marked))
 		return &pulumirpc.UpdateResponse{Properties: props}, err
 	}
-	ctx, cancel := bounded(ctx, req.GetTimeout(), defaultTimeout)
+	ctx, cancel := withTimeout(ctx, req.GetTimeout(), defaultTimeout)
 	defer cancel()
 	outputs := maps.Clone(state)
 	if res.Update != nil {
@@ -138,7 +138,7 @@ func (s *Server) Update(ctx context.Context, req *pulumirpc.UpdateRequest) (*pul
 	if err != nil {
 		outputs = state
 	}
-	props, encodeErr := encode(schema.MarkSecrets(res.Properties, identified(outputs, req.GetId()), marked))
+	props, encodeErr := encode(schema.MarkSecrets(res.Properties, withID(outputs, req.GetId()), marked))
 	if encodeErr != nil {
 		return nil, encodeErr
 	}
@@ -158,7 +158,7 @@ func (s *Server) Delete(ctx context.Context, req *pulumirpc.DeleteRequest) (*emp
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := bounded(ctx, req.GetTimeout(), defaultTimeout)
+	ctx, cancel := withTimeout(ctx, req.GetTimeout(), defaultTimeout)
 	defer cancel()
 	if res.Delete != nil {
 		state := schema.PlainMap(marked)
@@ -177,14 +177,14 @@ func (s *Server) operation(
 	return &Operation{
 		State:      schema.Values{Map: state},
 		Inputs:     schema.Values{Map: inputs},
-		Plan:       schema.Values{Map: schema.Settled(plan)},
+		Plan:       schema.Values{Map: schema.WithoutUnknowns(plan)},
 		Warn:       func(message string) { s.warn(ctx, urn, message) },
 		properties: res.Properties,
 	}
 }
 
-// identified adds the id to the outputs, as official plugins do.
-func identified(outputs resource.PropertyMap, id string) resource.PropertyMap {
+// withID adds the id to the outputs, as official plugins do.
+func withID(outputs resource.PropertyMap, id string) resource.PropertyMap {
 	out := maps.Clone(outputs)
 	if out != nil && id != "" {
 		out["id"] = resource.NewProperty(id)
@@ -216,7 +216,7 @@ func (s *Server) find(urn, method string) (*Resource, error) {
 	return nil, fmt.Errorf("unrecognized resource type (%s): %s", method, kind)
 }
 
-func bounded(ctx context.Context, seconds float64, otherwise time.Duration) (context.Context, context.CancelFunc) {
+func withTimeout(ctx context.Context, seconds float64, otherwise time.Duration) (context.Context, context.CancelFunc) {
 	if seconds > 0 {
 		otherwise = time.Duration(seconds * float64(time.Second))
 	}

@@ -18,7 +18,7 @@ import (
 
 const urn = "urn:pulumi:s::p::toy:index/thing:Thing::t"
 
-type thing = map[string]any
+type propertyMap = map[string]any
 
 func toy(change func(*Resource)) *Server {
 	res := &Resource{
@@ -45,7 +45,7 @@ func toy(change func(*Resource)) *Server {
 	return New(&Spec{Name: "toy", Version: "1.2.3", Resources: map[string]*Resource{"toy:index/thing:Thing": res}})
 }
 
-func pack(t *testing.T, values thing) *structpb.Struct {
+func pack(t *testing.T, values propertyMap) *structpb.Struct {
 	t.Helper()
 	props, err := encode(resource.NewPropertyMapFromMap(values))
 	if err != nil {
@@ -63,7 +63,7 @@ func unpack(t *testing.T, props *structpb.Struct) resource.PropertyMap {
 	return values
 }
 
-func check(t *testing.T, s *Server, olds, news thing) resource.PropertyMap {
+func check(t *testing.T, s *Server, olds, news propertyMap) resource.PropertyMap {
 	t.Helper()
 	resp, err := s.Check(t.Context(), &pulumirpc.CheckRequest{
 		Urn: urn, Olds: pack(t, olds), News: pack(t, news), RandomSeed: []byte("seed"),
@@ -74,14 +74,14 @@ func check(t *testing.T, s *Server, olds, news thing) resource.PropertyMap {
 	return unpack(t, resp.GetInputs())
 }
 
-func TestPreviewOfACreationCallsNobodyAndLeavesOutputsUnknown(t *testing.T) {
+func TestPreviewSkipsCreateAndLeavesOutputsUnknown(t *testing.T) {
 	s := toy(func(r *Resource) {
 		r.Create = func(context.Context, *Operation) (string, resource.PropertyMap, error) {
 			t.Error("created in a preview")
 			return "", nil, nil
 		}
 	})
-	resp, err := s.Create(t.Context(), &pulumirpc.CreateRequest{Urn: urn, Preview: true, Properties: pack(t, thing{"name": "n"})})
+	resp, err := s.Create(t.Context(), &pulumirpc.CreateRequest{Urn: urn, Preview: true, Properties: pack(t, propertyMap{"name": "n"})})
 	if err != nil || resp.GetId() != "" || !unpack(t, resp.GetProperties())["address"].IsComputed() {
 		t.Errorf("%v, %v", resp, err)
 	}
@@ -93,7 +93,7 @@ func TestIncompleteCreationIsRecordedByClassicResourcesOnly(t *testing.T) {
 			return "7", nil, errors.New("no luck (conflict)")
 		}
 	}
-	_, err := toy(broken).Create(t.Context(), &pulumirpc.CreateRequest{Urn: urn, Properties: pack(t, thing{"name": "n"})})
+	_, err := toy(broken).Create(t.Context(), &pulumirpc.CreateRequest{Urn: urn, Properties: pack(t, propertyMap{"name": "n"})})
 	details := rpcerror.Convert(err).Details()
 	if len(details) != 1 {
 		t.Fatalf("details of %v: %v", err, details)
@@ -106,7 +106,7 @@ func TestIncompleteCreationIsRecordedByClassicResourcesOnly(t *testing.T) {
 		t.Errorf("reasons %v", failed.GetReasons())
 	}
 	newer := func(r *Resource) { broken(r); r.Framework = true }
-	_, err = toy(newer).Create(t.Context(), &pulumirpc.CreateRequest{Urn: urn, Properties: pack(t, thing{"name": "n"})})
+	_, err = toy(newer).Create(t.Context(), &pulumirpc.CreateRequest{Urn: urn, Properties: pack(t, propertyMap{"name": "n"})})
 	if _, recorded := rpcerror.FromError(err); err == nil || recorded {
 		t.Errorf("the newer kind recorded something: %v", err)
 	}
@@ -116,7 +116,7 @@ func TestFixedNamesAreDeletedBeforeTheyAreReplaced(t *testing.T) {
 	diff := func(s *Server, news resource.PropertyMap) *pulumirpc.DiffResponse {
 		props, _ := encode(news)
 		resp, err := s.Diff(t.Context(), &pulumirpc.DiffRequest{
-			Urn: urn, Id: "7", Olds: pack(t, thing{"name": news["name"].StringValue(), "color": "red"}), News: props,
+			Urn: urn, Id: "7", Olds: pack(t, propertyMap{"name": news["name"].StringValue(), "color": "red"}), News: props,
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -124,30 +124,30 @@ func TestFixedNamesAreDeletedBeforeTheyAreReplaced(t *testing.T) {
 		return resp
 	}
 	s := toy(nil)
-	fixed := diff(s, check(t, s, nil, thing{"name": "n", "color": "blue"}))
+	fixed := diff(s, check(t, s, nil, propertyMap{"name": "n", "color": "blue"}))
 	if len(fixed.GetReplaces()) != 1 || fixed.GetReplaces()[0] != "color" || !fixed.GetDeleteBeforeReplace() {
 		t.Errorf("fixed name: %v", fixed)
 	}
-	if chosen := diff(s, check(t, s, nil, thing{"color": "blue"})); chosen.GetDeleteBeforeReplace() {
+	if chosen := diff(s, check(t, s, nil, propertyMap{"color": "blue"})); chosen.GetDeleteBeforeReplace() {
 		t.Error("a name that the plugin chose was deleted first")
 	}
 	newer := toy(func(r *Resource) { r.Framework = true })
-	if resp := diff(newer, check(t, newer, nil, thing{"name": "n", "color": "blue"})); resp.GetDeleteBeforeReplace() {
+	if resp := diff(newer, check(t, newer, nil, propertyMap{"name": "n", "color": "blue"})); resp.GetDeleteBeforeReplace() {
 		t.Error("the newer kind was deleted first")
 	}
 }
 
-func TestChosenNamesStay(t *testing.T) {
+func TestAutonamingKeepsTheRecordedName(t *testing.T) {
 	s := toy(nil)
-	first := check(t, s, nil, thing{})
+	first := check(t, s, nil, propertyMap{})
 	name := first["name"].StringValue()
 	if !strings.HasPrefix(name, "t-") || len(name) != len("t-")+7 {
 		t.Errorf("name %q", name)
 	}
-	if again := check(t, s, thing{"name": name, "__defaults": []any{"name"}}, thing{}); again["name"].StringValue() != name {
+	if again := check(t, s, propertyMap{"name": name, "__defaults": []any{"name"}}, propertyMap{}); again["name"].StringValue() != name {
 		t.Errorf("second name %q, first %q", again["name"].StringValue(), name)
 	}
-	if kept := check(t, s, thing{"name": "given", "__defaults": []any{}}, thing{}); kept["name"].StringValue() != "given" {
+	if kept := check(t, s, propertyMap{"name": "given", "__defaults": []any{}}, propertyMap{}); kept["name"].StringValue() != "given" {
 		t.Errorf("a name that the program no longer gives became %q", kept["name"].StringValue())
 	}
 }
@@ -155,8 +155,8 @@ func TestChosenNamesStay(t *testing.T) {
 func TestIgnoredChangesDoNotShowAndDoNotReachTheState(t *testing.T) {
 	s := toy(nil)
 	req := &pulumirpc.DiffRequest{
-		Urn: urn, Id: "7", Olds: pack(t, thing{"name": "n", "color": "red"}),
-		News: pack(t, thing{"name": "n", "color": "blue"}), IgnoreChanges: []string{"color"},
+		Urn: urn, Id: "7", Olds: pack(t, propertyMap{"name": "n", "color": "red"}),
+		News: pack(t, propertyMap{"name": "n", "color": "blue"}), IgnoreChanges: []string{"color"},
 	}
 	resp, err := s.Diff(t.Context(), req)
 	if err != nil || resp.GetChanges() != pulumirpc.DiffResponse_DIFF_NONE {
@@ -191,7 +191,7 @@ func TestMissingResourcesReadAsGoneAndDeleteWithoutError(t *testing.T) {
 		}
 		r.Delete = func(context.Context, string, *Operation) error { return ErrGone }
 	})
-	state := pack(t, thing{"name": "n"})
+	state := pack(t, propertyMap{"name": "n"})
 	if resp, err := s.Read(t.Context(), &pulumirpc.ReadRequest{Urn: urn, Id: "7", Properties: state}); err != nil || resp.GetId() != "" {
 		t.Errorf("%v, %v", resp, err)
 	}
@@ -200,7 +200,7 @@ func TestMissingResourcesReadAsGoneAndDeleteWithoutError(t *testing.T) {
 	}
 }
 
-func TestResourcesOfTheNewerKindAreKnownByTheirRecordedIdAlone(t *testing.T) {
+func TestFrameworkResourcesAreReadByTheirRecordedID(t *testing.T) {
 	asked := ""
 	read := func(r *Resource) {
 		r.Read = func(_ context.Context, id string, state resource.PropertyMap) (string, resource.PropertyMap, error) {
@@ -209,16 +209,16 @@ func TestResourcesOfTheNewerKindAreKnownByTheirRecordedIdAlone(t *testing.T) {
 		}
 	}
 	newer := func(r *Resource) { read(r); r.Framework = true }
-	inputs := thing{"name": "n"}
+	inputs := propertyMap{"name": "n"}
 	for name, c := range map[string]struct {
 		kind  func(*Resource)
-		state thing
+		state propertyMap
 		want  string
 	}{
-		"recorded":                  {newer, thing{"name": "n", "id": "7"}, "7"},
+		"recorded":                  {newer, propertyMap{"name": "n", "id": "7"}, "7"},
 		"taken over without its id": {newer, inputs, ""},
 		"imported":                  {newer, nil, "7"},
-		"of an older stand-in":      {newer, thing{"name": "n", "address": "a"}, "7"},
+		"of an older stand-in":      {newer, propertyMap{"name": "n", "address": "a"}, "7"},
 		"of the older kind":         {read, inputs, "7"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -89,27 +89,27 @@ func counterpart(elem *Property, priors []resource.PropertyValue, taken []bool, 
 	return -1
 }
 
-// Settled returns the planned values without those that are still unknown.
-func Settled(planned resource.PropertyMap) resource.PropertyMap {
+// WithoutUnknowns returns the planned values without those that are still unknown.
+func WithoutUnknowns(planned resource.PropertyMap) resource.PropertyMap {
 	out := resource.PropertyMap{}
 	for key, value := range planned {
 		if value.IsComputed() {
 			continue
 		}
-		out[key] = settledValue(value)
+		out[key] = valueWithoutUnknowns(value)
 	}
 	return out
 }
 
-func settledValue(value resource.PropertyValue) resource.PropertyValue {
+func valueWithoutUnknowns(value resource.PropertyValue) resource.PropertyValue {
 	switch {
 	case value.IsObject():
-		return resource.NewProperty(Settled(value.ObjectValue()))
+		return resource.NewProperty(WithoutUnknowns(value.ObjectValue()))
 	case value.IsArray():
 		items := make([]resource.PropertyValue, 0, len(value.ArrayValue()))
 		for _, item := range value.ArrayValue() {
 			if !item.IsComputed() {
-				items = append(items, settledValue(item))
+				items = append(items, valueWithoutUnknowns(item))
 			}
 		}
 		return resource.NewProperty(items)
@@ -118,10 +118,10 @@ func settledValue(value resource.PropertyValue) resource.PropertyValue {
 	}
 }
 
-// Begun returns what is recorded of a resource that exists but could not be completed: the planned
+// PartialState returns what is recorded of a resource that exists but could not be completed: the planned
 // values. Unknown ones are left out, inside the objects of a collection they are empty.
-func Begun(props Properties, planned resource.PropertyMap) resource.PropertyMap {
-	out := Settled(planned)
+func PartialState(props Properties, planned resource.PropertyMap) resource.PropertyMap {
+	out := WithoutUnknowns(planned)
 	for key, prop := range props {
 		items := out[resource.PropertyKey(key)]
 		if !items.IsArray() || prop.Elem == nil {

@@ -94,11 +94,11 @@ func (p *Property) Renewed() *Property { p.Fresh = true; return p }
 // AsSecret marks the property as secret.
 func (p *Property) AsSecret() *Property { p.Secret = true; return p }
 
-// Else sets the default.
-func (p *Property) Else(value any) *Property { p.Default = value; return p }
+// WithDefault sets the default.
+func (p *Property) WithDefault(value any) *Property { p.Default = value; return p }
 
-// Stored sets the function that turns an input into its recorded form.
-func (p *Property) Stored(f func(string) string) *Property { p.Normalize = f; return p }
+// Normalized sets the function that turns an input into its recorded form.
+func (p *Property) Normalized(f func(string) string) *Property { p.Normalize = f; return p }
 
 // Checked sets the validation.
 func (p *Property) Checked(f func(resource.PropertyValue) error) *Property { p.Validate = f; return p }

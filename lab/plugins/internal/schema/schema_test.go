@@ -13,9 +13,9 @@ import (
 func props() Properties {
 	return Properties{
 		"name":   Req(String),
-		"size":   Opt(Int).Else(1),
+		"size":   Opt(Int).WithDefault(1),
 		"image":  OptOut(String).Replacing(),
-		"data":   Opt(String).Stored(func(s string) string { return "hash of " + s }).AsSecret(),
+		"data":   Opt(String).Normalized(func(s string) string { return "hash of " + s }).AsSecret(),
 		"labels": Opt(Map).OfStrings(),
 		"status": Out(String),
 		"token":  Out(String).Renewed(),
@@ -78,7 +78,7 @@ func TestCheckKeepsSecretMarksAndUnknownValues(t *testing.T) {
 	}
 }
 
-func TestCheckReportsWhatAValidationRefuses(t *testing.T) {
+func TestCheckReportsValidationErrorsWithTheirPath(t *testing.T) {
 	p := Properties{"a": Opt(List).Of(Opt(String).Checked(func(resource.PropertyValue) error { return errors.New("no") }))}
 	checker := &Checker{Name: "r"}
 	checker.Check(p, values("a", []any{"x"}))
@@ -150,13 +150,13 @@ func TestDiffMarksReplacementsAndKinds(t *testing.T) {
 	}
 }
 
-func TestPlanLeavesToTheServiceWhatItDecides(t *testing.T) {
+func TestPlanLeavesComputedPropertiesUnknown(t *testing.T) {
 	plan := Plan(props(), nil, values("name", "n", "nets", []any{map[string]any{"id": 1}}))
 	net := plan["nets"].ArrayValue()[0].ObjectValue()
 	if !plan["status"].IsComputed() || !plan["image"].IsComputed() || !net["mac"].IsComputed() {
 		t.Errorf("plan %v", plan)
 	}
-	if settled := Settled(plan); settled.HasValue("status") || settled["nets"].ContainsUnknowns() {
+	if settled := WithoutUnknowns(plan); settled.HasValue("status") || settled["nets"].ContainsUnknowns() {
 		t.Errorf("settled %v", settled)
 	}
 }
@@ -190,7 +190,7 @@ func TestImportedInputsDescribeTheResourceWithoutDefaultsAndOutputs(t *testing.T
 	}
 }
 
-func TestMarksFollowSchemaAndInputs(t *testing.T) {
+func TestSecretMarksFollowSchemaAndInputs(t *testing.T) {
 	got := MarkSecrets(props(), values("name", "n", "data", "h", "status", "on"),
 		resource.PropertyMap{"name": resource.MakeSecret(resource.NewProperty("n"))})
 	if !got["name"].IsSecret() || !got["data"].IsSecret() || got["status"].IsSecret() {
